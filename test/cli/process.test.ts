@@ -303,9 +303,9 @@ test('node: three processes are one cluster, and two of them go on without the t
     );
   const nodes = [start(0, '--events'), start(1), start(2)];
   try {
-    // It may lead, or hear of another, if the votes were split at first.
-    await nodes[0]?.printed(/^\{"event":"cluster",.*"level":1,.*"text":"[^"]*(?:⇒ leader|is in term)/m);
-    await until('events are on standard error', () => /⇒ leader|is in term/.test(nodes[1]?.err ?? ''));
+    // A node may win, lose or only hear of the election. Each way it logs that it has left term 0.
+    await nodes[0]?.printed(/^\{"event":"cluster",.*"level":1,.*"text":"[^"]*term [1-9]/m);
+    await until('events are on standard error', () => /term [1-9]/.test(nodes[1]?.err ?? ''));
     for (const [i, node] of nodes.entries()) {
       const match = await node.printed(/^(\{"event":"ready".*\})\n/);
       expect(JSON.parse(match[1] ?? '')).toEqual({
