@@ -1,8 +1,9 @@
 /**
  * The cluster that scripts of etcd's API talk to.
  *
- * What they expect was recorded from an etcd 3.4.23 of three nodes. With `ETCD_PORTS=2379,2389,2399` they talk to a real etcd at these ports of
- * this machine, and delete all its keys; with `-u` too they write down what it answers.
+ * What they expect was recorded from an etcd 3.5.16 of three nodes, with `etcdctl` 3.4. With `ETCD_PORTS=2379,2389,2399` they talk to a real
+ * etcd at these ports of this machine, and delete all its keys; with `-u` too they write down what it answers. Give each test file a
+ * new etcd: after the calls, the members of an etcd 3.5.16 no longer agree on their revision.
  */
 import { afterAll, beforeAll } from 'vitest';
 import { Cluster, type ClusterHandle } from '../../../src/index.ts';

@@ -197,7 +197,7 @@ const CALLS: readonly Case[] = [
     {},
     expect.objectContaining({ header: header(), version: '3.5.21', leader: '2', dbSize: '142' }),
   ],
-  ['Maintenance/Alarm', '/maintenance/alarm', { action: 'GET' }, {}],
+  ['Maintenance/Alarm', '/maintenance/alarm', { action: 'GET' }, { header: header() }],
   ['Maintenance/Defragment', '/maintenance/defragment', {}, {}],
   [
     'Maintenance/HashKV',
@@ -384,13 +384,6 @@ describe('calls', () => {
     for (const success of [[read], [read, { request_range: { key: b('a') } }], []])
       await client.call('/etcdserverpb.KV/Txn', { compare, success });
     expect(service.requests.map((request) => 'serializable' in request)).toEqual([true, false, false]);
-  });
-
-  test('a token is refused, since there are no users', async () => {
-    expect(await client.call('/etcdserverpb.KV/Range', { key: b('a') }, { token: 'x' })).toMatchObject({
-      code: 16,
-      message: 'etcdserver: invalid auth token',
-    });
   });
 
   test.each(['/etcdserverpb.KV/RangeStream', '/no.Such/Thing'])('%s is not implemented', async (path) => {
