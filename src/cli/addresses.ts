@@ -1,4 +1,4 @@
-/** Addresses on the command line: parses them, checks what others can reach, and assigns ids to the nodes. */
+/** Addresses on the command line: parses them, refuses unprotected public ports, and assigns ids to the nodes. */
 import { lookup } from 'node:dns/promises';
 import { codeOf } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
@@ -12,7 +12,8 @@ const RESOLVE_EVERY_MS = 500;
 
 /** The client ports of a cluster in one process. */
 export const CLIENT_PORT_OPTION: Options = {
-  '--client-port PORT': 'Port of the first node; the others follow (default 9001; 0: any that are free)',
+  '--client-port PORT':
+    'Client port of the first node; the others use the next ports (default 9001; 0: any free ports)',
 };
 
 /** The value of {@link CLIENT_PORT_OPTION}. */
@@ -20,10 +21,10 @@ export function clientPortOf(args: Args): number {
   return args.integer('client-port', { min: 0, max: 65_535 }, 9001);
 }
 
-/** Limits the clients behind one address. */
+/** Limits the connections from one remote address. */
 export const CONNECTIONS_OPTION: Options = {
   '--connections-per-address N':
-    'Connections that a node accepts from one other machine, which may be a proxy for many clients (default 256)',
+    'Limit of connections to a node from one remote address; raise it behind a proxy (default 256)',
 };
 
 /** The value of {@link CONNECTIONS_OPTION}. */
@@ -33,10 +34,10 @@ export function connectionsOf(args: Args): { readonly connectionsPerAddress?: nu
   });
 }
 
-/** A port for probes without certificates, named like etcd's option. */
+/** A port without TLS for health checks and metrics. The option has the same name in etcd. */
 export const PROBES_OPTION: Options = {
   '--listen-metrics-urls URL':
-    'Also serve /readyz, /livez, /health and /metrics, and nothing else, at http://HOST:PORT without certificates; PORT alone means 127.0.0.1; several nodes use the ports from there on (default: only at the client port)',
+    'An extra http://HOST:PORT, without TLS, that serves only /readyz, /livez, /health and /metrics. PORT alone means 127.0.0.1:PORT. Several nodes use consecutive ports (default: only the client port serves these paths)',
 };
 
 /** The value of {@link PROBES_OPTION}. */
@@ -54,14 +55,11 @@ export function probesOf(args: Args): { readonly probes?: string } {
 /** Parses `4` or `n4`. @param what the command, for the message */
 export function nodeId(text: string, what: string): number {
   if (text === '')
-    throw new UsageError(`"${what}" needs ID`, 'The number of a node, as "oxide-kv member list" shows it');
+    throw new UsageError(`"${what}" needs ID`, 'The id of a node, as "oxide-kv member list" shows it');
   const digits = /^n?([1-9]\d{0,9})$/.exec(text)?.[1];
   const id = Number(digits);
   if (digits !== undefined && id <= LIMITS.nodeIdMax) return id;
-  throw new UsageError(
-    `"${text}" is not the number of a node`,
-    'Numbers begin with 1, as "oxide-kv member list" shows them',
-  );
+  throw new UsageError(`"${text}" is not a node id`, 'Ids start at 1; "oxide-kv member list" shows them');
 }
 
 export interface Member {
@@ -85,7 +83,7 @@ export function parsePlace(text: string | undefined, otherwise: Address, what: s
   throw new UsageError(`${what} is "${text}", expected HOST or HOST:PORT with a port from 1 to 65535`);
 }
 
-/** Parses `HOST`, whose port is another option. */
+/** Parses a `HOST` without a port. */
 export function parseHost(text: string, what: string): string {
   const address = hostAt(text, 1);
   if (address !== undefined) return address.host;
@@ -115,20 +113,21 @@ export function checkListen(
   );
 }
 
-/** Waits until a host name can be resolved, as that of a container that has just started. @returns false when stopped */
+/** Waits until a host name resolves, which takes a moment in a new container. @returns false when stopped */
 export async function isKnownInTime(host: string, err: CliOutput, stopped: Promise<void>): Promise<boolean> {
   for (let attempt = 0; ; attempt++) {
     const code = await lookup(host).then(() => undefined, codeOf);
     // The node reports any other error when it starts to listen.
     if (code !== 'ENOTFOUND' && code !== 'EAI_AGAIN') return true;
-    if (attempt === 0) err.line(`Waiting until the name "${host}" can be resolved; 0.0.0.0 needs no name`);
+    if (attempt === 0)
+      err.line(`Waiting until the name "${host}" can be resolved; to avoid the wait, listen on 0.0.0.0`);
     const pause = new Promise<boolean>((done) => void setTimeout(done, RESOLVE_EVERY_MS, true));
     if (!(await Promise.race([pause, stopped.then(() => false)]))) return false;
   }
 }
 
 /**
- * Assigns ids to all nodes. There are three ways, one of which must be used on every node of the cluster:
+ * Assigns ids to all nodes. There are three ways, and all nodes of the cluster must use the same one:
  * - without ids: 1, 2, 3… in the order of all addresses, including this one, by host and then by port as a number;
  * - with `ownId`: the peers get the other ids from 1 up, in the same order;
  * - with every peer as `ID=HOST:PORT`: as given. The own id is `ownId`, or in the list.
@@ -148,7 +147,7 @@ export function assignIds(
     // All addresses together identify the cluster: the peers would refuse a node with other ones.
     throw new UsageError(
       `Address ${ownText} does not distinguish this node from its peers`,
-      'Give the address that the peers use, and --listen for where this node listens',
+      'Set --addr to the address that the peers use, and --listen to the address to listen on',
     );
   }
   const explicitCount = named.filter((peer) => peer.id !== undefined).length;
@@ -170,8 +169,9 @@ export function assignIds(
 }
 
 /**
- * Assigns the ids for `--join`. A founder that returns has the options of its first start, and gets the ids of {@link assignIds}: its
- * address is among the peers, or it has no `--id`, or one of theirs. An additional node has a new id, and the peers are numbered without it.
+ * Assigns the ids for `--join`. A founder that rejoins has the options of its first start, and gets the ids of {@link assignIds}.
+ * A node counts as a founder if its address is among the peers; or if the peers have no ids, and its `--id` is missing or at most
+ * their number. Any other node has a new id, and the peers are numbered without it.
  */
 export function assignJoinIds(
   own: string,
@@ -186,7 +186,7 @@ export function assignJoinIds(
   const isCounted = !hasIds && (ownId ?? 1) <= Math.max(1, listed.length);
   if (isListed || isCounted) return { ...assignIds(own, peers, ownId), wasFounder: true };
   if (listed.length === 0)
-    throw new UsageError('Option --join needs --peers', 'Name nodes of the cluster that is to be joined');
+    throw new UsageError('Option --join needs --peers', 'List nodes of the cluster to join');
   const named = distinct(listed);
   if (hasIds || ownId === undefined) return explicitIds(ownText, named, ownId);
   return { self: { id: ownId, addr: ownText }, peers: numbered(named, ownId) };

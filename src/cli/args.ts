@@ -6,8 +6,9 @@ import { given } from '../lib/options.ts';
 import { UsageError } from './failure.ts';
 
 /**
- * Options in the form of the help, each with a sentence without its period: `{ '-e, --endpoint HOST:PORT': 'A node to connect to' }`. An
- * option without a value is a switch. With `…` after the value, it takes all words up to the next option, as `--peers A B`.
+ * Maps each option, as the help shows it, to its description, without a final period:
+ * `{ '-e, --endpoint HOST:PORT': 'A node to connect to' }`. An option without a value is a switch. With `…` after the value, it
+ * takes all words up to the next option, as in `--peers A B`.
  */
 export type Options = Readonly<Record<string, string>>;
 

@@ -40,7 +40,7 @@ export function describeTotals(
   if (totals.failures.length === 0) lines.push('  every invariant held');
   else
     lines.push(
-      `  ${totals.failures.length} seeds found something: ${totals.failures
+      `  ${totals.failures.length} seeds found a violation: ${totals.failures
         .map(({ seed }) => seed)
         .slice(0, NAMES_MAX)
         .join(' ')}`,
@@ -67,8 +67,7 @@ export function describeFailure(
     `  ${message}`,
     `  at ${(atMs / 1000).toFixed(3)} s, event ${event}`,
   ];
-  const of =
-    shrunk === undefined ? '' : `, of ${failure.script.length} before ${shrunk.runs} attempts to shorten it`;
+  const of = shrunk === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrunk.runs} runs`;
   lines.push(`Script (${script.length} disturbances${of}):`);
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
   const options = [

@@ -10,7 +10,7 @@ import { UsageError } from './failure.ts';
 
 /** For client commands. */
 export const CLIENT_TLS_OPTIONS: Options = {
-  '--ca FILE': 'Use TLS, and trust nodes whose certificate this authority has signed (default $OXIDE_KV_CA)',
+  '--ca FILE': 'Use TLS, and verify the nodes with this CA certificate (default $OXIDE_KV_CA)',
   '--cert FILE': 'The certificate of this client, if the nodes require one (default $OXIDE_KV_CERT)',
   '--key FILE': 'Its private key (default $OXIDE_KV_KEY)',
 };
@@ -26,9 +26,9 @@ export function clientTlsOf(args: Args, env: NodeJS.ProcessEnv): Certificates {
 
 /** For commands that open client ports. */
 export const SERVER_TLS_OPTIONS: Options = {
-  '--cert FILE': 'Accept clients with TLS only, with this certificate',
+  '--cert FILE': 'Require TLS from clients, and use this server certificate',
   '--key FILE': 'Its private key',
-  '--client-ca FILE': 'Serve only clients with a certificate that this authority has signed',
+  '--client-ca FILE': 'Require client certificates signed by this CA',
 };
 
 /** The files of {@link SERVER_TLS_OPTIONS}. */
@@ -45,7 +45,7 @@ export function warnOfExpiry(tls: Certificates | undefined, err: CliOutput): voi
   if (problem !== undefined) err.line(`Warning: ${problem}`);
 }
 
-/** The TLS options that a client command needs, with its name for `--ca`; empty for plain text. */
+/** The TLS options for a suggested client command; empty without TLS. @param ca that client's name for the CA option */
 export function tlsWords(args: Args, ca: '--ca' | '--cacert'): string {
   if (!args.has('cert')) return '';
   return args.has('client-ca') ? ` ${ca} CA --cert CERT --key KEY` : ` ${ca} CA`;

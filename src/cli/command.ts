@@ -33,13 +33,13 @@ export interface CliCommand extends Syntax {
   run(args: Args, context: Context): Promise<number>;
 }
 
-/** For client commands: where they connect, and how they print. */
+/** The connection and output options of client commands. */
 export const CLIENT_OPTIONS: Options = {
   '-e, --endpoint HOST:PORT':
-    'A node to connect to; repeat it or use commas, and + between the nodes of several clusters; etcd://HOST:PORT is a real etcd (default $OXIDE_KV_ENDPOINT or 127.0.0.1:9001)',
+    'A node to connect to. For several nodes, repeat the option or use commas; + separates the clusters of a sharded store. etcd://HOST:PORT connects to a real etcd (default $OXIDE_KV_ENDPOINT or 127.0.0.1:9001)',
   '--timeout MS': 'Give up after this many milliseconds (default 10000)',
   ...CLIENT_TLS_OPTIONS,
-  '--user NAME:PASSWORD': 'A user of an etcd that has users (default $OXIDE_KV_USER)',
+  '--user NAME:PASSWORD': 'Credentials for an etcd with authentication (default $OXIDE_KV_USER)',
   '--json': 'Print JSON, errors included',
 };
 

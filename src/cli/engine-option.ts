@@ -1,4 +1,4 @@
-/** Options for the data of nodes, shared by all commands that start some. */
+/** Storage options, shared by all commands that start nodes. */
 import { given } from '../lib/options.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
@@ -10,13 +10,13 @@ const CLUSTER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 /** `--engine`. */
 export const ENGINE_OPTION: Options = {
   '--engine ENGINE':
-    'memory (data in memory, readable snapshots) or lsm (a log-structured merge tree on disk), the same on all nodes; default: that of the data directory, memory for a new one',
+    'memory (data in memory, readable snapshots) or lsm (a log-structured merge tree on disk); must be the same on all nodes (default: the engine of the existing data, otherwise memory)',
 };
 
 /** `--history-revisions`. */
 export const HISTORY_OPTION: Options = {
   '--history-revisions N':
-    'Old revisions that can still be read and watched, unless they are too large (default 100000)',
+    'Number of old revisions to keep for reads and watches; fewer if they take too much space (default 100000)',
 };
 
 /** The value of `--engine`. Throws a {@link UsageError}. */

@@ -28,7 +28,8 @@ function lineOf(event: ClusterEvent, startedMs: number): string {
 /** Options for output that programs read. */
 export const JSON_OPTIONS: Options = {
   '--json': 'Print one JSON line when ready; events go to standard error',
-  '--events': 'With --json, print every event as a JSON line, too; those of "level" 1 matter most',
+  '--events':
+    'With --json, also print every event as a JSON line; "level" 1 marks role changes, new terms and crashes',
 };
 
 /** Prints one JSON line for each event, for `--events`. */
@@ -39,7 +40,7 @@ export function printJsonEvents(source: Source, out: CliOutput): void {
 /**
  * Logs elections, crashes and their reasons; on standard error if standard output is for JSON.
  *
- * @param startedMs the time of day at the start of the cluster's clock
+ * @param startedMs the wall-clock time at which the cluster's clock was 0
  * @returns a function that stops it
  */
 export function printEvents(source: Source, startedMs: number, args: Args, context: Context): () => void {

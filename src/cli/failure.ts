@@ -93,7 +93,7 @@ export function startFailure(error: unknown): unknown {
   return new CommandError('start_failed', error.message, { cause: error });
 }
 
-/** Waits for a start. Throws its {@link startFailure}. */
+/** Waits until a cluster or node has started. Converts an error with {@link startFailure}. */
 export async function orStartFailure<T>(starting: Promise<T>): Promise<T> {
   try {
     return await starting;

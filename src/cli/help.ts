@@ -34,19 +34,19 @@ export function programHelp(
     '',
     'Options:',
     ...columns([
-      ['-h, --help', 'Show this help; oxide-kv help COMMAND shows that of a command'],
+      ['-h, --help', 'Show this help; for one command: oxide-kv help COMMAND'],
       ['    --version', 'Print the version'],
     ]),
     '',
     'Examples:',
     '  # Watch five nodes, break them, and see how Raft recovers',
     '  oxide-kv demo',
-    '  # A cluster for programs, then a write and a read from another terminal',
+    '  # Start a cluster, then write and read from another terminal',
     '  oxide-kv serve',
     '  oxide-kv set greeting hello',
     '  oxide-kv get greeting',
     '',
-    'Exit codes: 0 done, 1 not found or refused, 64 wrong usage, 69 no store answers, 70 internal error,',
+    'Exit codes: 0 done, 1 not found or refused, 64 wrong usage, 69 store unavailable, 70 internal error,',
     '  75 the outcome of a write is unknown, 130 interrupted',
   ];
   return `${lines.join('\n')}\n`;

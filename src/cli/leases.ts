@@ -1,4 +1,4 @@
-/** Reads the remaining time of leases from a running cluster, for copies of its keys. */
+/** Reads the remaining time of leases from a running cluster, for exports, backups and scans. */
 import type { StoreScan } from '../client/scan.ts';
 import { refusal } from '../net/refusal.ts';
 import type { PortableLease } from '../data-tools/portable.ts';
@@ -6,7 +6,7 @@ import type { PortableLease } from '../data-tools/portable.ts';
 /** Every key with a time to live has a lease of its own: there may be 100,000. */
 const LEASES_AT_ONCE = 1000;
 
-/** The leases of `rows`, by id. One that has expired meanwhile gets a millisecond, so that copies of its keys expire, too. */
+/** The leases of `rows`, by id. A lease that has expired meanwhile gets 1 ms, so that the copies of its keys expire, too. */
 export async function leasesOf(
   rows: readonly { readonly lease: bigint }[],
   store: StoreScan['store'],

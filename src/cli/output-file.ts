@@ -1,4 +1,4 @@
-/** The output file of a command. It gets its name only once it is complete. Pipes and devices are written directly. */
+/** The output file of a command. It has a temporary name until it is complete. Pipes and devices are written directly. */
 import {
   type Stats,
   accessSync,
@@ -81,7 +81,7 @@ export function unfinished(path: string): () => void {
 
 function standardOutput({ out, err }: Context): OutputFile {
   const check = (): void => {
-    const why = out.isClosed ? 'its reader has gone' : out.failure && messageOf(out.failure);
+    const why = out.isClosed ? 'the reader has closed the pipe' : out.failure && messageOf(out.failure);
     if (why !== undefined)
       throw new CommandError('storage_failed', `Cannot write to standard output: ${why}`);
   };

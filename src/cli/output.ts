@@ -5,7 +5,7 @@ import { replaceUnsafe, sanitize } from '../lib/text.ts';
 
 const READER_GONE: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
 
-/** The used part of a stream, such as `process.stdout`. */
+/** The methods that this file needs of a stream such as `process.stdout`. */
 export interface Sink {
   readonly isTTY?: boolean;
   write(chunk: string | Uint8Array, done?: (error?: Error | null) => void): boolean;
@@ -13,7 +13,7 @@ export interface Sink {
   once(event: 'drain', listener: () => void): unknown;
 }
 
-/** A file, or a device that is no terminal. Node's own stream drops the rest of a chunk after a partial write to a full disk. */
+/** Writes to a file or a non-terminal device. Node's own stream drops the rest of a chunk after a partial write (disk full). */
 export class FileSink implements Sink {
   readonly #descriptor: number;
   #onError: (error: Error) => void = () => {};
@@ -79,7 +79,7 @@ export class CliOutput {
     });
   }
 
-  /** The first error after which output is missing, as on a full disk. A closed pipe is no failure. */
+  /** The first error that lost output, such as a full disk. A closed pipe does not count. */
   get failure(): Error | undefined {
     return this.#failure;
   }

@@ -16,7 +16,7 @@ export interface Saved {
   readonly revision: number;
 }
 
-/** The format of a command. */
+/** What a command saves, and how it formats the file and its report. */
 export interface Saving {
   readonly path: string;
   /** In latin-1. */

@@ -10,13 +10,14 @@ export const SCREEN_OPTIONS: Options = {
   '--plain': 'Print one line for each event instead of the terminal UI',
   '--json': 'Print one JSON object for each event; implies --plain',
   '--ascii': 'Draw with ASCII characters only',
-  '--theme THEME': "dark, light, contrast or none (default: the terminal's own colours; NO_COLOR is none)",
+  '--theme THEME':
+    "dark, light, contrast or none (default: the terminal's own colours; NO_COLOR selects none)",
   '--large': 'Show the nodes as large digits, for a projector (key v)',
   '--screen-reader': 'Print events as sentences, and read typed commands (also INK_SCREEN_READER=true)',
-  '--web': 'Show the cluster in browsers too, as a picture; there, each can also have a cluster of its own',
+  '--web': 'Also show the cluster in browsers; each browser can run a cluster of its own, too',
   '--web-host HOST': 'Address for browsers (default 127.0.0.1); implies --web',
   '--web-port PORT': 'Port for browsers (default 9080, or the next free one); implies --web',
-  '--web-name NAME': 'Another host name that browsers use, as behind a proxy; implies --web',
+  '--web-name NAME': 'An extra host name that browsers may use, such as that of a proxy; implies --web',
 };
 
 const WEB_NAMES: readonly string[] = ['web', 'web-host', 'web-port', 'web-name'];

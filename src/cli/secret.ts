@@ -11,7 +11,7 @@ const SECRET_BYTES_MAX = 65_536;
 
 /** For nodes with peers. */
 export const SECRET_OPTION: Options = {
-  '--secret FILE': `A file of at least ${SECRET_BYTES_MIN} random bytes, the same for all nodes: they encrypt their traffic, and accept no other peers`,
+  '--secret FILE': `A file of at least ${SECRET_BYTES_MIN} random bytes, the same on all nodes. They use it to encrypt their traffic, and reject peers without it`,
 };
 
 /** The content of the file of {@link SECRET_OPTION}; undefined without it. */

@@ -21,7 +21,7 @@ import { bytesText, counted } from './units.ts';
 
 const NODES_DEFAULT = 3;
 const HAD_USERS =
-  'Warning: that etcd checked users and roles, and this store has none. "--client-ca" admits only clients with a certificate';
+  'Warning: the backup is from an etcd with authentication, but this store has no users or roles. To require client certificates, use --client-ca';
 /** The length of a slice of work, between which signals are handled. */
 const SLICE_MS = 50;
 /** The tolerated difference between the clocks of two machines. */
@@ -67,7 +67,7 @@ export async function save(args: Args, context: Context): Promise<number> {
 export async function restore(args: Args, context: Context): Promise<number> {
   const data = args.text('data');
   if (data === undefined)
-    throw new UsageError('"snapshot restore" needs --data DIR', 'The directory to create');
+    throw new UsageError('"snapshot restore" needs --data DIR', 'DIR is the directory to create');
   const directory = linkTarget(resolve(data));
   const nodes = args.integer('nodes', { min: 1, max: 9 }, NODES_DEFAULT);
   const { engine = 'memory' } = engineOf(args);
@@ -156,7 +156,7 @@ function report(
   const kept = engine === 'memory' ? '' : ` --engine ${engine}`;
   const first = `--data ${shellWord(`${directory}/node-1`)} --id 1 --cluster ${cluster}${kept}`;
   out.line(
-    `Or each node on its own machine, the first with: oxide-kv node ${first} --addr HOST:PORT --peers ${peers}`,
+    `Or start each node on its own machine, the first with: oxide-kv node ${first} --addr HOST:PORT --peers ${peers}`,
   );
 }
 

@@ -1,4 +1,4 @@
-/** Stores the solved levels of the terminal: one line in the user's configuration directory, in the form of the page's address. */
+/** Stores the levels solved in the terminal: one line in the user's configuration directory, encoded as in the page's URL. */
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { isAbsolute, join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Connects client commands to the store: endpoints, timeout, and errors without a connection. */
+/** Connects client commands to the store: endpoints, timeout, and connection errors. */
 import type { ConnectOptions, RemoteCluster, RemoteShards } from '../client/connect.ts';
 import { assert } from '../lib/assert.ts';
 import { type ErrorCode, OxideError, messageOf } from '../lib/errors.ts';
@@ -14,7 +14,7 @@ import { reportWait } from './waiting.ts';
 /** The default endpoint: the first node of `oxide-kv serve`. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
 
-/** The timeout of a node's answer when a command reports the reason of its wait. */
+/** The timeout of the readiness check that finds out why a command waits. */
 const LOOK_MS_MAX = 900;
 
 /** The exit codes of errors that say nothing about the keys. Scripts must be able to distinguish them from "not found". */
@@ -47,7 +47,7 @@ export function clustersOf(args: Args, env: Context['env']): readonly (readonly 
 export function clusterOf(args: Args, env: Context['env']): readonly string[] {
   const [cluster = [], ...others] = clustersOf(args, env);
   if (others.length === 0) return cluster;
-  const hint = `Name it, as with -e ${cluster.join(',')}`;
+  const hint = `Choose one, for example with -e ${cluster.join(',')}`;
   throw new UsageError(`This command needs a single cluster, but there are ${others.length + 1}`, hint);
 }
 
@@ -65,13 +65,15 @@ export function connectOptionsOf(
   return { timeoutMs, ...clientTlsOf(args, env), ...loginOf(args, env) };
 }
 
-/** The user of an etcd. */
+/** The credentials for an etcd. */
 function loginOf(args: Args, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {
   const text = args.text('user') ?? env['OXIDE_KV_USER'] ?? '';
   if (text === '') return {};
   const [, user = '', password] = /^([^:]*):(.*)$/s.exec(text) ?? [];
   if (password !== undefined) return { user, password };
-  throw new UsageError(`${args.has('user') ? 'Option --user' : 'OXIDE_KV_USER'} is no NAME:PASSWORD`);
+  throw new UsageError(
+    `${args.has('user') ? 'Option --user' : 'OXIDE_KV_USER'} is not of the form NAME:PASSWORD`,
+  );
 }
 
 /** Runs `use` with a client of the command's clusters, and closes it. */
@@ -98,7 +100,7 @@ export async function withStore<T>(
     // A cluster without a majority does not answer before the timeout: `status` shows more.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
     const where = args.has('endpoint') ? ` -e ${endpoints}` : '';
-    const message = `${explain(error).message}. What the nodes know: \`oxide-kv status${where}\``;
+    const message = `${explain(error).message}. For the state of the nodes, run \`oxide-kv status${where}\``;
     throw new CommandError(error.code, message, { cause: error, exitCode });
   } finally {
     stopWaiting();

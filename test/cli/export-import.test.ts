@@ -257,7 +257,9 @@ describe('oxide-kv export and import', () => {
       const context = fakeContext({ env: { OXIDE_KV_ENDPOINT: endpoint } });
       context.outSink.breakPipe();
       expect(await run(words, context)).toBe(1);
-      expect(context.errSink.text).toBe('oxide-kv: Cannot write to standard output: its reader has gone\n');
+      expect(context.errSink.text).toBe(
+        'oxide-kv: Cannot write to standard output: the reader has closed the pipe\n',
+      );
     },
   );
 

@@ -118,8 +118,8 @@ describe('run()', () => {
     ['demo --nodes 0', /--nodes is "0"/],
     ['demo --clock slow', /--clock is "slow", expected virtual or real/],
     ['demo --theme blue', /--theme is "blue", expected terminal, dark, light, contrast, none/],
-    ['demo --screen-reader --web', /With --screen-reader there is no screen/],
-    ['demo --web --plain', /Browsers get a picture, not lines/],
+    ['demo --screen-reader --web', /Option --screen-reader cannot be combined/],
+    ['demo --web --plain', /Option --web cannot be combined with line output/],
     ['demo --web --web-host a:80', /--web-host is "a:80", expected a name or an address without a port/],
     ['node', /needs --addr HOST:PORT/],
     ['node --addr 10.0.0.1:8001', /Refused to listen on 10.0.0.1/],
@@ -362,7 +362,7 @@ describe('node: readPlan()', () => {
     expect(read()).toMatchObject({ leaseReads: false, sleepAfterMs: 0, priority: 10 });
     expect(read('--lease-reads', '--priority', '3')).toMatchObject({ leaseReads: true, priority: 3 });
     expect(read('--sleep-after-ms', '5000')).toMatchObject({ sleepAfterMs: 5000 });
-    expect(() => read('--sleep-after-ms', '5000', '--lease-reads')).toThrow('A lease needs heartbeats');
+    expect(() => read('--sleep-after-ms', '5000', '--lease-reads')).toThrow('Lease reads need heartbeats');
     expect(() => read('--priority', '11')).toThrow('Option --priority is "11"');
   });
 });

@@ -140,7 +140,7 @@ describe('while a cluster is down', () => {
     const ended = await Promise.all(KEYS.map((key) => cli(['get', key])));
     const away = KEYS.filter((_, i) => ended[i]?.code !== 0);
     expect(away).toHaveLength(3);
-    const err = `oxide-kv: Cannot reach ${b}: connection refused. What the nodes know: \`oxide-kv status\`\n`;
+    const err = `oxide-kv: Cannot reach ${b}: connection refused. For the state of the nodes, run \`oxide-kv status\`\n`;
     expect(ended.filter(({ code }) => code !== 0)).toEqual(away.map(() => ({ code: 69, out: '', err })));
 
     const client = await connect(`${b}+${a}`, { wait: false });

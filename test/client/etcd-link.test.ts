@@ -117,7 +117,7 @@ test('commands take its address and a user', async () => {
   expect(await runHere(get, { env })).toMatchObject({ code: 0, out: 'first' });
   expect(etcd.asked[0]?.request).toEqual({ name: 'ann', password: 'sec:ret' });
   const { err } = await runHere([...get, '--user', 'ann'], { env: {} });
-  expect(err).toContain('Option --user is no NAME:PASSWORD');
+  expect(err).toContain('Option --user is not of the form NAME:PASSWORD');
   const status = await runHere(['status', '-e', etcd.endpoint, '--json'], { env: {} });
   expect(JSON.parse(status.out)).toMatchObject({
     leader: 1,

@@ -15,7 +15,7 @@ export const command: CliCommand = {
   ],
   options: {
     '--absent': 'Set KEY only if it does not exist: cas KEY VALUE --absent',
-    '--ttl TIME': 'The key expires after this time, as 30s or 5m; without it, a key keeps its time to live',
+    '--ttl TIME': 'The key expires after this time, such as 30s or 5m (default: it keeps its time to live)',
     ...CLIENT_OPTIONS,
     ...DATA_OPTIONS,
   },

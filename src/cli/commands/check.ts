@@ -29,11 +29,11 @@ export const command: CliCommand = {
   positionals: ['HISTORY'],
   description: [
     'Checks whether a history is linearizable: whether every operation can have taken effect at one moment between its start and its end. HISTORY is a file of JSON lines, or "-" for standard input.',
-    'One operation a line: {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}. The op is get, set, delete, cas (with "expected" and "swapped") or txn (with a list "ops" of the others, at one moment); null is the value of an absent key; "existed" of a delete may be left out. Times are nanoseconds as strings. The outcome is ok, fail (certainly without effect) or unknown (at any time after its start, or never).',
+    'Each line is one operation: {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}. The op is get, set, delete, cas (with "expected" and "swapped") or txn (with "ops", a list of such operations that take effect atomically). An absent key has the value null. A delete may have "existed". Times are nanoseconds as strings. The outcome is ok, fail (certainly without effect) or unknown (it may take effect at any time after its start, or never).',
     'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget.',
   ],
   options: {
-    '--budget-ms N': `Time limit, after which the result is undecided (default ${STEPS_MAX.toLocaleString('en')} steps, some seconds)`,
+    '--budget-ms N': `Time limit, after which the result is undecided (default: a limit of ${STEPS_MAX.toLocaleString('en')} steps, which take a few seconds)`,
     '--json': 'Print one JSON document',
   },
   examples: {

@@ -24,18 +24,18 @@ export const command: CliCommand = {
   name: 'demo',
   positionals: [],
   description: [
-    'Runs a cluster of real nodes, each a thread with its own disk directory, and shows it in a terminal UI: crash, freeze, cut off, partition and repair nodes, add, remove and replace them, write keys, and watch what Raft does and why. A new cluster of five begins with a client at work, whose writes you try to lose; T explains it, in a tour of ten minutes, and Esc leads to free play. With --seed or --data it begins with the tour. Press ? for the keys and q to quit.',
+    'Runs a cluster of real nodes, each a thread with its own disk directory, and shows it in a terminal UI: crash, freeze, cut off, partition and repair nodes, add, remove and replace them, write keys, and watch what Raft does and why. A new cluster of five nodes starts with a client that keeps writing: try to make the cluster lose a write. Press T for a ten-minute tour, or Esc for free play. With --seed or a new --data directory, the demo starts with the tour. Press ? for the keys and q to quit.',
     'Every node has a port for clients too (9001 and up), so that "oxide-kv set", "get" and "nc" work from another terminal. The data is temporary unless --data DIR is given.',
-    'Space starts and stops time, and [ and ] set its speed. It can go on by one turn of a node (.) or to the next event that matters (>). Two keys look back (, and <); what you do there changes the run from that moment on, and u undoes your last act. The same seed and keys give the same run. While time is stopped, other programs get the error "paused". With --clock real the nodes run in real time, as those of "oxide-kv serve" do.',
-    'With --web browsers show the cluster as a picture, for a projector or a class: the address is at the bottom of the screen. They only watch; at /own behind that address each one gets a cluster of its own, and the screen shows the progress of all people. Only this machine can open it, unless --web-host says otherwise: 0.0.0.0 is for everybody in the room. It works without a terminal.',
-    'With --script the commands that can be typed after ":" come from a file, one on each line, such as "crash n1", "write color red", "run until leader" and "expect color = red on n2". They run in virtual time at full speed, and are printed with their events. A write needs time: it ends while later lines let time run. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
+    'Space starts and stops time, and [ and ] set its speed. Press "." to advance by one turn of a node, and ">" to advance to the next important event; "," and "<" go back in the same steps. If you act in the past, the run changes from that moment on. Press u to undo your last act. The same seed and key presses give the same run. While time is stopped, other programs get the error "paused". With --clock real the nodes run in real time, as those of "oxide-kv serve" do.',
+    'With --web, browsers show the cluster as a picture, for a projector or a class: the address is at the bottom of the screen. That page is read-only. Under the path /own, each browser gets a cluster of its own, and your screen shows the progress of all participants. By default only this machine can connect; --web-host 0.0.0.0 opens the page to the network. --web also works without a terminal.',
+    'With --script the commands that can be typed after ":" come from a file, one on each line, such as "crash n1", "write color red", "run until leader" and "expect color = red on n2". They run in virtual time at full speed, and are printed with their events. A write completes only when later lines advance time. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
     'Without a terminal, or with --plain, each event is one line; Ctrl-C ends it.',
   ],
   options: {
     '-n, --nodes N': 'Number of nodes of a new cluster, 1 to 9 (default 5)',
     '-d, --data DIR': 'Keep the data in DIR (default: temporary)',
     ...ENGINE_OPTION,
-    '--seed N': `Seed of all random numbers: the same seed and keys give the same run (default ${SEED}; random in real time)`,
+    '--seed N': `Seed of all random numbers: the same seed and key presses give the same run (default ${SEED}; random in real time)`,
     ...CLIENT_PORT_OPTION,
     '--tour N': `Begin with page N of the tour, 1 to ${PAGES.length}`,
     '--level NAME':
@@ -48,12 +48,12 @@ export const command: CliCommand = {
     'oxide-kv demo': 'Five nodes in the terminal',
     'oxide-kv demo --tour 9': 'Go on with the tour where you stopped',
     'oxide-kv demo --level two-kings': 'Play a level',
-    'oxide-kv demo --nodes 3 --seed 7': 'Three nodes with chosen election timeouts',
-    'oxide-kv demo --clock real': 'The same nodes in real time',
+    'oxide-kv demo --nodes 3 --seed 7': 'Three nodes, with another seed for the election timeouts',
+    'oxide-kv demo --clock real': 'Run in real time',
     'oxide-kv demo --web --web-host 0.0.0.0': 'A class watches in its browsers',
     'oxide-kv demo --script lesson.txt': 'Run commands and expectations, for a test',
-    'oxide-kv demo --plain': 'The same as lines, for a log',
-    'oxide-kv demo --screen-reader': 'Sentences, and commands to type',
+    'oxide-kv demo --plain': 'Print events as lines, for a log',
+    'oxide-kv demo --screen-reader': 'For a screen reader: events as sentences, and typed commands',
   },
   async run(args, context) {
     const found = await nodesIn(args.text('data'));
@@ -68,7 +68,7 @@ export const command: CliCommand = {
     const canLearn = isVirtualTime && found === undefined;
     if ((asked !== undefined || level !== undefined) && !canLearn)
       throw new UsageError(
-        'Tour and levels need virtual time and no earlier data',
+        'The tour and the levels need virtual time and a new cluster',
         'Leave out --clock and --data',
       );
     // With a screen reader the demo begins with the tour: in the opening, time would run ahead of the speech.

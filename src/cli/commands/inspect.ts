@@ -22,15 +22,15 @@ export const command: CliCommand = {
   name: 'inspect',
   positionals: ['DIR'],
   description: [
-    'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of a node, or that of `serve` with all its nodes. Nothing is written or locked, so a running node is not disturbed; then the data that are durable at the moment are shown.',
-    'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Each damage is reported with its file and offset.',
+    'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
+    'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Damage is reported with its file and offset.',
     'If the log is damaged, --keys prints the state before the damage, and the exit code is 1.',
-    'Exit codes: 0 sound, 1 damaged or of a later format, 2 not a data directory.',
+    'Exit codes: 0 sound, 1 damaged or in a newer format, 2 not a data directory.',
   ],
   options: {
     '--verify': 'Read every byte',
     '--keys PREFIX':
-      'Print the keys that begin with PREFIX instead, with their newest values, as JSON lines; of one node',
+      'Print the keys that begin with PREFIX instead, with their newest values, as JSON lines; DIR must belong to one node',
     '--json': 'Print one JSON document',
   },
   examples: {
@@ -65,10 +65,13 @@ export const command: CliCommand = {
 function printKeys(paths: readonly string[], args: Args, { out, err }: Context): number {
   const [path, ...others] = paths;
   if (path === undefined || others.length > 0)
-    throw new UsageError('Option --keys reads one node', 'Name its directory, as oxide-kv-data/node-1');
+    throw new UsageError('Option --keys reads one node', 'Name its directory, such as oxide-kv-data/node-1');
   const { identity } = read(path, args, undefined);
   if (identity === undefined || identity.witness)
-    throw new CommandError('bad_request', `Cannot read keys of "${path}": it has no readable ones`);
+    throw new CommandError(
+      'bad_request',
+      `Cannot read keys of "${path}": it belongs to a witness, or its node.json cannot be read`,
+    );
   const prefix = latin1(readKey(args.text('keys') ?? '', args));
   const stored = openRows({ path, engine: identity.engine, prefix });
   try {

@@ -16,8 +16,8 @@ export const command: CliCommand = {
   positionals: ['[check|link]', '[FILE]'],
   description: [
     'FILE: plays a level that you have written, in the terminal UI of "oxide-kv demo". A level is a text of some twenty lines: src/lessons/README.md shows one, and explains it.',
-    'link FILE: prints a link that contains the level, for oxide-kv.html. For a class, append the part from "#" on to the address of /own.',
-    'check FILE: tests a level by playing it. Its solution must solve it, and need each of its acts; the same acts must have no effect if all rules are on; and common first tries must not solve it. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level, with the invalid line. FILE "-" is standard input.',
+    'link FILE: prints a link that contains the level, for oxide-kv.html. For a class, append its fragment ("#" and the rest) to the /own address of "oxide-kv demo --web".',
+    'check FILE: tests a level by playing it. The solution must solve the level. It must fail if any one act is left out, and also if the broken rule is restored. The first tries that the file lists must fail, too. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
   ],
   options: SCREEN_OPTIONS,
   examples: {

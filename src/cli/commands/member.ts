@@ -26,8 +26,8 @@ export const command: CliCommand = {
   positionals: ['ACTION', '[ID]', '[ADDR]'],
   description: [
     'Shows or changes the members of the cluster. ACTION is list, add ID ADDR, promote ID or remove ID.',
-    'An added node first receives the log as a learner, which counts in no majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start it with `oxide-kv node --id ID --addr ADDR --join …`, before or after. ADDR is its address for the other nodes.',
-    'With --witness the node votes, but keeps no data: if one of two full copies is lost, its vote lets the other one go on. Start it with --witness, too. It never leads, and witnesses alone must not be a majority.',
+    'An added node first receives the log as a learner, which does not count towards a majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start it with `oxide-kv node --id ID --addr ADDR --join …`, before or after you add it. ADDR is its peer address.',
+    'With --witness the node votes, but keeps no data: if one of two data nodes fails, the other one and the witness are still a majority. Start it with --witness, too. It never leads, and witnesses alone must not be a majority.',
     'The cluster makes one change at a time; the next one waits, up to --timeout. The leader can be removed, too: it leads until the change is committed, and another node takes over.',
   ],
   options: {
@@ -38,7 +38,7 @@ export const command: CliCommand = {
   examples: {
     'oxide-kv member list': 'All members and their roles',
     'oxide-kv member add 4 127.0.0.1:8004': 'Add a fourth node',
-    'oxide-kv member add 3 127.0.0.1:8003 --witness': 'A third vote for two copies',
+    'oxide-kv member add 3 127.0.0.1:8003 --witness': 'Add a witness to two data nodes',
     'oxide-kv member remove 2': 'Remove node 2',
   },
   async run(args, context) {
@@ -60,7 +60,10 @@ export const command: CliCommand = {
         const learner = args.has('learner');
         const witness = args.has('witness');
         if (learner && witness)
-          throw new UsageError('A witness is no learner', 'Leave out --learner or --witness');
+          throw new UsageError(
+            'A node cannot be both a witness and a learner',
+            'Leave out --learner or --witness',
+          );
         const index = await withCluster(args, context, async (client) => {
           try {
             return await client.addNode(id, addr, { learner, witness });

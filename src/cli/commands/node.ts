@@ -36,26 +36,26 @@ export const command: CliCommand = {
   name: 'node',
   positionals: [],
   description: [
-    'Runs one node until Ctrl-C or SIGTERM. Start one with the same set of addresses on every machine; a majority must run before the cluster accepts writes. Other nodes and clients learn both addresses, so give those that they can reach. If the name in --addr cannot be resolved yet, as that of a container that has just started, the node waits for it; with --listen 0.0.0.0 it need not.',
-    'Ids: without --id the nodes get 1, 2, 3… in the order of all addresses, own and peers, by host and then by port as a number. So every node must be given the same addresses, written the same way ("localhost" and "127.0.0.1" differ). With --id N this node has id N and the peers take the other ids in that order. Peers may carry their ids as ID=HOST:PORT. A node must keep its id as long as it keeps its data.',
-    'With --cluster NAME the nodes identify each other by that name and their ids. So each may have other addresses for its peers, and addresses may change later: a node that has moved connects to the others and goes on. `oxide-kv member remove ID` and `member add ID ADDR` then send its new address to all. Without --cluster, all addresses together identify the cluster: a node whose address has changed is refused.',
-    'With --join the node is an additional one: it waits until `oxide-kv member add ID ADDR` adds it, and learns everything else from the log. It needs an --id that no node ever had, and in --peers any node of the cluster; without --cluster, all founders, as in their own options. The other nodes need no new options: in a running cluster the log defines the members, and --peers only their addresses.',
+    'Runs one node until Ctrl-C or SIGTERM. Start one node on every machine, all with the same set of addresses; a majority must run before the cluster accepts writes. The node advertises --addr to its peers and --client-addr to clients, so they must be able to reach these addresses. If the host name in --addr does not resolve yet, as in a new container, the node waits until it does; --listen 0.0.0.0 avoids the wait.',
+    'Ids: without --id the nodes get 1, 2, 3… in the order of their addresses (--addr and --peers), sorted by host and then by port number. So every node must be given the same addresses, written the same way ("localhost" and "127.0.0.1" differ). With --id N this node has id N and the peers take the other ids in that order. Peers may carry their ids as ID=HOST:PORT. A node must keep its id as long as it keeps its data.',
+    'With --cluster NAME the nodes identify each other by that name and their ids. So two nodes may use different addresses for the same peer, and addresses may change later: a node that has moved connects to the others and keeps working. To announce its new address to all nodes, run `oxide-kv member remove ID` and `member add ID ADDR`. Without --cluster, all addresses together identify the cluster: a node whose address has changed is refused.',
+    'With --join the node joins a running cluster: it waits until `oxide-kv member add ID ADDR` adds it, and learns everything else from the log. It needs an --id that no node ever had. With --cluster, any one member is enough for --peers. Without it, --peers must list all founders (the initial members), written as in their own options. The other nodes need no new options: in a running cluster the log defines the members, and --peers only supplies their addresses.',
     'A node that has lost its data must be removed with `oxide-kv member remove ID`, and added again. Start it with the same options as before and --join. With --id but without --cluster, its own address must be among the --peers.',
     'Data stays in ./oxide-kv-node-HOST-PORT (from --addr) unless --data says otherwise. With --json, standard output has one line once the node listens: {"event":"ready","id":2,"addr":"127.0.0.1:8002","client":"127.0.0.1:9002"}.',
   ],
   options: {
-    '-a, --addr HOST:PORT': 'The address of this node for the other nodes (required)',
-    '--client-addr HOST:PORT': `The address for clients, those of etcd too (default: --addr with its port plus ${CLIENT_PORT_OFFSET})`,
+    '-a, --addr HOST:PORT': 'The peer address that this node advertises (required)',
+    '--client-addr HOST:PORT': `The address that it advertises to clients, including etcd clients (default: --addr with its port plus ${CLIENT_PORT_OFFSET})`,
     '--listen HOST[:PORT]':
-      'The address to listen on, if not --addr: 0.0.0.0 in a container, whose own address others cannot reach',
+      'The address to listen on for peers, if it differs from --addr, such as 0.0.0.0 in a container',
     '--client-listen HOST[:PORT]': 'The same for clients (default: the host of --listen)',
     '-p, --peers HOST:PORT…':
-      'The other nodes, separated by spaces or commas; this one may be among them. Without peers: a cluster of one, which begins after five seconds, unless other nodes know this one',
+      'The other nodes, separated by spaces or commas; the list may include this node. Without peers, the node forms a cluster of one after five seconds, unless members of an existing cluster contact it first',
     '--id N': 'Id of this node (default: from the order of the addresses)',
     '--cluster NAME':
-      'Name of the cluster, the same on all its nodes, as `oxide-kv status` shows it; needs --id and peers as ID=HOST:PORT (default: all addresses together)',
+      'Name of the cluster, the same on all its nodes, as `oxide-kv status` shows it; needs --id and peers as ID=HOST:PORT (default: the set of addresses identifies the cluster)',
     '--join':
-      'Wait to be added to a running cluster: an additional node, with --id and --peers, or one that has lost its data, with its old options',
+      'Wait to be added to a running cluster. A new node needs --id and --peers; a node that has lost its data needs its old options',
     '--witness':
       'With --join: only vote, and keep no data; then add it with `oxide-kv member add ID ADDR --witness`',
     '-d, --data DIR': 'The data directory of the node',
@@ -68,15 +68,16 @@ export const command: CliCommand = {
     '--no-forward': 'Followers reject requests with "Not a leader", and name the leader',
     '--election-ms MS':
       'Election timeouts are random, from MS to twice that (default 250); raise it for slow networks, on all nodes alike',
-    '--heartbeat-ms MS': 'Time between two heartbeats of a leader (default 50)',
+    '--heartbeat-ms MS': 'Heartbeat interval (default 50, or a fifth of --election-ms if that is less)',
     '--lease-reads':
-      'Serve reads with a lease, without a round trip to a majority; requires a clock drift below 10 %; on all nodes or none',
-    '--priority N': 'From 0 to 10: the lower, the longer the election timeout of this node (default 10)',
+      'Serve reads with a lease, without a round trip to a majority; requires a clock drift below 10 %; set it on all nodes or on none',
+    '--priority N':
+      'Election priority, 0 to 10: a lower one gives this node a longer election timeout (default 10)',
     '--sleep-after-ms MS':
       'Stop heartbeats after this long without requests; the crash of an idle leader is then detected only with the next request (default: never)',
-    '--snapshot-entries N': `Log entries between two snapshots, which limit the log (default ${SNAPSHOT_ENTRIES})`,
+    '--snapshot-entries N': `Take a snapshot and compact the log after this many entries (default ${SNAPSHOT_ENTRIES})`,
     '--insecure-listen':
-      'Allow addresses that other machines can reach, for clients without --client-ca, and for nodes without --secret',
+      'Let other machines reach the client port without --client-ca, and the peer port without --secret',
     ...JSON_OPTIONS,
   },
   examples: {
@@ -85,15 +86,15 @@ export const command: CliCommand = {
     'oxide-kv node --addr 10.0.0.1:8001 --peers 10.0.0.2:8001,10.0.0.3:8001 --insecure-listen':
       'One of three machines in a private network',
     'oxide-kv node --addr 10.0.0.1:8001 --peers 10.0.0.2:8001,10.0.0.3:8001 --secret secret':
-      'The same in any network: nodes encrypt their traffic, and clients connect on each machine',
+      'The same in any network: nodes encrypt their traffic, and accept only local clients',
     'oxide-kv node --addr 10.0.0.1:8001 --peers 1=10.0.0.1:8001 2=10.0.0.2:8001 3=10.0.0.3:8001 --insecure-listen':
-      'The same list for all, with ids',
+      'The same --peers on all nodes, with explicit ids',
     'oxide-kv node --addr 127.0.0.1:8004 --id 4 --join --peers 127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003':
-      'A fourth for the first example; then: oxide-kv member add 4 127.0.0.1:8004',
+      'A fourth node for the first example; then: oxide-kv member add 4 127.0.0.1:8004',
     'oxide-kv node --addr 127.0.0.1:8004 --id 4 --join --witness --peers 127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003':
       'The same as a witness; then: oxide-kv member add 4 127.0.0.1:8004 --witness',
     'oxide-kv node --addr 10.0.0.4:8001 --id 4 --join --cluster blue --peers 1=10.0.0.1:8001 --insecure-listen':
-      'The same for a cluster with a name, of which one node is enough',
+      'Join a named cluster: one peer is enough',
   },
   async run(args, context) {
     if (args.has('events') && !args.has('json')) throw new UsageError('Option --events needs --json');
@@ -125,7 +126,7 @@ export function readPlan(args: Args): SingleNodeOptions {
   }
   const sleepAfterMs = args.integer('sleep-after-ms', { min: 0, max: 86_400_000 }, 0);
   if (sleepAfterMs > 0 && args.has('lease-reads'))
-    throw new UsageError('A lease needs heartbeats', 'Leave out --sleep-after-ms or --lease-reads');
+    throw new UsageError('Lease reads need heartbeats', 'Leave out --sleep-after-ms or --lease-reads');
   const join = args.has('join');
   if (args.has('witness') && !join)
     throw new UsageError(
@@ -186,7 +187,10 @@ function readAddresses(args: Args): Addresses {
   const addr = parseAddress(addrText, 'Option --addr');
   const clientText = args.text('client-addr');
   if (clientText === undefined && addr.port + CLIENT_PORT_OFFSET > 65_535) {
-    throw new UsageError(`Port ${addr.port} plus ${CLIENT_PORT_OFFSET} is no port`, 'Give --client-addr');
+    throw new UsageError(
+      `Port ${addr.port} plus ${CLIENT_PORT_OFFSET} is not a valid client port`,
+      'Give --client-addr',
+    );
   }
   // The secret protects only the port for nodes. Without protection of its own, the client port is open on this machine only.
   const isLocal = args.has('secret') && !args.has('insecure-listen') && !args.has('client-ca');
@@ -268,7 +272,7 @@ async function runNode(
       const size = plan.join ? '' : ` of ${peers.length + 1}`;
       out.line(`Oxide-KV node ${id}${size}, data in ${dataDir}. Ctrl-C stops`);
       const etcdctl = `etcdctl --endpoints ${clientAddr}${tlsWords(args, '--cacert')}`;
-      out.line(`  for clients  ${clientAddr}; etcd's too: ${etcdctl} endpoint status`);
+      out.line(`  for clients  ${clientAddr}; etcd clients too: ${etcdctl} endpoint status`);
       out.line(
         `  for nodes    ${addr}${others === '' ? ' (no peers: a cluster of one)' : `; peers ${others}`}`,
       );

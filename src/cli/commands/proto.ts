@@ -5,10 +5,9 @@ import type { CliCommand } from '../command.ts';
 import { EXIT } from '../failure.ts';
 
 const SERVICE = `
-// The protocol between nodes on several machines. Each connection has one call. Both ends identify themselves in the header field
-// "oxide-kv-peer": protocol number, node id, a random number of the process, and version. The first field of a batch is the
-// CRC-32 of the
-// rest. An empty batch is a ping, and also its answer.
+// The protocol between nodes on several machines. Each connection carries one call. Both ends identify themselves in the
+// header field "oxide-kv-peer": protocol number, node id, a random id of the process, and version. The first field of a batch
+// is the CRC-32 of the rest. A ping and its answer are both empty batches.
 service Peers {
   rpc Talk(stream Batch) returns (stream Batch);
 }
@@ -19,7 +18,7 @@ export const command: CliCommand = {
   name: 'proto',
   positionals: [],
   description: [
-    'Prints the file raft.proto: the gRPC service between nodes, and all its messages. With it, a program in any language can decode their traffic, or test a node. Clients of the store need the API of etcd instead, whose files come with etcd.',
+    'Prints the file raft.proto: the gRPC service between nodes, and all its messages. With it, a program in any language can decode their traffic, or test a node. Clients of the store use the etcd API instead; its .proto files come with etcd.',
   ],
   options: {},
   examples: { 'oxide-kv proto > raft.proto': 'For protoc, or grpcurl -proto raft.proto' },

@@ -19,7 +19,7 @@ interface Found extends RowFacts {
   readonly ttlMs?: number | undefined;
 }
 
-/** Exit code 0 also without any key. */
+/** Exit code 0 even if no key matches. */
 export const command: CliCommand = {
   name: 'scan',
   positionals: ['[PREFIX]'],
@@ -29,9 +29,10 @@ export const command: CliCommand = {
   ],
   options: {
     '--limit N': 'Stop after this many keys (default 1000)',
-    '--after KEY': 'Begin after this key, as the last one of the previous page',
+    '--after KEY': 'Begin after this key, such as the last key of the previous page',
     '--keys-only': 'Leave the values out',
-    '--watch': 'Then print every change until Ctrl-C; a deleted key has no value, in JSON null',
+    '--watch':
+      'Then print every change until Ctrl-C; a deleted key is printed without a value (null in JSON)',
     ...CLIENT_OPTIONS,
     ...DATA_OPTIONS,
     '--raw': 'Write the exact bytes to a terminal too',
@@ -52,7 +53,7 @@ export const command: CliCommand = {
     const exact = args.has('raw') || !out.isTty;
     const after = args.text('after');
     if (isWatch && after !== undefined)
-      throw new UsageError('Options --after and --watch do not go together');
+      throw new UsageError('Options --after and --watch cannot be combined');
     const range = keysWith(latin1(prefix), after === undefined ? after : latin1(readKey(after, args)));
     const print = ({ key, value, ttlMs, revision, created, version, lease }: Found): void => {
       const isKeysOnly = args.has('keys-only');

@@ -30,9 +30,9 @@ export const command: CliCommand = {
   name: 'serve',
   positionals: [],
   description: [
-    'Runs a cluster of real nodes, each a thread with its own data directory and its own port, until Ctrl-C or SIGTERM. A node that crashes is restarted. Any node accepts any request, and forwards it to the leader. The ports serve the API of etcd, by gRPC and as JSON by HTTP, and JSON lines.',
-    `Data stays in ./${DATA_DIR} (or --data DIR): serve the same directory again to go on with it. If a port is in use, the next free block of ports is used, as standard error says.`,
-    'With --json, standard output has one line, once there is a leader: {"event":"ready","leader":1,"nodes":[{"id":1,"client":"127.0.0.1:9001"},…]}. With --events too, one more line for each event: {"event":"cluster","atMs":…,"node":…,"level":…,"kind":…,"text":…}. A repeated event of a node without a majority is printed the 1st, 10th, 100th… time, with "times".',
+    'Runs a cluster of real nodes, each a thread with its own data directory and its own port, until Ctrl-C or SIGTERM. A node that crashes is restarted. Any node accepts any request, and forwards it to the leader. Each port serves the etcd API (gRPC, and JSON over HTTP) and a protocol of JSON lines.',
+    `Data stays in ./${DATA_DIR} (or --data DIR): serve the same directory again to restart the cluster. If a port is in use, the nodes take the next free block of ports, with a warning on standard error.`,
+    'With --json, standard output has one line, once there is a leader: {"event":"ready","leader":1,"nodes":[{"id":1,"client":"127.0.0.1:9001"},…]}. With --events too, one more line for each event: {"event":"cluster","atMs":…,"node":…,"level":…,"kind":…,"text":…}. If a node without a majority repeats an event, only the 1st, 10th, 100th… occurrence is printed, with the count in "times".',
   ],
   options: {
     '-n, --nodes N': 'Number of nodes of a new cluster, 1 to 9 (default 3)',
@@ -45,23 +45,24 @@ export const command: CliCommand = {
     ...PROBES_OPTION,
     '--host HOST': 'Address to listen on (default 127.0.0.1)',
     '--insecure-listen':
-      'Allow a --host that other machines can reach without --client-ca: there is no password',
+      'Allow a --host that other machines can reach, even without --client-ca: clients are then not authenticated',
     '--strict-ports': 'Fail if a port is in use',
     '--no-forward': 'Followers reject requests with "Not a leader", and name the leader',
     '--seed N': 'Seed of the election timeouts (default: random; 1 with --test)',
     '--test':
-      'For tests of other programs: in memory, with time that stops until "POST /do" advances it; ports begin at 2379',
+      'A store for testing other programs: data stays in memory, time stands still until "POST /do" advances it, and ports begin at 2379',
     ...JSON_OPTIONS,
   },
   examples: {
     'oxide-kv serve': 'Three nodes on ports 9001 to 9003',
-    'oxide-kv serve --nodes 5 --client-port 7001 --data /var/lib/oxide-kv': 'Five nodes elsewhere',
+    'oxide-kv serve --nodes 5 --client-port 7001 --data /var/lib/oxide-kv':
+      'Five nodes, with other ports and another directory',
     'oxide-kv serve --json': 'One line with all addresses when it is ready',
     'oxide-kv serve --client-port 2379': 'The default port of etcd clients',
-    'oxide-kv serve --test': 'An etcd for tests, whose time and faults are commands',
-    "curl -d 'run 31m' 127.0.0.1:2379/do": 'There: let a lease of half an hour expire',
-    "curl -d 'crash leader' 127.0.0.1:2379/do": 'There: make clients find another leader',
-    "curl -d 'reset' 127.0.0.1:2379/do": 'There: begin the next test with an empty store without faults',
+    'oxide-kv serve --test': 'An etcd for tests: you control time and faults over HTTP',
+    "curl -d 'run 31m' 127.0.0.1:2379/do": 'With --test: let a lease of half an hour expire',
+    "curl -d 'crash leader' 127.0.0.1:2379/do": 'With --test: make clients find another leader',
+    "curl -d 'reset' 127.0.0.1:2379/do": 'With --test: empty the store and end all faults, for the next test',
     [`echo '{"Get":{"key":"greeting"}}' | nc 127.0.0.1 9001`]: 'A line of JSON is a request, too',
   },
   async run(args, context) {

@@ -14,7 +14,7 @@ export const command: CliCommand = {
   options: {
     ...CLIENT_OPTIONS,
     ...DATA_OPTIONS,
-    '--ttl TIME': 'The key expires after this time, as 30s, 1h30m or 7d, unless it is set again',
+    '--ttl TIME': 'The key expires after this time, such as 30s, 1h30m or 7d, unless it is set again',
   },
   examples: {
     'oxide-kv set greeting hello': 'Set a value',

@@ -35,7 +35,7 @@ export const command: CliCommand = {
   positionals: [],
   description: [
     'Runs a cluster in virtual time for each seed, with crashes, power cuts, partitions, lost and duplicated messages, slow and failing disks, pauses and clock drift, and checks the invariants of Raft and of the store after every event. A seed gives exactly the same run on every machine.',
-    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (whole nodes), membership, disk, lease. A violation is reported with its seed, and with the shortest script that reproduces it.',
+    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (whole nodes); membership, disk and lease run whole nodes with a focus on membership changes, disk faults and lease reads. A violation is reported with its seed, and with the shortest script that reproduces it.',
   ],
   options: {
     '--seeds LIST': 'Seeds to run, as 1..1000 or 7,9 (default 1..1000)',
@@ -43,7 +43,7 @@ export const command: CliCommand = {
     '--profile NAME': `One of ${PROFILES.join(', ')} (default core)`,
     '--jobs N': 'Threads (default: one for each processor)',
     '--broken NAME': 'Break this rule of Raft or duty of a node; "list" prints all',
-    '--omit LIST': 'Skip these faults of the seed',
+    '--omit LIST': 'With --seed: skip the faults with these numbers',
     '--trace': 'With --seed: print every event',
     '--double N': `Run every Nth seed twice, and compare the runs (default ${DOUBLED_EVERY}, 0: none)`,
     '--results FILE': 'Append the totals to this file as one line of JSON',
@@ -52,7 +52,7 @@ export const command: CliCommand = {
   examples: {
     'oxide-kv sim --seeds 1..4000': 'A minute of the Raft core',
     'oxide-kv sim --profile full --seeds 1..200': 'Whole nodes, disks and clients',
-    'oxide-kv sim --broken forgets-its-vote': 'Break a rule, and see whether that is found',
+    'oxide-kv sim --broken forgets-its-vote': 'Break a rule, and see whether the checks catch it',
     'oxide-kv sim --seed 7 --trace': 'All events of one run',
   },
   async run(args, context) {

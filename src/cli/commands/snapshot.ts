@@ -16,9 +16,9 @@ export const command: CliCommand = {
   name: 'snapshot',
   positionals: ['[ACTION]', '[FILE]'],
   description: [
-    'Without ACTION: makes every endpoint save a snapshot of its state in its own data directory, and compact its log. Nodes do this by themselves as the log grows. It helps before a long stop of a node, or before a new one joins.',
+    'Without ACTION: makes every endpoint save a snapshot of its state in its own data directory, and compact its log. Nodes do this by themselves as the log grows. Use it before you stop a node for a long time, or before a new one joins.',
     'save FILE: writes a consistent copy of all keys, with their revisions and remaining times to live, to FILE, with a checksum. Old revisions and the sessions of clients are not included.',
-    'restore FILE --data DIR: creates the data directories of a new cluster from FILE, for `oxide-kv serve --data DIR`, or one by one for `oxide-kv node --data DIR/node-1 --id 1 --cluster NAME --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT` with the NAME that is printed. New revisions are higher than all before, also than those of other restores: they begin with the present time in microseconds since 1970. The new name keeps out members of other clusters: give one with --cluster only if no cluster ever had it, and copy the directories to other machines instead of restoring once for each. Keys with a time to live keep their remaining time. FILE may also be from `etcdctl snapshot save`, of this store or of an etcd.',
+    'restore FILE --data DIR: creates the data directories of a new cluster from FILE, and prints its NAME. Start the cluster with `oxide-kv serve --data DIR`, or each node with a command such as `oxide-kv node --data DIR/node-1 --id 1 --cluster NAME --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT`. Restore only once, and copy the directories to the other machines. The new name keeps out members of other clusters, so give --cluster only a name that no cluster ever had. New revisions start at the current time in microseconds since 1970, so they are higher than all earlier ones, including those of other restores. Keys with a time to live keep their remaining time. FILE may also be a backup that `etcdctl snapshot save` took from this store or from an etcd.',
     'FILE "-" is standard output or input.',
   ],
   options: {

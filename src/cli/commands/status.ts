@@ -37,9 +37,9 @@ export const command: CliCommand = {
   name: 'status',
   positionals: [],
   description: [
-    'Shows role, term and log positions of every endpoint, and of the other members that they know. Each node reports its own view: in a partition two nodes may both claim to lead, and the one with the higher term does.',
-    'Below the table are the present problems that nodes report, of themselves or of others.',
-    'Exit code 1 if there is no leader, or if two nodes belong to different clusters; 69 if none answered. With --wait it retries until every given endpoint is ready: a member, refused by no other, that has applied everything that was committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
+    'Shows role, term and log positions of every endpoint, and of the other members that they know. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
+    'Below the table are the current problems that nodes report about themselves or their peers.',
+    'Exit code 1 if there is no leader, or if two nodes belong to different clusters; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
     `With --node it queries only the endpoints, once, with a timeout of ${HEALTH_MS_MAX} ms unless --timeout is given: a health check. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
   ],
   options: {
@@ -156,7 +156,7 @@ function distantIn(rows: readonly Row[]): readonly Row[] {
   const found = new Map<number, Row>();
   for (const { status = {} } of rows) {
     for (const member of membersIn(status).filter((each) => isDistant(each, status))) {
-      const why = `serves clients on its own machine alone: ${addressOf(member.address)?.host}`;
+      const why = `accepts only local clients, on ${addressOf(member.address)?.host}`;
       found.set(member.id, { endpoint: member.client, why, distant: member.id });
     }
   }

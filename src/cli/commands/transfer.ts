@@ -3,12 +3,12 @@ import { type CliCommand, CLIENT_OPTIONS, done } from '../command.ts';
 import { nodeId } from '../addresses.ts';
 import { withCluster } from '../store.ts';
 
-/** Exit code 1 if the transfer was refused, or has timed out. */
+/** Exit code 1 if the transfer was refused; 75 if its outcome is unknown, as after a timeout. */
 export const command: CliCommand = {
   name: 'transfer',
   positionals: ['[ID]'],
   description: [
-    'Transfers leadership to node ID, or to the follower with the most complete log. Writes wait meanwhile, for about as long as one message takes. If the target does not take over within an election timeout, the old leader goes on. The target may still win later: then the outcome is reported as unknown, and `oxide-kv status` shows the leader.',
+    'Transfers leadership to node ID, or to the follower with the most complete log. Writes wait meanwhile, for about as long as one message takes. If the target does not take over within an election timeout, the old leader continues to lead. The target may still win later: then the outcome is reported as unknown, and `oxide-kv status` shows the leader.',
   ],
   options: CLIENT_OPTIONS,
   examples: {

@@ -20,7 +20,7 @@ export const command: CliCommand = {
   name: 'two-phase',
   positionals: [],
   description: [
-    'Ann and Bob have accounts on two clusters, which know nothing of each other. Money moves between them, coordinators crash at the worst moments, and other clients find out the decision. After each step you see all keys of both clusters. The last step shows the textbook protocol, where no client can find out.',
+    'Ann and Bob have accounts on two clusters, which know nothing of each other. Money moves between them, coordinators crash at the worst moments, and other clients find out the decision. After each step you see all keys of both clusters. The last step shows the textbook protocol, which blocks while the machine with the decision is down.',
     'Enter shows the next step; without a terminal all steps are printed. The clusters are real, and are deleted at the end. `sharded()` runs the same code.',
   ],
   options: {},
