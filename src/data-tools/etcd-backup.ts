@@ -1,6 +1,6 @@
 /**
- * Reads a file of `etcdctl snapshot save`, from this store or from an etcd: a database of bbolt (storage/bolt-file.ts), and its SHA-256
- * behind it. A restore needs only the newest version of each key.
+ * Reads a file of `etcdctl snapshot save`, from this store or from an etcd: a bbolt database (storage/bolt-file.ts), followed
+ * by its SHA-256. A restore needs only the newest version of each key.
  */
 // oxlint-disable-next-line no-restricted-imports -- SHA-256, which depends on its input alone
 import { createHash } from 'node:crypto';
@@ -54,7 +54,7 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
 
 function* verifyHash(file: Readable, bytes: number, path: string): Generator<ReadProgress, void> {
   if (file.size() !== bytes + SHA256_BYTES)
-    throw refused(path, 'the SHA-256 is missing that "etcdctl snapshot save" writes at the end');
+    throw refused(path, 'it lacks the SHA-256 that "etcdctl snapshot save" writes at the end');
   const hash = createHash('sha256');
   for (let offset = 0; offset < bytes; offset += CHUNK_BYTES) {
     const chunk = file.read(offset, Math.min(CHUNK_BYTES, bytes - offset));
@@ -70,7 +70,7 @@ function versionAt(file: Readable, { revision, offset, bytes }: KeyPosition): Ve
   return { ...version, lease: leaseIdOf(version.lease) };
 }
 
-/** An etcd keeps what is left of a lease only when its leader notes it. */
+/** etcd stores the remaining time of a lease only if its leader checkpoints leases. */
 function leaseFrom({ id, ttlSeconds, remainingSeconds }: EtcdLease): PortableLease {
   const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
   const leftSeconds =

@@ -5,7 +5,7 @@ import type { Finding } from './report.ts';
 export class Findings {
   readonly list: Finding[] = [];
 
-  /** @param file below the data directory */
+  /** @param file relative to the data directory */
   add(file: string, kind: Finding['kind'], message: string): void {
     this.list.push({ file, kind, message });
   }

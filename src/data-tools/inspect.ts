@@ -22,11 +22,11 @@ export interface InspectOptions {
   /** Default: the disks of this machine. Never written to. */
   readonly fs?: FileSystem;
   readonly path: string;
-  /** Reads and checks every byte. Otherwise only the log and small files are checked, and of other files the metadata. */
+  /** Reads and checks every byte. Otherwise checks only the log, the small files, and the metadata of the other files. */
   readonly verify: boolean;
 }
 
-/** The data directories below `path`: itself, or those of the nodes of a cluster in one process. */
+/** The data directories at `path`: `path` itself if it belongs to a node, or one for each node if it belongs to a cluster. */
 export function nodeDirectories(path: string, fs: FileSystem = new NodeFileSystem()): readonly string[] {
   if (fs.exists(`${path}/node.json`)) return [path];
   if (!fs.exists(`${path}/cluster.json`)) return [];
@@ -57,7 +57,11 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
     findings.add('damage.json', 'damaged', `the next start sets the data aside: ${damage}`);
   const contradiction = findings.attempt('contradiction.json', () => notedContradiction(fs, path));
   if (contradiction !== undefined)
-    findings.add('contradiction.json', 'damaged', `no node opens this directory: ${contradiction}`);
+    findings.add(
+      'contradiction.json',
+      'damaged',
+      `the node refuses to start with this directory: ${contradiction}`,
+    );
   const log = yield* inspectLog(fs, path, findings);
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;

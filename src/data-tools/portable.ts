@@ -98,7 +98,7 @@ export interface PortableSnapshot {
   /** In the order of their revisions. */
   readonly keys: readonly KeyPosition[];
   readonly leases: ReadonlyMap<bigint, PortableLease>;
-  /** It is from an etcd that checked users and roles, which this store does not have. */
+  /** The file is from an etcd with authentication enabled. This store has no users or roles. */
   readonly hadUsers?: true;
   /** Reads a key. @throws CorruptionError when the file has changed since */
   versionAt(position: KeyPosition): Version;
@@ -159,7 +159,7 @@ class PortableCheck {
 
   finish(size: number): Omit<PortableSnapshot, 'versionAt'> {
     if (!this.#isEnded || this.#revision === undefined) throw this.corrupt('the end is missing');
-    if (this.#offset !== size) throw this.corrupt('its line ends have changed');
+    if (this.#offset !== size) throw this.corrupt('its line endings have changed');
     return {
       revision: this.#revision,
       keys: this.#keys.toSorted((a, b) => a.revision - b.revision || a.offset - b.offset),
@@ -178,7 +178,7 @@ class PortableCheck {
     const header = format === FORMAT ? ifValid(HEADER, fields) : undefined;
     if (header === undefined)
       throw this.corrupt(
-        'it is not the first line of a snapshot; `oxide-kv import` takes what `export` wrote',
+        'it is not the first line of a snapshot; for a file from `export`, use `oxide-kv import`',
       );
     this.#revision = header.revision;
   }

@@ -3,7 +3,7 @@ import type { EngineKind } from '../storage/version-engine.ts';
 
 /** A problem that keeps a node from starting, or would lose data, with file and offset. */
 export interface Finding {
-  /** The file or directory, below the data directory. */
+  /** The file or directory, relative to the data directory. */
   readonly file: string;
   /** `damaged`: the contents have changed; `unreadable`: a later format, a foreign file, or an error of the system. */
   readonly kind: 'damaged' | 'unreadable';
@@ -44,7 +44,7 @@ export interface LogReport {
   readonly lastTerm: number;
 }
 
-/** One snapshot file, or the state of a tree. */
+/** One snapshot file, or the checkpoint of an LSM tree. */
 export interface SnapshotReport {
   readonly name: string;
   readonly bytes: number;

@@ -27,7 +27,7 @@ const KEYS_A_STEP = 500;
 const REVISIONS_SKIPPED = 1_000_000_000;
 
 /**
- * The first revision of a restored store: the microseconds from 1970 to the restore. No store writes one revision each microsecond, so
+ * The first revision of a restored store: the time of the restore in microseconds since 1970. No store writes that fast, so
  * this is above all earlier revisions, including those of earlier restores. Hence fencing tokens of locks keep increasing, and a watch that
  * resumes from a revision of the old store is refused.
  *

@@ -33,9 +33,9 @@ export interface StoredRows {
 }
 
 /**
- * Opens the rows of a directory whose keys begin with `prefix`, a latin-1 string.
+ * Opens a data directory to read the keys that begin with `prefix`, a latin-1 string.
  *
- * @throws CorruptionError when the checkpoint is damaged, StorageError when it or the log cannot be read or do not fit together
+ * @throws CorruptionError when the checkpoint is damaged, StorageError when checkpoint and log are unreadable or do not match
  */
 export function openRows(options: {
   readonly fs?: FileSystem;

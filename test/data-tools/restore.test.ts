@@ -242,7 +242,7 @@ test('a backup for etcd is refused when any byte was changed, or it was cut anyw
     );
     expect(() => verify(diskWith(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot re(?:ad|store)/);
   }
-  expect(() => verify(diskWith(bytes.subarray(0, -32)))).toThrow(/: the SHA-256 is missing that/);
+  expect(() => verify(diskWith(bytes.subarray(0, -32)))).toThrow(/: it lacks the SHA-256 that/);
 });
 
 describe('a portable snapshot', () => {
