@@ -1,6 +1,6 @@
 /**
- * Explains why a history has no order: with the few operations that are enough to show it, and the point at which every order gets stuck.
- * It is called only for operations that were found to have no order.
+ * Explains why a history is not linearizable: shows a few operations that prove it, and the point at which every order gets
+ * stuck. It is called only after a check has found a violation.
  */
 import { unreachable } from '../lib/assert.ts';
 import { compareTimes, type Operation, type Step, stepsOf } from './history.ts';
@@ -8,7 +8,7 @@ import { type InitialState, compile, type Moves } from './moves.ts';
 import { deadEnd } from './search.ts';
 import { shrink, type Suspect, type Suspects } from './shrink.ts';
 
-/** Why there is no order. */
+/** Why a history is not linearizable. */
 export interface Explanation {
   /** The operations that show it, in the order of their starts. */
   readonly lines: readonly ExplanationLine[];
@@ -33,7 +33,7 @@ interface Violation {
   readonly history: readonly Operation[];
 }
 
-/** Explains why operations have no order. */
+/** Explains why operations are not linearizable. */
 export function explain({ operations, initialState, steps, history }: Violation): Explanation {
   const suspects = shrink(operations, steps, initialState);
   // A value that no operation wrote may be an initial one, unless the keys were absent at first.
@@ -112,7 +112,7 @@ function unexplainedValue(
 }
 
 function originText(origin: Operation | undefined, number: number): string {
-  if (origin === undefined) return 'which nobody wrote';
+  if (origin === undefined) return 'which no operation wrote';
   if (!hasEffect(origin)) return `and #${number}, which would have written it, certainly had no effect`;
   return `and ended before #${number} began to write it`;
 }
@@ -146,7 +146,7 @@ function stuckReason({ list: suspects, initialState }: Suspects): string {
   const operations = suspects.map(({ weaker }) => weaker);
   const moves = compile(operations, initialState);
   const end = deadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });
-  if (end === undefined) return `No order of these ${suspects.length} operations fits what was answered`;
+  if (end === undefined) return `No order of these ${suspects.length} operations fits their responses`;
   const number = (index: number): string => {
     const operation = moves.moves[index]?.operation;
     return `#${suspects.findIndex(({ weaker }) => weaker === operation) + 1}`;

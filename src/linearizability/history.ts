@@ -1,6 +1,6 @@
 /**
  * The history of a run: the requests of clients with their responses, in memory and as JSON lines, for our own checker (judge.ts) and
- * for others. Judges nothing itself.
+ * for external ones. This file checks no history itself.
  *
  * One object a line, times in nanoseconds as decimal strings, `null` for an absent value:
  *
@@ -25,7 +25,7 @@ export type Step =
   | { readonly kind: 'delete'; readonly key: string; readonly existed?: boolean | undefined }
   /**
    * Sets `value` if the key has the value `expected`; undefined: if it is absent. `swapped` is undefined only if the outcome is not `ok`:
-   * JSON lines without it are refused, because less would be checked without it.
+   * the parser rejects an `ok` cas without it, because that would weaken the check.
    */
   | {
       readonly kind: 'cas';
@@ -55,12 +55,12 @@ export interface Operation {
   readonly action: Action;
   /** Nanoseconds on a clock that all clients share. */
   readonly start: bigint;
-  /** When the response arrived, not before `start`; undefined without a response, which never goes with `ok`. */
+  /** When the response arrived, not before `start`; undefined without a response, so never with the outcome `ok`. */
   readonly end: bigint | undefined;
   readonly outcome: Outcome;
 }
 
-/** Limits for a history from outside. */
+/** Limits for a history that is read from a file or a pipe. */
 export interface HistoryLimits {
   readonly bytesMax: number;
   readonly lineBytesMax: number;

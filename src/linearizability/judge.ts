@@ -2,8 +2,8 @@
  * Checks histories for linearizability: whether every operation could have taken effect at one moment between its start and its end,
  * all in one order (Herlihy and Wing, "Linearizability", 1990), on keys that have a value or are absent.
  *
- * Keys are checked independently, unless transactions join them: a history is linearizable if and only if the part of each object is
- * (Herlihy and Wing, theorem 1), and joined keys are one object.
+ * Keys are checked independently, unless transactions join them: a history is linearizable if and only if the subhistory of
+ * each object is (Herlihy and Wing, theorem 1). Joined keys count as one object.
  */
 import { type Operation, stepsOf } from './history.ts';
 import { decide } from './search.ts';
@@ -16,21 +16,21 @@ export interface JudgeOptions {
   readonly initialState?: InitialState;
   /** Limit of the moves tried in total. The verdict for a history and a limit is deterministic. */
   readonly stepsMax?: number;
-  /** Polled now and then; true ends the check, with `undecided` unless a violation was found before. */
+  /** Polled periodically; true ends the check, with `undecided` unless a violation was found before. */
   readonly isOver?: () => boolean;
-  /** Called after each group of keys with the number of operations that are checked. */
+  /** Called after each group of keys with the number of operations checked so far. */
   readonly onProgress?: (judged: number) => void;
 }
 
 /** The result of a check. */
 export type Verdict =
   | { readonly kind: 'linearizable' }
-  /** No order exists. The explanation is for the first group of keys that was found to have none. */
+  /** Not linearizable. The explanation is for the first group of keys in which a violation was found. */
   | { readonly kind: 'violation'; readonly keys: readonly string[]; readonly explanation: Explanation }
-  /** `keys` were undecided after that many steps; the others have an order. */
+  /** `keys` were undecided after that many steps; the other keys are linearizable. */
   | { readonly kind: 'undecided'; readonly keys: readonly string[]; readonly after: number };
 
-/** Some seconds of work. */
+/** The default limit of a check: a few seconds of work. */
 export const STEPS_MAX = 10_000_000;
 
 /** Moves for each group of keys at first, then ten times as many: a hard group must not hide a violation in another. */

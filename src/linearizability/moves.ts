@@ -1,12 +1,13 @@
 /**
- * Compiles a history for the search for an order: the relevant operations become tests and writes on numbered keys and values, and their
- * starts and ends become positions in one sequence. Decides nothing.
+ * Compiles a history into the input of the search for a linearization (an "order"). The relevant operations become tests and
+ * writes on numbered keys and values, and their starts and ends become positions in one sequence.
  */
 import { at, defined, unreachable } from '../lib/assert.ts';
 import { compareTimes, endOf, type Operation, type Step, stepsOf } from './history.ts';
 
 /**
- * An instruction of an operation. A *pair* is a key together with a value or with absence, as a number; `key` is the key of the pair.
+ * An instruction of an operation. A *pair* is a number that stands for a key with one value, or for an absent key.
+ * `key` is the key of the pair.
  */
 export type Instruction =
   /** Possible only while the key has the pair's value. */
@@ -14,7 +15,7 @@ export type Instruction =
   /** Possible only while it does not. */
   | { readonly kind: 'forbid'; readonly key: number; readonly pair: number }
   | { readonly kind: 'write'; readonly key: number; readonly pair: number }
-  /** Writes if the key has the value `expected`. The response, which would say whether it had, is missing. */
+  /** Writes if the key has the value `expected`. Stands for a cas without a response. */
   | { readonly kind: 'swap'; readonly key: number; readonly expected: number; readonly pair: number };
 
 /** An operation that an order must contain (`isCertain`) or may contain. */
@@ -26,9 +27,9 @@ export interface Move {
   readonly isObserver: boolean;
   /** Position of its start in the sequence of starts and ends, from 1 on. */
   readonly start: number;
-  /** Position of its end; Infinity when it need not happen. */
+  /** Position of its end; Infinity for an uncertain move, which may never take effect. */
   readonly end: number;
-  /** Equal for two moves that need not happen and have the same instructions. */
+  /** Equal for two uncertain moves with the same instructions. */
   readonly signature: number;
 }
 
@@ -45,8 +46,8 @@ export interface Moves {
 }
 
 /**
- * The initial state of the keys: absent, or any value that makes an order possible. The latter is for explanations. It is allowed only
- * where no swap without a response depends on it, unless the swap is an operation by itself that need not happen.
+ * The initial state of the keys: absent, or any value that makes an order possible. The latter is for explanations. It is
+ * allowed only if each cas without a response that depends on the initial state is a whole operation with an unknown outcome.
  */
 export type InitialState = 'empty' | 'unknown';
 
@@ -238,7 +239,7 @@ export class Demand {
   }
 
   /**
-   * Whether a move that need not happen can make a remaining one possible. If not, it can be left out of every order: take an order that
+   * Whether an uncertain move can make a remaining one possible. If not, it can be left out of every order: take an order that
    * contains it, and remove it. Only the keys that it wrote then have other values, and only up to the next write of the same key. No move
    * in between needs its values or depends on them (`looks`), and none needs the key to have another value than now (`avoids`), so all
    * certain moves read the same as before. A swap without a response may now succeed where it did not. But each step depends on its own key
@@ -269,7 +270,7 @@ function count(table: Int32Array, index: number): number {
 /** Unknown swaps may depend on each other's values. After so many rounds the rest is kept, which only costs time. */
 const UNSEEN_ROUNDS_MAX = 8;
 
-/** Removes moves that need not happen and make no other one possible, so that the search never tries them. */
+/** Removes uncertain moves that make no other one possible, so that the search never tries them. */
 function withoutUnseen(drafts: readonly Draft[]): readonly Draft[] {
   if (drafts.every(({ isCertain }) => isCertain)) return drafts;
   let kept = drafts;

@@ -2,9 +2,10 @@
  * The fast check for one key that was only set and read, each value set once: no search, O(n log n) (Gibbons and Korach,
  * "Testing Shared Memories", 1997).
  *
- * A write and the reads that saw it form a cluster, with f the earliest end and s the latest start among them. If f < s, the key
- * certainly had this value from f to s. Otherwise the cluster fits anywhere within [s, f]; one that need not happen, whose f is infinite,
- * conflicts with nothing. An order exists if and only if no two certain intervals overlap and no other cluster lies within one.
+ * A write and the reads that saw it form a "cluster" (not one of nodes). Let f be the earliest end and s the latest start in it.
+ * If f < s, the key certainly had this value during the interval [f, s]. Otherwise the cluster fits anywhere within [s, f]. An
+ * unread write with an unknown outcome has an infinite f, and conflicts with nothing. The history is linearizable if and only if
+ * no two intervals [f, s] overlap, and none contains the [s, f] of another cluster.
  */
 import { at } from '../lib/assert.ts';
 import { type Move, type Moves, UNKNOWN } from './moves.ts';
@@ -14,7 +15,7 @@ export type RegisterVerdict =
   /** The check does not apply: there are several keys, conditions or deletions, or a value was set twice. */
   | { readonly kind: 'inapplicable' }
   | { readonly kind: 'linearizable' }
-  /** These moves, as indexes, are enough to exclude an order. */
+  /** These moves, as indexes, are enough to prove the violation. */
   | { readonly kind: 'violation'; readonly culprits: readonly number[] };
 
 /** Checks in time O(n log n). */

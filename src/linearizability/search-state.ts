@@ -4,7 +4,7 @@ import type { Move } from './moves.ts';
 
 /**
  * The remaining starts and ends, as linked lists over the positions of the sequence, so that a move is removed and restored with a few
- * assignments (Knuth's dancing links). Moves that need not happen are in a list of their own.
+ * assignments (Knuth's dancing links). Uncertain moves are in a list of their own.
  */
 export class Remaining {
   readonly #moves: readonly Move[];
@@ -65,7 +65,7 @@ export class Remaining {
     return at(this.#events, position);
   }
 
-  /** Moves that need not happen and started before this position. */
+  /** The uncertain moves that started before this position. */
   unknownBefore(position: number): readonly number[] {
     const found: number[] = [];
     let next = at(this.#next, this.#unknownHead);
@@ -124,18 +124,18 @@ export class FailedConfigurations {
     this.#heldHash ^= scatter(old) ^ scatter(pair);
   }
 
-  /** Notes that a move that need not happen was placed, or removed again. */
+  /** Notes that an uncertain move was placed, or removed again. */
   use(index: number, isUsed: boolean): void {
     this.#isUsed[index] = isUsed ? 1 : 0;
   }
 
-  /** Whether the current configuration has failed, or one with more unknown writes left. */
+  /** Whether the current configuration has failed before, possibly with more uncertain moves left. */
   has(firstEnd: number, pending: readonly number[]): boolean {
     const entries = this.#entries.get(this.#hash(firstEnd, pending));
     return entries?.some((entry) => this.#covers(entry, firstEnd, pending)) === true;
   }
 
-  /** Stores the current configuration as failed. `used`: the moves placed in it that need not happen. */
+  /** Stores the current configuration as failed. `used`: the uncertain moves placed in it. */
   add(firstEnd: number, pending: readonly number[], used: readonly number[]): void {
     if (this.#words > WORDS_MAX) return;
     const entry = Int32Array.from([firstEnd, pending.length, ...pending, ...this.#held, ...used]);

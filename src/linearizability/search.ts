@@ -29,7 +29,7 @@ import { FailedConfigurations, Remaining } from './search-state.ts';
 export interface SearchLimits {
   /** Limit of the moves tried. */
   readonly stepsMax: number;
-  /** Polled now and then; true ends the search. */
+  /** Polled periodically; true ends the search. */
   readonly isOver?: (() => boolean) | undefined;
 }
 
@@ -49,7 +49,7 @@ export interface SearchResult {
   readonly steps: number;
 }
 
-/** Checks operations as those of one object, whatever their keys: with the fast check where it applies, else by a search. */
+/** Checks operations as one object, even with several keys: with the fast check where it applies, else by a search. */
 export function decide(
   operations: readonly Operation[],
   limits: SearchLimits,
@@ -65,7 +65,7 @@ export function search(moves: Moves, limits: SearchLimits): SearchResult {
   return new Search(moves, limits, false).run();
 }
 
-/** The longest partial order of moves that have no complete one; undefined when the limits are too low to find it. */
+/** For moves that are not linearizable: the longest valid prefix of an order; undefined if the limits are too low to find it. */
 export function deadEnd(moves: Moves, limits: SearchLimits): DeadEnd | undefined {
   const exhaustive = new Search(moves, limits, true);
   return exhaustive.run().kind === 'violation' ? exhaustive.furthest : undefined;

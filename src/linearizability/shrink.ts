@@ -1,8 +1,8 @@
 /**
- * Shrinks a history that has no order, as long as it still has none.
+ * Shrinks a history that is not linearizable to a small one that still shows the violation.
  *
- * It only weakens the history: it drops the response of an operation, its end, or the certainty that it happened. A history that has an
- * order keeps it when it is weakened, so if the weakened history has none, neither has the original.
+ * It only weakens the history: it drops the response of an operation, its end, or the certainty that it happened. A linearizable
+ * history stays linearizable when it is weakened, so a violation in the weakened history is also one in the original.
  */
 import { at, unreachable } from '../lib/assert.ts';
 import { compareTimes, endOf, type Operation, type Step, stepsOf } from './history.ts';
@@ -18,18 +18,18 @@ export interface Suspect {
 
 /** Limit of the operations checked and moves tried, in all checks together. Above it the result is not shrunk further. */
 const WORK_MAX = 3_000_000;
-/** A check that takes longer than this, and than the first one, counts as if it had found an order. */
+/** A check may take this many steps, or twice as many as the first one. Beyond that it counts as "no violation". */
 const JUDGEMENT_STEPS = 10_000;
 
-/** Operations that have no order. */
+/** Operations that are not linearizable. */
 export interface Suspects {
   /** In the order of their starts. */
   readonly list: readonly Suspect[];
-  /** `unknown`: they have no order whatever the initial values are. */
+  /** `unknown`: they are not linearizable for any initial values. */
   readonly initialState: InitialState;
 }
 
-/** Shrinks operations of one object that have no order. @param steps of the check that found this out */
+/** Shrinks non-linearizable operations of one object. @param steps the steps of the check that found the violation */
 export function shrink(
   operations: readonly Operation[],
   steps: number,
@@ -161,8 +161,8 @@ function compiled(suspects: readonly Suspect[], initialState: InitialState): Mov
 }
 
 /**
- * The history as it was known at this time: without later operations, and without the responses of pending ones. A history that has an
- * order has one up to every time.
+ * The history as it was known at this time: without later operations, and without the responses of pending ones. Every such
+ * prefix of a linearizable history is linearizable.
  */
 export function until(suspects: readonly Suspect[], end: bigint): readonly Suspect[] {
   return suspects
@@ -175,8 +175,8 @@ export function until(suspects: readonly Suspect[], end: bigint): readonly Suspe
 }
 
 /**
- * The history since this time: without operations that ended before, and without the responses of those that were pending then. A history
- * that has an order has one since every time, for some initial values.
+ * The history since this time: without operations that ended before, and without the responses of those that were pending then.
+ * Every such suffix of a linearizable history is linearizable for some initial values.
  */
 export function since(suspects: readonly Suspect[], start: bigint): readonly Suspect[] {
   return suspects

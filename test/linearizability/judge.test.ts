@@ -127,7 +127,7 @@ describe('the explanation', () => {
       ['set "k" to "a": certainly without effect', 'get "k" saw "a"'],
       '#2 found "a" in "k", and #1, which would have written it, certainly had no effect',
     ],
-    ['1 get k z 0-1', ['get "k" saw "z"'], '#1 found "z" in "k", which nobody wrote'],
+    ['1 get k z 0-1', ['get "k" saw "z"'], '#1 found "z" in "k", which no operation wrote'],
     [
       '2 set k a 2-3 \n 1 get k a 0-1',
       ['get "k" saw "a"', 'set "k" to "a"'],
