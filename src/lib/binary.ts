@@ -188,7 +188,7 @@ export class BinaryReader {
   /** One byte: an index into `names`. */
   oneOf(names: readonly (string | undefined)[]): string {
     const name = names[this.byte()];
-    if (name === undefined) throw this.refused('an unknown name');
+    if (name === undefined) throw this.refused('an unknown enum value');
     return name;
   }
 
@@ -275,7 +275,7 @@ export class BinaryReader {
   text(charsMax: number, length?: number): string {
     const text = textOf(this.bytes(3 * charsMax, length));
     if (text !== undefined && text.length <= charsMax) return text;
-    throw this.refused('not a text, or too long');
+    throw this.refused('a string is not UTF-8, or too long');
   }
 
   /** Refuses bytes after the last field. */

@@ -49,7 +49,7 @@ export type DeclarationOf<K extends keyof Kinds> = {
 }[K];
 export type Declaration = DeclarationOf<keyof Kinds>;
 
-/** An optional property. `missing` says how an object without a value has it: not at all, or as undefined. */
+/** An optional property. `missing` says how an object represents a missing value: the property is absent, or undefined. */
 export interface Optional<L = Declaration, Missing = 'absent' | 'undefined'> {
   readonly kind: 'optional';
   readonly value: L;

@@ -64,7 +64,7 @@ export class CorruptionError extends Error {
   override readonly name = 'CorruptionError';
 }
 
-/** A resource that is short. The disk is sound, and the operation may succeed later. */
+/** A resource that has run out. The disk is intact, and the operation may succeed later. */
 export type Shortage = 'space' | 'descriptors' | 'memory';
 
 const SHORTAGES: ReadonlyMap<unknown, Shortage> = new Map([
@@ -99,8 +99,8 @@ export class StorageError extends Error {
 }
 
 /**
- * A failure in the middle of a change that can be neither undone nor repeated. The data on disk are sound: if a {@link Shortage} was
- * the cause, the node continues after a restart.
+ * A failure in the middle of a change that can be neither undone nor repeated. The data on disk are intact: if a {@link Shortage}
+ * was the cause, the node continues after a restart.
  */
 export class InterruptedError extends StorageError {}
 

@@ -43,7 +43,7 @@ export class Http2Error extends Error {
   }
 }
 
-/** Throws an {@link Http2Error} unless the peer has kept a rule. */
+/** Throws an {@link Http2Error} unless `isKept`: the peer has broken a rule of the protocol. */
 export function demand(isKept: boolean, code: number, message: string): asserts isKept {
   if (!isKept) throw new Http2Error(code, message);
 }
@@ -54,16 +54,16 @@ const PAYLOAD_BYTES: readonly number[] = [0, 0, 5, 4, 0, 0, 8, 0, 4];
 /** Checks length and stream of a frame, and strips padding and priority from its payload. Unknown types are allowed. */
 export function unwrap(type: number, flags: number, stream: number, payload: Buffer): Buffer {
   const isRight = payload.length === (PAYLOAD_BYTES[type] || payload.length);
-  demand(isRight, Http2Code.frameSize, 'A frame has the wrong length');
+  demand(isRight, Http2Code.frameSize, 'Invalid length for this frame type');
   const isOfConnection = type === Frame.settings || type === Frame.ping || type === Frame.goAway;
   const isOfEither = type === Frame.windowUpdate || type > Frame.continuation;
   const isInPlace = isOfEither || isOfConnection === (stream === 0);
-  demand(isInPlace, Http2Code.protocol, 'A frame is on the wrong stream');
+  demand(isInPlace, Http2Code.protocol, 'Invalid stream identifier for this frame type');
   if (type > Frame.headers) return payload;
   const isPadded = (flags & Flag.padded) !== 0;
   const start = (isPadded ? 1 : 0) + (type === Frame.headers && (flags & Flag.priority) !== 0 ? 5 : 0);
   const end = payload.length - (isPadded ? (payload[0] ?? 0) : 0);
-  demand(start <= end, Http2Code.protocol, 'A frame has more padding than payload');
+  demand(start <= end, Http2Code.protocol, 'Padding exceeds the frame payload');
   return start === 0 ? payload : payload.subarray(start, end);
 }
 

@@ -29,7 +29,7 @@ export class InFlight<T> {
     return this.#numbers[number & (this.#numbers.length - 1)] === number || this.#longLived.has(number);
   }
 
-  /** Adds or reslots an item. */
+  /** Adds or replaces an item. */
   set(number: number, item: T): void {
     if (this.#longLived.has(number)) return void this.#longLived.set(number, item);
     const slot = number & (this.#numbers.length - 1);

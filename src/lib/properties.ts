@@ -16,7 +16,7 @@ export interface Property {
   readonly isRequired: boolean;
 }
 
-/** The fields of an object, and the object whose fields are all missing. */
+/** The fields of an object, and the value that an empty message decodes to. */
 export function propertiesOf({ fields, variant }: DeclarationOf<'objectOf'>): {
   readonly properties: readonly Property[];
   readonly empty: Readonly<Record<string, unknown>>;

@@ -35,7 +35,8 @@ interface Form {
 const integer = (layout: DeclarationOf<'integer' | 'bigInteger' | 'oneOf'>): Form => ({
   wire: VARINT,
   write: (to, it: number | bigint) => to.integer(it),
-  read: (from) => valueOfInteger(layout, from.varint()) ?? refuse(from, 'a number that stands for no value'),
+  read: (from) =>
+    valueOfInteger(layout, from.varint()) ?? refuse(from, 'an integer or enum value is out of range'),
 });
 const flag: Form = {
   wire: VARINT,
@@ -209,7 +210,7 @@ function unionForm({ of }: DeclarationOf<'variants'>): Form {
         else value = readField(reader, tag, record);
       }
       if (reader.offset !== end) throw reader.refused('a field is longer than its message');
-      return value ?? refuse(reader, 'a union of nothing');
+      return value ?? refuse(reader, 'a oneof has no known field set');
     },
   };
 }
@@ -244,10 +245,10 @@ export function protobufOf(layout: Declaration): ProtobufCodec<unknown> {
   };
 }
 
-/** The way of a list into Protobuf and back: into one message, or several if it is long. */
+/** Encodes a list in Protobuf, as one message or several if it is long, and decodes such a message. */
 export interface ProtobufListCodec<T> {
   /**
-   * @param bytesMax a message with more than one item has this and one item more, at most
+   * @param bytesMax a message exceeds this size by at most one item
    * @param room free bytes before each message
    * @returns messages that share memory with others, if they are short
    */

@@ -18,7 +18,7 @@ export function sanitize(text: string): string {
   });
 }
 
-/** Replaces each of those characters, which may be two units of UTF-16 long. */
+/** Replaces each character that could control a terminal. A character may be two UTF-16 units long. */
 export function replaceUnsafe(text: string, by: (character: string) => string): string {
   return text.replace(UNSAFE, by);
 }

@@ -97,7 +97,7 @@ describe('FieldReader', () => {
     const newest = Buffer.of(0x80 | 62);
     expect(lines(reader.read(Buffer.concat([kept, newest])))).toEqual(['a: b', 'a: b']);
     expect(reader.read(Buffer.of(0x20))).toEqual([]);
-    expect(() => reader.read(newest)).toThrow('A header field refers to an index that is in no table');
+    expect(() => reader.read(newest)).toThrow('Index is in neither the static nor the dynamic table');
     reader.read(Buffer.concat([Buffer.of(0x3f, 0xe1, 0x1f), kept]));
     expect(reader.read(large)).toHaveLength(1);
     expect(() => reader.read(newest)).toThrow(Http2Error);
