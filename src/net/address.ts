@@ -31,14 +31,13 @@ export function addressText({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Whether this host stands for all addresses of a machine: others cannot connect to it. */
+/** Whether this host is a wildcard address: others cannot connect to it. */
 export function isEverywhere(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
 /**
- * The address of a node that the node at `source` reports as `text`. If that stands for all addresses of a machine, it is the machine of
- * `source`.
+ * The address of a node that the node at `source` reports as `text`. A wildcard host is replaced by the host of `source`.
  */
 export function addressFrom(source: string, text: string): string {
   const { isEtcd, place } = splitEndpoint(source);
@@ -51,7 +50,7 @@ export function addressFrom(source: string, text: string): string {
 const REASONS: ReadonlyMap<unknown, string> = new Map([
   ['EADDRINUSE', 'the port is taken'],
   ['EADDRNOTAVAIL', 'this machine does not have that address'],
-  ['ERR_SOCKET_BAD_PORT', 'the last port is 65535'],
+  ['ERR_SOCKET_BAD_PORT', 'the highest port is 65535'],
 ]);
 
 /** The port could not be opened. `code` is the system's: `EADDRINUSE`, `EACCES`, `EADDRNOTAVAIL`… */

@@ -20,11 +20,11 @@ const REFUSED = 9;
 
 /** Items of a message. */
 const ITEMS_MAX = 4_096;
-/** A message that is as long takes no further item. */
+/** No item is added to a message of this size. */
 const FULL_BYTES = 1_048_576;
 /** The longest message of a client: one that is almost full, and a request as large as it may be. */
 export const CLIENT_MESSAGE_BYTES_MAX: number = FULL_BYTES + 2 * LIMITS.requestBytesMax;
-/** The same of a node, which has results. */
+/** The longest message of a node: one that is almost full, and the largest result. */
 export const NODE_MESSAGE_BYTES_MAX: number = FULL_BYTES + 2 * LIMITS.resultBytesMax;
 const STATUS_CHARS_MAX = 1_048_576;
 
@@ -60,7 +60,7 @@ export function decodeClientItems(message: Uint8Array): readonly ClientItem[] {
   return CLIENT_ITEMS.decode(message);
 }
 
-/** The same of a node. */
+/** Reads a message of a node, like {@link decodeClientItems}. */
 export function decodeNodeItems(message: Uint8Array): readonly NodeItem<RemoteReply>[] {
   return NODE_ITEMS.decode(message);
 }
@@ -99,7 +99,7 @@ export function refusalFields({ code, message }: ErrorReply): readonly HeaderFie
   return [...endFields(REFUSED, message), { name: CODE, value: code }];
 }
 
-/** Why a node has rejected a call; undefined if it has not, or if it is no node of this store. */
+/** Why a node has rejected a call; undefined if it has not, or if the server is not a node of this store. */
 export function refusalIn(fields: readonly HeaderField[]): ErrorReply | undefined {
   const code = fields.find(({ name }) => name === CODE)?.value;
   return isErrorCode(code) ? failed(code, endIn(fields)?.message ?? '') : undefined;

@@ -1,6 +1,6 @@
 /**
  * The messages between clients and nodes: lists of requests, of replies, and of events of watches. codec.ts has their form between
- * threads, and client-call.ts between processes. A program that only connects loads this, so it does without Raft.
+ * threads, and client-call.ts between processes. Client-only programs load this file, so it must not import Raft.
  */
 import { type Layout, bytes, listOf, mark, natural, optional, text, variants } from '../lib/layout.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';

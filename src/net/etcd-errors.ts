@@ -1,7 +1,7 @@
 /** Errors of etcd's API, for both ends: a code of gRPC, and a text that clients compare. */
 import type { RefusalReason } from '../kv/operation.ts';
 
-/** The codes of gRPC that occur, and the status of an answer by HTTP. */
+/** The gRPC status codes in use, each with its HTTP status. */
 export const CODES = {
   unknown: { grpc: 2, http: 500 },
   invalidArgument: { grpc: 3, http: 400 },
@@ -20,7 +20,7 @@ export const CODES = {
 export class EtcdError extends Error {
   override readonly name = 'EtcdError';
   readonly code: keyof typeof CODES;
-  /** The status of an answer by HTTP. */
+  /** The HTTP status. */
   readonly http: number;
 
   constructor(code: keyof typeof CODES, message: string, http: number = CODES[code].http) {

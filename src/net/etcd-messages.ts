@@ -25,7 +25,7 @@ import {
 import { message } from '../lib/message.ts';
 import { TXN_OPERATIONS_MAX } from '../kv/operation.ts';
 
-/** Items of a list in a request: more than any may have, so that one with too many is refused with etcd's reason. */
+/** Items of a list in a request. It is above etcd's limits, so that a list that exceeds those gets etcd's error. */
 const ITEMS_MAX = 4_096;
 const line = text(65_536);
 const key = latin1;
@@ -115,7 +115,7 @@ export interface TxnRequestOf {
   readonly success: readonly RequestOpOf[];
   readonly failure: readonly RequestOpOf[];
 }
-/** One of its fields is there. */
+/** Exactly one field is set. */
 export interface RequestOpOf extends RecordOf<typeof requests> {
   readonly request_txn: TxnRequestOf | undefined;
 }
@@ -124,7 +124,7 @@ export interface TxnResponseOf {
   readonly succeeded: boolean;
   readonly responses: readonly ResponseOpOf[];
 }
-/** One of its fields is there. */
+/** Exactly one field is set. */
 export interface ResponseOpOf extends RecordOf<typeof responses> {
   readonly response_txn: TxnResponseOf | undefined;
 }
@@ -137,7 +137,7 @@ const ResponseOp: Layout<ResponseOpOf> = objectOf({
 });
 const steps = listOf(RequestOp, ITEMS_MAX);
 
-/** Does the first steps if all conditions hold, else the others. */
+/** Runs `success` if all conditions hold, else `failure`. */
 export const TxnRequest = message({ compare: listOf(Compare, ITEMS_MAX), success: steps, failure: steps });
 /** Answers it. */
 export const TxnResponse = message({ header, succeeded: flag, responses: listOf(ResponseOp) });
@@ -155,7 +155,7 @@ export const WatchCreateRequest = message({
   watch_id: int64,
   fragment: flag,
 });
-/** One of its fields is there. */
+/** Exactly one field is set. */
 export const WatchRequest = message({
   create_request: orUndefined(WatchCreateRequest),
   cancel_request: orUndefined(objectOf({ watch_id: int64 })),
@@ -173,7 +173,7 @@ export const WatchResponse = message({
   events: numbered(11, listOf(Event)),
 });
 
-/** Leases: all other requests about one have its id alone. */
+/** Leases. `LeaseRequest` serves the requests that carry only a lease id. */
 export const LeaseGrantRequest = message({ TTL: int64, ID: id64 });
 export const LeaseGrantResponse = message({ header, ID: id64, TTL: int64, error: line });
 export const LeaseRequest = message({ ID: id64 });
@@ -200,7 +200,7 @@ export const Member = message({
 });
 /** All nodes. */
 export const MembersResponse = message({ header, members: listOf(Member) });
-/** Changes of members. The others name one by its id alone. */
+/** Changes of members. `MemberRequest` serves the requests that carry only a member id. */
 export const MemberAddRequest = message({ peerURLs: listOf(line, ITEMS_MAX), isLearner: flag });
 export const MemberAddResponse = message({ header, member: orUndefined(Member), members: listOf(Member) });
 export const MemberRequest = message({ ID: uid64 });
@@ -225,7 +225,7 @@ export const StatusResponse = message({
 /** The hash of all keys up to a revision. */
 export const HashKVRequest = message({ revision: int64 });
 export const HashKVResponse = message({ header, hash: uint32, compact_revision: int64 });
-/** A piece of a file with all that a node has. The last one is the SHA-256 of those before. */
+/** A chunk of a snapshot file. The last chunk is the SHA-256 of the others. */
 export const SnapshotResponse = message({ header, remaining_bytes: uid64, blob: value });
 /** Transfers the leadership. */
 export const MoveLeaderRequest = message({ targetID: uid64 });
@@ -259,6 +259,6 @@ export const HealthCheckResponse = message({
 export const AuthenticateRequest = message({ name: line, password: line });
 export const AuthenticateResponse = message({ header, token: line });
 
-/** Requests that say nothing, and answers that have a header alone. */
+/** Requests without fields, and responses with only a header. */
 export const Empty = message({});
 export const HeaderOnly = message({ header });

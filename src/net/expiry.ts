@@ -1,9 +1,9 @@
-/** Warns before a certificate expires. It is read once, at the start of a node, and clients reject an expired one. */
+/** Warns before a certificate expires. A node reads its certificate only at its start, and clients reject an expired one. */
 import { X509Certificate } from 'node:crypto';
 import type { Certificates } from './tls.ts';
 
 const DAY_MS = 86_400_000;
-/** Time to renew a certificate: as much as this before its end, or a fifth of its life if that is less. */
+/** The warning begins this long before a certificate expires, or a fifth of its validity period if that is less. */
 const RENEWAL_MS = 14 * DAY_MS;
 
 /** A warning if this end's certificate has expired, or will soon; undefined for any other. */

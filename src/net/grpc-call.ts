@@ -1,4 +1,4 @@
-/** Calls of gRPC with one request and one answer, at a client. */
+/** Unary gRPC calls, on the client side. */
 import { OxideError } from '../lib/errors.ts';
 import { type HeaderField, encodeFields } from '../lib/hpack.ts';
 import { Http2Code } from '../lib/http2-rules.ts';
@@ -6,7 +6,7 @@ import { CODES } from './etcd-errors.ts';
 import { MessageSplitter, PREFIX_BYTES, endIn, setPrefix } from './grpc-frames.ts';
 import type { Http2Connection } from './http2.ts';
 
-/** How a call ended. `unsent`: it never left, so it had no effect. `lost`: it left, and no answer will come. */
+/** How a call ended. `unsent`: it was never sent, so it had no effect. `lost`: it was sent, and no answer will come. */
 export type CallEnd =
   | { readonly kind: 'answered'; readonly message: Uint8Array }
   | Failure
@@ -15,7 +15,7 @@ export type CallEnd =
 /** The other end has refused a call. */
 export interface Failure {
   readonly kind: 'failed';
-  /** Of gRPC. */
+  /** The gRPC status code. */
   readonly code: number;
   readonly text: string;
 }
@@ -34,7 +34,7 @@ export function headOf(path: string, more: readonly HeaderField[] = []): Uint8Ar
   ]);
 }
 
-/** A message with the prefix of gRPC. @param encode makes the message, behind so many reserved bytes */
+/** A message with the prefix of gRPC. @param encode encodes the message after `reservedBytes` free bytes */
 export function framed(encode: (reservedBytes: number) => Uint8Array): Uint8Array {
   const bytes = encode(PREFIX_BYTES);
   setPrefix(bytes, bytes.length - PREFIX_BYTES);
@@ -45,7 +45,7 @@ export function framed(encode: (reservedBytes: number) => Uint8Array): Uint8Arra
  * Makes a call.
  *
  * @param message from {@link framed}
- * @param bytesMax of the answer: the call of a longer one is given up, and fails with the code `resourceExhausted`
+ * @param bytesMax limit of the response: a longer one cancels the call, which fails with the code `resourceExhausted`
  */
 export function call(
   http2: Http2Connection,

@@ -4,16 +4,16 @@ import type { HeaderField } from '../lib/hpack.ts';
 import { Flag, Frame, Http2Code, demand } from '../lib/http2-rules.ts';
 import type { FrameWriter } from './http2-writer.ts';
 
-/** What the other end may send on a stream before the listener has taken it: any request of etcd's clients at once. */
+/** The flow-control window for receiving on a stream. The largest request of an etcd client fits in it. */
 export const STREAM_WINDOW_BYTES = 4_194_304;
 
-/** Takes what arrives on a stream. */
+/** Receives the header fields and data of a stream. */
 export interface StreamListener {
   /** Further header fields: those of the answer at a client, trailers at both ends. */
   head?(fields: readonly HeaderField[]): void;
-  /** Part of the body, which is the listener's from now on. It may be a view of a much larger buffer. */
+  /** Part of the body; the listener may keep it. It may be a view of a much larger buffer. */
   data(chunk: Uint8Array): void;
-  /** The other end sends nothing more. */
+  /** The peer has sent END_STREAM. */
   end(): void;
   /** The stream is over, whatever the reason. Called once, and nothing is called after it. */
   close(): void;
@@ -28,7 +28,7 @@ export interface StreamHost {
 /** A closed stream ignores all calls. The methods from `listen` on are for the connection. */
 export class Http2Stream {
   readonly id: number;
-  /** Called when data had to wait and all have left: `unsentBytes` is 0 again. */
+  /** Called when all queued data have been sent: `unsentBytes` is 0 again. */
   onDrained: (() => void) | undefined;
   /** Whether header fields were sent. */
   isAnswered: boolean = false;
@@ -38,15 +38,15 @@ export class Http2Stream {
   #unsent: Uint8Array[] = [];
   #unsentBytes = 0;
   #hasWaited = false;
-  /** Once nothing follows: the last header fields, empty for none. */
+  /** Set by `end`: the trailers, empty for none. */
   #trailers: Uint8Array | undefined;
   #hasHeardAll: boolean;
   #isPaused = false;
-  /** Of the window, what the other end has used and not been given back. */
+  /** Bytes received since the last WINDOW_UPDATE. */
   #receivedBytes = 0;
   #isClosed = false;
 
-  /** @param hasHeardAll whether the other end has nothing to say but its header fields */
+  /** @param hasHeardAll whether the peer's HEADERS frame had END_STREAM */
   constructor(host: StreamHost, id: number, sendWindowBytes: number, hasHeardAll: boolean) {
     this.#host = host;
     this.id = id;
@@ -81,21 +81,24 @@ export class Http2Stream {
     this.#hasWaited = this.#unsentBytes > 0;
   }
 
-  /** Nothing follows but these fields. At a server this ends the stream, also if the client has more to send. */
+  /**
+   * Sends END_STREAM after the queued data, with these trailers. At a server this closes the stream, even if the client has more
+   * to send.
+   */
   end(trailers: Uint8Array = new Uint8Array(0)): void {
     if (this.#isClosed || this.#trailers !== undefined) return;
     this.#trailers = trailers;
     if (this.#unsentBytes === 0) this.#sayLast(trailers);
   }
 
-  /** Gives the stream up. @param code one of `Http2Code` */
+  /** Sends RST_STREAM and closes the stream. @param code one of `Http2Code` */
   reset(code: number): void {
     if (this.#isClosed) return;
     this.#host.writer.numbers(Frame.resetStream, this.id, 4, code);
     this.close();
   }
 
-  /** Until `resume`, the other end can send what the window still allows, and no more. */
+  /** Sends no WINDOW_UPDATE until `resume`: the peer can only use up its flow-control window. */
   pause(): void {
     this.#isPaused = true;
   }
@@ -114,20 +117,28 @@ export class Http2Stream {
 
   /** Takes header fields or data. @param windowBytes by which the window shrinks */
   receive(item: readonly HeaderField[] | Uint8Array, windowBytes: number, isLast: boolean): void {
-    demand(!this.#hasHeardAll, Http2Code.streamClosed, 'A frame after the end of a stream');
+    demand(!this.#hasHeardAll, Http2Code.streamClosed, 'Frame received after END_STREAM');
     this.#hasHeardAll = isLast;
     this.#receivedBytes += windowBytes;
-    demand(this.#receivedBytes <= STREAM_WINDOW_BYTES, Http2Code.flowControl, 'A window was not respected');
+    demand(
+      this.#receivedBytes <= STREAM_WINDOW_BYTES,
+      Http2Code.flowControl,
+      'DATA exceeds the flow-control window of the stream',
+    );
     if (!isBytes(item)) this.#listener?.head?.(item);
     else if (item.length > 0) this.#listener?.data(item);
     this.#giveBack();
     this.#tellEnd();
   }
 
-  /** The other end accepts more data, or less. */
+  /** Adjusts the flow-control window for sending. `bytes` may be negative after a SETTINGS frame. */
   widen(bytes: number): void {
     this.#sendWindowBytes += bytes;
-    demand(this.#sendWindowBytes < 2 ** 31, Http2Code.flowControl, 'A window is too large');
+    demand(
+      this.#sendWindowBytes < 2 ** 31,
+      Http2Code.flowControl,
+      'Stream flow-control window exceeds 2^31-1',
+    );
     if (this.#sendWindowBytes > 0 && this.#unsentBytes > 0) this.#host.writer.enqueue(this);
   }
 
@@ -151,7 +162,7 @@ export class Http2Stream {
     return this.#unsentBytes > 0 && this.#sendWindowBytes > 0;
   }
 
-  /** The stream is over, and the other end knows. */
+  /** Closes the stream without sending a frame. */
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -176,7 +187,7 @@ export class Http2Stream {
     else if (this.#host.role === 'server' ? hasSaidAll : this.#hasHeardAll) this.reset(Http2Code.none);
   }
 
-  /** Widens the window now and then: each time costs a frame. */
+  /** Sends a WINDOW_UPDATE, but only once half of the window is used: each costs a frame. */
   #giveBack(): void {
     if (this.#isPaused || this.#isClosed || this.#receivedBytes < STREAM_WINDOW_BYTES / 2) return;
     this.#host.writer.numbers(Frame.windowUpdate, this.id, 4, this.#receivedBytes);

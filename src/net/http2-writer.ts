@@ -1,15 +1,18 @@
 /**
- * The writing end of an HTTP/2 connection. The frames of one turn leave in one write. Large answers are sent in pieces, in turn
- * with others and after the thread's other work.
+ * The writing end of an HTTP/2 connection. The frames of one turn go out in one write. Large responses are sent in pieces,
+ * interleaved with other streams and with the thread's other work.
  */
 import type { Duplex } from 'node:stream';
 import { concatBytes } from '../lib/bytes.ts';
 import { Flag, Frame, Http2Code, demand } from '../lib/http2-rules.ts';
 import type { Http2Stream } from './http2-stream.ts';
 
-/** The payload of a frame that every end must accept. Larger ones would save nothing, and delay other streams. */
+/**
+ * The initial SETTINGS_MAX_FRAME_SIZE, which every endpoint must accept. Larger frames would save nothing, and delay other
+ * streams.
+ */
 export const FRAME_BYTES = 16_384;
-/** What each end may send before it has read the other's settings. */
+/** The initial flow-control window (RFC 9113, §6.9.2). */
 export const WINDOW_BYTES = 65_535;
 const HEAD_BYTES = 9;
 const SLAB_BYTES = 16_384;
@@ -19,15 +22,17 @@ const PIECE_BYTES = 262_144;
 const NO_TABLE = Uint8Array.of(0x20);
 
 export class FrameWriter {
-  /** Data that the other end accepts on all streams together. */
+  /** The connection's flow-control window for sending. */
   #windowBytes: number = WINDOW_BYTES;
-  /** Whether the other end has made its table of header fields smaller, and must be told that we comply. */
+  /**
+   * Whether the peer has lowered SETTINGS_HEADER_TABLE_SIZE: the next field block must begin with a dynamic table size update.
+   */
   mustShrinkTable = false;
-  /** Frames with parts of messages, so far. */
+  /** DATA and HEADERS frames sent so far. */
   messageFrameCount = 0;
-  /** Data that have not left their streams. */
+  /** Bytes of data still queued in the streams. */
   waitingBytes = 0;
-  /** Streams with data and a window, in the order of their turns. */
+  /** Streams with queued data and an open flow-control window, in round-robin order. */
   readonly waiting: Set<Http2Stream> = new Set();
   readonly #socket: Duplex;
   /** Memory for several writes. Frames are written to `#slab[#start..#end)`, and never to bytes that the socket was given. */
@@ -58,10 +63,14 @@ export class FrameWriter {
     this.sendWaiting();
   }
 
-  /** The other end accepts more data. */
+  /** Applies a WINDOW_UPDATE to the connection's flow-control window. */
   widen(bytes: number): void {
     this.#windowBytes += bytes;
-    demand(this.#windowBytes < 2 ** 31, Http2Code.flowControl, 'The window is too large');
+    demand(
+      this.#windowBytes < 2 ** 31,
+      Http2Code.flowControl,
+      'Connection flow-control window exceeds 2^31-1',
+    );
     this.sendWaiting();
   }
 
@@ -87,7 +96,7 @@ export class FrameWriter {
     this.headers(0, stream, block.subarray(FRAME_BYTES), Frame.continuation);
   }
 
-  /** A frame whose payload is numbers of so many bytes each. */
+  /** Sends a frame whose payload is big-endian integers of `bytesEach` bytes. */
   numbers(type: number, stream: number, bytesEach: number, ...values: readonly number[]): void {
     const payload = Buffer.alloc(bytesEach * values.length);
     for (const [i, value] of values.entries()) payload.writeUIntBE(value, bytesEach * i, bytesEach);

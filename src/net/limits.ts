@@ -6,7 +6,7 @@ import { decodeCommand } from '../kv/command-codec.ts';
 import type { Operation, Put, TxnStep } from '../kv/operation.ts';
 import { COMMAND_BYTES_MAX, type ErrorReply, LIMITS, type Request, failed } from './protocol.ts';
 
-/** Why a request is refused; undefined if it is not. Every replica can apply what passes. */
+/** Why a request is refused; undefined if it is not. Every replica can apply a request that passes. */
 export function refusalOf(request: Request): ErrorReply | undefined {
   try {
     const problem = excessOf(request);

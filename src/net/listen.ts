@@ -1,4 +1,4 @@
-/** Opens ports, those of nodes, clients and probes alike. */
+/** Opens listening ports: for peers, clients and probes. */
 import type { ListenOptions, Server } from 'node:net';
 import { type Address, ListenError } from './address.ts';
 

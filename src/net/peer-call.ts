@@ -54,9 +54,13 @@ export interface Greeting {
 }
 
 export interface PeerListener {
-  /** The other end has identified itself; undefined if it is no node. Called once, before `receive`. @returns whether to listen on */
+  /**
+   * The other end has identified itself; undefined if it is not a node. Called once, before `receive`.
+   *
+   * @returns false to end the call
+   */
   greeted(peer: Greeting | undefined): boolean;
-  /** @param bytes that they took */
+  /** @param bytes their encoded size */
   receive(envelopes: readonly Envelope[], bytes: number): void;
 }
 
@@ -78,7 +82,7 @@ export class PeerCall {
   #silenceCount = 0;
   #checkedBytes = 0;
 
-  /** @param socket a connection that stands. Its errors, and what follows from its end, are the caller's */
+  /** @param socket an established connection. The caller handles its errors and its closing */
   constructor(socket: Wire, role: 'server' | 'client', listener: PeerListener) {
     this.socket = socket;
     this.#role = role;
@@ -97,7 +101,7 @@ export class PeerCall {
   /**
    * Sends envelopes in one message, which is written at once. An empty list is a ping.
    *
-   * @returns the bytes that they take; 0 if they are lost
+   * @returns their encoded size; 0 if they are dropped
    */
   send(envelopes: readonly Envelope[]): number {
     const stream = this.#stream;
@@ -115,7 +119,7 @@ export class PeerCall {
     return this.send(envelopes.slice(0, half)) + this.send(envelopes.slice(half));
   }
 
-  /** Nothing follows. What was sent may still arrive. */
+  /** Ends the call. Messages already sent may still arrive. */
   end(): void {
     if (this.#isOver) return;
     this.#isOver = true;

@@ -10,13 +10,13 @@ import { envelope } from './codec.ts';
 import { PREFIX_BYTES, setPrefix } from './grpc-frames.ts';
 import type { Envelope } from './protocol.ts';
 
-/** `crc32` is that of all that follows it. */
+/** `crc32` covers all bytes after it. */
 interface Batch {
   readonly crc32: number;
   readonly envelopes: readonly Envelope[];
 }
 
-/** The envelopes have a field of their own each. */
+/** The message between nodes. `envelopes` is a repeated field. */
 export const batch: Layout<Batch> = named(
   'Batch',
   objectOf({ crc32: natural(0, 0xffff_ffff), envelopes: listOf(envelope) }),
@@ -27,7 +27,7 @@ const CHECKSUM_TAG = 0x08;
 /** The tag, and 32 bits in groups of seven: always five, so that the space can be reserved before the sum is known. */
 const CHECKSUM_BYTES = 6;
 
-/** A message with its prefix. Memory that it shares with others, if it is short. */
+/** Encodes a message with its gRPC prefix. A short one shares its memory with other messages. */
 export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
   const start = PREFIX_BYTES + CHECKSUM_BYTES;
   const bytes = BATCH.encode({ envelopes }, start);

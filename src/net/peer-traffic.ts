@@ -1,7 +1,7 @@
 /** Counts what a transport exchanges with each peer. */
 import type { NodeId } from '../raft/entry.ts';
 
-/** Since the node was started. */
+/** The traffic with one peer since the node was started. */
 export interface Exchanged {
   readonly sentBytes: number;
   readonly receivedBytes: number;
@@ -9,13 +9,13 @@ export interface Exchanged {
   readonly failedCount: number;
 }
 
-/** Counts for one peer; a new one has none. */
+/** The counts of a peer without traffic. */
 export const NOTHING_EXCHANGED: Exchanged = { sentBytes: 0, receivedBytes: 0, failedCount: 0 };
 
 export class PeerTraffic {
   readonly #peers: Map<NodeId, { -readonly [K in keyof Exchanged]: number }> = new Map();
 
-  /** By peer, those to which or from which anything was sent. */
+  /** The counts of each peer that had any traffic. */
   get peers(): ReadonlyMap<NodeId, Exchanged> {
     return this.#peers;
   }

@@ -26,11 +26,11 @@ function reasonOf({
 }: Extract<QueryResult, { kind: 'refused' }>): string {
   switch (reason) {
     case 'compacted':
-      return `history before revision ${compactedRevision} was compacted meanwhile, or the store was restored; a larger --history-revisions of the nodes keeps more`;
+      return `history before revision ${compactedRevision} was compacted meanwhile, or the store was restored; to keep more history, start the nodes with a larger --history-revisions`;
     case 'futureRevision':
-      return `its newest revision is ${revision}, and a later one was requested: it is another store, or was restored since`;
+      return `the newest revision is ${revision}, and a later one was requested: this is a different store, or it was restored since`;
     case 'tooManyLeases':
-      return 'the store has as many keys with a time to live as it may';
+      return 'the store has reached its limit of keys with a time to live';
     case 'rangeTooLarge':
       return `the answer would be larger than resultBytesMax, which is ${LIMITS.resultBytesMax}; request less at a time`;
     case 'duplicateKey':

@@ -61,12 +61,12 @@ export function isSerializable(request: LeaderRequest): boolean {
   return request.kind === 'query' && request.serializable === true;
 }
 
-/** Whether only the leader can answer a read exactly: others learn a little late when a lease has begun. */
+/** Whether only the leader can answer a read exactly: followers learn of the start of a lease a little late. */
 export function isOfLeader({ query }: ReadRequest): boolean {
   return query.kind === 'leaseTimeToLive';
 }
 
-/** Whether a request may free space on disks that are almost full, or opens the session in which one may come. */
+/** Whether a request may free space on disks that are almost full, or opens a session, which such a request may need. */
 export function makesRoom(request: LeaderRequest): boolean {
   if (request.kind !== 'write') return false;
   return isDeletion(request.command) || opensSession(request.command);

@@ -1,7 +1,7 @@
 /**
  * The secret that the nodes of a cluster share: TLS with a pre-shared key (RFC 5489), without certificates to make or to renew. Each
  * end proves that it has the secret, and no third party can read, change or replay their messages. Every connection has keys of its own,
- * so a secret that is stolen later opens no recording.
+ * so a secret that is stolen later cannot decrypt recorded traffic (forward secrecy).
  */
 import { createHash } from 'node:crypto';
 import { type Socket, connect } from 'node:net';
@@ -38,7 +38,7 @@ export class Secret {
     return connectSafely(options, ready);
   }
 
-  /** Has the other end of an accepted connection prove that it has the secret. @param ready called when it has */
+  /** Runs the TLS handshake on an accepted connection. @param ready called when the peer has proved that it has the secret */
   guard(socket: Socket, ready: (guarded: Socket) => void): Socket {
     const options = { isServer: true, secureContext: this.#context, pskCallback: () => this.#key };
     const guarded = new TLSSocket(socket, options);

@@ -1,4 +1,4 @@
-/** TLS for clients: the certificates of both ends, the way to a node with them or without, and what goes wrong, in words. */
+/** TLS for clients: checks certificates, connects to a node with or without TLS, and explains TLS errors. */
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { type Socket, connect, isIP } from 'node:net';
 import { connect as connectSecurely, createSecureContext } from 'node:tls';
@@ -6,18 +6,18 @@ import { OxideError, codeOf, messageOf } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
 import type { Address } from './address.ts';
 
-/** What one end shows and trusts, each as the text of a PEM file. */
+/** The certificates and the key of one end, each as the text of a PEM file. */
 export interface Certificates {
   /** The authorities that must have signed the certificate of the other end. */
   readonly ca?: string;
-  /** The certificate that this end shows, with those between it and its authority, and its private key. */
+  /** The certificate of this end, followed by any intermediate certificates, and its private key. */
   readonly cert?: string;
   readonly key?: string;
 }
 
 /**
- * @throws OxideError `bad_request` for text that holds no certificate or key, for a key of another certificate, and if its certificate is
- *   not the first
+ * @throws OxideError `bad_request` for text that holds no certificate or key, for a key of another certificate, and if the key's
+ *   certificate is not first in the chain
  */
 export function checkCertificates({ ca, cert, key }: Certificates): void {
   if ((cert === undefined) !== (key === undefined))
@@ -38,7 +38,7 @@ function checkPair(cert: string, key: string): void {
   const why =
     position < 0
       ? 'it belongs to another certificate'
-      : `its certificate is number ${position + 1} of the file, and must be the first, before those of its authorities`;
+      : `its certificate is number ${position + 1} in the file, and must come first, before the CA certificates`;
   throw new OxideError('bad_request', `Cannot use the private key: ${why}`);
 }
 
@@ -50,7 +50,7 @@ function check(
   try {
     // OpenSSL takes a text without a certificate for an empty list of authorities.
     if (!texts.every((text) => text.includes('-----BEGIN CERTIFICATE-----')))
-      throw new Error('there is none in it, in the form of PEM');
+      throw new Error('none found in PEM format');
     createSecureContext(given({ ca, cert, key }));
   } catch (cause) {
     const why = FAILURES.get(codeOf(cause)) ?? messageOf(cause);
@@ -59,14 +59,14 @@ function check(
 }
 
 const UNSIGNED = 'its certificate is not signed by the authority that was given (ca)';
-const REFUSED = 'it does not accept the certificate that this client shows';
-const WANTED = 'it wants a certificate of this client (cert and key)';
+const REFUSED = 'it rejects the client certificate';
+const WANTED = 'it requires a client certificate (cert and key)';
 
 /** By the code of an error of Node.js or OpenSSL. */
 const FAILURES: ReadonlyMap<unknown, string> = new Map([
   ['ERR_OSSL_X509_KEY_VALUES_MISMATCH', 'it belongs to another certificate'],
-  ['ERR_OSSL_UNSUPPORTED', 'there is none in it, in the form of PEM'],
-  ['ERR_OSSL_PEM_NO_START_LINE', 'there is none in it, in the form of PEM'],
+  ['ERR_OSSL_UNSUPPORTED', 'none found in PEM format'],
+  ['ERR_OSSL_PEM_NO_START_LINE', 'none found in PEM format'],
   ['CERT_HAS_EXPIRED', 'its certificate has expired'],
   ['CERT_NOT_YET_VALID', 'its certificate is not valid yet'],
   ['DEPTH_ZERO_SELF_SIGNED_CERT', UNSIGNED],
@@ -75,7 +75,7 @@ const FAILURES: ReadonlyMap<unknown, string> = new Map([
   ['UNABLE_TO_GET_ISSUER_CERT_LOCALLY', UNSIGNED],
   ['UNABLE_TO_VERIFY_LEAF_SIGNATURE', UNSIGNED],
   ['CERT_SIGNATURE_FAILURE', UNSIGNED],
-  ['ERR_TLS_CERT_ALTNAME_INVALID', 'its certificate is for other addresses than this one'],
+  ['ERR_TLS_CERT_ALTNAME_INVALID', 'its certificate is not valid for this address'],
   ['ERR_SSL_WRONG_VERSION_NUMBER', 'it does not speak TLS'],
   ['ERR_SSL_PACKET_LENGTH_TOO_LONG', 'it does not speak TLS'],
   ['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', WANTED],
@@ -91,7 +91,7 @@ export class TlsError extends Error {}
 export interface Dialled {
   /** For the data, inside of TLS if there is any. */
   readonly socket: Socket;
-  /** Ends it so that the other end does not take it for one that only listens. */
+  /** Closes it with a TCP reset, so that the other end does not treat it as half-closed. */
   readonly reset: () => void;
 }
 
@@ -110,7 +110,7 @@ export function dial(
 ): Dialled {
   const { host } = address;
   const line = connect({ ...address, noDelay: true, keepAlive: true });
-  // An address is no name that could be asked for. Servers in Go speak HTTP/2 only if the handshake names it (ALPN).
+  // SNI does not allow IP addresses. Servers in Go speak HTTP/2 only if the handshake names it (ALPN).
   const name = isIP(host) === 0 ? { servername: host } : {};
   const socket =
     certificates === undefined
@@ -127,9 +127,9 @@ function inWords(error: Error, certificates: Certificates | undefined): Error {
   const why = FAILURES.get(codeOf(error));
   if (why !== undefined)
     return new TlsError(why === REFUSED && certificates?.cert === undefined ? WANTED : why, { cause: error });
-  // Servers in Go hang up on what they do not understand. So does one that stops: another attempt may succeed.
+  // A plain-text server in Go closes the connection here. So does a server that is stopping: another attempt may succeed.
   const isPlain = error.message.includes('before secure TLS connection was established');
   return isPlain
-    ? new Error('it hung up during the TLS handshake: does it speak TLS?', { cause: error })
+    ? new Error('it closed the connection during the TLS handshake: does it speak TLS?', { cause: error })
     : error;
 }

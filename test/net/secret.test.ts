@@ -67,7 +67,7 @@ describe('a secret', () => {
       'no secret',
       undefined,
       'it has no secret',
-      'it hangs up without a word: does it have a secret, which this node lacks?',
+      'it closes the connection before the handshake: does it have a secret, which this node lacks?',
       'no secret',
     ],
   ])('keeps out a node with %s, and both are told why', async (_name, secret, one, other, what) => {

@@ -426,14 +426,14 @@ describe('SocketTransport', () => {
     [
       'a version that does not fit',
       headOf({ ':status': '200', 'oxide-kv-peer': '6 2 5 0.9.0' }),
-      /^it runs version 0\.9\.0, which does not work together with version [\d.]+ here$/,
+      /^it runs version 0\.9\.0, which is incompatible with version [\d.]+ here$/,
     ],
     ['another node', headOf({ ':status': '200', 'oxide-kv-peer': '4 3 5 0.9.0' }), /^n3 answers there$/],
     ['a server of gRPC', headOf({ ':status': '200', 'grpc-status': '12' }), /^no node answers there/],
     [
       'a port for clients',
       utf8('{"status":"error","code":"bad_request","message":"Cannot read request"}\n'),
-      /^no node answers there: is it a port for clients\?$/,
+      /^no node answers there: is it a client port\?$/,
     ],
   ])('says that it finds %s at the address of a peer', async (_name, answer, why) => {
     const { life, peerPort } = await alone();
