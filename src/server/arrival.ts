@@ -1,7 +1,7 @@
 /** A request that is arriving: the received part takes memory, and the rest has a deadline. */
 import type { Gates } from './gate.ts';
 
-/** The bytes of one request by HTTP, or of a stream of them. */
+/** Tracks the received bytes of one HTTP request, or of a stream of requests. */
 export class Arrival {
   readonly #gates: Gates;
   readonly #nowMs: () => number;

@@ -27,9 +27,11 @@ interface OpenWatch {
 export interface ClientTalkOptions {
   /** Called when there is something to send: see {@link ClientTalk.takeItems}. */
   readonly onItems: () => void;
-  /** Whether the client leaves so much unread that it gets no further changes until {@link ClientTalk.resume}. Default: never. */
+  /**
+   * Whether too much output is unread. The client then gets no further changes until {@link ClientTalk.resume}. Default: never.
+   */
   readonly isFull?: () => boolean;
-  /** Default: with `forward`. */
+  /** Default: requests are forwarded to the leader. */
   readonly submit?: SubmitOptions;
 }
 
@@ -97,7 +99,7 @@ export class ClientTalk {
     this.#held.delete(watch);
   }
 
-  /** The client has read: held watches go on, some at a time. To be called again after their next events. */
+  /** Resumes some of the paused watches, once the client has caught up. Call it again after their next events. */
   resume(): void {
     if (this.#held.size === 0) return;
     let bytes = 0;

@@ -5,13 +5,13 @@ import { type ErrorReply, LIMITS, type NodeService, type Request, failed } from 
 import type { ServerFigures } from './figures.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 
-/** Limits for untrusted clients. Times are in milliseconds of a clock that stands still while the thread does. */
+/** Limits for untrusted clients. Times are in milliseconds, on a clock that stops while the thread is paused. */
 export const SERVER_LIMITS = {
   /** Connections served at once; a further one gets an `overloaded` line and is closed. */
   connectionsMax: 1024,
   /**
-   * Connections served at once for one other machine, so that none shuts out the rest: an API server of Kubernetes opens 125. This
-   * machine may have them all.
+   * Connections served at once for one other machine, so that it cannot lock out the rest: a Kubernetes API server opens 125.
+   * Local clients are exempt.
    */
   connectionsPerAddressMax: 256,
   /** Refused connections that still wait for their client to read the reason; further ones are reset. */
@@ -20,11 +20,11 @@ export const SERVER_LIMITS = {
   inFlightMax: 256,
   // oxlint-disable-next-line typescript/no-unnecessary-type-assertion -- the exported type has to be seen here
   lineBytesMax: LIMITS.lineBytesMax as number,
-  /** Requests by HTTP of one connection that are not complete, or wait; beyond, they are refused. */
+  /** Bytes of incomplete or queued HTTP requests of one connection; further requests are rejected. */
   readBufferBytesMax: 67_108_864,
   /**
-   * Answers of one connection that wait for the client to read; beyond, further requests wait. By HTTP the longest does not count, and
-   * those of watches count by themselves.
+   * Bytes of unread responses of one connection; above this, further requests wait. Over HTTP the longest response does not
+   * count, and those of watches are counted separately.
    */
   writeBufferBytesMax: 8_388_608,
   /** How long a client may leave one write (at most 256 KiB) unread before its connection is reset. */
@@ -32,16 +32,15 @@ export const SERVER_LIMITS = {
   /** How long a connection may be silent with nothing in flight. */
   idleMs: 300_000,
   /**
-   * How long a begun line may take to end, or a handshake of TLS, or the head of a request by HTTP, and how long the body of that may
-   * pause.
+   * Timeout for the rest of a line, for a TLS handshake, for the headers of an HTTP request, and for a pause in its body.
    */
   lineMs: 10_000,
   /**
-   * Requests of all clients that are under way, and their unread answers. From three quarters on, new requests are refused; those that
-   * have begun go on.
+   * Bytes of pending requests and unread responses of all clients together. From three quarters of it on, new requests are
+   * rejected; requests that have begun continue.
    */
   clientsBytesMax: 268_435_456,
-  /** How long a closed connection may take to read its last answer. */
+  /** How long the client of a closing connection has to read its last response. */
   lingerMs: 1_000,
 };
 
@@ -63,12 +62,15 @@ export interface ConnectionHost {
 
 /** The error for a client that uses plain text on a port for TLS. */
 export const TLS_ALONE =
-  'This port speaks TLS alone: use https://, or give the client the certificate authority of the store';
+  'This port requires TLS: use https://, or give the client the certificate authority of the store';
 
 /** The requests of all clients together have reached the memory limit. */
-export const CROWDED: ErrorReply = failed('overloaded', 'Node has too many requests of all clients');
+export const CROWDED: ErrorReply = failed(
+  'overloaded',
+  'Node is at its memory limit for the requests of all clients',
+);
 
-/** Whether a request is answered whatever the node has to do, so that people see why it refuses others. */
+/** Whether a request is served even under overload, so that operators can see why the node rejects others. */
 export function isAboutNode({ kind }: Request): boolean {
   return kind === 'status' || kind === 'ready';
 }
@@ -78,11 +80,11 @@ export function mustSpeakTls(socket: Socket, { handshaker }: Pick<ConnectionHost
   return handshaker !== undefined && !('encrypted' in socket);
 }
 
-/** One client, in one language. It reads its socket by itself, and judges the client's pace when the server asks. */
+/** One client connection, in one protocol. It reads its socket itself, and checks its timeouts when the server calls `check`. */
 export interface Connection {
-  /** Of answers that the client has not read. */
+  /** Bytes of responses that the client has not read. */
   readonly unsentBytes: number;
-  /** Called every now and then: ends a client that is late or silent for too long. */
+  /** Called periodically: closes the connection if the client is too slow, or idle for too long. */
   check(): void;
   /** Takes no further requests; closes once those under way are answered. */
   finish(): void;

@@ -8,7 +8,9 @@ import { CALL_OUTCOMES, type CallOutcome } from './etcd/errors.ts';
 /** Clients whose traffic is remembered after they have left. */
 const GONE_MAX = 1024;
 
-/** How many have begun, and how many ended in which way: each is present from the start, since monitors cannot compute rates without. */
+/**
+ * Counts requests or calls: begun, and ended by outcome. Every outcome starts at 0, since monitoring needs that to compute rates.
+ */
 export class Tally<Outcome extends string> {
   begun = 0;
   readonly ended: Map<Outcome, number>;
@@ -53,7 +55,7 @@ export class ServerFigures {
   readonly #calls: Map<object, Tally<CallOutcome>> = new Map();
   readonly traffic: ClientTraffic = new ClientTraffic();
 
-  /** The same service, which counts the requests of all protocols. */
+  /** Wraps a service, to count the requests of all protocols. */
   counting(service: NodeService): NodeService {
     return {
       get facts() {

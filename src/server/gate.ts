@@ -33,7 +33,7 @@ export class Gates {
   /** Shared by all clients. */
   readonly budget: MemoryBudget;
   readonly requests: Gate;
-  /** For calls that go on, such as watches. Their unread answers count here only, so that no other request waits for them. */
+  /** For open-ended calls, such as watches. Their unread answers count here only, so that no other request waits for them. */
   readonly streams: Gate;
   readonly #open: Set<Answer> = new Set();
   #heldBytes = 0;
@@ -55,7 +55,7 @@ export class Gates {
     this.streams = new Gate(limits, inStreams, budget);
   }
 
-  /** A call begins that goes on until {@link closeStream}. */
+  /** Registers an open-ended call, until {@link closeStream}. */
   openStream(answer: Answer): void {
     this.#open.add(answer);
   }
@@ -95,7 +95,7 @@ export class Gates {
   }
 }
 
-/** Lets requests in while their answers are read. */
+/** Admits requests as long as the client keeps reading the responses. */
 export class Gate {
   readonly #budget: MemoryBudget;
   readonly #limits: ServerLimits;
@@ -152,7 +152,7 @@ export class Gate {
     this.#isLooking = false;
   }
 
-  /** Whether further messages of answers that go on, such as the events of a watch, must {@link enter} first. */
+  /** Whether further messages of streaming responses, such as the events of a watch, must {@link enter} first. */
   get isFull(): boolean {
     const unsentBytes = this.#unsentBytes();
     if (unsentBytes > 0 && this.#budget.isFull) return true;

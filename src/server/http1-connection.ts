@@ -1,4 +1,4 @@
-/** A client that speaks HTTP/1.1, as curl does and the programs that know only etcd's JSON gateway. Node.js reads its requests. */
+/** A client that speaks HTTP/1.1, such as curl or a client of etcd's JSON gateway. Node.js parses the requests. */
 import { type IncomingMessage, type ServerResponse, createServer } from 'node:http';
 import type { Socket } from 'node:net';
 import { Deque } from '../lib/deque.ts';
@@ -134,7 +134,7 @@ export class Http1Connection implements Connection {
   }
 }
 
-/** An answer that is short leaves whole, with its length in front. */
+/** An HTTP/1.1 response. A short one is sent in one piece, with `Content-Length`. */
 export class Http1Answer implements HttpAnswer {
   readonly #response: ServerResponse;
   #pieces: Uint8Array[] = [];

@@ -23,11 +23,11 @@ export class Http2Connection implements Connection {
   readonly #http2: Http2;
   readonly #pace: Pace;
   readonly #calls: Set<GrpcCall | TalkCall> = new Set();
-  /** Those that are no gRPC. */
+  /** Requests other than gRPC. */
   readonly #requests: Set<HttpListener> = new Set();
   #openCount = 0;
   #leaderSeenAtMs: number;
-  /** See there, and since when it is the same. */
+  /** The last value of `Http2.unfinished`, and since when it is unchanged. */
   #unfinished: Http2['unfinished'];
   #unfinishedSinceMs = 0;
   #finishedAtMs: number | undefined;

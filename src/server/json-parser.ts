@@ -25,11 +25,11 @@ const SURROGATE = /\p{Surrogate}/u;
 export interface JsonOptions {
   /** Instead of {@link JSON_VALUES_MAX}. */
   readonly valuesMax?: number;
-  /** Integers that a number would round come as their digits. */
+  /** Returns integers beyond the safe range as strings, instead of rounding them. */
   readonly keepsDigits?: boolean;
 }
 
-/** Parses one JSON text. @throws OxideError `bad_request` with the position, in UTF-16 units, of what is wrong */
+/** Parses one JSON text. @throws OxideError `bad_request` with the position of the error, in UTF-16 units */
 export function parseJson(text: string, options: JsonOptions = {}): JsonValue {
   return new Parser(text, options).parse();
 }
@@ -140,7 +140,7 @@ class Parser {
     NUMBER.lastIndex = start;
     const match = NUMBER.exec(this.#text);
     if (match === null)
-      return this.#fail(start === this.#text.length ? 'the end of the text' : 'a JSON value expected');
+      return this.#fail(start === this.#text.length ? 'unexpected end of input' : 'a JSON value expected');
     const digits = match[0];
     this.#position += digits.length;
     const value = Number(digits);

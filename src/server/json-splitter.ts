@@ -1,4 +1,4 @@
-/** Finds the objects in a stream of JSON texts, each as soon as it is complete. The parser judges what is in them. */
+/** Finds the objects in a stream of JSON texts, each as soon as it is complete. The parser validates them. */
 import { concatBytes } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 
@@ -24,12 +24,17 @@ export class JsonSplitter {
     this.#take = take;
   }
 
-  /** Bytes that are here of an object that is not complete. */
+  /** Bytes received of the incomplete object. */
   get restBytes(): number {
     return this.#bytes;
   }
 
-  /** Takes the next piece. @returns how many objects it completes. @throws OxideError for anything else, and for a too long object */
+  /**
+   * Takes the next piece.
+   *
+   * @returns how many objects it completes.
+   * @throws OxideError for input that is not an object, or too long
+   */
   push(chunk: Uint8Array): number {
     let count = 0;
     let start = 0;

@@ -1,6 +1,7 @@
 /**
- * Transactions by name. `BeginTx` commits one in a single entry of the log and leaves a record of it, the key `\0tx\0NAME`, for a day. So
- * the same name again gets the same answer and changes nothing, and one that was aborted first can never commit.
+ * Named transactions. `BeginTx` commits one in a single entry of the log and leaves a record of it, the key `\0tx\0NAME`, for a
+ * day. So a retry with the same name gets the same answer and changes nothing, and a transaction that was aborted first can never
+ * commit.
  */
 import { latin1, latin1OfText } from '../lib/bytes.ts';
 import { keyOnly } from '../lib/key-range.ts';

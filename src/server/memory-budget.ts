@@ -11,8 +11,8 @@ export class MemoryBudget {
   }
 
   /**
-   * To be called at intervals with the unread bytes of each client. One client alone never exhausts the budget, so that a long list blocks
-   * no other, however slowly it is read.
+   * To be called at intervals with the unread bytes of each client. One client alone never exhausts the budget, so that a large
+   * response blocks no other client, however slowly it is read.
    */
   countAnswers(unsentBytes: readonly number[]): void {
     this.#answerBytes = unsentBytes.reduce((sum, bytes) => sum + Math.min(bytes, this.#bytesMax / 2), 0);

@@ -1,6 +1,6 @@
 /**
- * The page of `/metrics`, in the text format of Prometheus: the counters of a node and its server, and the values of `status`. Metrics that
- * etcd has too have its names, so that its dashboards and alerts work.
+ * The page of `/metrics`, in the text format of Prometheus: the counters of a node and its server, and the values of `status`.
+ * Metrics that also exist in etcd have etcd's names, so that its dashboards and alerts work.
  */
 import { BUCKET_SECONDS, Histogram } from '../lib/histogram.ts';
 import { type Exchanged, NOTHING_EXCHANGED } from '../net/peer-traffic.ts';
@@ -9,14 +9,14 @@ import type { CallOutcome } from './etcd/errors.ts';
 import { ETCD_VERSION, METHODS } from './etcd/methods.ts';
 import type { ServerFigures } from './figures.ts';
 
-/** The type of the page. */
+/** The content type of the page. */
 export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
 type Labels = Readonly<Record<string, string | number>>;
 type Sample = readonly [labels: Labels, value: number];
 type Kind = 'gauge' | 'counter' | 'histogram';
 
-/** The whole page. @param node undefined for one that counts nothing */
+/** The whole page. @param node undefined for a node without counters */
 export function metricsText(
   status: NodeStatus,
   node: NodeFigures | undefined,
@@ -45,12 +45,12 @@ function raftLines({ raft, leader, members, version }: NodeStatus): readonly str
     ...gauge('etcd_server_proposals_committed_total', 'Last committed entry of the log', raft.commit),
     ...gauge('etcd_server_proposals_applied_total', 'Last entry that the node has applied', raft.applied),
     ...family('etcd_server_id', 'gauge', 'The id of the node', [[{ server_id: raft.id }, 1]]),
-    ...family('etcd_server_version', 'gauge', 'The etcd whose API the node speaks', [
+    ...family('etcd_server_version', 'gauge', 'Version of the etcd API that the node serves', [
       [{ server_version: ETCD_VERSION }, 1],
     ]),
     ...family('oxide_kv_info', 'gauge', 'The version of the program', [[{ version }, 1]]),
     ...gauge('oxide_kv_raft_term', 'The term of the node', raft.term),
-    ...family('oxide_kv_peer_lag_entries', 'gauge', 'Entries that a peer lacks, as its leader knows', lags),
+    ...family('oxide_kv_peer_lag_entries', 'gauge', 'Entries that a peer lags behind this leader', lags),
   ];
 }
 
@@ -66,8 +66,8 @@ function storageLines(status: NodeStatus): readonly string[] {
         ];
   return [
     ...gauge('etcd_mvcc_db_total_size_in_bytes', 'Data and log', usedBytes),
-    ...gauge('etcd_debugging_mvcc_db_total_size_in_bytes', 'The same, for older dashboards', usedBytes),
-    ...gauge('etcd_mvcc_db_total_size_in_use_in_bytes', 'The same: nothing waits to be freed', usedBytes),
+    ...gauge('etcd_debugging_mvcc_db_total_size_in_bytes', 'Data and log (older name)', usedBytes),
+    ...gauge('etcd_mvcc_db_total_size_in_use_in_bytes', 'Data and log; all is in use', usedBytes),
     ...gauge('etcd_debugging_mvcc_keys_total', 'Keys', status.keys),
     ...gauge('etcd_debugging_mvcc_current_revision', 'Revision of the last write', status.revision),
     ...gauge('etcd_debugging_mvcc_compact_revision', 'Oldest readable revision', status.compactedRevision),
@@ -91,20 +91,20 @@ function nodeLines(
     exchanged('To', 'failedCount'),
   ];
   return [
-    ...counter('etcd_server_leader_changes_seen_total', 'How often the leader was another', leaderChanges),
+    ...counter('etcd_server_leader_changes_seen_total', 'Leader changes seen', leaderChanges),
     ...histogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log', [[{}, syncs]]),
     ...histogram('etcd_disk_backend_commit_duration_seconds', 'Batches of entries applied to the store', [
       [{}, applies],
     ]),
-    ...family('etcd_network_peer_sent_bytes_total', 'counter', 'To another node', sent),
-    ...family('etcd_network_peer_received_bytes_total', 'counter', 'From another node', received),
+    ...family('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sent),
+    ...family('etcd_network_peer_received_bytes_total', 'counter', 'Bytes received from a peer', received),
     ...family(
       'etcd_network_peer_sent_failures_total',
       'counter',
-      'Batches lost, since a node is unreachable',
+      'Batches dropped because a peer is unreachable or does not read',
       failed,
     ),
-    ...histogram('etcd_network_peer_round_trip_time_seconds', 'Heartbeats of a leader, to the answer', trips),
+    ...histogram('etcd_network_peer_round_trip_time_seconds', 'Round-trip time of heartbeats', trips),
   ];
 }
 
@@ -118,10 +118,10 @@ function requestLines({ requests }: ServerFigures): readonly string[] {
   );
   const times = kinds.map(([kind, { durations }]) => [{ kind }, durations] as const);
   return [
-    ...gauge('etcd_server_proposals_pending', 'Writes of clients under way', writes.pending),
+    ...gauge('etcd_server_proposals_pending', 'Pending client writes', writes.pending),
     ...counter('etcd_server_proposals_failed_total', 'Writes of clients that ended in an error', failedCount),
-    ...family('oxide_kv_requests_total', 'counter', 'Answered requests, in any language', outcomes.flat()),
-    ...histogram('oxide_kv_request_duration_seconds', 'From a request to its answer', times),
+    ...family('oxide_kv_requests_total', 'counter', 'Answered requests, of all protocols', outcomes.flat()),
+    ...histogram('oxide_kv_request_duration_seconds', 'Latency of requests', times),
   ];
 }
 
@@ -158,11 +158,15 @@ function clientLines({ traffic }: ServerFigures): readonly string[] {
   const sent = of(({ sentBytes }) => sentBytes);
   const open = of(({ connections }) => connections);
   return [
-    ...counter('etcd_network_client_grpc_received_bytes_total', 'From all clients', total.receivedBytes),
-    ...counter('etcd_network_client_grpc_sent_bytes_total', 'To all clients', total.sentBytes),
+    ...counter(
+      'etcd_network_client_grpc_received_bytes_total',
+      'Bytes received from clients',
+      total.receivedBytes,
+    ),
+    ...counter('etcd_network_client_grpc_sent_bytes_total', 'Bytes sent to clients', total.sentBytes),
     ...family('oxide_kv_client_connections', 'gauge', 'Open connections, by address', open),
-    ...family('oxide_kv_client_received_bytes_total', 'counter', 'From a client, by address', received),
-    ...family('oxide_kv_client_sent_bytes_total', 'counter', 'To a client, by address', sent),
+    ...family('oxide_kv_client_received_bytes_total', 'counter', 'Bytes received, by address', received),
+    ...family('oxide_kv_client_sent_bytes_total', 'counter', 'Bytes sent, by address', sent),
     ...counter('oxide_kv_connections_refused_total', 'Connections beyond the limits', refusedCount),
   ];
 }

@@ -25,9 +25,9 @@ export interface ServerSettings {
   readonly forward: boolean;
   /** How long to wait for a port that is about to be released. Default 0. */
   readonly patienceMs?: number;
-  /** Connections from one other machine, instead of those of {@link SERVER_LIMITS}. */
+  /** Limit of connections from one other machine; overrides {@link SERVER_LIMITS}. */
   readonly connectionsPerAddress?: number;
-  /** Accepts TLS only, with this certificate; with `ca`, clients must show one, too. Default: plain text. */
+  /** Accepts TLS only, with this certificate; with `ca`, clients must present a certificate, too. Default: plain text. */
   readonly tls?: Certificates;
   /** See {@link ProbePort}. Default: none. */
   readonly probes?: Address;

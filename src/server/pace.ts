@@ -1,8 +1,8 @@
 /**
  * Detects clients that have stalled or are idle, by the counters of their sockets, which are compared at intervals.
  *
- * Data held back by the client's flow-control windows (HTTP/2) are not in the socket, and may wait without a time limit: the client may
- * stand at a breakpoint. The gate limits their size, and TCP keep-alive detects a dead machine.
+ * Data held back by the client's flow-control windows (HTTP/2) are not in the socket, and may wait without a time limit: the
+ * client may be paused in a debugger. The gate limits their size, and TCP keep-alive detects a dead machine.
  */
 import type { Socket } from 'node:net';
 import type { ConnectionHost } from './connection.ts';

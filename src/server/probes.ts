@@ -1,6 +1,6 @@
 /**
- * The port for probes: health, readiness and metrics by plain HTTP, and nothing of the store. A kubelet, a load balancer or Prometheus
- * needs no certificate there, whatever clients must show.
+ * The port for probes: health, readiness and metrics by plain HTTP, without access to the data. A kubelet, a load balancer or
+ * Prometheus needs no certificate there, even if clients do.
  */
 import { type Server, createServer } from 'node:http';
 import type { Address } from '../net/address.ts';

@@ -9,7 +9,7 @@ export class Handshaker {
   readonly #server: Server;
   readonly #waiting: Map<string, (inside: Socket) => void> = new Map();
 
-  /** @param certificates with `ca`, every client must show a certificate. Throws as {@link checkCertificates} */
+  /** @param certificates with `ca`, every client must present a certificate. Throws as {@link checkCertificates} */
   constructor(certificates: Certificates) {
     checkCertificates(certificates);
     const mustShow = certificates.ca !== undefined;
@@ -46,7 +46,7 @@ function nameOf({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
-/** A client that has begun a handshake. It has `lineMs` to end it. */
+/** A client that has begun a handshake. The handshake times out after `lineMs`. */
 export class SecureConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;

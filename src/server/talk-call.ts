@@ -35,7 +35,7 @@ const HEAD = encodeFields([
 ]);
 /** `RESOURCE_EXHAUSTED` */
 const FAILED = 8;
-const SECOND = failed('bad_request', 'A connection has one call for all requests and watches');
+const SECOND = failed('bad_request', 'Only one Talk call is allowed per connection');
 const STOPPING = failed('unavailable', 'The node is stopping');
 
 export class TalkCall implements StreamListener {
@@ -89,13 +89,13 @@ export class TalkCall implements StreamListener {
     return this.#inFlight === 0 && this.#talk.watchCount === 0;
   }
 
-  /** Ends a call whose client has begun a message and does not end it. */
+  /** Fails the call if the rest of a message does not arrive in time. */
   check(): void {
-    if (this.#arrival.isLate) this.#fail('A message is not complete in time');
+    if (this.#arrival.isLate) this.#fail('Timed out waiting for the rest of a message');
     else this.#goOn();
   }
 
-  /** Ends the call once what has begun is answered. */
+  /** Ends the call once its pending requests are answered. */
   stop(): void {
     if (this.#state !== 'over') this.#state = 'stopping';
     this.#endIfDone();

@@ -58,8 +58,8 @@ async function get(...words: readonly string[]): Promise<string> {
 }
 
 test('a command that lacks them is told so', async () => {
-  expect(await get()).toMatch(/^69 .*This port speaks TLS alone/);
-  expect(await get('--ca', file('ca.pem'))).toMatch(/^69 .*it wants a certificate of this client/);
+  expect(await get()).toMatch(/^69 .*This port requires TLS/);
+  expect(await get('--ca', file('ca.pem'))).toMatch(/^69 .*it requires a client certificate/);
   expect(await get('--ca', file('none.pem'))).toMatch(/^64 .*Cannot use TLS: .*none\.pem/);
 });
 

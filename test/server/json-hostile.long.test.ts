@@ -267,7 +267,7 @@ describe('hostile: other protocols', () => {
 
   test('a TLS ClientHello is refused on its first bytes, without a line end', async () => {
     const hello = Buffer.from('16030100a5010000a10303', 'hex');
-    expect(await untilClosed(server.port, hello)).toContain('this port speaks without TLS');
+    expect(await untilClosed(server.port, hello)).toContain('this port does not use TLS');
   });
 });
 

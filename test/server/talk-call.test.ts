@@ -167,7 +167,7 @@ describe('a call ends, and its connection serves no more of it,', () => {
   test('for a message that does not go on', async () => {
     const call = (await open()).call('test');
     call.stream.write(Uint8Array.of(0, 0, 0, 0, 9, 0x0a));
-    expect(await call.ended()).toEqual({ code: 8, message: 'A message is not complete in time' });
+    expect(await call.ended()).toEqual({ code: 8, message: 'Timed out waiting for the rest of a message' });
   });
 
   test('when the node stops, once what has begun is answered', async () => {

@@ -120,7 +120,7 @@ describe('inside of TLS', () => {
 });
 
 describe('plain text at a port that speaks TLS', () => {
-  const WORD = /This port speaks TLS alone/;
+  const WORD = /This port requires TLS/;
 
   test('is refused in the language of its sender, and reaches no node', async () => {
     const service = new FakeService();
@@ -141,7 +141,7 @@ describe('plain text at a port that speaks TLS', () => {
 describe('a client refuses', () => {
   test.each([
     ['a node whose certificate has expired', EXPIRED, AUTHORITY, 'its certificate has expired'],
-    ['a node with the certificate of another place', ELSEWHERE, AUTHORITY, 'is for other addresses'],
+    ['a node with the certificate of another place', ELSEWHERE, AUTHORITY, 'not valid for this address'],
     ['a node that another authority has signed', NODE, STRANGER.cert, 'is not signed by the authority'],
     ['a node without TLS', undefined, AUTHORITY, 'it does not speak TLS'],
   ])('%s, at once and in words', async (_, tls, ca, words) => {
@@ -156,7 +156,7 @@ describe('a server that wants to see certificates', () => {
   test('serves those that its authority has signed, and nobody else', async () => {
     const service = new FakeService();
     const port = await serve({ ...NODE, ca: AUTHORITY }, service);
-    await expect(visit(port, { ca: AUTHORITY })).rejects.toThrow('it wants a certificate of this client');
+    await expect(visit(port, { ca: AUTHORITY })).rejects.toThrow('it requires a client certificate');
     for (const other of [STRANGER, EXPIRED])
       await expect(visit(port, { ca: AUTHORITY, ...other, wait: false })).rejects.toThrow(
         'does it accept the certificate of this client?',
@@ -245,11 +245,11 @@ test.each([
   [
     'a chain that begins with its authority',
     { cert: AUTHORITY + NODE.cert, key: NODE.key },
-    'its certificate is number 2 of the file, and must be the first',
+    'its certificate is number 2 in the file, and must come first',
   ],
   ['a certificate without its key', { cert: NODE.cert }, 'belong together'],
-  ['a file that is none', { cert: 'no', key: NODE.key }, 'Cannot use the certificate: there is none in it'],
-  ['a key that is none', { cert: NODE.cert, key: 'no' }, 'Cannot use the private key: there is none in it'],
+  ['a file that is none', { cert: 'no', key: NODE.key }, 'Cannot use the certificate: none found in PEM'],
+  ['a key that is none', { cert: NODE.cert, key: 'no' }, 'Cannot use the private key: none found in PEM'],
 ])('%s is refused before anybody connects', async (_, tls, words) => {
   await expect(serve(tls)).rejects.toThrow(words);
   await expect(connect('127.0.0.1:1', tls)).rejects.toThrow(words);

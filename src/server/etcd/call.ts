@@ -6,13 +6,13 @@ import { type CallOutcome, TOO_MANY_CLIENTS, TOO_MANY_REQUESTS, errorFor } from 
 
 const NO_REQUEST = new EtcdError('invalidArgument', 'the call ended without a request');
 
-/** Where a call's answers go, how much that was, and how it ended. */
+/** The output of a call, with the bytes sent and the outcome. */
 export interface CallOutput extends Output<unknown> {
   readonly sentBytes: number;
   readonly outcome: CallOutcome;
 }
 
-/** The client of a call, who may have others under way. */
+/** The client of a call. All calls of one connection share it. */
 export interface Client {
   readonly context: Context;
   readonly gates: Gates;
@@ -27,7 +27,7 @@ export function overloadIn({ budget }: Gates): EtcdError {
   return budget.isFull ? TOO_MANY_CLIENTS : TOO_MANY_REQUESTS;
 }
 
-/** Opens a call. What it returns throws nothing, and `close` must be called once its answer is with the connection. */
+/** Opens a call. The returned input never throws. Call its `close` once the response is handed to the connection. */
 export function openCall(
   method: Method<unknown, unknown>,
   { context, gates }: Client,

@@ -15,7 +15,7 @@ import { type EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
 import { UNEXPECTED, failureOf } from './errors.ts';
 import type { Header } from '../../net/etcd-messages.ts';
 
-/** A message of etcd's API in its two forms. */
+/** A message of etcd's API in Protobuf and JSON. */
 export type Codec<T> = ProtobufCodec<T> & JsonCodec<T>;
 
 /** The client of a call. */
@@ -25,20 +25,20 @@ export interface Caller {
   fail(error: EtcdError): void;
 }
 
-/** Where the answers to a call go. After {@link finish}, {@link fail}, or the end of the call, they go nowhere. */
+/** Where the answers to a call go. After {@link finish}, {@link fail}, or the end of the call, they are dropped. */
 export interface Output<A> extends Caller {
-  /** Of answers that the client has not taken yet. */
+  /** Bytes of responses that the client has not read yet. */
   readonly unsentBytes: number;
-  /** What all streams of the client may have under way. */
+  /** Limits the unread output of all streams of the client together. */
   readonly gate: Gate;
-  /** Calls `then` once when the client has taken all of them: at once, if it has. */
+  /** Calls `then` once when no response is left unsent, which may be at once. */
   whenSent(then: () => void): void;
   /** The client no longer waits. */
   readonly isOver: boolean;
   send(answer: Sparse<A>): void;
   /** Adds to the message that the next {@link send} completes: the lists in its parts are joined. */
   sendPart(part: Sparse<A>): void;
-  /** Nothing follows. */
+  /** Ends the call successfully. */
   finish(): void;
 }
 
@@ -56,7 +56,7 @@ export interface Method<Q, A> {
   readonly response: Codec<A>;
   /** Whether there may be any number of answers; otherwise there is one, to one request. */
   readonly isStream: boolean;
-  /** The one answer may have to wait for other clients, however long: nothing may wait for it. */
+  /** The response may wait for other clients without limit, as for a lock: other requests must not queue behind it. */
   readonly mayWait?: true;
   open(context: Context, output: Output<A>): Input<Q>;
 }
@@ -83,7 +83,7 @@ export function unary<Q, A>(
   };
 }
 
-/** Gives the one answer. */
+/** Sends the response of a unary call, and ends the call. */
 export function answer<A>(output: Output<A>, value: Sparse<A>): void {
   output.send(value);
   output.finish();
@@ -102,7 +102,7 @@ export class Context {
   readonly service: NodeService;
   readonly forward: boolean;
   readonly #clusterId: bigint;
-  /** The address of this machine that the client has found it at, and how. */
+  /** The local address that the client connected to, and the URL scheme. */
   readonly #dialled: string;
   readonly #scheme: 'http' | 'https';
 
@@ -126,7 +126,7 @@ export class Context {
     this.#clusterId = fnv64(utf8(service.facts.cluster));
   }
 
-  /** What answers begin with. @param revision of the store; by default the newest that this node has */
+  /** The header of a response. @param revision of the store; by default the newest that this node has */
   header(revision?: number): TypeOf<typeof Header> {
     const { id, term, revision: newest } = this.service.facts;
     return {
@@ -137,7 +137,7 @@ export class Context {
     };
   }
 
-  /** Where this client reaches a node that listens on `address`, which may stand for all addresses of its machine. */
+  /** Where this client reaches a node that listens on `address`, which may be a wildcard address. */
   urlOf(address: string): string {
     return `${this.#scheme}://${addressFrom(this.#dialled, address)}`;
   }
@@ -162,7 +162,7 @@ export class Context {
     });
   }
 
-  /** Reads what was committed when the request came; if `isLocal`, what this node has. */
+  /** A linearizable read; with `isLocal`, a serializable read from this node's state. */
   read<Q extends Query>(
     query: Q,
     isLocal: boolean,

@@ -1,4 +1,4 @@
-/** etcd's services for locks and elections, for clients that do not make them of keys by themselves. */
+/** etcd's services for locks and elections, for clients that do not build them from keys themselves. */
 import { KEY_LEASES_END, deletionOf, isHeldWith, putOf, txnOf } from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/layout.ts';
 import { type Codec, type Context, type Method, type Output, answer, unary } from './context.ts';

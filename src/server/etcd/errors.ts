@@ -9,20 +9,20 @@ import { TLS_ALONE } from '../connection.ts';
 /** How a call ended; `canceled`: the client has hung up. */
 export type CallOutcome = 'ok' | 'canceled' | keyof typeof CODES;
 
-/** All of them. */
+/** All outcomes of a call. */
 export const CALL_OUTCOMES: readonly CallOutcome[] = [
   'ok',
   'canceled',
   ...Object.keys(CODES).filter((name): name is keyof typeof CODES => name in CODES),
 ];
 
-/** To requests in plain text on a port for TLS. */
+/** For plain-text requests on a TLS port. */
 export const NOT_TLS: EtcdError = new EtcdError('failedPrecondition', TLS_ALONE);
 /** A key may not be empty. */
 export const NO_KEY: EtcdError = new EtcdError('invalidArgument', 'etcdserver: key is not provided');
-/** To a call that requires a leader. */
+/** For a call that requires a leader while there is none. */
 export const NO_LEADER: EtcdError = new EtcdError('unavailable', 'etcdserver: no leader');
-/** The node does not follow its cluster. Clients go on at another, which they would not do without a leader. */
+/** The node is out of touch with its cluster. Clients fail over to another node, which they would not do after "no leader". */
 export const UNHEALTHY: EtcdError = new EtcdError('unavailable', 'etcdserver: unhealthy cluster');
 /** Certainly without effect: the client may try again. */
 export const TOO_MANY_REQUESTS: EtcdError = new EtcdError(
@@ -30,30 +30,30 @@ export const TOO_MANY_REQUESTS: EtcdError = new EtcdError(
   'etcdserver: too many requests',
 );
 
-/** The same, when other clients have caused it. */
+/** Like {@link TOO_MANY_REQUESTS}, when all clients together have reached the memory limit. */
 export const TOO_MANY_CLIENTS: EtcdError = new EtcdError(
   'resourceExhausted',
   'etcdserver: too many requests of all clients',
   503,
 );
-/** To a request whose rest does not arrive. */
+/** For a request that does not arrive completely in time. */
 export const UNFINISHED: EtcdError = new EtcdError(
   'deadlineExceeded',
   'etcdserver: the request did not arrive in time',
   408,
 );
 
-/** To calls about users. */
+/** For calls that need authentication to be enabled. */
 export const NOT_ENABLED: EtcdError = new EtcdError(
   'failedPrecondition',
   'etcdserver: authentication is not enabled',
 );
-/** To an answer of the store that does not fit the request. */
+/** For a reply of the store that does not fit the request. */
 export const UNEXPECTED: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected answer of the store');
 
 /**
- * The same error from etcd's services for locks and elections. They are clients of the others themselves, and pass on the text alone. Only a
- * client that may succeed later, or at another node, is told so.
+ * An error as etcd's lock and election services return it. They are clients of the other services, and pass on only the text. The
+ * code is kept only if a retry may succeed, later or at another node.
  */
 export function secondHand(error: EtcdError): EtcdError {
   const isRefusal = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
@@ -63,7 +63,7 @@ export function secondHand(error: EtcdError): EtcdError {
 /** What etcd calls a timeout, with a leader or without. */
 const LATE: ReadonlySet<string> = new Set([TIMED_OUT.message, NOBODY_LEADS.message]);
 
-/** Why a node did not carry out a request. After `unavailable` clients repeat reads, and no write that may have happened. */
+/** Why a node did not carry out a request. After `unavailable` clients retry reads, but not writes that may have happened. */
 export function failureOf({ code, message }: ErrorReply): EtcdError {
   switch (code) {
     case 'too_large':
@@ -102,7 +102,7 @@ export function failureOf({ code, message }: ErrorReply): EtcdError {
   }
 }
 
-/** The error for a client whose message has caused it. Any other is a bug, and rethrown. */
+/** Converts an error that a client's message has caused. Any other error is a bug, and is rethrown. */
 export function errorFor(error: unknown): EtcdError {
   if (error instanceof EtcdError) return error;
   if (error instanceof OxideError)

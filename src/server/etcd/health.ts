@@ -15,8 +15,8 @@ const LOOK_MS = 1000;
 const UNKNOWN_SERVICE = new EtcdError('notFound', 'unknown service');
 
 /**
- * The names of services, and the request that checks each. Etcd has the first alone. Kubernetes restarts what is not alive, which is no
- * help to a node that waits for the others: `liveness` is about the node itself.
+ * The names of services, and the request that checks each. Etcd has only the first. Kubernetes restarts a pod that is not live,
+ * which does not help a node that waits for its peers: `liveness` is about the node itself.
  */
 const SERVICES: ReadonlyMap<string, Question> = new Map([
   ['', 'ready'],
@@ -42,7 +42,7 @@ export const Health = {
           if (stop !== undefined) return;
           stop = () => undefined;
           const question = SERVICES.get(service);
-          // The service may come to be, says gRPC: the call goes on.
+          // gRPC specifies that the call stays open: the service may appear later.
           if (question === undefined) output.send({ status: 'SERVICE_UNKNOWN' });
           else stop = monitorOf(context.service, question).listen((status) => output.send({ status }));
         },

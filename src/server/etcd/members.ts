@@ -23,7 +23,7 @@ const LAST_MEMBER = new EtcdError(
 );
 const MOVED = new EtcdError(
   'unimplemented',
-  'a member keeps its address: "oxide-kv member remove", and add it again with the new one',
+  'the address of a member cannot change: run "oxide-kv member remove", then add it with the new address',
 );
 const NOT_READY = new EtcdError(
   'failedPrecondition',
@@ -78,7 +78,7 @@ export const Cluster = {
   ),
 };
 
-/** Asks the node about itself. */
+/** Requests the status of this node. */
 export function statusOf(context: Context, caller: Caller, done: (status: NodeStatus) => void): void {
   context.service.submit({ kind: 'status' }, context.optionsFor(caller), (reply) => {
     if (reply.kind === 'status') done(reply.status);

@@ -15,12 +15,12 @@ import { rowOf } from './operations.ts';
 /** Unread answers at which a client gets only the newest value. */
 const UNREAD_BYTES_MAX = 1_048_576;
 
-/** The leader of an election is the one whose key was created first. */
+/** The leader of an election is the candidate whose key was created first. */
 export function leaderOf(name: string): RangeQuery {
   return { ...rowsIn(keysWith(`${name}/`)), sortTarget: 'createRevision', limit: 1 };
 }
 
-/** One call. */
+/** One call of `Observe`. */
 export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   readonly #context: Context;
   readonly #output: Output<TypeOf<typeof LeaderResponse>>;

@@ -1,6 +1,7 @@
 /**
- * The queue behind locks and elections: each client in it has a key below the name, made of its lease, and the key that was created first
- * has the turn. Etcd's clients that lock by themselves, as `etcdctl` does, make the same keys, and wait in the same queue.
+ * The queue behind locks and elections: each client in it has the key `NAME/LEASE`, and the client whose key was created first
+ * holds the lock or leads. Etcd's clients that lock by themselves, as `etcdctl` does, make the same keys, and wait in the same
+ * queue.
  */
 import { KEY_LEASES_END, deletionOf, isAt, isEmpty, putOf, rowsIn, txnOf } from '../../kv/operation.ts';
 import { keyOnly, keysWith } from '../../lib/key-range.ts';
@@ -9,13 +10,13 @@ import type { Caller, Context, Input, Output } from './context.ts';
 import { EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, secondHand } from './errors.ts';
 
-/** Of the lease that a client gets that has none. It cannot renew what it does not know, so this is how long its turn lasts. */
+/** TTL of the lease for a client that brings none. The client does not know this lease, so it cannot renew it. */
 const TTL_SECONDS = 60;
 const EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
 /** The results of cancelled requests are ignored. */
 const NOBODY: Caller = { timeoutMs: undefined, fail: () => undefined };
 
-/** The client of a call of these services. */
+/** The caller of a lock or election call: its errors pass through {@link secondHand}. */
 export function callerOf(output: Caller): Caller {
   return { timeoutMs: output.timeoutMs, fail: (error) => output.fail(secondHand(error)) };
 }
@@ -39,7 +40,10 @@ export interface Place {
   readonly enteredRevision: number;
 }
 
-/** One call that waits for its turn. While it does, two watches stand for it, and cost nothing until a key is deleted. */
+/**
+ * One call that waits for its turn. It watches its own key and the one before it, which costs nothing until one of them is
+ * deleted.
+ */
 export class Queueing implements Input<Candidate> {
   readonly #context: Context;
   readonly #output: Output<never>;
@@ -50,8 +54,8 @@ export class Queueing implements Input<Candidate> {
   #endWait: () => void = () => undefined;
 
   /**
-   * @param done is called at the front of the queue, where the key stays until it is deleted or its lease ends, with the revision at which it
-   * came there
+   * @param done called when the key reaches the front of the queue, with the revision of that moment. The key stays there until
+   * it is deleted or its lease expires
    */
   constructor(context: Context, output: Output<never>, done: (place: Place, revision: number) => void) {
     this.#context = context;
@@ -154,8 +158,8 @@ export class Queueing implements Input<Candidate> {
 }
 
 /**
- * A safe integer: clients of the gateway write ids as plain numbers, and those from 2^53 on would be rounded. The highest bit is set, so
- * that all ids look alike in hexadecimal.
+ * A random lease id. It is a safe integer: clients of the gateway write ids as plain numbers, and those from 2^53 on would be
+ * rounded. The highest bit is set, so that all ids look alike in hexadecimal.
  */
 export function newLeaseId(): bigint {
   const [id = 0n] = crypto.getRandomValues(new BigUint64Array(1));

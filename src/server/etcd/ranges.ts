@@ -1,6 +1,6 @@
 /**
- * Reads ranges, however long. The store answers what fits into one frame between nodes; a longer list is read in pages at one revision,
- * and each page is encoded by itself, so that the node does other work meanwhile.
+ * Reads ranges, however long. One result of the store must fit into one frame between nodes; a longer list is read in pages at
+ * one revision, and each page is encoded by itself, so that the node does other work meanwhile.
  */
 import { PAGE_ROWS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
 import type { TypeOf } from '../../lib/layout.ts';

@@ -1,6 +1,6 @@
 /**
- * etcd's `Snapshot`: sends the state of this node as a file for `etcdctl snapshot restore`, followed by its SHA-256. While a client
- * leaves some parts unread, no more are made: so a slow one costs no memory.
+ * etcd's `Snapshot`: sends the state of this node as a file for `etcdctl snapshot restore`, followed by its SHA-256. While a
+ * client leaves too many parts unread, the node produces no more: so a slow client costs little memory.
  */
 import { createHash } from 'node:crypto';
 import { NEWEST_REVISION } from '../../kv/operation.ts';
@@ -24,10 +24,10 @@ const STALLED = new EtcdError(
 );
 const IN_VIRTUAL_TIME = new EtcdError(
   'unimplemented',
-  'a store in virtual time gives no snapshots: use "oxide-kv snapshot save"',
+  'a store in virtual time cannot stream a snapshot: use "oxide-kv snapshot save"',
 );
 
-/** One call. */
+/** One call of `Snapshot`. */
 export class Snapshot implements Input<unknown> {
   readonly #context: Context;
   readonly #output: Output<TypeOf<typeof SnapshotResponse>>;

@@ -33,7 +33,7 @@ describe.skipIf(ETCDCTL_PROBLEM !== undefined)('etcdctl with a certificate autho
     };
     expect(await etcdctl('--cacert', ca, 'put', 'a', 'b')).toBe('OK\n');
     expect(await etcdctl('--cacert', ca, 'get', 'a')).toBe('a\nb\n');
-    expect(await etcdctl('get', 'a')).toContain('This port speaks TLS alone');
+    expect(await etcdctl('get', 'a')).toContain('This port requires TLS');
     await server.close();
     rmSync(folder, { recursive: true, force: true });
   });
