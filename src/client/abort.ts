@@ -42,7 +42,7 @@ export function unlessAborted<T>(signal: AbortSignal | undefined, run: () => Pro
   });
 }
 
-/** The same items until the `signal` among the options is aborted, if there is one. Then the iteration throws its reason. */
+/** Yields `items` until `options.signal`, if given, is aborted. Then the iteration throws the signal's reason. */
 export function untilAborted<T>(options: object, items: AsyncIterableIterator<T>): AsyncIterableIterator<T> {
   const signal = valueAt(options, 'signal');
   // The function that makes the items refuses any other value.

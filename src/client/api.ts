@@ -3,18 +3,18 @@ import type { RowFacts } from '../kv/operation.ts';
 
 export interface ClientOptions {
   /**
-   * Time limit of a request, from when it is sent: a busy client sends some later. Then it ends as `unknown` if it may have written,
-   * or as `unavailable`. Default 10 s.
+   * Timeout of a request, counted from when it is sent: a busy client queues requests first. A request that times out fails with
+   * `unknown` if it may have written, otherwise with `unavailable`. Default 10 s.
    */
   readonly timeoutMs?: number;
   /** Always send requests to this node instead of the leader. */
   readonly node?: number;
-  /** Never retry a write that may have happened: it ends as `unknown`. Default false. */
+  /** Never retry a write that may have happened: it fails with `unknown`. Default false. */
   readonly once?: boolean;
 }
 
 /**
- * Keys and values are text (UTF-8) or bytes. Results are `Buffer`s, each with memory of its own, or text from the `…Text` methods.
+ * Keys and values are text (UTF-8) or bytes. Reads return `Buffer`s that share no memory; the `…Text` methods return text.
  */
 export type Data = string | Uint8Array;
 
@@ -23,15 +23,18 @@ export interface Row extends RowFacts {
   readonly value: Buffer;
 }
 
-/** Rows at one revision: all of them with `await`, or one by one with `for await`, which reads them page by page. */
+/** Rows at one revision. `await` returns all of them; `for await` yields them one by one, and fetches them in pages. */
 export interface Scan extends Promise<readonly Row[]>, AsyncIterable<Row> {}
 
 export interface SetOptions {
-  /** Time to live: the key expires after this time, unless it is set again. Default: `set` has it stay, `cas` keeps its time. */
+  /**
+   * Time to live: the key expires after this time, unless it is set again. Without this option, `set` writes a key that never
+   * expires, and `cas` keeps the key's remaining time to live.
+   */
   readonly ttlMs?: number;
 }
 
-/** The store within a transaction: one revision, and the transaction's own writes. At most 128 keys read and 128 written. */
+/** A transaction reads one revision of the store, and sees its own writes. It may read up to 128 keys and write up to 128. */
 export interface Transaction {
   get(key: Data): Promise<Buffer | undefined>;
   getText(key: Data): Promise<string | undefined>;
@@ -42,49 +45,49 @@ export interface Transaction {
 }
 
 export interface ScanOptions {
-  /** Most rows to return. Default: all. */
+  /** Maximum number of rows. Default: all. */
   readonly limit?: number;
-  /** Begin after this key, as the last one of the page before. It need not exist. */
+  /** Start after this key, such as the last key of the previous page. The key need not exist. */
   readonly after?: Data;
 }
 
-/** A change of a key: its new row. `value` undefined: it was deleted, and `created` and `version` are 0. */
+/** A change of a key, as its new row. For a deletion `value` is undefined, and `created` and `version` are 0. */
 export interface Change extends Omit<Row, 'value'> {
   readonly value: Buffer | undefined;
   /**
-   * The revision of the store with this change, from which a watch can resume. A transaction makes all its changes at one
-   * revision: if you may have seen only some of them, resume one lower.
+   * The revision of this change. Pass it as `after` to resume a watch. All changes of a transaction share one revision: if you
+   * may have seen only some of them, pass `revision - 1`.
    */
   readonly revision: number;
-  /** With the option `previous`: the value before; undefined if the key was absent, or if that value was compacted. */
+  /** With the option `previous`: the previous value; undefined if the key was absent, or if that value was compacted. */
   readonly previous?: Buffer | undefined;
 }
 
 export interface WatchOptions {
-  /** The last revision already known. 0: start with all present keys, oldest first. Default: the newest. */
+  /** Report the changes after this revision. 0: first report all existing keys, oldest first. Default: the current revision. */
   readonly after?: number;
-  /** Whether each change has the value before it. Default false. */
+  /** Whether each change includes the previous value. Default false. */
   readonly previous?: boolean;
-  /** Ends the watch: the iteration throws its reason. */
+  /** Aborts the watch: the iteration throws the signal's reason. */
   readonly signal?: AbortSignal;
 }
 
 export interface LockOptions {
-  /** How long a lock outlives a dead holder, at least. Default 10,000; at least 1,000. */
+  /** Time to live of the lock. The client renews it; if the holder dies, the lock expires. Default 10,000; at least 1,000. */
   readonly ttlMs?: number;
-  /** Ends the wait for the lock, with its reason. Once the lock is held it has no effect. */
+  /** Aborts the wait: `lock()` rejects with the signal's reason. The signal has no effect once the lock is held. */
   readonly signal?: AbortSignal;
 }
 
 /** A client of the store. Writes happen exactly once, reads are linearizable. Failures are {@link OxideError}s with a code. */
 export interface ClusterClient {
-  /** @returns the revision of the store with this write, from which a {@link watch} can go on */
+  /** @returns the revision of this write, which {@link watch} accepts as `after` */
   set(key: Data, value: Data, options?: SetOptions): Promise<number>;
   get(key: Data): Promise<Buffer | undefined>;
   getText(key: Data): Promise<string | undefined>;
-  /** @returns whether the key was there */
+  /** @returns whether the key existed */
   delete(key: Data): Promise<boolean>;
-  /** Deletes all keys with this prefix in one step; '' deletes all. @returns how many there were */
+  /** Deletes all keys with this prefix atomically; '' deletes every key. @returns the number of deleted keys */
   clear(prefix: Data): Promise<number>;
   /** Keys with this prefix in byte order: all of them, or a page. */
   scan(prefix: Data, options?: ScanOptions): Scan;
@@ -92,63 +95,63 @@ export interface ClusterClient {
   cas(key: Data, expected: Data | null | undefined, value: Data, options?: SetOptions): Promise<boolean>;
   /**
    * All changes of keys with this prefix, from now on or after a revision, in order and exactly once, across failures of nodes
-   * and connections. Includes all later writes of this client. Ends with the client.
+   * and connections. The watch sees every write that this client makes after the call. It ends when the client is closed.
    *
-   * @throws OxideError `unavailable` when the next changes were compacted, or `after` is of another store; with `after` 0 or none also
-   * when no store answers at the beginning
+   * @throws OxideError `unavailable` when the next changes were compacted, or `after` is a revision of another store. If `after`
+   * is 0 or absent, also when the store is unreachable at the start
    */
   watch(prefix: Data, options?: WatchOptions): AsyncIterable<Change>;
   /**
-   * Runs `run`, which reads one revision of the store, and commits its writes together. If something it has read was changed
-   * meanwhile, it runs again, so it should have no other effects. Transactions of one client that change the same keys take turns
-   * then. @returns what it returns
+   * Runs `run`, which reads one revision of the store, and commits its writes atomically. If a key that it read has changed
+   * meanwhile, `run` is called again, so it should have no side effects. After a conflict, this client retries its transactions
+   * on the same keys one at a time. @returns the result of `run`
    *
-   * @throws OxideError `bad_request` when `run` ends without awaiting one of its reads, or changes what it has read by the client
-   * instead of the transaction; nothing is written then
+   * @throws OxideError `bad_request` when `run` returns without awaiting one of its reads, or when it reads a key in the
+   * transaction and writes that key directly through the client. The transaction then writes nothing
    */
   transaction<T>(run: (transaction: Transaction) => T | Promise<T>): Promise<T>;
   /**
-   * Adds `by`, by default 1, to the whole number that a key holds as text; an absent key counts as 0. The key keeps its time to
+   * Adds `by`, by default 1, to the integer that a key holds as text; an absent key counts as 0. The key keeps its time to
    * live. @returns the sum
    *
-   * @throws OxideError `bad_request` when the value or the sum is no whole number of at most 2^53 - 1
+   * @throws OxideError `bad_request` when the value or the sum is not a safe integer (at most 2^53 - 1)
    */
   increment(key: Data, by?: number): Promise<number>;
   /**
-   * Runs `run` while holding the lock `name`, which is a key of the store. Waits while another holds it, and while the store is
-   * unreachable. The lock is released when `run` ends, or `ttlMs` after its process died.
+   * Runs `run` while holding the lock `name`, which is a key of the store. Waits while the lock is taken, and while the store is
+   * unreachable. The lock is released when `run` ends. If the process dies, the lock expires `ttlMs` after its last renewal.
    *
-   * @throws OxideError `bad_request` when `run` itself asks for this lock again
+   * @throws OxideError `bad_request` when `run` requests the same lock again: locks are not reentrant
    */
   lock<T>(name: Data, run: LockWork<T>, options?: LockOptions): Promise<T>;
   /**
-   * Aborts the signals of its locks, and releases them. Pending requests end: as `unknown` if they are writes that were
-   * sent, as `closed` otherwise. Idempotent.
+   * Releases the client's locks and aborts their signals. Pending requests fail: writes that were already sent with `unknown`,
+   * all others with `closed`. Idempotent.
    */
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** A write that has happened: `revision` of the store with it, and `index` of its entry in the log. */
+/** A committed write: its `revision` in the store, and the `index` of its entry in the Raft log. */
 export interface Written {
   readonly revision: number;
   readonly index: number;
 }
 
-/** The client of a cluster whose logs can be looked at. */
+/** A client that also reports the position of a write in the Raft log. */
 export interface LogClient extends ClusterClient {
   /** {@link ClusterClient.set}, which also returns the index of the write in the log. */
   write(key: Data, value: Data): Promise<Written>;
 }
 
 /**
- * The work under a lock.
+ * The function that runs while a lock is held.
  *
- * @param signal is aborted when the lock may soon be lost, while a third of its `ttlMs` is left to end the work
+ * @param signal is aborted when the lock may soon be lost. If renewals fail, a third of `ttlMs` is then left to stop the work
  * @param token a fencing token, higher than those of all earlier holders
  * @param store the same client, but once the lock is lost, the store refuses its writes with `compare_failed`
  */
 export type LockWork<T> = (signal: AbortSignal, token: number, store: FencedClient) => T | Promise<T>;
 
-/** The client within a lock. Its transactions may use one key less. */
+/** The client that a lock's function gets. Its writes also check the lock, so its transactions may use one key fewer. */
 export type FencedClient = Omit<ClusterClient, 'lock' | 'close' | typeof Symbol.asyncDispose>;

@@ -45,7 +45,7 @@ export function textOfValue(value: Uint8Array): string {
  *
  * @param data what JavaScript passed, which may be anything
  * @param what for the error, as "key"
- * @throws OxideError `bad_request` with what to write instead: a silent conversion would return something else than was stored
+ * @throws OxideError `bad_request` that says what to pass instead: after a silent conversion, reads would return another type
  */
 export function latin1Of(data: unknown, what: string): string {
   let problem: string;

@@ -1,4 +1,4 @@
-/** The calls on one connection to a member of an etcd: adds the token of the user, and asks for another when that one has expired. */
+/** The calls on one connection to an etcd member. Adds the user's auth token, and renews it when it has expired. */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { OxideError } from '../lib/errors.ts';
 import type { HeaderField } from '../lib/hpack.ts';
@@ -20,7 +20,7 @@ const WANTS_LEADER: HeaderField = { name: 'hasleader', value: 'true' };
 /** Calls that a member answers without a leader. */
 const LOCAL: ReadonlySet<string> = new Set([MEMBERS.path, STATUS.path]);
 
-/** A user of an etcd that has users. */
+/** Credentials for an etcd with authentication enabled. */
 export interface Login {
   readonly user: string;
   readonly password: string;
@@ -60,12 +60,12 @@ export class EtcdCalls {
     this.#watchdog = watchdog;
   }
 
-  /** Of the user; empty without one. It changes when it has expired. */
+  /** The auth token; empty without a user. It is replaced when it has expired. */
   get token(): string {
     return this.#token;
   }
 
-  /** Begins a call with any number of messages each way. */
+  /** Opens a bidirectional streaming call. */
   open(path: string, listener: StreamListener): Http2Stream {
     return this.#http2.request(this.#headOf(path), listener);
   }

@@ -1,6 +1,6 @@
 /**
- * Requests as calls of etcd's API, and their answers as those of a node: server/etcd/operations.ts the other way round. All reads and
- * writes of keys travel as transactions, so that there is one form for them.
+ * Translates requests into etcd calls, and etcd's responses into a node's answers: the inverse of server/etcd/operations.ts. All
+ * reads and writes of keys are sent as transactions, so that one encoding covers them.
  */
 import { decodeCommand } from '../kv/command-codec.ts';
 import {
@@ -30,7 +30,7 @@ import * as m from '../net/etcd-messages.ts';
 import type { ReadRequest, WriteRequest } from '../net/protocol.ts';
 import type { Answer } from './link.ts';
 
-/** A method of etcd's API with one request, and how to read the one answer. */
+/** A unary call of etcd's API, with the decoder of its response. */
 export interface Call<T> {
   readonly path: string;
   readonly message: (reservedBytes: number) => Uint8Array;
@@ -72,7 +72,7 @@ export function tokenFor(name: string, password: string): Call<string> {
   return authenticate({ name, password }, ({ token }) => token);
 }
 
-/** The operation of a write. @throws OxideError for what only a store with sessions knows */
+/** The operation of a write. @throws OxideError for session commands, which etcd lacks */
 export function operationOf({ command }: WriteRequest): Operation {
   const decoded = decodeCommand(command);
   if (decoded.kind === 'operation') return decoded.operation;
@@ -113,10 +113,10 @@ export function writeCall(operation: Operation): Call<Answer> {
 }
 
 /**
- * The call for a query. For the revision alone it reads no key, which a user may have no right to: the answer may then be that of a node which
- * is a little behind, so that a watch reports some changes from just before it began.
+ * The call for a query. A query for the current revision reads no key, since the user may lack permission for it. The answer may
+ * then come from a member that lags a little, so that a watch reports some changes from just before it began.
  *
- * @param rowsMax of a page: an etcd does not limit its bytes
+ * @param rowsMax the row limit of a page: etcd has no byte limit for it
  * @throws OxideError as {@link writeCall}
  */
 export function readCall({ query }: ReadRequest, rowsMax = Infinity): Call<Answer> {
@@ -152,7 +152,7 @@ export function readCall({ query }: ReadRequest, rowsMax = Infinity): Call<Answe
 }
 
 function refuse(what: Operation['kind'] | Query['kind']): never {
-  throw new OxideError('bad_request', `A client does not request "${what}" of an etcd: use etcdctl`);
+  throw new OxideError('bad_request', `This client cannot send "${what}" to an etcd: use etcdctl`);
 }
 
 function pageOf({ range, revision, limit }: PageQuery, rowsMax: number): RangeQuery {
@@ -178,14 +178,14 @@ function writtenBy({ responses: [only] }: TxnResult): OperationResult {
 }
 
 function malformed(): never {
-  throw new OxideError('unknown', 'The answer of the etcd lacks a part');
+  throw new OxideError('unknown', 'The response from etcd is incomplete');
 }
 
 function revisionOf(header: TypeOf<typeof m.Header> | undefined): number {
   return header?.revision ?? 0;
 }
 
-/** A range in etcd's words. It has no empty key: it refuses a request for that one, and ranges begin after it. */
+/** A range in etcd's form. etcd has no empty key: it rejects a request for that key, and open ranges start at `\0`. */
 export function rangeIn(range: KeyRange): { readonly key: string; readonly range_end: string } {
   const { start, end = '\0' } = range;
   if (singleKeyOf(range) !== undefined) return { key: start, range_end: '' };

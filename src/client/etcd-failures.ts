@@ -1,4 +1,4 @@
-/** What the errors of an etcd mean for a request: a refusal of the store, or one of our codes, with what to do about it. */
+/** Maps etcd's errors to a refusal of the store, or to one of our error codes with a remedy. */
 import type { RefusalReason } from '../kv/operation.ts';
 import type { ErrorCode } from '../lib/errors.ts';
 import { CODES, REFUSALS } from '../net/etcd-errors.ts';
@@ -40,14 +40,14 @@ const MEANINGS: ReadonlyMap<string, Meaning> = new Map([
     {
       code: 'bad_request',
       remedy:
-        'This etcd wants a user and a password: connect() takes user and password, commands --user NAME:PASSWORD',
+        'This etcd requires authentication: pass user and password to connect(), or --user NAME:PASSWORD to a command',
     },
   ],
   [
     'permission denied',
     {
       code: 'bad_request',
-      remedy: 'This user of the etcd has no right to these keys: see "etcdctl role grant-permission"',
+      remedy: 'This etcd user has no permission for these keys: see "etcdctl role grant-permission"',
     },
   ],
 ]);
@@ -74,12 +74,12 @@ export function failureOf({ code, text }: Failure, isRead: boolean): RefusalReas
   return failed(FINAL.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown', text);
 }
 
-/** Whether the token of a user has expired, or the rights of users have changed since: another one is needed. */
+/** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */
 export function needsToken({ text }: Failure): boolean {
   return /^etcdserver: (?:invalid auth token|user name is empty|auth: revision .* is old)$/.test(text);
 }
 
-/** Whether an etcd does not accept a user. */
+/** Whether etcd has rejected the user name or password. */
 export function isRejected({ code, text }: Failure): boolean {
   return code === CODES.invalidArgument.grpc && text.includes('authentication failed');
 }

@@ -1,6 +1,7 @@
 /**
- * Keys with a time to live on an etcd, where a lease has to be granted before a key can have it. Each key gets a lease of its own. Once the
- * key has another, the old one is revoked: it would stay until its time is over, and a key that is set again and again would leave thousands.
+ * Keys with a time to live on an etcd, where a lease must be granted before a key can be attached to it. Each key gets its own
+ * lease. When the key gets a new lease, the old one is revoked: otherwise it would stay until it expires, and a key that is set
+ * often would leave thousands behind.
  */
 import {
   type LeaseGrant,
@@ -25,7 +26,7 @@ export interface Leased<O> {
   readonly operation: O;
 }
 
-/** Gives each key with a time to live a lease. The times of an etcd are whole seconds. */
+/** Gives each key with a time to live a lease. etcd's TTLs are whole seconds. */
 export function withLeases<O extends Operation | TxnStep>(operation: O): Leased<O> {
   if (operation.kind === 'txn') {
     const [success, failure] = [operation.success.map(withLeases), operation.failure.map(withLeases)];
@@ -46,7 +47,7 @@ export function withLeases<O extends Operation | TxnStep>(operation: O): Leased<
   return { grants: [grant], operation: { ...operation, lease: id, prevKv: true } };
 }
 
-/** The leases that no key has after a write: those of other branches of a transaction, and those that keys had before. */
+/** The leases that a write leaves unused: those granted for branches that did not run, and the keys' previous leases. */
 export function leasesLeft(
   { grants, operation }: Leased<Operation>,
   result: OperationResult,

@@ -1,4 +1,4 @@
-/** The status of a member of an etcd, as nodes of this store have it. */
+/** Converts the status of an etcd member to the status format of this store. */
 import type { TypeOf } from '../lib/layout.ts';
 import type { MembersResponse, StatusResponse } from '../net/etcd-messages.ts';
 import type { StatusDocument } from './status-document.ts';

@@ -1,6 +1,6 @@
 /**
- * All watches at one member of an etcd, in one call. A slow listener delays no other: its changes are buffered here, up to a limit. Then
- * its watch is cancelled at the member, and opened again once the listener has taken them.
+ * All watches on one etcd member, in one stream. A slow listener delays no other: its changes are buffered here, up to a limit.
+ * Then its watch is cancelled at the member, and opened again once the listener has drained the buffer.
  */
 import { type Change, type HistoryPosition, NEWEST_REVISION } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
@@ -63,7 +63,7 @@ export class EtcdWatches {
   #token = '';
   #nextId = 1;
 
-  /** @param calls of the connection; undefined until it stands */
+  /** @param calls returns the calls of the connection; undefined until it is established */
   constructor(calls: () => WatchCalls | undefined) {
     this.#calls = calls;
   }
@@ -131,7 +131,7 @@ export class EtcdWatches {
     });
     this.#token = calls.token;
     if (!stream.isClosed) this.#stream = stream;
-    else this.end(failed('unavailable', 'The etcd takes no more calls on this connection'));
+    else this.end(failed('unavailable', 'The etcd accepts no more calls on this connection'));
     return this.#stream;
   }
 

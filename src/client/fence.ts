@@ -1,6 +1,6 @@
 /**
- * Writes that count only while a lock is held. Each becomes a transaction with the condition that the lock still has its token, so
- * the store itself refuses a late holder, whatever that one believes.
+ * Writes that take effect only while a lock is held. Each becomes a transaction that compares the lock's token, so
+ * the store itself rejects a stale holder that still believes it has the lock.
  */
 import { OxideError } from '../lib/errors.ts';
 import type { Compare, Operation, TxnStep } from '../kv/operation.ts';
@@ -9,7 +9,7 @@ import type { Dispatcher } from './dispatcher.ts';
 /** What a client of keys needs of its dispatcher. */
 export type Requests = Pick<Dispatcher, 'ask' | 'write' | 'abandon' | 'isClosed'>;
 
-/** The same requests, but unless `held` holds, a write has no effect and throws the error that `lose` gives. */
+/** Wraps `requests`: if the compare `held` fails, a write has no effect and throws the error that `lose` returns. */
 export function fenced(requests: Requests, held: Compare, lose: () => OxideError): Requests {
   return {
     ask: (make, read, options) => requests.ask(make, read, options),
@@ -35,5 +35,5 @@ export function fenced(requests: Requests, held: Compare, lose: () => OxideError
 function stepOf(operation: Operation): TxnStep {
   if (operation.kind === 'put' || operation.kind === 'deleteRange' || operation.kind === 'txn')
     return operation;
-  throw new OxideError('bad_request', `Within a lock there is no ${operation.kind}`);
+  throw new OxideError('bad_request', `The operation ${operation.kind} is not supported within a lock`);
 }

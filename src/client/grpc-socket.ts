@@ -1,6 +1,6 @@
 /**
- * A connection to a server that should speak gRPC: dials it, recognizes another program by its first bytes, and notices when it is silent.
- * Closes for good with the first failure.
+ * A connection to a server that should speak gRPC: dials it, recognizes another protocol by its first bytes, and times out
+ * when the server does not answer. The first failure closes the connection for good.
  */
 import type { Socket } from 'node:net';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
@@ -24,7 +24,7 @@ const BEGINNING_BYTES_MAX = 1_024;
 const LINE_END = 0x0a;
 
 export interface GrpcSocketListener {
-  /** The connection stands, and calls can begin. */
+  /** The connection is established, and calls can begin. */
   ready(http2: Http2Connection): void;
   /** The other end speaks something else. @param said its first line @returns what is wrong, if it was understood */
   foreign(said: Uint8Array): Error | undefined;

@@ -1,9 +1,9 @@
 /**
- * The locks of two-phase commit (two-phase.ts). That of the key `bob` is the key `\0lock\0bob` beside it. Its value is a line of JSON, for
- * people too, and behind it the new value of bob, which may be any bytes.
+ * The locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same shard. Its value
+ * is a readable line of JSON, followed by the new value of `bob`, which may be any bytes.
  *
- * If bob is to expire, its time to live runs from then on, and not from when a client carries the lock out: the key `\0time\0bob` has a
- * lease, which bob takes over. If that has expired, so has bob.
+ * If the new value has a time to live, that runs from when the key is locked, not from when a client applies the write: the key
+ * `\0time\0bob` holds a lease, which `bob` takes over. If the lease has expired by then, so has `bob`.
  */
 import { unreachable } from '../lib/assert.ts';
 import { latin1, prefixEnd } from '../lib/bytes.ts';
@@ -26,10 +26,10 @@ import {
 import { LOCK, TIME } from './own-keys.ts';
 import type { Footprint } from './transaction.ts';
 
-/** A transaction by its coordinator, which has one at a time: a busy client has several coordinators. */
+/** Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators. */
 export interface TransactionId {
   readonly coordinator: string;
-  /** Counted from 1. None is given twice. */
+  /** Counted from 1. A number is never reused. */
   readonly number: number;
   /** The shard with the coordinator's record. */
   readonly home: number;
@@ -57,7 +57,7 @@ export interface Lock extends ReturnType<typeof LOCK_LINE> {
   readonly lockedAt: number;
 }
 
-/** The range of the locks of a range. */
+/** The key range that holds the locks on the keys in a range. */
 export function locksIn({ start, end }: KeyRange): KeyRange {
   return { start: LOCK + start, end: end === undefined ? prefixEnd(LOCK) : LOCK + end };
 }
@@ -67,7 +67,7 @@ export function isFree(range: KeyRange): Compare {
   return isEmpty(locksIn(range));
 }
 
-/** The lease that a key is to have, if it is to expire. */
+/** The put that holds the future lease of a key; none if the key will not expire. */
 export function timeFor(key: string, { writes }: Footprint): readonly Put[] {
   const lease = writes.get(key)?.lease ?? 0n;
   return lease === 0n ? [] : [putOf(TIME + key, '', lease)];
@@ -96,7 +96,11 @@ export function locksOf(shard: number, rows: readonly KeyValue[]): readonly Lock
   return locks.map(({ key, value, modRevision }) => lockIn(shard, key, latin1(value), modRevision));
 }
 
-/** Ends a lock, unless it is gone. @param times undefined: undoes it; else the rows of {@link timeFor} that are left */
+/**
+ * Releases a lock, unless it is gone.
+ *
+ * @param times undefined rolls the write back; to apply it, pass the rows of {@link timeFor} that have not expired
+ */
 export function endOf(lock: Lock, times: readonly KeyValue[] | undefined): Txn {
   const time = lock.isTimed === true ? [deletionOf(TIME + lock.key)] : [];
   const writes = times === undefined ? [] : writesOf(lock, times);
@@ -126,7 +130,7 @@ function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
   }
 }
 
-/** Refuses what the protocol did not write: nobody can know what it means. */
+/** Throws for a lock or record that this protocol did not write: its meaning is unknown. */
 export function foreign({ key }: Pick<KeyValue, 'key'>): never {
   const message = `Cannot read ${shown(key)}, which another program has written: delete it in its cluster`;
   throw new OxideError('unavailable', message);

@@ -1,7 +1,7 @@
-/** Asynchronous sequences: several as one, and one that ends at once. */
+/** Asynchronous iterators: merges several into one, and cancels one that is waiting. */
 import { at } from '../lib/assert.ts';
 
-/** In the order of a key, in which each of them is already. */
+/** Merges sources that are each sorted by `keyOf`, and keeps that order. */
 export async function* inOrder<T>(
   sources: readonly AsyncIterator<T>[],
   keyOf: (item: T) => string,
@@ -20,7 +20,7 @@ export async function* inOrder<T>(
   }
 }
 
-/** Each item as it comes. Ends when all have ended, and ends them when it is ended. */
+/** Merges sources in order of arrival. Ends when all sources have ended; ending it early ends them too. */
 export function asTheyCome<T>(
   begun: Promise<readonly AsyncIterator<T>[]>,
   isWanted: (item: T) => boolean,

@@ -1,4 +1,4 @@
-/** The interface between a link to nodes in other processes and each of its connections, whatever they speak. */
+/** The interface between a remote link and each of its connections, whatever their protocol. */
 import type { Address } from '../net/address.ts';
 import type { ErrorReply, WatchEvent, WatchRequest } from '../net/protocol.ts';
 import type { Certificates } from '../net/tls.ts';
@@ -14,7 +14,7 @@ export interface NodeConnection {
   forget(id: number): boolean;
   /** See `Link.watch`. */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch;
-  /** Ends all requests: those that were sent are `lost`, the others `unsent`. Idempotent. @param why for watches */
+  /** Ends all requests: those that were sent are `lost`, the others `unsent`. Idempotent. @param why the error for watches */
   close(reason: Error, why?: ErrorReply): void;
 }
 
@@ -31,7 +31,7 @@ export interface ConnectionOptions {
   readonly expected: ExpectedCluster | undefined;
   /** See `dial`. */
   readonly certificates: Certificates | undefined;
-  /** Time limit for connecting, and for each answer after the one before. */
+  /** Timeout for connecting, and for the gap between two answers while requests are pending. */
   readonly silenceMs: number;
   /** Called once for each request that was not forgotten. */
   readonly ended: (id: number, ending: Ending) => void;

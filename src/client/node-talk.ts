@@ -44,7 +44,7 @@ export class NodeTalk {
     this.#flush();
   }
 
-  /** Sends requests, with all that waits. */
+  /** Sends requests, together with all queued items. */
   send(attempts: readonly Attempt[]): void {
     for (const { id, request } of attempts) this.#items.push({ kind: 'request', id, request });
     this.#flush();

@@ -67,7 +67,7 @@ export class RemoteLink implements Link {
 
   /**
    * @param endpoints `host:port` each, at least one
-   * @param timeoutMs how long requests have
+   * @param timeoutMs the timeout of requests
    * @param certificates for TLS
    * @param open connects to a node
    */
@@ -86,10 +86,10 @@ export class RemoteLink implements Link {
   }
 
   /**
-   * Connects to the first endpoint whose node knows the leader, trying for `waitMs`; 0: each once. A node that has just started
-   * knows the other members only then. When the time is over, it takes any node. Does nothing once it is open.
+   * Connects to the first endpoint whose node knows the leader, trying for `waitMs` (0: each endpoint once). A node that has just
+   * started knows the other members only once it knows the leader. After `waitMs` any node will do. No effect on an open link.
    *
-   * @throws OxideError `unavailable` when there is none, `other_cluster` when two nodes are not of one cluster
+   * @throws OxideError `unavailable` when no node answers, `other_cluster` when two nodes belong to different clusters
    */
   async open(waitMs: number): Promise<void> {
     if (this.#learnTimer !== undefined) return;

@@ -21,9 +21,9 @@ export interface StorePage {
   readonly rows: readonly KeyValue[];
 }
 
-/** Keys of a scan on one cluster. */
+/** The part of a scan that reads one cluster. */
 export interface StoreScan {
-  /** Knows their leases. */
+  /** The cluster, for queries about the leases of the keys. */
   readonly store: { readonly query: Ask };
   readonly pages: AsyncGenerator<StorePage, void>;
 }

@@ -1,11 +1,11 @@
 /**
- * Which shard a cluster is. Each has a number of its own, and remembers those of all, so that clients may give the clusters in any
- * order, and a wrong one is refused:
+ * Marks a cluster as a shard. Each cluster stores its own shard number and the numbers of all shards, so that clients may list
+ * the clusters in any order, and a wrong cluster is rejected:
  *
  *   \0shard\0417   417 2903 8871
  *
- * That is written by the first transaction over them (two-phase.ts): either all clusters agree on it, or it never was. From then on
- * it never changes, so while some are down, the others know which they are.
+ * The first transaction across the clusters writes this list (two-phase.ts), on all of them or on none. The list never changes
+ * afterwards, so while some clusters are down, the others know which shards are missing.
  */
 import { at } from '../lib/assert.ts';
 import { latin1 } from '../lib/bytes.ts';
@@ -32,9 +32,10 @@ interface Mark {
 const LOOK = rowsIn(keysWith(MARK));
 
 /**
- * These clusters by their numbers, in that order; in the place of one that does not answer, why not. New ones are marked.
+ * Maps shard numbers, in ascending order, to these clusters; an unreachable cluster maps to its error. Marks new clusters.
  *
- * @throws OxideError `bad_request` unless they belong together, or why one does not answer, if the others do not know it
+ * @throws OxideError `bad_request` unless the clusters belong together; the error of an unreachable cluster if the marks of the
+ * others do not account for it
  */
 export async function shardsAmong<T extends ShardHost>(
   clusters: readonly T[],
@@ -83,9 +84,11 @@ async function agree(tx: Attempt, numbers: readonly number[], all: string): Prom
   const marks = await Promise.all(numbers.map((number) => tx.getText(MARK + number)));
   const [unmarked, other] = [marks.indexOf(''), marks.findIndex((mark) => mark !== all)];
   if (marks.every((mark) => mark === '')) for (const number of numbers) tx.set(MARK + number, all);
-  else if (unmarked >= 0) refuseThem(`cluster ${unmarked + 1} is no shard, and others are`);
+  else if (unmarked >= 0) refuseThem(`cluster ${unmarked + 1} is not a shard, but others are`);
   else if (other >= 0)
-    refuseThem(`cluster ${other + 1} is a shard beside others: give all of them, and no more`);
+    refuseThem(
+      `cluster ${other + 1} belongs to a different set of shards: list exactly the clusters of that set`,
+    );
 }
 
 /** The shard numbers that a cluster remembers, none if it is new; or why it does not answer. */
@@ -121,5 +124,5 @@ function numberOfMark({ start }: Pick<KeyRange, 'start'>): number {
 }
 
 function refuseThem(why: string): never {
-  refuse(`These clusters are no shards of one store: ${why}`);
+  refuse(`These clusters are not shards of one store: ${why}`);
 }

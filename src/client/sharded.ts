@@ -1,4 +1,4 @@
-/** One client for several clusters, called shards: each key is on one of them, and transactions may go across (two-phase.ts). */
+/** One client for several clusters, called shards: each key is on one shard, and transactions may span shards (two-phase.ts). */
 import type {
   Change,
   ClusterClient,
@@ -38,7 +38,8 @@ const CLOSE_MS_MAX = 1000;
 const TAG = /^[^{]*\{([^}]+)\}/;
 
 /**
- * One client for several clusters, which it closes with itself. While some are down, the keys of the others can be used.
+ * Combines the clients of several clusters into one sharded client. Closing it closes them too. While some clusters are down, the
+ * keys on the others stay available.
  *
  * @param clients one for each cluster, in any order, from `cluster.client()` or `connect()`
  */
@@ -51,7 +52,9 @@ export function sharded(clients: readonly ClusterClient[]): ClusterClient {
 /** The same clients, with their type checked. @throws OxideError `bad_request` for any other */
 export function storesOf(clients: readonly ClusterClient[]): readonly StoreClient[] {
   return clients.map((client) =>
-    client instanceof StoreClient ? client : refuse('A shard is a client from cluster.client() or connect()'),
+    client instanceof StoreClient
+      ? client
+      : refuse('Each shard must be a client from cluster.client() or connect()'),
   );
 }
 
@@ -72,7 +75,7 @@ class Shards {
       const [shard, second] = this.shardsOf(range);
       return shard !== undefined && second === undefined
         ? shard
-        : refuse('In a transaction over shards, scan() needs a prefix with a whole {tag}');
+        : refuse('In a transaction over shards, scan() needs a prefix that contains a complete {tag}');
     };
     this.protocol = new TwoPhaseCommit(this.#hosts, { shardOf, clock: this.clock });
   }
@@ -218,7 +221,7 @@ class ShardedKeys implements FencedClient {
     checkNoOptions('clear()', options);
     const range = forUsers(keysWith(latin1Of(prefix, 'prefix')));
     if (this.#fence !== undefined)
-      refuse('Over shards there is no clear() within a lock: delete keys in transactions');
+      refuse('A sharded client cannot clear() within a lock: delete keys in transactions');
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
     this.#shards.protocol.demandApart(deletion);
     const shards = await this.#shards.open();
@@ -244,7 +247,7 @@ class ShardedKeys implements FencedClient {
     });
   }
 
-  /** See {@link StoreClient.scans}: one for each shard. What transactions have decided about these keys is carried out before. */
+  /** See {@link StoreClient.scans}: one for each shard. First applies committed transactions that still lock these keys. */
   async scans(given: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
     const range = forUsers(given);
     const shards = await this.#shards.open(range);
@@ -262,7 +265,9 @@ class ShardedKeys implements FencedClient {
       const [start, range] = [fromLatin1(name), forUsers(keysWith(name))];
       const among = (await this.#shards.open(range)).shardsOf(range);
       if (among.length > 1 && (options.after ?? 0) !== 0)
-        refuse('watch() over shards goes on after a revision only for a prefix with a whole {tag}');
+        refuse(
+          'watch() over shards can resume after a revision only if the prefix contains a complete {tag}',
+        );
       return among.map((shard) => this.#shards.storeOf(shard).watch(start, options)[Symbol.asyncIterator]());
     };
     return untilAborted(
@@ -301,7 +306,7 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
     await this.#shards.open();
   }
 
-  /** Ends the transactions of dead clients, which also happens every few minutes. */
+  /** Resolves the transactions that dead clients left behind. The client also does this every few minutes. */
   async sweep(): Promise<void> {
     await (await this.#shards.open()).protocol.sweep();
   }

@@ -27,7 +27,7 @@ export function clusterIn({ cluster }: StatusDocument): string {
 
 /** The error message for endpoints of different clusters. */
 export function differentClustersText(one: string, other: string): string {
-  return `${one} and ${other} belong to different clusters: give those of one, or a + between them`;
+  return `${one} and ${other} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
 }
 
 function textIn(value: unknown): string {

@@ -1,6 +1,6 @@
 /**
- * The changes of a range for one reader. When its watch ends, because a node stops, leads no more or a connection breaks, another one
- * begins after the last changes that were read. So none is missed or repeated.
+ * The changes of a range for one reader. When its watch ends, because a node stops or loses leadership or a connection breaks, a
+ * new watch resumes after the last changes that were read. So no change is missed or repeated.
  */
 import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
@@ -39,10 +39,10 @@ export class Subscription {
   }
 
   /**
-   * The next changes, which may be none. Calling it means that the last ones are dealt with.
+   * The next changes, which may be none. The call acknowledges the previous batch.
    *
    * @returns undefined after {@link end}
-   * @throws OxideError `unavailable` when the next changes were compacted, or the store is another one; `closed` when the client is
+   * @throws OxideError `unavailable` when the next changes were compacted, or the store was replaced; `closed` when the client is
    * closed, or its only node was removed
    */
   async next(): Promise<Changes | undefined> {

@@ -1,7 +1,7 @@
 /**
  * Transactions with optimistic concurrency control (Kung and Robinson, 1981): writes are buffered until the end, and committed
- * together if nothing that was read has changed; otherwise the function runs again, in turn with others of this client. Here is
- * what transactions on one cluster, of one revision, and on several (two-phase.ts) have in common.
+ * together if nothing that was read has changed; otherwise the function runs again, queued behind this client's other retries.
+ * This file has the code shared by transactions on one cluster, which read one revision, and on several (two-phase.ts).
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Data, Row, SetOptions, Transaction } from './api.ts';
@@ -51,13 +51,13 @@ export interface Footprint {
 
 /** The store as one attempt sees it. */
 export interface View {
-  /** Whether further reads miss what is written from now on. */
+  /** Whether the revision is fixed, so that further reads do not see later writes. */
   readonly isFixed: boolean;
-  /** Throws for keys and prefixes that it does not take. */
+  /** Throws for keys and prefixes that this view does not accept. */
   readonly demand?: (range: KeyRange) => void;
   readonly read: (range: KeyRange) => Promise<Pick<RangeResult, 'revision' | 'rows'>>;
   /**
-   * Commits the writes. Without any it only makes sure that everything that was read was there at one moment.
+   * Commits the writes. Without writes, it only checks that the reads form a consistent snapshot.
    *
    * @returns the revision of the store with the writes
    * @throws Conflict when something that was read has changed
@@ -135,7 +135,7 @@ class Answer<T> extends Promise<T> {
   }
 }
 
-/** A transaction as long as its function runs once. */
+/** One attempt at a transaction: one call of its function. */
 export class Attempt implements Transaction {
   readonly #view: View;
   readonly #turns: Turns;
@@ -149,7 +149,7 @@ export class Attempt implements Transaction {
   readonly #missed: KeyRange[] = [];
   #isOver = false;
 
-  /** @param turns of its client, which it is known by */
+  /** @param turns the client's `Turns`, which also identify that client */
   constructor(view: View, turns: Turns) {
     this.#view = view;
     this.#turns = turns;
@@ -164,7 +164,7 @@ export class Attempt implements Transaction {
     return this.#writes.size > 0;
   }
 
-  /** Refuses further calls, which would be lost. @returns what the function has read without awaiting the answer, for people */
+  /** Rejects further calls, which would be lost. @returns the key of a read that the function did not await, for the error */
   end(): string | undefined {
     this.#isOver = true;
     const forgotten = this.#answers.filter(({ isAwaited }) => !isAwaited);
@@ -178,7 +178,7 @@ export class Attempt implements Transaction {
   /**
    * Its client is about to write to `range` outside of this transaction.
    *
-   * @throws OxideError `bad_request` if it has read something there: it would have a conflict with itself, again and again
+   * @throws OxideError `bad_request` if the transaction has read a key there: every retry would conflict with itself
    */
   demandApart(turns: Turns, range: KeyRange): void {
     if (this.#isOver || turns !== this.#turns) return;
@@ -290,7 +290,7 @@ export class Attempt implements Transaction {
     return sum;
   }
 
-  /** Does what {@link casFrom} gives. @returns whether it has set the key */
+  /** Applies a put made by {@link casFrom}. @returns whether it has set the key */
   async cas({ onlyIf, ...put }: Put): Promise<boolean> {
     const found = await this.#row(put.key);
     if ((found && latin1(found.value)) !== onlyIf?.value) return false;
@@ -342,7 +342,7 @@ const AROUND = new AsyncLocalStorage<readonly Attempt[]>();
  * To be called before a client writes without a transaction, or commits another one.
  *
  * @param turns of the client
- * @throws OxideError `bad_request` if that is a conflict with a transaction whose function does it
+ * @throws OxideError `bad_request` if the write comes from a transaction's function, and conflicts with that transaction
  */
 export function demandApart(turns: Turns, write: Put | DeleteRange): void {
   const around = AROUND.getStore();
@@ -354,11 +354,11 @@ export function demandApart(turns: Turns, write: Put | DeleteRange): void {
 function demandDisjoint(read: KeyRange, written: KeyRange): void {
   if (!contains(read, written.start) && !contains(written, read.start)) return;
   const key = shown(displayText(fromLatin1(read.start)));
-  const message = `A transaction that reads ${key} cannot commit if its function changes that by the client: use the transaction's own methods`;
+  const message = `A transaction that reads ${key} cannot commit if its function also writes it through the client: use the transaction's own methods`;
   throw new OxideError('bad_request', message);
 }
 
-/** Checks the arguments of `increment()` at the call. @returns does it in a transaction */
+/** Checks the arguments of `increment()` at the call. @returns the transaction function that increments the key */
 export function adding(
   key: Data,
   by: number,
@@ -378,9 +378,9 @@ export interface TransactOptions {
 }
 
 export interface Committed<T> {
-  /** What its function has returned. */
+  /** The result of the transaction's function. */
   readonly value: T;
-  /** Of the store with the writes. */
+  /** The revision of the writes. */
   readonly revision: number;
 }
 
@@ -429,7 +429,7 @@ async function attemptAt<T>(transaction: Attempt, run: () => T | Promise<T>): Pr
   if (forgotten !== undefined && !isFailed)
     throw new OxideError(
       'bad_request',
-      `The transaction ends without the answer to its read of ${forgotten}: its function must await all its calls`,
+      `The transaction ended without awaiting its read of ${forgotten}: its function must await all its calls`,
     );
   // A failure counts only if everything that led to it was there at one moment.
   const revision = await transaction.commit(isFailed);

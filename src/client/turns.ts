@@ -1,6 +1,6 @@
 /**
- * Turns for transactions of one client that touch the same keys: each that commits would make all others run again. A turn is a
- * courtesy and no lock: the store still finds every conflict, also with other clients.
+ * Queues the transactions of one client that touch the same keys: otherwise each commit would make all others retry. The queue is
+ * an optimization, not a lock: the store still detects every conflict, also with other clients.
  */
 import type { Clock } from './clock.ts';
 
@@ -11,7 +11,7 @@ export class Turns {
   /** The end of the last turn at each key. */
   readonly #ends: Map<string, Promise<void>> = new Map();
 
-  /** Waits until all earlier turns at these keys have ended. @returns ends this one */
+  /** Waits until all earlier turns at these keys have ended. @returns a function that ends this turn */
   async take(keys: readonly string[], clock: Clock): Promise<() => void> {
     const earlier = keys.flatMap((key) => this.#ends.get(key) ?? []);
     let resolve: (() => void) | undefined;

@@ -3,20 +3,20 @@
  * need transactions of their own. The coordinator keeps its log in the store, so that other clients can finish for a dead one.
  *
  *   \0coordinator\0carl   7 committed                                     the last transaction that carl has decided
- *   \0lock\0bob           {"coordinator":"carl","number":8,"home":0,…}    beside the key bob, with the value that it is to get
+ *   \0lock\0bob           {"coordinator":"carl","number":8,"home":0,…}    the lock on the key bob, with its new value
  *
  *   prepare   on every other shard, at once: if nothing that was read has changed, lock the keys
  *   decide    on the home shard: if nothing has changed there, and the record still says 7, write the keys and "8 committed"
- *   finish    on every other shard, after the answer: carry the locks out
+ *   finish    on every other shard, after the answer: apply the new values and release the locks
  *
  * The record says what the locks of transaction 8 mean. "7 …": it is undecided, and the old values are valid. "8 committed": the new
- * values are valid, and the locks are to be carried out. Anything else, or no record: the locks are to be undone. A client that
- * cannot wait any longer may write "8 aborted" while the record says 7. The home shard puts that and "8 committed" in an order, and
+ * values are valid, and must be applied. Anything else, or no record: the locks must be rolled back. A client that
+ * cannot wait any longer may write "8 aborted" while the record says 7. The home shard orders that write and "8 committed", and
  * only the first takes effect: that is the decision.
  *
- * Why this is strictly serializable: at the moment of the decision every key that was read is as it was, and every key that is
- * written is held, at home by the entry itself, elsewhere by its lock. A read before that moment sees the old value, a
- * read after it the new one, because a lock sends readers to the record. No clock matters to that.
+ * Why this is strictly serializable: at the moment of the decision every key that was read is unchanged, and every key that is
+ * written is protected, on the home shard by the deciding log entry, elsewhere by its lock. A read before that moment sees the
+ * old value, a read after it the new one, because a reader that finds a lock checks the record. None of this depends on clocks.
  */
 import { at } from '../lib/assert.ts';
 import { latin1 } from '../lib/bytes.ts';
@@ -75,7 +75,7 @@ const KEYS_MAX = 60;
 export interface TwoPhaseOptions extends Omit<TransactOptions, 'turns'> {
   /** The shard that has all keys of a range. */
   readonly shardOf: (range: KeyRange) => number;
-  /** Gives names that no coordinator ever had, on any machine. Default: random ones. */
+  /** Returns a coordinator name that was never used before, on any machine. Default: random ones. */
   readonly newName?: () => string;
 }
 
@@ -382,7 +382,7 @@ export class TwoPhaseCommit {
     return Array.from(parts, ([shard, part]) => ({ shard, ...part })).toSorted((a, b) => b.shard - a.shard);
   }
 
-  /** Carries out decided transactions in a range of one shard, for readers that ignore locks. */
+  /** Applies decided transactions in a range of one shard, for readers that ignore locks. */
   async settle(shard: number, range: KeyRange): Promise<void> {
     const { rows } = await this.#read(shard, [locksIn(range)], true);
     await Promise.all(rows.map(({ key }) => this.#look(shard, [keyOnly(key.slice(LOCK.length))])));
@@ -435,7 +435,7 @@ export class TwoPhaseCommit {
   }
 
   #host(shard: number): TransactionHost {
-    const message = `A transaction holds a key here, and shard ${shard} decides it, which is not given`;
+    const message = `A key is locked by a transaction that shard ${shard} decides, but this client does not have that shard`;
     return this.#shards.get(shard) ?? refuse(message);
   }
 

@@ -184,7 +184,7 @@ describe('clusters that do not belong together are refused', () => {
     await refused(`${a}+${a}`, /given twice/);
     await refused(`${b}+${c}`, /cluster 2 has keys of its own/);
     await clusters[2]?.reset();
-    await refused(`${a}+${b}+${c}`, /cluster 3 is no shard/);
+    await refused(`${a}+${b}+${c}`, /cluster 3 is not a shard/);
     await refused(`${a}+`, /"" is not an endpoint/);
   });
 
@@ -193,7 +193,7 @@ describe('clusters that do not belong together are refused', () => {
     const clients = await Promise.all(endpoints.map((endpoint) => connect(endpoint)));
     await clients[0]?.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));
     for (const client of clients) expect(await client.scan('')).toHaveLength(KEYS.length);
-    await refused(`${a}+${b}`, /cluster 1 is a shard beside others: give all of them/);
+    await refused(`${a}+${b}`, /cluster 1 belongs to a different set of shards: list exactly/);
     await Promise.all(clients.map((client) => client.close()));
   });
 });

@@ -77,7 +77,7 @@ describe('a user of an etcd', () => {
     const third = client.watch('private', { after: 4 })[Symbol.asyncIterator]();
     await expect(third.next()).rejects.toMatchObject({
       code: 'bad_request',
-      message: expect.stringContaining('has no right to these keys'),
+      message: expect.stringContaining('has no permission for these keys'),
     });
     expect(tokens).toBe(2);
     await Promise.all([first.return?.(), second.return?.()]);
@@ -102,7 +102,7 @@ describe('a user of an etcd', () => {
     });
     await expect((await open(etcd)).get('a')).rejects.toMatchObject({
       code: 'bad_request',
-      message: expect.stringContaining('connect() takes user and password'),
+      message: expect.stringContaining('pass user and password to connect()'),
     });
     await expect(connect('127.0.0.1:1', login)).rejects.toThrow('only an etcd has users');
   });

@@ -57,7 +57,7 @@ describe('a client of one cluster', () => {
     };
     await expect(connect(endpoints)).rejects.toMatchObject({
       code: 'other_cluster',
-      message: `${endpoints.join(' and ')} belong to different clusters: give those of one, or a + between them`,
+      message: `${endpoints.join(' and ')} belong to different clusters: list the endpoints of one cluster, or separate shards with +`,
     });
   });
 
@@ -69,7 +69,7 @@ describe('a client of one cluster', () => {
     await kv.set('a', '1');
     await openAt(later, green);
     await server.close();
-    const message = `No answer in time: ${at(server)} and ${later} belong to different clusters: give those of one, or a + between them`;
+    const message = `No answer in time: ${at(server)} and ${later} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
     await expect(kv.set('a', '2')).rejects.toMatchObject({ code: 'unavailable', message });
     await expect(kv.get('a')).rejects.toMatchObject({ code: 'unavailable', message });
     await openAt(at(server), blue);

@@ -120,9 +120,7 @@ describe('lock()', () => {
     await client.lock('a', async () => {
       await sleep(1);
       await client.lock('b', async () => {
-        await expect(client.lock('a', () => undefined)).rejects.toThrow(
-          'it is called while holding this lock',
-        );
+        await expect(client.lock('a', () => undefined)).rejects.toThrow('its caller already holds this lock');
       });
       after = new Promise<void>((resolve) => void later.push(resolve)).then(() =>
         client.lock('a', () => 'again'),
