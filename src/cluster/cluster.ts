@@ -86,7 +86,7 @@ export class Cluster implements ClusterHandle {
   private constructor(dataDir: string, options: ClusterOptions) {
     // In JavaScript the constructor is not private.
     if (typeof dataDir !== 'string')
-      throw new OxideError('bad_request', 'A cluster begins with: await Cluster.start(options)');
+      throw new OxideError('bad_request', 'Do not call new Cluster(): use await Cluster.start(options)');
     this.dataDir = dataDir;
     this.#options = options;
     this.#random = new Random(options.seed ?? crypto.getRandomValues(new Uint32Array(1))[0] ?? 1);
@@ -102,7 +102,7 @@ export class Cluster implements ClusterHandle {
 
   /**
    * Starts a cluster. Resolves when all threads run and all ports are open; for the first leader see {@link leader}. When a node
-   * cannot start, since its directory is in use, its port taken or its data damaged, it stops everything and rejects.
+   * cannot start (its directory is in use, its port is taken, its data are damaged), the call stops all nodes and rejects.
    */
   static async start(given: ClusterOptions = {}): Promise<Cluster> {
     if ('Deno' in globalThis) throw new OxideError('unavailable', NOT_ON_DENO);

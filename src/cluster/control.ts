@@ -38,7 +38,7 @@ export interface WorkerStart {
     | {
         readonly kind: 'sockets';
         readonly listen: Address;
-        /** Without it another process cannot pose as a node. */
+        /** The shared secret: a process that lacks it cannot impersonate a node. */
         readonly secret?: Uint8Array;
         /** The address that other nodes are given. */
         readonly address: string;

@@ -294,7 +294,7 @@ function refusal(directory: string, rival: Rival | undefined): StorageError {
   );
 }
 
-/** A process in words, for people at this machine. */
+/** Describes a process for messages; names its host only if that is another machine. */
 export function holderText({ pid, host }: Holder): string {
   return `process ${pid}${host === ownHost() ? '' : ` on "${host}"`}`;
 }

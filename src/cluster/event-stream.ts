@@ -1,4 +1,4 @@
-/** Merges the events of all threads in order: each waits until no thread can report an earlier one. */
+/** Merges the events of all threads in time order: an event is held until no thread can report an earlier one. */
 import type { NodeEvent } from '../node/events.ts';
 import { Listeners } from './listeners.ts';
 import type { ClusterEvent } from './view.ts';

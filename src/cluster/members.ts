@@ -38,7 +38,8 @@ export class Members {
 
   add({ learner = false, witness = false, timeoutMs }: AddNodeOptions = {}): Promise<number> {
     return this.#inTurn(timeoutMs, async (change) => {
-      if (learner && witness) throw new OxideError('bad_request', 'A witness is no learner');
+      if (learner && witness)
+        throw new OxideError('bad_request', 'A node cannot be both a witness and a learner');
       const id = await this.#start(witness);
       const kind = learner ? 'addLearner' : witness ? 'addWitness' : 'add';
       const becomes = witness ? 'witness' : 'voter';
@@ -115,7 +116,7 @@ export class Members {
       const isGone = (status: NodeStatus): boolean => standing(status, id) === undefined;
       await new Change(client, UNDO_MS, this.#host.clock).make([{ kind: 'remove', node: id }], isGone);
     } catch {
-      return this.#host.logAct(id, 'add', 'was to be taken out again, and the cluster does not answer');
+      return this.#host.logAct(id, 'add', 'could not be removed again: the cluster does not answer');
     } finally {
       await client.close();
     }

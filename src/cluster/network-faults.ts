@@ -133,5 +133,5 @@ function linkText(to: number, { blocked = false, loss = 0, delayMs = 0 }: LinkFa
   const lossy = loss > 0 ? [`loses ${Math.round(100 * loss)} % of its messages`] : [];
   const slow = delayMs > 0 ? [`is ${delayMs} ms slower`] : [];
   const faults = [...lossy, ...slow].join(' and ');
-  return faults === '' ? `has a sound link to n${to} again` : `has a link to n${to} that ${faults}`;
+  return faults === '' ? `has a healthy link to n${to} again` : `has a link to n${to} that ${faults}`;
 }

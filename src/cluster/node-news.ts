@@ -9,7 +9,7 @@ export const NODE_NEWS = {
   wipe: 'loses its data directory',
 } as const;
 
-/** The acts of users on a node. */
+/** The acts that a user can apply to a node. */
 export type NodeNewsKind = keyof typeof NODE_NEWS;
 
 /** The text for a removed node. */

@@ -93,7 +93,7 @@ export function noNode(id: unknown): OxideError {
   const isId = typeof id === 'number';
   return new OxideError(
     'bad_request',
-    isId ? `There is no node ${id}` : `A node is named by its id, a number, and not by ${shown(id)}`,
+    isId ? `There is no node ${id}` : `A node id must be a number, not ${shown(id)}`,
   );
 }
 

@@ -24,7 +24,7 @@ function pathOf(name: string): string {
     return createRequire(own.resolve('oxide-kv/package.json')).resolve(name);
   } catch (cause) {
     throw new Error(
-      'The files of a cluster are not in this bundle: install the package oxide-kv where it runs, or use only connect()',
+      'This bundle lacks the files that run a cluster: install the package oxide-kv where the bundle runs, or use only connect()',
       { cause },
     );
   }

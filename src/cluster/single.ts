@@ -45,7 +45,7 @@ export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'e
   /** As in {@link ClientPortOptions}. */
   readonly connectionsPerAddress?: number;
   readonly tls?: Certificates;
-  /** `host:port` where it answers probes, by plain HTTP: health, readiness and metrics. Default: only the client port. */
+  /** `host:port` where it serves health, readiness and metrics over plain HTTP. Default: only the client port serves them. */
   readonly probes?: string;
   /** 0 to 10: a node of lower priority waits longer before it stands for election. Default 10. */
   readonly priority?: number;

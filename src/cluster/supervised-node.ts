@@ -114,7 +114,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (this.#worker !== undefined) return void (await this.#worker.started);
     if (!this.#checkOurs().isInPlace)
       throw new StorageError(
-        `Cannot open data directory "${this.directory}": its lock was removed while it was in use, so another process may have it; start this one again`,
+        `Cannot open data directory "${this.directory}": its lock was removed while it was in use, so another process may be using it; restart this process`,
       );
     this.#isWanted = true;
     clearTimeout(this.#restartTimer);
@@ -251,13 +251,13 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     const nowMs = performance.now();
     this.#repairsMs = [...this.#repairsMs.filter((atMs) => atMs > nowMs - REPAIRS_WITHIN_MS), nowMs];
     this.#worker = undefined;
-    this.#enter('starting', 'it must restart; its events have the reason');
+    this.#enter('starting', 'it must restart; see its events for the reason');
     this.#options.onDown(true);
     try {
       await worker.stop(REPAIR_STOP_MS);
       if (this.#repairsMs.length > REPAIRS_MAX)
         throw new StorageError(
-          `It had to restart ${this.#repairsMs.length} times in a row: its events have the reason`,
+          `It had to restart ${this.#repairsMs.length} times in a row: see its events for the reason`,
         );
       // Stopped, wiped or restarted meanwhile.
       if (this.#isWanted && this.#worker === undefined) await this.start();
