@@ -3,22 +3,23 @@ import type { RemoteClient } from '../client/connect.ts';
 
 export interface SimulateOptions {
   /**
-   * Number of runs, however long they take. The first has no faults. Then each process is paused, killed or loses an answer, once at each
-   * place where it waits. Later runs have several faults, drawn from their seed. Default: all such places, and more if there is time.
+   * Number of runs, however long they take. The first runs have no faults. Then each run has one: a process is paused, is killed
+   * or loses an answer, at one of the places where it waits. Later runs have several random faults, drawn from their seed.
+   * Default: enough runs to try all such places, and more if there is time.
    */
   readonly seeds?: number;
   /**
-   * The time limit of the test, for a simulation without `seeds`. Shortly before it, the simulation rejects with the code `untried` if some
-   * places are left. Default 5000, as in test runners.
+   * The test's timeout in real time; ignored with `seeds`. If some places are still untried shortly before it, the simulation
+   * rejects with the code `untried`. Default 5000, as in test runners.
    */
   readonly timeoutMs?: number;
   /** Nodes of the store, 1 to 9. Default 3. */
   readonly nodes?: number;
   /** Whether to inject faults. Default true. */
   readonly faults?: boolean;
-  /** Virtual time after which a body that waits for others counts as hanging. Default ten minutes. */
+  /** How long the body may wait without progress, in virtual time, before the run fails as hanging. Default ten minutes. */
   readonly limitMs?: number;
-  /** Ends the simulation. Test runners abort theirs at the time limit: `({ signal }) => simulate({ signal }, …)`. */
+  /** Aborts the simulation. Pass the test runner's timeout signal: `({ signal }) => simulate({ signal }, …)`. */
   readonly signal?: AbortSignal;
 }
 
@@ -27,7 +28,7 @@ export interface SimulationReport {
   readonly runs: number;
   /** Virtual time of all runs. */
   readonly virtualMs: number;
-  /** Equal for equal runs. */
+  /** A hash of the events of all runs: identical simulations have the same hash. */
   readonly hash: string;
 }
 
@@ -37,7 +38,7 @@ export interface FaultControls {
   crash(): void;
   /** Starts it again from the beginning. One that still runs is killed first. */
   restart(): void;
-  /** Pauses it, but not its clocks, like a long garbage collection. */
+  /** Pauses it, like a long garbage collection: its clocks keep running. */
   freeze(): void;
   thaw(): void;
   /** Disconnects a process from the store, or a node from the other nodes. */
@@ -45,15 +46,18 @@ export interface FaultControls {
   rejoin(): void;
 }
 
-/** The argument of a process. */
+/** The argument that the function of a process gets. */
 export interface ProcessContext {
   readonly name: string;
-  /** A client of its own. In a simulation, `connect()` returns one, too. */
+  /** The process's own client. In a simulation, `connect()` also returns a client of the simulated store. */
   readonly client: RemoteClient;
 }
 
 export interface SpawnOptions {
-  /** Whether a supervisor restarts it after its end, as servers have it. Only such processes are killed. Default false. */
+  /**
+   * Whether a supervisor restarts the process after it is killed or calls `process.exit()`, as for a server. The simulation kills
+   * only such processes. Default false.
+   */
   readonly restarts?: boolean;
 }
 
@@ -70,7 +74,7 @@ export interface SimulatedNode extends FaultControls {
   readonly isLeader: boolean;
 }
 
-/** The argument of a simulation's body. The body itself has no faults. */
+/** The argument of a simulation's body. No faults are injected into the body itself. */
 export interface Simulation extends ProcessContext {
   /**
    * Starts a process, with timers, a clock and random numbers of its own. An error that it throws fails the run, and so does a
@@ -82,8 +86,8 @@ export interface Simulation extends ProcessContext {
     options?: SpawnOptions,
   ) => SimulatedProcess;
   /**
-   * Makes an object, such as a fake of a database, independent of its callers: its methods run to their end even if the caller is killed, and
-   * their results reach the caller like answers of the store.
+   * Wraps an object, such as a fake database, as an external service: its methods run to completion even if the caller is killed.
+   * Like answers of the store, their asynchronous results wait for a paused caller, and never reach a killed one.
    */
   readonly service: <T extends object>(object: T) => T;
   /** Ends all faults, and injects no more. Resolves when the store answers. */

@@ -1,4 +1,4 @@
-/** A cluster for ordinary tests. Its time is stopped, except for the milliseconds that an answer takes. */
+/** A cluster for ordinary tests. Its virtual clock stands still, except for the milliseconds that an answer takes. */
 import type { ClientOptions, LogClient } from '../client/api.ts';
 import type { ChangeOptions, ClusterHandle, ClusterOptions } from '../cluster/api.ts';
 import { awaitLeader } from '../cluster/calls.ts';
@@ -7,17 +7,17 @@ import { natural, number, oneOf } from '../lib/shape.ts';
 import { MEMORY_PLATFORM } from '../time-travel/memory-platform.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 
-/** `seed`: an equal one gives an equal run. Default 1. */
+/** The same `seed` gives the same run. Default seed: 1. */
 export type StillClusterOptions = Pick<ClusterOptions, 'nodes' | 'seed' | 'engine'>;
 
 /** A cluster in virtual time. */
 export interface Cluster extends ClusterHandle {
   client(options?: ClientOptions): LogClient;
-  /** Lets time pass at once. Resolves when all events of that time have happened. */
+  /** Advances virtual time by `ms`, without waiting in real time. Resolves when all events up to then have run. */
   advance(ms: number): Promise<void>;
 }
 
-/** Starts like `Cluster` of the package: `await Cluster.start()`. */
+/** Start it like the package's main `Cluster`: `await Cluster.start()`. */
 export const Cluster: { start(options?: StillClusterOptions): Promise<Cluster> } = {
   async start(options = {}) {
     const rules = { nodes: natural(1, 9), seed: natural(0), engine: oneOf('memory', 'lsm') };

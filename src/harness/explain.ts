@@ -73,7 +73,7 @@ function originOf(error: unknown): string {
 }
 
 const CHANGING =
-  'Either something outside of the test changes from run to run, such as a counter or the random numbers that a library keeps, or a function such as randomUUID was taken out of its module before the simulation began';
+  'Either something outside of the test changes from run to run, such as a counter or random numbers that a library caches, or code saved a reference to a function such as randomUUID before the simulation began';
 
 /** The warning that values differ between two runs, although all events are the same. */
 export function changing(one: RunResult, other: RunResult): string {
@@ -86,7 +86,7 @@ export function unlike(seed: number, one: RunResult, other: RunResult, places: R
   return `Seed ${seed} cannot be repeated: one run has ${one.log.differenceTo(other.log)}.\n${why}\n`;
 }
 
-/** Places, one a line. */
+/** Lists places, one per line. */
 export function listed(places: ReadonlySet<string>): string {
   return [...places].map((place) => `  ${place}`).join('\n');
 }

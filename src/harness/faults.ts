@@ -42,7 +42,7 @@ export interface SingleFault {
 
 /** `ms` outlasts the longest lock that the process holds at that step. */
 export interface LongFault extends SingleFault {
-  /** Durations that outlast its shorter locks, and one for none, longest first: for tests that end sooner. */
+  /** Fallbacks for a test that ends before the fault does, longest first: one duration per shorter lock, and one for no lock. */
   readonly shorterMs: readonly number[];
 }
 
@@ -52,7 +52,7 @@ export type FaultPlan =
   | { readonly kind: 'single'; readonly single: SingleFault }
   | { readonly kind: 'seed'; readonly seed: number; readonly only: ReadonlySet<string> | undefined };
 
-/** Whether nodes of the store have faults, too: in every second run with several faults. */
+/** Whether nodes of the store get faults too: they do in about half of the runs with several faults. */
 export function harmsNodes(plan: FaultPlan): boolean {
   return plan.kind === 'seed' && new Random(`${plan.seed}/faults/nodes`).chance(0.5);
 }

@@ -200,7 +200,7 @@ function replaceEverything(realm: object): void {
 }
 
 /**
- * Replaces all of them until every caller has called the function that it got.
+ * Installs all replacements. Returns a function that releases them: the last caller's release restores the originals.
  *
  * @param realm the global object of the user's code: some test runners create one for each file
  */

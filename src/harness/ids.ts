@@ -1,7 +1,7 @@
 /** Random ids of simulated processes, and a comparison of runs that ignores them. */
 import { Random } from '../lib/random.ts';
 
-/** The bits in which the ids of a run differ from those of all other runs with its seed, for each 16 bytes. */
+/** A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed. */
 export type Mark = Uint8Array;
 
 /** For runs that may repeat the ids of others. */

@@ -56,7 +56,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   isConnected = true;
   /** It has started, and has neither used its client nor set a timer yet: perhaps it loads modules. */
   isLoading = false;
-  /** How often its own code has continued. */
+  /** How often its own code has resumed, after a timer or an answer. */
   steps = 0;
   lastStepMs = 0;
   /** Timers of its own code, as opposed to those of its clients. */

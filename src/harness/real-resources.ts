@@ -14,7 +14,7 @@ const NAMES: readonly (readonly [type: RegExp, what: string])[] = [
   [/^(?:TCP|TLS|UDP|PIPE|HTTP|GETADDR|GETNAME|QUERY)/, 'a socket'],
   [/^PROCESS/, 'a child process'],
   [/^(?:WORKER|MESSAGEPORT)/, 'a thread'],
-  [/^Timeout/, 'a timer that was taken before the simulation began'],
+  [/^Timeout/, 'a real timer from a function that was saved before the simulation began'],
 ];
 const PLACES_MAX = 5;
 /** Stack frames that are searched for a line of the user. */

@@ -91,7 +91,8 @@ class Run {
     });
     this.#test = this.#newProcess('test', 1, {
       stepping: () => undefined,
-      exited: () => this.#fail(new Error('The test ends with process.exit(), and so would its runner')),
+      exited: () =>
+        this.#fail(new Error('The test calls process.exit(), which would end the test runner too')),
     });
   }
 

@@ -11,10 +11,10 @@ import { SimProcess } from './process.ts';
 import type { SimulatedStore } from './simulated-store.ts';
 
 /**
- * Opens a client of one or several clusters. Each process has a client of its own behind it: a program may keep a client globally, and
+ * Opens a client of one or several clusters. It is a proxy for one client per process: a program may keep a client globally, and
  * processes and runs share all global state.
  *
- * @param owner of calls from outside of any process
+ * @param owner the process that gets calls made outside of any process
  */
 export function clientOf(
   owner: SimProcess,

@@ -43,7 +43,8 @@ const ID_RANGE_MIN = 2 ** 32;
 /** @param into an ArrayBuffer, or any view of one; `offset` and `size` count its elements */
 function fill(env: ProcessEnvironment, into: unknown, offset: unknown = 0, size?: unknown): unknown {
   const isView = ArrayBuffer.isView(into);
-  if (!isView && !(into instanceof ArrayBuffer)) throw new TypeError('Random bytes go into a typed array');
+  if (!isView && !(into instanceof ArrayBuffer))
+    throw new TypeError('Random bytes need a typed array or an ArrayBuffer to fill');
   const elementBytes = Number(valueAt(into, 'BYTES_PER_ELEMENT') ?? 1);
   const length = into.byteLength / elementBytes - Number(offset);
   const all = isView ? new Uint8Array(into.buffer, into.byteOffset, into.byteLength) : new Uint8Array(into);

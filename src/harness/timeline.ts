@@ -58,7 +58,7 @@ const clear =
     );
   };
 
-/** The clock `performance`, with all that it keeps. */
+/** Replacements for `performance`: its clock, marks and measures. */
 export const PERFORMANCE: StandIns = {
   now: (env) => env.nowMs(),
   mark,

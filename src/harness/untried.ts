@@ -20,13 +20,13 @@ const AMPLE = 1.5;
 /** How much more time to advise if not even one run has ended. */
 const MORE = 4;
 
-/** The error says what is missing, how much time it needs, and how to set it. */
+/** The error says what was not tried, how much time the simulation needs, and how to set the timeout. */
 export function untried({ spentMs, tried, places, isLoading, lines }: Progress): OxideError {
   const factor = places === undefined ? MORE : (AMPLE * (places + BEGINNING)) / (tried + BEGINNING);
   const seconds = 5 * Math.ceil((factor * spentMs) / 5000);
   const spent = `${spentMs / 1000} s`;
-  const advice = `How far a simulation comes depends on the machine. This one ends after ${spent}, since test runners stop a test after a while.
-With simulate({ timeoutMs: ${seconds}_000 }, …) it takes the time that it needs, up to that. Let the test runner wait as long.`;
+  const advice = `How far a simulation gets depends on the machine. This one stopped after ${spent}, before a test runner would time out.
+With simulate({ timeoutMs: ${seconds}_000 }, …) it may take up to that long. Raise the test runner's timeout to match.`;
   const why =
     places !== undefined
       ? `No fault found, but only ${tried} of ${places} places were tried. Give the test ${seconds} s.`

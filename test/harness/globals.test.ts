@@ -124,5 +124,7 @@ test('a real timer and an open port are told, and a test that has nothing else t
     server.close();
   });
   expect(warnings).toMatch(/a socket at .*globals\.test\.ts:\d+/);
-  expect(warnings).toMatch(/a timer that was taken before the simulation began at .*globals\.test\.ts:\d+/);
+  expect(warnings).toMatch(
+    /a real timer from a function that was saved before the simulation began at .*globals\.test\.ts:\d+/,
+  );
 });
