@@ -8,7 +8,7 @@ export interface Pause {
   /** The step before which it is paused, from 1. */
   readonly step: number;
   readonly ms: number;
-  /** How long after its beginning the other server tries again, if it has written nothing by then. */
+  /** The time from the start of the pause until the other server retries, if that server has written nothing by then. */
   readonly againMs: number;
 }
 
@@ -131,7 +131,7 @@ export function sentenceOf(
   const does = `${didOf(write)}${write.value === lost.value ? ', too' : ''}`;
   const end = `what ${other} wrote is lost.`;
   if (fault === undefined)
-    return `Server ${one} ${found}. Then ${other} ${didOf(lost)}, and ${one} ${does}: ${end} It took no pause.`;
+    return `Server ${one} ${found}. Then ${other} ${didOf(lost)}, and ${one} ${does}: ${end} No pause was needed.`;
   const pauses = `is paused for ${fault.ms / 1000} s`;
   const fromMs = entries.find(({ who }) => who === 'fault')?.atMs ?? 0;
   const lostMs = (entries[lost.at]?.atMs ?? 0) - fromMs;
@@ -150,7 +150,7 @@ export function sentenceOfTwo(
   const both =
     first === who ? `Server ${who} does "${what}" twice` : `Servers ${first} and ${who} both do "${what}"`;
   const cause =
-    fault === undefined ? '' : ` It took a pause of ${fault.ms / 1000} s of server ${fault.process}.`;
+    fault === undefined ? '' : ` It happens when server ${fault.process} is paused for ${fault.ms / 1000} s.`;
   return `${both}, and it must happen once.${cause}`;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Looks for a lost write. The text of a lock runs on two simulated servers: first without faults, and then once for each place where a
- * server waits, which is paused there.
+ * Looks for a lost write. The pasted text runs on two simulated servers: first without faults, then once for each place where a
+ * server waits, with that server paused there.
  */
 import { messageOf } from '../lib/errors.ts';
 import { singleFaults } from '../harness/faults.ts';
@@ -18,7 +18,7 @@ import { type SoundRun, soundRunOf, unjudged, verdictOn } from './verdict.ts';
 /** The result for a text. `unjudged`: its lock was not tested, or cannot be. */
 export interface Finding {
   readonly kind: 'broken' | 'holds' | 'unjudged';
-  /** In some sentences. */
+  /** The verdict, in a few sentences. */
   readonly verdict: string;
   readonly runs: number;
   /** The hash of the last run. */
@@ -33,7 +33,7 @@ export interface Finding {
   readonly harm?: Harm;
 }
 
-/** A text that holds. */
+/** A repaired text that passed all runs. */
 export interface Repair {
   readonly text: string;
   readonly runs: number;
@@ -117,7 +117,7 @@ export async function hunt(
   }
 }
 
-/** Code that holds, as close to the broken text as possible. It was tested like any other. */
+/** Finds code that passes all runs of {@link hunt}, as close to the broken text as possible. */
 export async function repairOf(text: string, { harm }: Finding): Promise<Repair | undefined> {
   if (harm === undefined) return undefined;
   for (const proposal of repairsOf(text, harm, isForNodeRedis(text))) {

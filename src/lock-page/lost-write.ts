@@ -36,7 +36,7 @@ export function accessesIn(entries: readonly LoggedEvent[]): readonly Access[] {
 }
 
 /**
- * The first one in the order of the log. When a lock fails, a write to its own key may get lost, too: a protected key explains more.
+ * The first lost write in log order. Prefers a protected key to the lock's own key, where a lost write explains less.
  */
 export function lostWriteIn(all: readonly Access[]): LostWrite | undefined {
   const writes = writesIn(all).toSorted((a, b) => a.index - b.index);

@@ -1,6 +1,6 @@
 /**
  * An interpreter for the Lua that locks send to Redis: conditions, loops over lists, numbers, text, and calls of commands. It rejects
- * everything else by name, since a guess could lead to a wrong verdict.
+ * anything else with an error that names it, since a guess could lead to a wrong verdict.
  */
 import { NotSimulated } from './not-simulated.ts';
 
@@ -278,7 +278,7 @@ class Parser {
         value = async (names) => {
           const [call, args] = [await owner(names), await given(names)];
           if (typeof call !== 'function')
-            throw new TypeError('The script calls something that is no function');
+            throw new TypeError('The script calls a value that is not a function');
           return call(...args);
         };
       } else return value;

@@ -345,7 +345,7 @@ function wordOf(value: unknown): string {
   if (isBytes(value)) return displayText(value);
   if (typeof value === 'string') return value;
   if (typeof value === 'number' || typeof value === 'bigint' || typeof value === 'boolean') return `${value}`;
-  throw new TypeError(`Redis takes text and numbers, and no ${typeof value}`);
+  throw new TypeError(`Redis takes text and numbers, not a value of type ${typeof value}`);
 }
 
 /** All arguments as words: options such as `{ NX: true, PX: 10000 }` become `NX PX 10000`. */

@@ -1,6 +1,6 @@
 /**
- * Proposes repairs for a broken lock, with the names of its text: first the same text with a guarded write, then new code. Proposals have to
- * be tested before they are shown. Pure.
+ * Proposes repairs for a broken lock, reusing the names in the pasted text: first the same text with a guarded write, then new
+ * code. Proposals have to be tested before they are shown. Pure.
  */
 
 /** The damage that a broken lock has done. */
@@ -22,7 +22,7 @@ interface Call {
   readonly args: readonly string[];
 }
 
-const GUARDED = `// Redis writes only while the lock is still mine: it looks and writes at one moment.
+const GUARDED = `// Redis writes only while the lock is still mine: the script checks and writes atomically.
 const GUARDED = \`if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("set", KEYS[2], ARGV[2])
   else return redis.error_reply("The lock is lost") end\`;
 `;
@@ -111,8 +111,8 @@ function withHeldClient(text: string): string {
 function newOfRedis({ key, effect = '', lock = 'lock' }: Harm, on: string, isNodeRedis: boolean): string {
   const take = isNodeRedis ? '{ NX: true, PX: 10_000 }' : "'PX', 10_000, 'NX'";
   if (key === undefined)
-    return `// Only the first can write this key, and it stays: nobody does it again. If that server dies
-// before it is done, people have to look.
+    return `// Only the first server can create this key, which never expires: the work never runs twice. If that
+// server dies before it is done, an operator has to check.
 if (await ${on}.set(${quoted(effect)}, 'begun', ${isNodeRedis ? '{ NX: true }' : "'NX'"})) await once(${quoted(effect)});
 `;
   const [name, held] = [quoted(lock), quoted(key)];
@@ -133,8 +133,8 @@ await ${on}.eval(FREE, ${free});
 
 function newOfStore({ key, effect = '', lock = 'lock' }: Harm): string {
   if (key === undefined)
-    return `// Only the first can write this key, and it stays: nobody does it again. If that server dies
-// before it is done, people have to look.
+    return `// Only the first server can create this key, which never expires: the work never runs twice. If that
+// server dies before it is done, an operator has to check.
 if (await client.cas(${quoted(effect)}, undefined, 'begun')) await once(${quoted(effect)});
 `;
   return `// The store refuses what "held" writes once the lock is lost.

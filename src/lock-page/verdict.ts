@@ -1,4 +1,4 @@
-/** The verdict on a text whose runs did not fail. It says "holds" only of what was tested. Pure. */
+/** The verdict on a text whose runs did not fail. It says "holds" only about the keys and side effects that were tested. Pure. */
 import type { SideEffect } from './film.ts';
 import type { Takeover } from '../harness/locks.ts';
 import { type LockKey, accessesIn, locksIn, refusedKeys, uncheckedKeys, watchedKeys } from './lost-write.ts';
