@@ -5,7 +5,7 @@ import type { Config } from './membership.ts';
 import type { HardState, LogPosition, LostLog } from './messages.ts';
 import type { Rules } from './rules.ts';
 
-/** The initial state of a replica: that on its disk, or zeros and empty lists for a new one. */
+/** The initial state of a replica, as read from its disk; zeros and empty lists for a new replica. */
 export interface RaftOptions {
   readonly id: NodeId;
   /** The first voters of the cluster; empty for a node that waits to be added. */
@@ -14,11 +14,14 @@ export interface RaftOptions {
   readonly hard: HardState;
   /** End of the newest snapshot; zeros without one. */
   readonly base: LogPosition;
-  /** The configuration in effect at `base`, from the snapshot; `voters` without one. */
+  /** The configuration in effect at `base`, from the snapshot. Without a snapshot, `voters` is used. */
   readonly baseConfig?: Config;
   /** The log after `base`. */
   readonly entries: readonly Entry[];
-  /** Entries that the disk has lost and this node may have acknowledged: until they are restored, it abstains from elections. */
+  /**
+   * Entries that the disk has lost and this node may have acknowledged: until they are restored, the node abstains from
+   * elections.
+   */
   readonly abstainBelow?: LostLog | undefined;
   /** Seeded for this node alone: two nodes with equal random numbers would tie their elections for ever. */
   readonly random: Delays;
@@ -28,13 +31,13 @@ export interface RaftOptions {
   readonly rules?: Rules | undefined;
 }
 
-/** Settings of a replica. All nodes of a cluster should have the same times. */
+/** Settings of a replica. All nodes of a cluster should have the same timeouts. */
 export interface RaftConfig {
   /** Election timeouts are drawn from [electionMs, 2 × electionMs) (§5.2). */
   readonly electionMs: number;
   /** Must be well below `electionMs`. */
   readonly heartbeatMs: number;
-  /** Bytes of entries in one append; a single larger entry is still sent. */
+  /** Limit for the bytes of entries in one append; a single larger entry is still sent. */
   readonly appendBytesMax: number;
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
@@ -45,17 +48,20 @@ export interface RaftConfig {
   /** The fraction by which the fastest clock may run ahead of the slowest, from 0 to below 1. */
   readonly leaseDrift: number;
   /**
-   * A leader steps down when a write takes longer. By default twice `electionMs`: where writes block the thread, the leader sends no
-   * heartbeats meanwhile, and by then every follower has stood for election.
+   * A leader steps down when a disk write takes longer than this. By default twice `electionMs`: if the write blocks the thread,
+   * the leader sends no heartbeats, and after that time every follower has started an election.
    */
   readonly storageStallMs: number;
-  /** After this long without work, heartbeats and election timers stop; 0 for never. Not with leases, which need heartbeats. */
+  /**
+   * After this long without work, heartbeats and election timers stop; 0 for never. Ignored with `leaseReads`, which needs
+   * heartbeats.
+   */
   readonly quiesceAfterMs: number;
   /** 0 to {@link PRIORITY_MAX}: the lower, the longer a node waits before it stands for election. It has no other effect. */
   readonly priority: number;
   /**
-   * This node keeps the log without its commands, and never leads. Fixed for its data directory, and the same as in the
-   * configuration of the cluster: otherwise it drops all appends with commands.
+   * This node keeps the log without its commands, and never leads. Fixed for its data directory. It must match the cluster's
+   * configuration: otherwise the node drops every append that has commands or stubs.
    */
   readonly witness: boolean;
 }

@@ -1,6 +1,6 @@
 /**
- * The state that all roles of a replica share: identity, term and vote, the log, the time of the current step, and the output, in
- * which messages that depend on a write wait until it is durable.
+ * The state that all roles of a replica share: identity, term and vote, the log, the time of the current step, and the output. A
+ * message that depends on a write is held back until that write is durable.
  */
 import { assert, unreachable } from '../lib/assert.ts';
 import type { Delays, Ids } from '../lib/random.ts';
@@ -49,10 +49,12 @@ export type MessageOf<K extends Message['kind']> = Extract<Message, { readonly k
 /** A message that each role handles in its own way. A request for a vote is handled alike in all roles. */
 export type RoleMessage = Exclude<Message, { readonly kind: 'vote' }>;
 
-/** The transitions between roles (Figure 4). The caller must return at once afterwards: it is no longer the role. */
+/** The transitions between roles (Figure 4). The calling role must return at once afterwards: it has been replaced. */
 export interface Transitions {
   becomeFollower(term: Term, leader: NodeId, why: string): void;
-  /** May be refused: then the role stays. `transfer`: the round in which the leader chose this node as its successor. */
+  /**
+   * May be refused: then the role does not change. `transfer`: the round in which the leader chose this node as its successor.
+   */
   becomeCandidate(pre: boolean, why: string, transfer?: LeaderRound): void;
   becomeLeader(why: string): void;
 }
@@ -167,8 +169,9 @@ export class Core {
   }
 
   /**
-   * Whether this node is the only voter, and that configuration is committed. Then no other node can be elected without its vote. Not
-   * while it replays an old part of the log, in which it may be the only one (rule `mustAbstain`).
+   * Whether this node is the only voter, and that configuration is committed. Then no other node can be elected without its vote.
+   * False while the node abstains (rule `mustAbstain`): it may be replaying an old part of the log, in which it was the only
+   * voter.
    */
   get isOnlyVoter(): boolean {
     const { last, commit, configIndex } = this.log;
@@ -198,7 +201,9 @@ export class Core {
     this.#hardChanged = true;
   }
 
-  /** Why this replica neither votes nor stands for election: it may have lost votes or acknowledged entries. Undefined if it has not. */
+  /**
+   * Why this replica abstains from elections: it may have lost votes or acknowledged entries. Undefined if it does not abstain.
+   */
   get lossObstacle(): string | undefined {
     const lost = this.#lost;
     const { last } = this.log;
@@ -210,12 +215,18 @@ export class Core {
     return `it has lost ${what} that it may have acknowledged, and its log ends at ${last.index}`;
   }
 
-  /** This node is not a founder of the cluster: if its log is empty, it may have been a member before. */
+  /**
+   * Notes that this node is not an initial member. If its log is empty, it abstains: it may be a former member that lost its
+   * disk.
+   */
   disown(): void {
     if (this.log.last.index === 0) this.#lost ??= this.rules.lostBeforeJoining(AFTER_EVERY_LOG);
   }
 
-  /** Notes the position at which a leader begins to replicate to this empty log (rule `lostBeforeJoining`). The next write contains it. */
+  /**
+   * Notes the position at which a leader begins to replicate to this empty log (rule `lostBeforeJoining`). The next write
+   * persists it.
+   */
   join(position: LogPosition): void {
     const lost = this.#lost;
     if (lost === undefined || this.log.last.index > 0) return;
@@ -224,7 +235,11 @@ export class Core {
     this.#isLossNews = true;
   }
 
-  /** Notes that the disk has lost acknowledged entries, as reported by a leader. The next write contains it. @returns whether it is new */
+  /**
+   * Notes a leader's report that this node's disk has lost acknowledged entries. The next write persists the loss.
+   *
+   * @returns false if the loss was already known
+   */
   lose({ index, term }: LostLog): boolean {
     const before = this.#lost ?? { index: 0, term: 0 };
     if (index <= before.index && term <= before.term) return false;
@@ -253,12 +268,14 @@ export class Core {
     this.deadlineMs = this.nowMs + electionMs * (1 + patience + this.#random.ratio());
   }
 
-  /** A number that no earlier run of this node has drawn, with a chance of one in four billion that it has. */
+  /** A random 32-bit id. The chance that an earlier life of this node drew the same one is one in four billion. */
   randomId(): number {
     return this.#ids.uint32();
   }
 
-  /** Notes whether the host has a shortage. The time for which writes waited because of it does not count as a slow disk. */
+  /**
+   * Notes whether the host has a shortage. Time that writes spend waiting for a shortage to end does not count as disk latency.
+   */
   setShort(isShort: boolean): void {
     this.isShort = isShort;
     this.#shortReportedMs = this.nowMs;
@@ -279,7 +296,11 @@ export class Core {
     return this.rules.isDiskTooSlow(writeMs, this.config.storageStallMs);
   }
 
-  /** Lets others stand for election first, for {@link STAND_BACK_ELECTIONS}. @returns whether it did not do so already */
+  /**
+   * Lets other nodes stand for election first, for {@link STAND_BACK_ELECTIONS} election timeouts.
+   *
+   * @returns false if this node was already doing so
+   */
   standBack(): boolean {
     const isNews = this.nowMs >= this.#standBackUntilMs;
     this.#standBackUntilMs = this.nowMs + STAND_BACK_ELECTIONS * this.config.electionMs;
@@ -292,8 +313,8 @@ export class Core {
   }
 
   /**
-   * Answers a leader, whose lease may rest on the answer. A new node first makes a write durable: after a crash it would otherwise
-   * appear new again, and not keep its promise.
+   * Answers a leader, whose lease may depend on the answer. With lease reads, a new node waits until its first write is durable.
+   * Otherwise it would look new again after a crash, and break its promise not to vote.
    */
   answer(to: NodeId, body: MessageBody): void {
     if (this.config.leaseReads && this.#isFresh && this.#persistedSeq === 0) this.sendWhenDurable(to, body);
@@ -312,7 +333,7 @@ export class Core {
     this.#outcomes.push(outcome);
   }
 
-  /** Ends requests without success. */
+  /** Fails these requests with `reason`. */
   refuse(ids: readonly number[], reason: Refusal): void {
     for (const id of ids) this.#outcomes.push({ id, ok: false, reason });
   }
@@ -359,7 +380,9 @@ export class Core {
     return tookMs;
   }
 
-  /** The log of this leader contradicts committed entries, so acknowledged writes are lost. This replica stops, and keeps its data. */
+  /**
+   * The log of `leader` contradicts committed entries, so acknowledged writes are lost. This replica stops, and keeps its data.
+   */
   contradict(leader: NodeId, why: string): void {
     this.event({ kind: 'contradiction', leader, why });
     this.fail();

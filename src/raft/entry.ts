@@ -99,7 +99,7 @@ export function makeCommands(term: Term, first: LogIndex, payloads: readonly Uin
 }
 
 /**
- * The entries as a witness gets them: with stubs in place of commands. At most `bytesMax`, but at least one if there is one.
+ * The entries as a witness gets them: with stubs in place of commands. At most `bytesMax` bytes, but always the first entry.
  */
 export function stubsOf(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
   const taken: Entry[] = [];

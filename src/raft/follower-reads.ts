@@ -8,7 +8,7 @@ import type { NodeId, Term } from './entry.ts';
 
 /** Pending requests. Further reads wait until one is answered. */
 const REQUESTS_MAX = 64;
-/** Waiting reads. The host's own limit is far below. */
+/** Limit for waiting reads. The host's own limit is much lower. */
 export const READS_MAX = 1_048_576;
 /** Request ids reserved for one run of a node. */
 const IDS_PER_RUN = 2 ** 20;
@@ -57,7 +57,7 @@ export class FollowerReads {
     for (const read of request.ids) this.#core.outcome({ id: read, ok: true, kind: 'readable', index });
   }
 
-  /** The leader is alive: repeats old requests, since a request or its answer may be lost. */
+  /** Called on a heartbeat: resends unanswered requests, since a request or its answer may have been lost. */
   repeat(): void {
     const { nowMs, config } = this.#core;
     for (const [id, request] of this.#requests) {

@@ -36,8 +36,8 @@ export class HeldMessages {
   }
 
   /**
-   * Messages held since the last call wait for the write `seq`. While that is not durable, each replaces an earlier one with the
-   * same purpose.
+   * Makes the messages held since the last call wait for write `seq`. If that write is not durable yet, each of them replaces an
+   * earlier message with the same purpose.
    */
   number(seq: number, isDurable: boolean): void {
     const first = this.#held.findIndex((held) => held.seq === undefined);
@@ -50,8 +50,8 @@ export class HeldMessages {
   }
 
   /**
-   * Takes the messages that may leave, in order. Those of a term before `term` would be ignored, and are dropped, except answers
-   * to pre-votes.
+   * Takes the messages that may be sent now, in order. Drops messages of a term before `term`, which the receiver would ignore,
+   * except answers to pre-votes.
    */
   release(term: Term, mayLeave: (seq: number) => boolean): readonly Message[] {
     const waiting: Held[] = [];

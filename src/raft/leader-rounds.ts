@@ -1,7 +1,7 @@
 /**
  * The heartbeat rounds of a leader, and what depends on them: linearizable reads, its own and those of followers (thesis §6.4),
- * the lease (§6.4.1), and check-quorum (§6.2). Every heartbeat and append carries the number of the newest round; a node that
- * answers it still followed this leader after the round began.
+ * the lease (§6.4.1), and check-quorum (§6.2). Every heartbeat and append carries the number of the newest round; an answer
+ * proves that its sender still followed this leader after the round began.
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
@@ -22,14 +22,14 @@ interface PendingRead {
   readonly round: Round;
 }
 
-/** Others see it as `Readonly<LeaderRounds>`. */
+/** Other classes get it as `Readonly<LeaderRounds>`. */
 export class LeaderRounds {
   readonly #core: Core;
   /** Index of the no-op with which this term begins: once it is committed, so is everything before it (§8). */
   readonly noop: LogIndex;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   newest: Round = 0;
-  /** When the newest round that a majority has answered was sent: until then this node certainly led. */
+  /** The send time of the newest round that a majority has answered. This node was certainly the leader at that time. */
   quorumSentMs: number;
   /** Until then, followers that do not answer do not count as lost. */
   #excusedMs = -Infinity;
@@ -59,8 +59,9 @@ export class LeaderRounds {
   }
 
   /**
-   * When a majority was last known to follow, for check-quorum. After a pause of this leader's own process, in which it sent nothing,
-   * the pause must not count against its followers: the result is at most a heartbeat older than the oldest open round.
+   * When a majority was last known to follow this leader, for check-quorum. If the leader's own process was paused and sent
+   * nothing, that must not count against the followers. So the result is at most one heartbeat interval before the oldest
+   * unanswered round.
    */
   get provedMs(): number {
     const { nowMs, config } = this.#core;
@@ -68,7 +69,7 @@ export class LeaderRounds {
     return Math.max(this.quorumSentMs, sentMs, this.#excusedMs);
   }
 
-  /** Followers need not answer until then: see the input `busy`. */
+  /** Check-quorum does not expect answers before `untilMs`: see the input `busy`. */
   excuse(untilMs: number): void {
     this.#excusedMs = untilMs;
   }
@@ -136,8 +137,8 @@ export class LeaderRounds {
   }
 
   /**
-   * `timeoutNow` is sent to the target of a transfer. No round begins until {@link thaw}, since voters that heard a later one would
-   * refuse the target, and no lease rests on the rounds so far: leader-stickiness.ts has the argument.
+   * Called when `timeoutNow` is sent to the target of a transfer. No round begins until {@link thaw}, since voters that heard a
+   * later round would refuse the target. The rounds so far no longer support a lease: leader-stickiness.ts explains why.
    */
   freeze(): void {
     this.isFrozen = true;
@@ -164,7 +165,7 @@ export class LeaderRounds {
     if (this.#open.length < ROUNDS_OPEN_MAX) this.start();
   }
 
-  /** Leadership ends: reads are refused. Followers notice it by themselves. */
+  /** Leadership ends: this node's own reads are refused. Followers refuse theirs when they notice the change. */
   leave(): void {
     const own = this.#reads.filter(({ from }) => from === 0).map(({ id }) => id);
     this.#core.refuse(own, { kind: 'lostLeadership', mayCommit: false });

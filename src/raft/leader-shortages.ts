@@ -32,8 +32,8 @@ export class LeaderShortages {
   }
 
   /**
-   * For how long this node could not write and a majority of others could; 0 when that is not so. To be called at each heartbeat.
-   * Only a lasting difference counts: when a common shortage ends, nodes notice it at different times.
+   * How long this node has been unable to write while a majority without it can; 0 if that is not the case. To be called at each
+   * heartbeat. Only a lasting difference counts: when a common shortage ends, nodes notice it at different times.
    */
   outdoneMs(): number {
     const { isShort, nowMs } = this.#core;
@@ -50,8 +50,8 @@ export class LeaderShortages {
   /**
    * A heartbeat is due.
    *
-   * @param oldest uncommitted proposal; undefined without one
-   * @returns whether no majority could write it for an election timeout, so that waiting clients should be answered
+   * @param oldest index of the oldest uncommitted proposal; undefined without one
+   * @returns true if no majority has been able to write it for an election timeout: then the waiting proposals should fail
    */
   heartbeat(oldest: LogIndex | undefined): boolean {
     const { nowMs, config } = this.#core;

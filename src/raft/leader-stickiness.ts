@@ -2,13 +2,13 @@
  * Leader stickiness: a voter does not help to depose a leader that it has heard within an election timeout (thesis §4.2.3). With
  * leases this is a promise that outlasts changes of its role and term (thesis §6.4.1).
  *
- * Why a leader may transfer its leadership and still rest leases on these promises, however late a `timeoutNow` arrives:
+ * Why leases that rely on these promises stay safe with leadership transfer, however late a `timeoutNow` arrives:
  *
  *   Leader L of term T sends `timeoutNow` in its newest round R. Until the transfer is over it begins no other round, and from
  *   then on no lease rests on rounds up to R. If the transfer fails, L begins round R + 1, and has a lease again only once a
  *   quorum Q has answered a round above R. Suppose that `timeoutNow`, or the target's request for votes, arrives late: the
  *   target needs a majority, which shares a voter v with Q.
- *   - If v heard the later round first, it refuses, because the request names R, which is less than v has heard. This includes
+ *   - If v heard the later round first, it refuses, because the request names R, and v has heard a higher round. This includes
  *     L itself, which counts the rounds it has begun, and the target, whose own vote obeys the same rule.
  *   - If v voted first, it is in term T + 1, never answers the round in term T, and is no member of Q.
  *   - If v restarted in between and has forgotten what it heard, it does not vote for an election timeout.
@@ -45,7 +45,7 @@ export class LeaderStickiness {
     this.#heardMs = nowMs;
   }
 
-  /** Notes that this replica, as the leader of `term`, has begun `round`. That promises nothing. */
+  /** Notes that this replica, as the leader of `term`, has begun `round`. This is not a promise to withhold its vote. */
   begin(term: Term, round: Round): void {
     if (term < this.#term) return;
     this.#round = term > this.#term ? round : Math.max(this.#round, round);

@@ -24,7 +24,7 @@ export class LeaderTransfer {
   /** When to give up; Infinity without a transfer. */
   deadlineMs: number = Infinity;
 
-  /** The other arguments are kept by the leader. */
+  /** The leader owns `progress`, `rounds` and `shortages`. */
   constructor(
     core: Core,
     progress: ReadonlyMap<NodeId, Progress>,
@@ -37,7 +37,7 @@ export class LeaderTransfer {
     this.#shortages = shortages;
   }
 
-  /** Begins a transfer, or refuses it with a reason. `to` 0: to the voter with most of the log. */
+  /** Begins a transfer, or refuses it with a reason. If `to` is 0, the target is the most up-to-date voter. */
   begin(id: number, to: NodeId): void {
     const { nowMs, config, log } = this.#core;
     const refuse = (reason: Refusal): void => this.#core.refuse([id], reason);

@@ -1,13 +1,13 @@
 /**
- * Replication to witnesses: they get the log without its commands, a position instead of a snapshot, and each entry only after the
- * voters that keep data and do not lag have acknowledged it.
+ * Replication to witnesses: they get the log without its commands, and a position instead of a snapshot. They get an entry only
+ * after the copies (the other voters that keep data) have acknowledged it, except copies that lag.
  *
- * This order serves availability, not safety. A witness votes only for candidates whose log is as long as its own. If it alone
- * had the leader's last entry, only the leader could be elected; if the leader is lost, the cluster would be unavailable, although
- * another copy of the data and the witness are a majority. If the copies are first, one of them can be elected. A copy lags only
- * after an election timeout, as it would as a leader: a slow write or a lost message, which is sent again meanwhile, does no harm.
- * A new leader knows of no acknowledgement yet. It waits as long for a copy that answers, and two heartbeats for one that does not.
- * An entry that only a witness has, because the leader's disk was slower or the leader was being removed, would block every
+ * This order serves availability, not safety. A witness votes only for candidates whose log is as long as its own. If only the
+ * witness had the leader's last entry, only the leader could be elected. Losing the leader would then make the cluster
+ * unavailable, although a copy and the witness are a majority. If the copies get each entry first, one of them can be elected. A
+ * copy counts as lagging only when it is an election timeout behind, so one slow write or one resent message does no harm. A new
+ * leader has no acknowledgements yet: it waits an election timeout for a copy that answers, and two heartbeats for one that does
+ * not. An entry that only a witness has, because the leader's disk was slower or the leader was being removed, would block every
  * election.
  */
 import type { Core } from './core.ts';
@@ -48,7 +48,7 @@ export class LeaderWitnesses {
       this.#overdueIndex = Math.max(1, this.#ends.shift() ?? 0);
   }
 
-  /** The last entry that may be sent to `witnesses` now, which are {@link ids}. */
+  /** The last entry that may be sent to the witnesses now. @param witnesses the value of {@link ids} */
   endFor(witnesses: readonly NodeId[]): LogIndex {
     const { log, rules, id } = this.#core;
     const { voters, outgoing } = log.config;
@@ -70,7 +70,7 @@ export class LeaderWitnesses {
     });
   }
 
-  /** The entries from `from` to `end` as a witness gets them, at most `bytesMax`, but at least one if there is one. */
+  /** The entries from `from` to `end` as a witness gets them: at most `bytesMax` bytes, but always the first entry. */
   entries(from: LogIndex, end: LogIndex, bytesMax: number): readonly Entry[] {
     const { log } = this.#core;
     const countMax = Math.max(1, Math.floor(bytesMax / ENTRY_HEADER_BYTES));

@@ -18,7 +18,9 @@ import {
 } from '../lib/shape.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 
-/** A configuration. Its lists are sorted. `promoting` is a part of `learners`; `outgoing` and `witnesses` may overlap with all. */
+/**
+ * A configuration. Its lists are sorted. `promoting` is a subset of `learners`; `outgoing` and `witnesses` may overlap any list.
+ */
 export interface Config {
   readonly voters: readonly NodeId[];
   /** The old voters, in a joint configuration; else empty. */
@@ -35,8 +37,8 @@ export interface Config {
   /** Network addresses, opaque to Raft; missing where the host knows them from elsewhere. */
   readonly addresses: ReadonlyMap<NodeId, string>;
   /**
-   * Index of the entry that added each member; missing for the first ones. It distinguishes a member that was removed and added
-   * again from its earlier self.
+   * Index of the entry that added each member; missing for the initial members. If a node is removed and added again, this tells
+   * the new membership from the old one.
    */
   readonly since: ReadonlyMap<NodeId, LogIndex>;
 }
@@ -173,7 +175,7 @@ export function configAfter(
   return { ok: true, config: ofMembers(next) };
 }
 
-/** The configuration that ends a joint one: the new voters alone. */
+/** The configuration that leaves joint consensus: the new voters alone. */
 export function configAfterJoint(joint: Config): Config {
   return ofMembers({ ...joint, outgoing: [] });
 }
@@ -189,7 +191,7 @@ function ofMembers(config: Config): Config {
   };
 }
 
-/** For people: `n1 n2 n3`, `joint: n1 n2 n3 → n1 n2 n4 learning: n5`, `n1 n2 n3 witness: n3`. */
+/** A human-readable form: `n1 n2 n3`, `joint: n1 n2 n3 → n1 n2 n4 learning: n5`, `n1 n2 n3 witness: n3`. */
 export function describeConfig(config: Config): string {
   const parts = [names(config.voters)];
   if (isJoint(config)) parts.unshift(`joint: ${names(config.outgoing)} →`);
@@ -202,7 +204,7 @@ function names(ids: readonly NodeId[]): string {
   return ids.map((id) => `n${id}`).join(' ');
 }
 
-/** The payload of a config entry: JSON, for people who read the log. */
+/** The payload of a config entry: JSON, so that the log is human-readable. */
 export function encodeConfig(config: Config): Uint8Array {
   return utf8(JSON.stringify(plainConfig(config)));
 }

@@ -12,17 +12,17 @@ export interface LogPosition {
 }
 
 /**
- * Identifies a prefix of a leader's log: up to `index`, of the leader of `accTerm`, the term whose leader was last accepted.
- * Of two marks with the same accTerm the shorter is a prefix of the longer. Without it, a late report that entry 5 is durable
- * could mean an entry 5 that was replaced since: reports for an older accTerm are ignored (CockroachDB's `LogMark`, against
- * etcd's ABA race).
+ * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `accTerm`. That is the last term
+ * in which this node accepted entries. Of two marks with the same accTerm the shorter is a prefix of the longer. Without the
+ * term, a late report that entry 5 is durable could mean an entry 5 that was replaced since. So reports for an older accTerm are
+ * ignored (CockroachDB's `LogMark`, against etcd's ABA race).
  */
 export interface LogMark {
   readonly accTerm: Term;
   readonly index: LogIndex;
 }
 
-/** Durable before any reply that depends on it leaves (Figure 2, "persistent state"). */
+/** Must be durable before any reply that depends on it is sent (Figure 2, "persistent state"). */
 export interface HardState {
   readonly term: Term;
   /** The candidate that this node voted for in `term`; 0 for none. */
@@ -32,8 +32,8 @@ export interface HardState {
 }
 
 /**
- * Entries that the disk has lost and that the node may have acknowledged: up to `index` (Infinity when unknown), to leaders of
- * terms up to `term`.
+ * Entries that the disk has lost, up to `index` (Infinity when unknown). The node may have acknowledged them to leaders of terms
+ * up to `term`.
  */
 export interface LostLog {
   readonly index: LogIndex;
@@ -131,10 +131,13 @@ export interface SnapshotArrival {
   readonly config: Config;
 }
 
-/** How a read is confirmed: by a round of heartbeats, or without one by the lease, if there is one. */
+/**
+ * How a read is confirmed: `index` by a round of heartbeats (ReadIndex); `lease` by the leader's lease if it is valid, otherwise
+ * like `index`.
+ */
 export type ReadMode = 'index' | 'lease';
 
-/** An input of the core. With the times beside them, the sequence of inputs replays a run. */
+/** An input of the core. The sequence of inputs and their times is enough to replay a run. */
 export type Input =
   /** Time has passed. */
   | { readonly kind: 'tick' }
@@ -151,15 +154,18 @@ export type Input =
    * ended.
    */
   | { readonly kind: 'changeMembers'; readonly id: number; readonly changes: readonly MemberChange[] }
-  /** Transfers leadership to the voter `to`, 0 for the one with most of the log. The {@link RequestOutcome} is `transferred` once it leads. */
+  /**
+   * Transfers leadership to the voter `to`, 0 for the most up-to-date one. The {@link RequestOutcome} is `transferred` once it
+   * leads.
+   */
   | { readonly kind: 'transfer'; readonly id: number; readonly to: NodeId }
   /** Stand for election now, for an operator or a lesson. */
   | { readonly kind: 'campaign' }
   /** Every {@link Write} up to `seq` is durable. */
   | { readonly kind: 'persisted'; readonly seq: number }
   /**
-   * Whether a shortage (disk space, file descriptors or memory) keeps this node from writing. Writes that wait for its end do not
-   * count as slow: report the end before these writes as `persisted`.
+   * Whether a shortage (disk space, file descriptors or memory) keeps this node from writing. Writes that wait for the shortage
+   * to end do not count as slow, provided that the host reports the end before it reports them as `persisted`.
    */
   | { readonly kind: 'shortage'; readonly isShort: boolean }
   /**
@@ -168,13 +174,13 @@ export type Input =
    */
   | { readonly kind: 'awaited'; readonly isAwaited: boolean }
   /**
-   * A peer reports that this node was once removed from the cluster. If its log is empty, it has lost its disk: it no longer counts as
-   * a founder, and waits for a leader like a node that is added.
+   * A peer reports that this node was once removed from the cluster. If its log is empty, it has lost its disk: it no longer
+   * counts as an initial member, and waits for a leader like a node that is added.
    */
   | { readonly kind: 'removedBefore' }
   /**
-   * Members refuse this node: it has lost its data, or is no longer a member. A leader that is the only voter in its own log then steps
-   * down. In a larger cluster it leads only if the others elect it.
+   * Other members reject this node: it has lost its data, or is no longer a member. If it leads and its log names it as the only
+   * voter, it steps down. With other voters nothing needs to be done: it can lead only if they elect it.
    */
   | { readonly kind: 'refused'; readonly why: string }
   /** A write failed. Final: this core never votes, acknowledges or leads again. */
@@ -200,7 +206,7 @@ export type Input =
 export interface Proposal {
   readonly id: number;
   readonly payload: Uint8Array;
-  /** It frees disk space, so it is accepted in a shortage, in which others are refused. */
+  /** The proposal frees disk space, so the leader accepts it even during a shortage. */
   readonly makesRoom?: true;
 }
 
@@ -233,7 +239,7 @@ export interface Write {
 export type RequestOutcome =
   | { readonly id: number; readonly ok: true; readonly kind: 'committed'; readonly index: LogIndex }
   /**
-   * `validUntilMs`: the read rests on a lease. If the host has the value only after that time, it must discard it and read
+   * `validUntilMs`: the read rests on a lease. If the host gets the value after that time, it must discard the value and read
    * again with mode `index`.
    */
   | {
@@ -255,7 +261,7 @@ export type Refusal =
   | { readonly kind: 'storageFailed' }
   /** No majority can write, because of shortages. `mayCommit`: the proposal was appended before that was known. */
   | { readonly kind: 'shortage'; readonly mayCommit: boolean }
-  /** The configuration at `index` is not committed, or still joint. */
+  /** The configuration at `index` is not committed or still joint, or a learner to be promoted has not received it yet. */
   | { readonly kind: 'configPending'; readonly index: LogIndex }
   /** A new leader may not change members before it has committed an entry of its own term. */
   | { readonly kind: 'noopUncommitted' }
@@ -312,8 +318,8 @@ export type Event =
   /** The disk of `node` has lost entries up to `index` that it had acknowledged. */
   | { readonly kind: 'loss'; readonly node: NodeId; readonly index: LogIndex; readonly why: string }
   /**
-   * The leader's log contradicts entries that are committed here, or it cannot have been elected: acknowledged writes are lost, on one
-   * side or the other. This node stops for good, and keeps its data for a repair.
+   * The leader's log contradicts entries that are committed here, or that leader cannot have won its election: acknowledged
+   * writes are lost, either here or in the leader's log. This node stops for good, and keeps its data for a repair.
    */
   | { readonly kind: 'contradiction'; readonly leader: NodeId; readonly why: string }
   /** This node has restored the part of its log that it had lost, and votes again. */

@@ -23,7 +23,7 @@ export class Progress {
   mode: ProgressMode = 'probe';
   /** The last entry acknowledged. */
   match: LogIndex = 0;
-  /** The leader's newest round when `match` was acknowledged: a follower that rejects it in a later round has lost it. */
+  /** The leader's newest round when `match` was acknowledged. A follower that rejects that entry in a later round has lost it. */
   matchRound: Round = 0;
   /** The next entry to send. Always above `match`. */
   next: LogIndex;
@@ -89,7 +89,7 @@ export class Progress {
   /**
    * Notes an acknowledgement up to `match`, which never decreases.
    *
-   * @param leader the base of its log and its newest round
+   * @param leader the base of the leader's log, and the leader's newest round
    * @returns whether `match` has grown
    */
   acknowledged(

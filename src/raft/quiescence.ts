@@ -22,12 +22,12 @@ export class Quiescence {
     this.#progress = progress;
   }
 
-  /** There is work: the idle time begins anew. */
+  /** There is work: restarts the idle timer. */
   postpone(): void {
     this.#idle = undefined;
   }
 
-  /** Called before each heartbeat, which begins `nextRound`. @returns whether it may be the last one */
+  /** Called before each heartbeat, which begins `nextRound`. @returns whether the cluster may quiesce after it */
   isDue(nextRound: Round): boolean {
     const { config, log, nowMs } = this.#core;
     if (config.quiesceAfterMs === 0 || config.leaseReads) return false;

@@ -10,7 +10,9 @@ import type { LeaderRound, LogPosition, LostLog, Round } from './messages.ts';
 import { isMajority, majority, quorumValue, voteResult } from './quorum.ts';
 
 export interface Rules {
-  /** A node has one vote a term: for the first candidate that requests it, and again when the same one repeats its request (§5.2). */
+  /**
+   * A node has one vote per term. It votes for the first candidate that requests it, and repeats that vote if asked again (§5.2).
+   */
   mayVoteFor(vote: NodeId, candidate: NodeId): boolean;
 
   /** A voter refuses a candidate whose log is older than its own: the later last term wins, then the longer log (§5.4.1). */
@@ -23,7 +25,10 @@ export interface Rules {
     readonly electionMs: number;
   }): boolean;
 
-  /** A majority of the voters must agree; while joint, one of the old and one of the new voters (§6). Learners never count. */
+  /**
+   * A majority of the voters must agree; in a joint configuration, majorities of both the old and the new voters (§6). Learners
+   * never count.
+   */
   quorums(config: Config): Quorums;
 
   /** One change at a time, and none before an entry of the leader's own term is committed (§6; Ongaro, raft-dev, July 2015). */
@@ -47,10 +52,11 @@ export interface Rules {
 
   /**
    * The last entry that may be sent to witnesses. A witness votes only for candidates whose log is as long as its own, so every
-   * entry it has must also be in a log that can win. It gets no more than each copy that does not lag has, so that any of them
-   * can be elected when the leader is lost, and no more than at least one remaining voter has on disk.
+   * entry it has must also be in a log that can win. A witness gets an entry only when two conditions hold. Every copy (other
+   * voter that keeps data) that does not lag has the entry, so that any of them can be elected if the leader is lost. And at
+   * least one voter of the newest configuration has it on disk.
    *
-   * @param state `last`: end of the leader's log; `overdue`: its end an election timeout ago, and a copy that lacks it lags; `copies`:
+   * @param state `last`: end of the leader's log; `overdue`: its end an election timeout ago (a copy without it lags); `copies`:
    *   the last entry acknowledged by each other voter that keeps data; `staying`: the same for the voters of the newest
    *   configuration, with the leader's own disk if it is among them
    */
@@ -76,7 +82,7 @@ export interface Rules {
   /** A follower truncates its log only at a conflict, never because a delayed append is shorter (§5.3, Figure 2). */
   mustTruncate(own: { readonly term: Term; readonly index: LogIndex }, incomingTerm: Term): boolean;
 
-  /** An append verifies the log up to its last entry, not whatever else the follower has (Figure 2). */
+  /** An append verifies the follower's log only up to the append's last entry, not beyond it (Figure 2). */
   verifiedIndex(message: {
     readonly prevIndex: LogIndex;
     readonly entryCount: number;
@@ -86,7 +92,7 @@ export interface Rules {
   /** A follower's commit index follows the leader's only as far as the log is verified (Figure 2). */
   followerCommit(leaderCommit: LogIndex, verified: LogIndex, ownLast: LogIndex): LogIndex;
 
-  /** A reply leaves only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8). */
+  /** A reply is sent only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8). */
   mayLeave(neededSeq: number, persistedSeq: number): boolean;
 
   /** A leader counts its own copy only as far as it is durable (thesis §10.2.1). */
@@ -105,8 +111,8 @@ export interface Rules {
   heartbeatCommit(commit: LogIndex, match: LogIndex): LogIndex;
 
   /**
-   * A read must see everything committed before it, so at least up to this term's no-op: before that is committed, a leader does
-   * not know what earlier terms committed (§8).
+   * A read must see everything committed before it, so the read index is at least that of this term's no-op. Until the no-op is
+   * committed, a leader does not know what earlier terms committed (§8).
    */
   readIndex(commit: LogIndex, noop: LogIndex): LogIndex;
 
@@ -117,8 +123,8 @@ export interface Rules {
   confirmedRound(quorums: Quorums, answered: (voter: NodeId) => Round): Round;
 
   /**
-   * A leader that has not reached a majority for an election timeout steps down (thesis §6.2). It counts from when the round
-   * was sent.
+   * A leader that has not reached a majority for an election timeout steps down (thesis §6.2). The timeout counts from when the
+   * last confirmed round was sent.
    */
   hasLostQuorum(state: {
     readonly nowMs: number;
@@ -139,9 +145,9 @@ export interface Rules {
   isOutdone(quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean;
 
   /**
-   * A voter may vote in spite of a live leader for the candidate that this leader chose, unless it has heard a later round of
-   * the leader since: then the transfer was given up, and a lease may rest on that round (thesis §3.10, §6.4.1; raft-rs #234
-   * lacks it). Only the election of the next term is permitted.
+   * A voter that hears a live leader may still vote for the target of that leader's transfer, unless it has heard a later round
+   * from the leader. Then the transfer was aborted, and a lease may rest on that round (thesis §3.10, §6.4.1; raft-rs #234 lacks
+   * this check). This applies only to the election of the next term.
    *
    * @param state `term`: of the election
    */
@@ -161,8 +167,8 @@ export interface Rules {
   mayLeaseOn(round: Round, transferRound: Round): boolean;
 
   /**
-   * When a lease ends: voters keep their promise for an election timeout by their own clocks from when they heard the round,
-   * which was not before it was sent (thesis §6.4.1).
+   * When a lease expires. Each voter keeps its promise for an election timeout by its own clock, starting when it heard the
+   * round. So the leader counts from when it sent the round, and allows for clock drift (thesis §6.4.1).
    *
    * @param state `answeredMs`: when the majority was complete; `drift`: `RaftConfig.leaseDrift`
    */
@@ -190,9 +196,10 @@ export interface Rules {
   /**
    * A node whose disk lost entries that it may have acknowledged neither votes nor stands for election: with its shorter log it
    * could help to elect a leader without entries that were committed with its acknowledgement (Alagappan et al.,
-   * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). This ends when its log is as up to date as the lost one
-   * (§5.4.1): if its last entry is of the same term, the leader of that term has sent all of it again; if it is of a later term,
-   * that leader was elected without this node, and so has all of the lost entries that were ever committed.
+   * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). The node votes again once its log is as up to date as the
+   * lost one (§5.4.1). If its last entry is of the same term, the leader of that term has resent all lost entries. If the entry
+   * is of a later term, that term's leader was elected without this node, and so has all of the lost entries that were ever
+   * committed.
    */
   mustAbstain(lost: LostLog, last: LogPosition): boolean;
 
@@ -201,15 +208,16 @@ export interface Rules {
    * acknowledgements that it gave under the same id. In the old part of the log it will find configurations that count on them.
    * So it abstains like a node that has lost the log up to `joined`. Why that is enough:
    *
-   *   A member is added only after its removal is committed, so every leader that added it has the removal in its log. Its first
-   *   append to this node comes right before the addition, or at the end of a longer log: `joined` is at or after the removal. A
-   *   log that is as up to date as `joined` has the removal too (Leader Completeness, §5.4.3). Once this node has such a log, it
-   *   votes only for candidates that have one, and all of them go by configurations that mean the node as it is now. Leaders and
-   *   candidates from before the removal mean the earlier one: they refuse this node's handshake (node/handshakes.ts). An append
-   *   of theirs may arrive all the same, but no entries follow. So the latest position counts that came before any entry.
+   *   A member is added only after its removal is committed, so every leader that added it has the removal in its log. Such a
+   *   leader first probes this node right before the addition, or at the end of a longer log, so `joined` is at or after the
+   *   removal. A log that is as up to date as `joined` has the removal too (Leader Completeness, §5.4.3). Once this node has such
+   *   a log, it votes only for candidates that have one, and in their configurations its id stands for the new member. For
+   *   leaders and candidates from before the removal, the id stands for the former member: they reject this node's handshake
+   *   (node/handshakes.ts). One of their appends may still arrive, but no entries follow it. That is why `joined` is the latest
+   *   position received before the first entry.
    *
    * @param joined the entry before an append, or the end of a snapshot: the latest that the node has received while its log is
-   *   empty. Before that, a position that no log ever reaches
+   *   empty. Until it has received one, a position beyond every log
    */
   lostBeforeJoining(joined: LogPosition): LostLog;
 
@@ -220,7 +228,7 @@ export interface Rules {
   keepsLogBehindSnapshot(ownTerm: Term | undefined, snapshotTerm: Term): boolean;
 }
 
-/** Raft, as proved. */
+/** The correct rules. */
 export const RULES: Rules = {
   mayVoteFor: (vote, candidate) => vote === 0 || vote === candidate,
   isUpToDate: (candidate, own) =>
