@@ -91,7 +91,7 @@ function readPut(reader: BinaryReader, flags: number): Put {
     case FLAG_ABSENT:
       return casOf(key, undefined, reader.characters());
     default:
-      throw reader.refused('a key that is both absent and has a value');
+      throw reader.refused('a key is expected to be both absent and present');
   }
 }
 

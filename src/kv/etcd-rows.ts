@@ -1,7 +1,7 @@
 /**
- * The form in which an etcd stores its state: rows of bytes, ordered by their keys. A version's key is its revision, `main` and `sub` with
- * eight bytes each and `_` between them, and for a deletion a `t` behind them; its value is the message `mvccpb.KeyValue`. A lease's key is
- * its id, and its value the message `leasepb.Lease`.
+ * The form in which etcd stores its state: rows of bytes, ordered by their keys. A version's key is its revision: `main` (eight
+ * bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. Its value is the message `mvccpb.KeyValue`. A lease's key is its id,
+ * and its value the message `leasepb.Lease`.
  */
 import { bigInteger, latin1, natural, nearestInteger, objectOf } from '../lib/layout.ts';
 import { refuse } from '../lib/errors.ts';
@@ -19,7 +19,7 @@ export interface EtcdRow {
 export interface EtcdLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** What is left of them; 0 for all. */
+  /** The remaining time to live; 0 means the whole `ttlSeconds`. */
   readonly remainingSeconds: number;
 }
 
@@ -74,12 +74,15 @@ export function rowOfLease(lease: EtcdLease): EtcdRow {
   return { key: bigEndian(lease.id), value: LEASE.encode(lease) };
 }
 
-/** Leases of single keys have ids that no client can choose, and that an etcd forgets at its next start, since they are negative. */
+/**
+ * The id that a lease gets in etcd. Leases of single keys have negative ids, which etcd drops when it starts, so these are
+ * negated.
+ */
 export function leaseIdOf(lease: bigint): bigint {
   return lease < KEY_LEASES_END ? -lease : lease;
 }
 
-/** Eight bytes. */
+/** An integer as eight big-endian bytes. */
 export function bigEndian(integer: bigint | number): Uint8Array {
   const bytes = new Uint8Array(8);
   new DataView(bytes.buffer).setBigUint64(0, BigInt.asUintN(64, BigInt(integer)));
@@ -90,12 +93,13 @@ export function bigEndian(integer: bigint | number): Uint8Array {
 export function versionOfRow({ key, value }: EtcdRow): Version {
   const isTombstone = key[17] === T;
   if (key[8] !== UNDERSCORE || key.length !== (isTombstone ? 18 : 17))
-    refuse('Cannot read row: its key is no revision');
+    refuse('Cannot read row: its key is not a revision');
   const view = new DataView(key.buffer, key.byteOffset);
   const revision = Number(view.getBigUint64(0));
   const sub = Number(view.getBigUint64(9));
   const row = KEY_VALUE.decode(value);
-  if ((row.version === 0) !== isTombstone) refuse(`Cannot read row ${revision}: it makes no sense`);
+  if ((row.version === 0) !== isTombstone)
+    refuse(`Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`);
   return { ...row, revision, sub };
 }
 

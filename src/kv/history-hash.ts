@@ -1,6 +1,6 @@
 /**
- * The hash by which etcd compares histories (`HashKV`): CRC-32C over the rows as etcd stores them (etcd-rows.ts), so that a store can also
- * be compared with an etcd.
+ * The hash by which etcd compares histories (`HashKV`): CRC-32C over the rows as etcd stores them (etcd-rows.ts), so that a store
+ * can also be compared with an etcd cluster.
  */
 import { utf8 } from '../lib/bytes.ts';
 import { crc32c } from '../lib/crc32.ts';
@@ -11,7 +11,7 @@ import type { Store } from './store.ts';
 
 /** Limit of the keys and values: hashing more would block a leader for so long that another one is elected. */
 const HASH_BYTES_MAX = 33_554_432;
-/** Overhead of a row: as much time as for so many bytes. */
+/** The fixed cost of hashing a row, counted in bytes. */
 const ROW_BYTES = 300;
 
 /** Hashes the history up to a revision that is not compacted. @returns undefined when it is too long */

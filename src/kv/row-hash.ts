@@ -1,7 +1,7 @@
 /**
  * An incremental hash of a set, independent of order: the sum of the hashes of its elements, in two 32-bit lanes. A store
- * hashes each of its changes once. Replicas with equal logs have equal hashes; others collide with a probability of 2^-64. It finds
- * bugs, and does not protect against values that were chosen to collide.
+ * hashes each of its changes once. Replicas with equal logs have equal hashes; different sets collide with a probability of
+ * 2^-64. The hash detects bugs, and does not protect against values that were chosen to collide.
  */
 import type { Version } from '../storage/version-engine.ts';
 

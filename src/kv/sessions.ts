@@ -7,13 +7,16 @@ import { InFlight } from '../lib/in-flight.ts';
 import type { CommandSession, Result } from './command.ts';
 import type { KeyValue, OperationResult, TxnStepResult } from './operation.ts';
 
-/** Open sessions. Opening one more evicts the least recently used. */
+/** Limit for open sessions. Opening one more evicts the least recently used. */
 export const SESSIONS_MAX = 10_000;
-/** Unacknowledged answers of a session. Above this limit new commands fail as expired, and the client opens another session. */
+/**
+ * Limit for the unacknowledged answers of a session. At the limit new commands fail with `sessionExpired`, and the client opens
+ * another session.
+ */
 export const SESSION_ANSWERS_MAX = 4_096;
 /** The same limit in bytes. */
 export const SESSION_ANSWER_BYTES_MAX = 8_388_608;
-/** Bytes of all answers. Above this limit the least recently used sessions are evicted. */
+/** Limit for the bytes of all answers. Above it the least recently used sessions are evicted. */
 export const SESSIONS_BYTES_MAX = 67_108_864;
 
 /** Estimated overhead in memory of a result, and of a row in it. The same on all replicas. */
@@ -70,7 +73,7 @@ export class SessionTable {
     this.#touch(session);
     if (tag.ackedBelow > session.ackedBelow) this.#acknowledge(session, tag.ackedBelow);
     if (tag.seq < session.ackedBelow) {
-      const why = `Answer ${tag.seq} was already acknowledged: all below ${session.ackedBelow} are`;
+      const why = `Answer ${tag.seq} was already acknowledged: ackedBelow is ${session.ackedBelow}`;
       return { kind: 'sessionRefused', id: tag.id, why };
     }
     const answer = session.answers.get(tag.seq);

@@ -27,7 +27,7 @@ export interface StoreCounters {
   readonly hash: string;
 }
 
-/** The part of a store that others may read. */
+/** The read-only view of a store. */
 export type StoreReader = Pick<
   Readonly<Store>,
   'revision' | 'compactedRevision' | 'count' | 'bytes' | 'historyBytes'

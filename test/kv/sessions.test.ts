@@ -121,7 +121,7 @@ describe('a session', () => {
     const id = open();
     set(id, 1, 'a');
     set(id, 2, 'b', 2);
-    const why = 'Answer 1 was already acknowledged: all below 2 are';
+    const why = 'Answer 1 was already acknowledged: ackedBelow is 2';
     expect(set(id, 1, 'a')).toEqual({ kind: 'sessionRefused', id, why });
     expect(stored()).toBe('b');
   });
