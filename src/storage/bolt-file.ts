@@ -1,8 +1,8 @@
 /**
- * Writes files of bbolt, in which an etcd keeps its state, from the first byte to the last. Such a file is a B+ tree of pages of 4 KiB; all
+ * Writes a bbolt file, the format of etcd's database, sequentially. Such a file is a B+ tree of pages of 4 KiB; all
  * integers are little-endian:
  *
- *   page          number u64, flags u16 (1 branch, 2 leaf, 4 meta, 16 free list), count u16, number of pages that continue it u32;
+ *   page          number u64, flags u16 (1 branch, 2 leaf, 4 meta, 16 free list), count u16, number of overflow pages u32;
  *                 then `count` elements, followed by their keys and values
  *   leaf element  flags u32 (1: its value is a bucket), offset of the key from here u32, length of the key u32, and of the value u32
  *   branch        offset u32, length of the key u32, page u64: the first key below that page
@@ -10,8 +10,8 @@
  *   meta          magic u32, version u32, page size u32, flags u32, root bucket 16, free list u64, number of pages u64, transaction u64,
  *                 FNV-1a of all this u64
  *
- * The metas are pages 0 and 1, and name the root, which is known last. So the writer goes through all rows twice: first it only counts
- * pages, then it writes them. It keeps one page of each level of the tree in memory.
+ * The meta pages, 0 and 1, point to the root, whose page number is known only at the end. So the writer goes through all rows
+ * twice: first it only counts pages, then it writes them. It keeps one page of each level of the tree in memory.
  */
 import { assert, at } from '../lib/assert.ts';
 import { fnv64 } from '../lib/fnv64.ts';
@@ -19,12 +19,12 @@ import { utf8, writeUint64 } from '../lib/bytes.ts';
 
 export const PAGE_BYTES = 4096;
 export const HEAD_BYTES = 16;
-/** Of leaves and branches alike. */
+/** Size of an element, in leaf and branch pages alike. */
 export const ELEMENT_BYTES = 16;
 export const FLAGS = { branch: 1, leaf: 2, meta: 4, freeList: 16 } as const;
 export const MAGIC = 0xed0cdaed;
 export const VERSION = 2;
-/** Without its checksum. */
+/** Size of a meta without its checksum. */
 export const META_BYTES = 56;
 /** The page after the two metas. The list is empty. */
 const FREE_LIST = 2;
@@ -41,18 +41,21 @@ export interface BoltRow {
 
 export interface BoltBucket {
   readonly name: string;
-  /** In the order of keys. Called twice, and must return the same rows. Their bytes must not change while others follow. */
+  /**
+   * In the order of keys. Called twice, and must return the same rows. The bytes of a row must not change while later rows are
+   * read.
+   */
   readonly rows: () => Iterable<BoltRow>;
 }
 
-/** Some pages, and the size of those that follow. */
+/** The next pages of the file, and the number of bytes still to come. */
 export interface BoltPart {
   /** Valid until the next step, which reuses the memory. */
   readonly bytes: Uint8Array;
   readonly remainingBytes: number;
 }
 
-/** Writes a file in slices, some of which return no part. @param buckets in the order of their names */
+/** Generates a file in short steps; some steps yield no part. @param buckets in the order of their names */
 export function* boltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, void> {
   const plan = new Pages();
   const root = yield* layOut(plan, buckets);

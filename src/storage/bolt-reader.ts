@@ -1,4 +1,7 @@
-/** Reads bbolt files (bolt-file.ts describes the format) from any source: with any page size, and perhaps damaged. */
+/**
+ * Reads bbolt files (bolt-file.ts describes the format) from untrusted sources: any page size is accepted, and a file may be
+ * damaged.
+ */
 import { equalBytes, readUint64, utf8 } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { fnv64 } from '../lib/fnv64.ts';
@@ -85,7 +88,7 @@ export class BoltReader {
     const isBranch = flags === FLAGS.branch;
     const isPossible = isBranch ? depth < DEPTH_MAX : flags === FLAGS.leaf;
     if (!isPossible || HEAD_BYTES + count * ELEMENT_BYTES > bytes.length)
-      throw this.#damaged(offset, 'this is not a page of a tree');
+      throw this.#damaged(offset, 'this is not a valid branch or leaf page');
     for (let at = HEAD_BYTES; at < HEAD_BYTES + count * ELEMENT_BYTES; at += ELEMENT_BYTES) {
       if (isBranch) {
         yield* this.#walk(this.#page(readUint64(view, at + 8)), depth + 1);
@@ -108,7 +111,10 @@ export class BoltReader {
     const offset = page * pageBytes;
     this.#pagesLeft -= 1;
     if (page < 2 || page >= pageCount || this.#pagesLeft < 0)
-      throw this.#damaged(Math.min(offset, this.bytes), 'a page is not where it should be');
+      throw this.#damaged(
+        Math.min(offset, this.bytes),
+        'a page number is out of range, or the pages form a cycle',
+      );
     const head = this.#read(offset, HEAD_BYTES);
     const pages = 1 + viewOf(head).getUint32(12, true);
     if (page + pages > pageCount) throw this.#damaged(offset, 'a page is longer than the file');
@@ -124,7 +130,7 @@ export class BoltReader {
         if (meta?.pageBytes !== pageBytes) continue;
         if (newest === undefined || meta.transaction > newest.transaction) newest = meta;
       }
-    if (newest === undefined) throw this.#damaged(0, 'it is not a database of etcd');
+    if (newest === undefined) throw this.#damaged(0, 'it is not an etcd database');
     if (newest.pageCount * newest.pageBytes > this.#file.size())
       throw this.#damaged(this.#file.size(), 'the rest is missing');
     return newest;

@@ -3,8 +3,8 @@ import { assert } from '../lib/assert.ts';
 import type { CheckpointWriter } from './checkpoint.ts';
 
 /**
- * A checkpoint that a generator writes. At its end the checkpoint is durable; when it fails or is ended early, it removes its files. The
- * first step runs at once: it takes a view of the engine and opens the files.
+ * A checkpoint that a generator writes. When the generator finishes, the checkpoint is durable. If it fails or is aborted, it
+ * removes its files. The first step runs at once: it takes a view of the engine and opens the files.
  */
 export class CheckpointSteps implements CheckpointWriter {
   writtenBytes: number = 0;

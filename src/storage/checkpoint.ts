@@ -3,7 +3,7 @@
  * engine, and lines with everything else (sessions, leases, counters). The log before it can be compacted, and it can be sent to
  * other replicas.
  *
- * `memory-store.ts` writes checkpoints to files that people can read; `lsm/lsm-store.ts` uses the tables of its tree.
+ * `memory-store.ts` writes checkpoints to human-readable files; `lsm/lsm-store.ts` uses the tables of its tree.
  */
 import { hex32 } from './record.ts';
 import type { SnapshotFields, SnapshotVerdict } from './snapshot-file.ts';
@@ -28,8 +28,8 @@ export interface CheckpointWriter {
    */
   advance(): boolean;
   /**
-   * Aborts: the previous checkpoint and the engine stay as they are. If the checkpoint is durable already, because a put had to complete it
-   * (`VersionEngine.pressurePercent`), it stays: see `CheckpointStore.newest`.
+   * Aborts: the previous checkpoint and the engine stay as they are. Under back-pressure a put may have completed this checkpoint
+   * already (`VersionEngine.pressurePercent`). Then it stays: see `CheckpointStore.newest`.
    */
   abort(): void;
 }
@@ -40,7 +40,7 @@ export interface SnapshotSource {
   /**
    * Verifies the next slice. Throws {@link CorruptionError} for a damaged checkpoint.
    *
-   * @returns whether the following members may be used
+   * @returns true once verification is complete: then `crc32` and `read` may be used
    */
   check(): boolean;
   /** CRC-32 of all bytes. */
@@ -70,9 +70,9 @@ export interface IncomingCheckpoint {
   /** Number of bytes received, from the first on without a gap. */
   readonly received: number;
   readonly isComplete: boolean;
-  /** Writes the bytes of a part that continue at `received`; none if it begins later. */
+  /** Writes the bytes of a part from offset `received` on. Ignores a part that begins after `received`. */
   write(offset: number, bytes: Uint8Array): void;
-  /** Verifies the next slice of a complete one on disk. */
+  /** Verifies the next slice on disk. All parts must have been received. */
   verify(): SnapshotVerdict;
   /** Available once it is verified completely. */
   readonly meta: SnapshotFields;
@@ -102,20 +102,21 @@ export interface CheckpointStore {
   receive(identity: SnapshotIdentity): IncomingCheckpoint;
   /**
    * Installs a checkpoint that was received and verified: the engine then holds exactly its versions, and nothing is compacted.
-   * Its index must be higher than that of the newest, and none may be being written. Durable on return; a crash before that
-   * leaves the older one. Throws InterruptedError when the node must be restarted, and otherwise StorageError. After a StorageError for a
-   * shortage it may be retried with the same checkpoint, and until that succeeds the store may only be used for reads and {@link receive}.
+   * Its index must be higher than that of the newest, and no checkpoint write may be in progress. Durable on return; a crash
+   * before that leaves the older one. Throws InterruptedError when the node must be restarted, and otherwise StorageError. After
+   * a StorageError for a shortage the call may be retried with the same checkpoint. Until it succeeds, the store may only be used
+   * for reads and {@link receive}.
    */
   install(incoming: IncomingCheckpoint): Checkpoint;
   /**
-   * Removes leftovers of earlier runs. To be called once the newest checkpoint is known to reach the beginning of the log: if
-   * it does not, the leftovers may be the only remains of a later one.
+   * Removes leftovers of earlier runs. Call it only after checking that there is no gap between the newest checkpoint and the
+   * log: with a gap, the leftovers may be all that remains of a later checkpoint.
    */
   tidy(): void;
   close(): void;
 }
 
-/** The beginning of the names of all files of an incoming snapshot. */
+/** The common prefix of the file names of an incoming snapshot. */
 export function incomingStem({ index, term, totalBytes, crc32 }: SnapshotIdentity): string {
   return `incoming-${String(index).padStart(20, '0')}-${term}-${totalBytes}-${hex32(crc32)}`;
 }

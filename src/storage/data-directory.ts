@@ -32,18 +32,18 @@ export interface NodeIdentity {
 export interface DataDirectoryOptions {
   readonly fs: FileSystem;
   readonly path: string;
-  /** Undefined: any. */
+  /** Undefined accepts any cluster. */
   readonly cluster: string | undefined;
   readonly nodeId: number;
-  /** Undefined: any; false for a new directory. */
+  /** Undefined accepts either; a new directory is then not a witness's. */
   readonly witness?: boolean;
-  /** Undefined: any; `memory` for a new directory. */
+  /** Undefined accepts either engine; a new directory then gets `memory`. */
   readonly engine?: EngineKind | undefined;
   /** Called once, when the directory is new. */
   readonly newIncarnation: () => string;
 }
 
-/** Begins the names of locks, which may be in a directory that is otherwise empty. */
+/** The name prefix of lock files, which may be in a directory that is otherwise empty. */
 export const LOCK_PREFIX = 'LOCK.';
 
 const IDENTITY_NAME = 'node.json';
@@ -62,15 +62,15 @@ const HARMLESS: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFF
 /** An open data directory. */
 export interface DataDirectory extends NodeIdentity {
   readonly path: string;
-  /** Whether this opening created it. */
+  /** Whether it was created just now. */
   readonly fresh: boolean;
 }
 
 /**
  * Creates or opens a data directory. On return it is durable, with its identity and subdirectories. Never overwrites `node.json`.
  *
- * Throws {@link StorageError} when it belongs to another node or cluster, is of a later format, or is not empty and no data
- * directory; `CorruptionError` when `node.json` is damaged.
+ * Throws {@link StorageError} when it belongs to another node or cluster, is of a later format, or has other files and no
+ * `node.json`; `CorruptionError` when `node.json` is damaged.
  */
 export function openDataDirectory(options: DataDirectoryOptions): DataDirectory {
   const { fs, path } = options;
@@ -120,15 +120,15 @@ function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void
   }
   if (cluster !== undefined && found.cluster !== undefined && found.cluster !== cluster) {
     throw new StorageError(
-      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to cluster "${found.cluster}", not "${cluster}"; start it with the addresses or the name of its first start, or if it never joined the others, with an empty directory`,
+      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to cluster "${found.cluster}", not "${cluster}"; start the node with the same addresses or cluster name as at its first start; if it never joined the cluster, use an empty directory`,
     );
   }
   if (witness !== undefined && witness !== found.witness) {
     const kind = found.witness
-      ? 'a witness, not to one that keeps data'
+      ? 'a witness, not to a node that keeps data'
       : 'a node that keeps data, not to a witness';
     throw new StorageError(
-      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to ${kind}; choose an empty one`,
+      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to ${kind}; choose an empty directory`,
     );
   }
   if (engine !== undefined && found.engine !== engine) {
@@ -138,7 +138,7 @@ function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void
   }
 }
 
-/** Refuses a directory with other files and without `node.json`, since it is no data directory. */
+/** Refuses a directory with other files and without `node.json`, since it is not a data directory. */
 export function checkContents(fs: FileSystem, path: string): void {
   const names = fs.list(path);
   if (names.includes(IDENTITY_NAME)) return;

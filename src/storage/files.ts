@@ -3,7 +3,7 @@ import { textOf } from '../lib/bytes.ts';
 import { CorruptionError, StorageError, shortageOf } from '../lib/errors.ts';
 import type { File, FileSystem } from './fs.ts';
 
-/** Ends the names of unfinished files, which may be removed at any start. */
+/** The name suffix of unfinished files, which may be removed at any start. */
 export const TEMPORARY_SUFFIX = '.tmp';
 
 /** Opens a file, calls `use` and closes it. */
@@ -21,7 +21,7 @@ export function withFile<T>(
   }
 }
 
-/** All bytes of a file, in memory of their own. */
+/** All bytes of a file, in a new buffer. */
 export function readFile(fs: FileSystem, path: string): Uint8Array {
   return withFile(fs, path, 'read', (file) => file.read(0, file.size()));
 }
@@ -107,7 +107,10 @@ export function removeQuietly(fs: FileSystem, path: string): void {
   }
 }
 
-/** Makes the names in a directory durable. A failure is final, except a shortage of descriptors: then it has not begun. */
+/**
+ * Syncs a directory. A failure is permanent, except when no file descriptor is free: then the sync has not begun, and may be
+ * retried.
+ */
 export function syncNames(fs: FileSystem, directory: string): void {
   try {
     fs.syncDirectory(directory);
@@ -135,7 +138,7 @@ export function parentOf(path: string): string {
   return slash === 0 ? '/' : trimmed.slice(0, slash);
 }
 
-/** The second part of an error message about a file of a later format, which is not damaged. */
+/** The reason in an error message about an undamaged file that has a newer format. */
 export function laterFormat(found: number, known: number): string {
   return `its format is ${found}, this program reads up to ${known}; start a later version of it`;
 }

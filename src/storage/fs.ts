@@ -1,7 +1,7 @@
 /**
- * The synchronous file-system port, and its implementation on the operating system. A node's thread blocks in its own sync;
- * meanwhile its inbox fills, and the next turn commits all of it with one sync. Fault injection and the simulated disk
- * implement the same port. No other file of the storage imports `node:fs`.
+ * The synchronous file-system port, and its implementation on the operating system. A node's thread blocks during a sync.
+ * Meanwhile its inbox fills, and the next turn writes the whole batch with one sync (group commit). Fault injection and the
+ * simulated disk implement the same port. No other file of the storage imports `node:fs`.
  */
 import {
   closeSync,
@@ -54,8 +54,9 @@ export interface FileSystem {
   rename(from: string, to: string): void;
   remove(path: string): void;
   /**
-   * Makes creations, renames and removals in this directory durable. Does nothing on file systems without this function, such
-   * as many network drives and shared folders. After a shortage of descriptors it has not begun, and may be called again.
+   * Makes creations, renames and removals in this directory durable. Does nothing on file systems that cannot sync directories,
+   * such as many network drives and shared folders. If it fails because no file descriptor is free, the sync has not begun, and
+   * may be retried.
    */
   syncDirectory(path: string): void;
   /** Free space for this directory, as the file system reports it; a quota may be lower. */
@@ -152,7 +153,7 @@ class NodeFile implements File {
       let done = 0;
       while (done < bytes.length) {
         const count = writeSync(descriptor, bytes, done, bytes.length - done, offset + done);
-        if (count === 0) throw new Error(`only ${done} of ${bytes.length} bytes were taken`);
+        if (count === 0) throw new Error(`only ${done} of ${bytes.length} bytes were written`);
         done += count;
       }
     });

@@ -13,7 +13,7 @@ import type { File, FileSystem } from './fs.ts';
 import { hex32 } from './record.ts';
 import { type SnapshotFields, SnapshotFile, type SnapshotVerdict } from './snapshot-file.ts';
 
-/** Limit for unsynced bytes: a power cut may lose, tear or keep each write of them. */
+/** Limit for unsynced bytes: a power cut may lose, tear or keep each unsynced write. */
 export const UNSYNCED_BYTES_MAX: number = 8 * 1024 * 1024;
 
 const NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})\.part$/;

@@ -1,9 +1,9 @@
 /**
  * The engine in memory: a Map from each key to its newest version, which links to the one before it, and a sorted list of keys for
- * scans. Reading the present takes one step. It is also the memtable of the tree in `lsm/`.
+ * scans. Reading the newest version takes one lookup. It is also the memtable of the tree in `lsm/`.
  *
- * Compaction needs no search: versions that supersede others are in a queue in the order of revisions, and {@link MemoryEngine.work}
- * drops the versions before those at its front.
+ * Compaction needs no search: versions that supersede others are queued in the order of revisions. {@link MemoryEngine.work}
+ * takes them from the front of the queue and drops their predecessors.
  */
 import { assert } from '../lib/assert.ts';
 import type { KeyRange } from '../lib/key-range.ts';
@@ -135,7 +135,7 @@ export class MemoryEngine implements VersionEngine {
   }
 
   /**
-   * Replaces the content, and ends all iterators. Nothing is compacted then.
+   * Replaces the content, and ends all iterators. The compaction horizon is reset to 0.
    *
    * @param versions in the order of {@link changes}
    */

@@ -1,5 +1,5 @@
 /**
- * Checkpoints of the engine in memory, as files that people can read (snapshot-file.ts, version-lines.ts). Each contains the
+ * Checkpoints of the engine in memory, as human-readable files (snapshot-file.ts, version-lines.ts). Each contains the
  * whole state, and is written in slices from a frozen view of the engine. Opening the store reads the newest into memory.
  */
 import { assert } from '../lib/assert.ts';

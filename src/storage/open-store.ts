@@ -9,7 +9,7 @@ import { MemoryStore } from './memory-store.ts';
 /** The choice of an engine, as plain data. */
 export type StorageChoice =
   | { readonly kind: 'memory' }
-  /** Default options: those for a server. */
+  /** `options` defaults to {@link LSM_OPTIONS}, which suit a server. */
   | { readonly kind: 'lsm'; readonly options?: LsmOptions };
 
 export interface OpenStoreOptions {

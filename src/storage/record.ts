@@ -23,7 +23,7 @@ export const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
 /** Larger buffers are used only once. */
 const KEPT_BYTES_MAX = 1 << 20;
 
-/** The place of a record: part of its checksum. */
+/** The position of a record, which its checksum covers. */
 export interface RecordPlace {
   readonly segment: number;
   /** Offset of the record's first byte in the segment. */

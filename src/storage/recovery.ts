@@ -1,6 +1,6 @@
 /**
- * Recovery of the write-ahead log: reads all records, cuts a torn tail, and refuses damage. Idempotent, also after a crash in the
- * middle of it.
+ * Recovery of the write-ahead log: reads all records, truncates a torn tail, and fails on corruption. It is idempotent, even if a
+ * crash interrupts it.
  */
 import { at } from '../lib/assert.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
@@ -59,9 +59,9 @@ export function recoverLog(fs: FileSystem, directory: string): Recovery {
 }
 
 /**
- * Truncates the file at `to` and makes its size, and its bytes from `from`, durable. It writes them again first: after a failed sync
- * the operating system may take unwritten pages for written ones (Rebello et al., "Can Applications Recover from fsync Failures?",
- * 2020), and a sync alone would do nothing. The bytes do not change, so a power cut meanwhile does no harm.
+ * Truncates the file at `to`, and makes its size and the bytes from `from` on durable. It first rewrites those bytes: after a
+ * failed sync the operating system may mark unwritten pages as clean (Rebello et al., "Can Applications Recover from fsync
+ * Failures?", 2020), and a sync alone would do nothing. The bytes do not change, so a power cut meanwhile does no harm.
  */
 export function renew(
   fs: FileSystem,
@@ -70,9 +70,9 @@ export function renew(
 ): void {
   withFile(fs, path, 'readWrite', (file) => {
     if (to > from) file.write(file.read(from, to - from), from);
-    // The same with an earlier truncation: if it was forgotten, what it removed would come back behind new records. One to the size
-    // that the file seems to have would do nothing, so it grows by a byte first. By then its bytes must be durable: a header that
-    // was lost may be told from a damaged one by the size alone.
+    // An earlier truncation may have been lost in the same way, and the removed bytes would reappear after new records.
+    // Truncating to the current size would do nothing, so the file first grows by a byte. Its bytes must be durable before that:
+    // only the file's size distinguishes a torn header from a damaged one.
     if (file.size() === to) {
       file.sync();
       file.truncate(to + 1);

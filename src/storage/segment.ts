@@ -10,7 +10,7 @@
  *   20      4     CRC-32 of the bytes before
  *   24      …     records (record.ts)
  *
- * Zeros may follow the last record, with which none begins: the file grows ahead (wal.ts).
+ * Zeros may follow the last record, because the file is extended in advance (wal.ts). Zeros are never a valid record.
  */
 import { laterFormat } from './files.ts';
 import { equalBytes } from '../lib/bytes.ts';
@@ -23,8 +23,8 @@ export const SEGMENT_FORMAT = 1;
 const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 
 /**
- * Bytes that a search for records may checksum. A real tail needs few; only a payload made of fake records comes near this, and it
- * must not delay a start for hours.
+ * Limit for the bytes that a search for records checksums. A real tail needs few; only a payload made of fake records comes near
+ * this, and it must not delay a start for hours.
  */
 export const SEARCH_BYTES_MAX: number = 1 << 30;
 
@@ -32,7 +32,7 @@ export const SEARCH_BYTES_MAX: number = 1 << 30;
 export interface WalRecord {
   /** Number of the segment that holds it. */
   readonly segment: number;
-  /** What the record is: 1..255, chosen by the writer. */
+  /** The record's type: 1..255, chosen by the writer. */
   readonly type: number;
   readonly shard: number;
   readonly payload: Uint8Array;
@@ -65,7 +65,7 @@ export function encodeSegmentHeader(number: number, previousBytes: number): Uint
 
 /**
  * Why a header is invalid. `damaged`: the bytes are not what was written; otherwise they belong to another format or segment.
- * `isLater`: the format is that of a later program.
+ * `isLater`: a newer version of this program wrote it.
  */
 export interface BadHeader {
   readonly reason: string;
@@ -93,7 +93,7 @@ export function decodeSegmentHeader(
   if (format < SEGMENT_FORMAT)
     return { reason: `its format is ${format}, which does not exist`, damaged: false };
   const found = view.getUint32(12, true);
-  if (found !== number) return { reason: `it says it is segment ${found}`, damaged: false };
+  if (found !== number) return { reason: `its header names segment ${found}`, damaged: false };
   return { previousBytes: view.getUint32(16, true) };
 }
 
@@ -102,9 +102,9 @@ export interface SegmentScan {
   readonly records: readonly WalRecord[];
   /** End of the last valid record. */
   readonly end: number;
-  /** By the records, the segment was durable up to this offset. */
+  /** The records prove that the segment was durable up to this offset. */
   readonly proven: number;
-  /** Why the bytes at `end` are no valid record; undefined at the end of the file. */
+  /** Why the bytes at `end` are not a valid record; undefined at the end of the file. */
   readonly bad: string | undefined;
 }
 
@@ -128,29 +128,29 @@ export function scanSegment(
   return { records, end, proven, bad: undefined };
 }
 
-/** What is wrong with a log, and where. */
+/** A problem in a log, with its position. */
 export interface LogFault {
   readonly segment: number;
   readonly offset: number;
   readonly why: string;
-  /** Nothing is damaged: a later program wrote it. */
+  /** Nothing is damaged: a newer version of this program wrote it. */
   readonly isLater: boolean;
 }
 
-/** Where the zeros begin that end a segment, at `start` or later. */
+/** The offset at which the trailing zeros of a segment begin; at least `start`. */
 export function endOfContent(bytes: Uint8Array, start: number): number {
   let end = bytes.length;
   while (end > start && bytes[end - 1] === 0) end -= 1;
   return end;
 }
 
-/** A segment as a part of its log. */
+/** The result of {@link readSegment}. */
 export interface SegmentReading {
   readonly records: readonly WalRecord[];
   /** End of the last valid record; 0 without a valid header. */
   readonly end: number;
   readonly proven: number;
-  /** Size without the unused rest, as the header of the next segment has to name it. */
+  /** Size without the trailing zeros. The header of the next segment must record this size. */
   readonly bytes: number;
   /** Whether the bytes from `end` to `bytes` are a torn tail: they never became durable. */
   readonly isTorn: boolean;
@@ -158,7 +158,7 @@ export interface SegmentReading {
 }
 
 /**
- * Reads a segment and tells a torn tail, which only the last one may have, from damage.
+ * Reads a segment, and distinguishes a torn tail from damage. Only the last segment may have a torn tail.
  *
  * @param place.previous the segment before it, if there is one
  */

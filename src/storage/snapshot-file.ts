@@ -6,8 +6,8 @@
  *   …                                                      `stateLines` lines of state, then versions (version-lines.ts)
  *   {"end":true,"lines":56,"crc32":"0123abcd"}             number of lines between, CRC-32 of all bytes before this line
  *
- * Readers preserve unknown header fields. Later formats keep the shape of the first and the last line, so that an earlier program can
- * report why it does not read them.
+ * Readers preserve unknown header fields. Later formats keep the shape of the first and the last line, so that an older version
+ * of this program can report why it cannot read them.
  */
 import { laterFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
@@ -111,7 +111,7 @@ export class SnapshotFile {
   /**
    * @param file owned by this object from now on
    * @param options.action begins every error message
-   * @param options.expected position by the file's name, or by the peer that sent it
+   * @param options.expected the position according to the file's name, or to the peer that sent it
    */
   constructor(file: File, options: { readonly action: string; readonly expected: Partial<SnapshotMeta> }) {
     this.#file = file;
@@ -214,7 +214,7 @@ export class SnapshotFile {
 
   #verifySlice(): SnapshotVerdict {
     this.#end ??= this.#readEnd();
-    if (this.#end === undefined) return damaged('it does not end with a whole line that ends a snapshot');
+    if (this.#end === undefined) return damaged('its end line is missing or incomplete');
     const done = this.#sums.length - 1;
     const start = done * SNAPSHOT_SLICE_BYTES;
     if (start >= this.totalBytes) return this.#judge(this.#end);
@@ -259,8 +259,8 @@ export class SnapshotFile {
     if (format !== SNAPSHOT_FORMAT || !isNatural(stateLines) || stateLines > lineCount)
       return damaged('its first line does not say how many lines are state');
     const { index, term } = this.#header;
-    if (index !== (this.#expected.index ?? index)) return damaged(`it says it is snapshot ${index}`);
-    if (term !== (this.#expected.term ?? term)) return damaged(`it says it is of term ${term}`);
+    if (index !== (this.#expected.index ?? index)) return damaged(`its header names snapshot ${index}`);
+    if (term !== (this.#expected.term ?? term)) return damaged(`its header names term ${term}`);
     return { kind: 'whole' };
   }
 

@@ -47,8 +47,8 @@ export class SnapshotStore {
   }
 
   /**
-   * Writes a snapshot, in steps for {@link CheckpointSteps}, and then removes the one before. One at a time. A failure leaves
-   * that as it was.
+   * Writes a snapshot, in steps for {@link CheckpointSteps}, and then removes the one before. One at a time. After a failure the
+   * previous snapshot is unchanged.
    *
    * @param state lines of well-formed text, without line breaks
    * @param versions lines of the versions at `meta.index`; each list is written in one step

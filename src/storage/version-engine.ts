@@ -37,13 +37,13 @@ export function compareVersions(a: Version, b: Version): number {
   return b.revision - a.revision;
 }
 
-/** Size of a level of the tree, for people. */
+/** Size of a level of the tree, for display. */
 export interface LevelStats {
   readonly tables: number;
   readonly bytes: number;
 }
 
-/** Statistics of an engine, for people. */
+/** Statistics of an engine, for display. */
 export type EngineStats =
   | { readonly kind: 'memory'; readonly versions: number; readonly bytes: number }
   | {
@@ -92,8 +92,8 @@ export interface VersionEngine {
    */
   changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version>;
   /**
-   * Compacts history: of each key the newest version at or below `revision` stays, unless it is a tombstone, and all later
-   * ones. The others are removed little by little, in {@link work}. A lower revision than before has no effect.
+   * Compacts history. Each key keeps all versions above `revision`, and its newest version at or below `revision` unless that is
+   * a tombstone. The others are removed gradually, in {@link work}. A lower revision than before has no effect.
    */
   compact(revision: number): void;
   /**
@@ -103,8 +103,8 @@ export interface VersionEngine {
    */
   history(horizon: number): Generator<undefined, History>;
   /**
-   * The lowest revision whose compaction leaves at most so many bytes of history. Only engines that keep the history in memory have this
-   * method.
+   * The lowest revision whose compaction leaves at most `historyBytesMax` of history. Only engines that keep the history in
+   * memory have this method.
    */
   revisionFor?(historyBytesMax: number): number;
   /**

@@ -1,7 +1,8 @@
 /**
- * Salvages a write-ahead log that recovery refuses as damaged: the intact records before the damage, and those after it, which
- * prove the damage and show how far the log went. A node whose peers have the lost entries can continue with the former if it
- * knows the latter; no other may (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
+ * Salvages a write-ahead log that recovery rejects as damaged. It finds the intact records before the damage, and those after it,
+ * which prove the damage and show how far the log went. A node may continue with the records before the damage only if it knows
+ * how far its log went, and its peers have the lost entries (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
+ * Storage", FAST 2018).
  */
 import { StorageError } from '../lib/errors.ts';
 import { parentOf, readFile, replaceFile } from './files.ts';
@@ -56,8 +57,8 @@ export function findDamage(fs: FileSystem, directory: string): WalDamage | undef
 }
 
 /**
- * Truncates the log at `place`, durably, and moves the segments after it to the directory `aside`, which it creates. The
- * segment of the damage is copied there if there is space. After a crash in the middle of it, the same call completes it.
+ * Truncates the log at `place`, durably, and moves the segments after it to the directory `aside`, which it creates. The damaged
+ * segment is copied there if there is space. If a crash interrupts this call, repeating the call completes it.
  */
 export function setDamageAside(
   fs: FileSystem,

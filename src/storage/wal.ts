@@ -5,8 +5,8 @@
  *   wal/000001.wal   header | record | record | …
  *   wal/000002.wal   header | record | … | zeros    ← appended to
  *
- * The file grows ahead of its records. While its size and its place on the disk stay the same, a sync writes the records and
- * nothing else; otherwise it waits for the journal of the file system, too, which takes two to four times as long.
+ * The file is extended in advance of its records. While its size and its allocated blocks stay the same, a sync writes only the
+ * records. Otherwise the sync also waits for the file system's journal, and takes two to four times as long.
  */
 import { assert, defined } from '../lib/assert.ts';
 import { equalBytes } from '../lib/bytes.ts';
@@ -19,7 +19,7 @@ import type { SegmentFile, WalCut } from './recovery.ts';
 import { SEGMENT_HEADER_BYTES, encodeSegmentHeader, segmentName } from './segment.ts';
 import type { WalRecord } from './segment.ts';
 
-/** A segment of this size should be followed by another. */
+/** At this size the caller should roll to a new segment. */
 export const SEGMENT_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** Most that a segment grows ahead. */
@@ -32,7 +32,7 @@ export interface WalOptions {
   readonly fs: FileSystem;
   /** Must exist. */
   readonly directory: string;
-  /** Default {@link SEGMENT_BYTES_MAX}. A segment may exceed it by what is appended before the caller rolls. */
+  /** Default {@link SEGMENT_BYTES_MAX}. A segment keeps growing beyond it until the caller rolls. */
   readonly segmentBytesMax?: number | undefined;
 }
 
@@ -80,7 +80,7 @@ export class Wal {
    * Opens the log in a directory, and creates segment 1 in an empty one. On return all records are durable.
    *
    * Throws {@link CorruptionError}, naming file and offset, when durable records are damaged or missing. It cannot notice missing
-   * segments at either end: the owner of the snapshots checks the beginning, and nobody can check the end.
+   * segments at either end: the caller checks the beginning against its snapshot, and the end cannot be checked.
    */
   static open(options: WalOptions): WalOpening {
     const { fs, directory } = options;
@@ -126,7 +126,7 @@ export class Wal {
     return this.#failure !== undefined;
   }
 
-  /** Size of all segments, without the unused rest of the last. */
+  /** Size of all segments, without the trailing zeros of the last one. */
   get bytes(): number {
     let total = this.#size;
     for (const segment of this.#finished) total += segment.bytes;
@@ -139,8 +139,8 @@ export class Wal {
   }
 
   /**
-   * Whether the current segment is found under its name, with all that was appended. A copy lacks the last record, though it may be as
-   * large: files grow ahead. Throws {@link StorageError}, not for good.
+   * Whether the file at the current segment's path still has the last appended record. This detects an older copy, which may have
+   * the same size because files are extended in advance. A {@link StorageError} from here does not mark the log as failed.
    */
   get isInPlace(): boolean {
     const last = (file: File): Uint8Array => file.read(this.#lastRecord, RECORD_HEADER_BYTES);
@@ -187,8 +187,8 @@ export class Wal {
   }
 
   /**
-   * Finishes the current segment and begins the next. On return all records are durable. The caller must first append there the
-   * state that it needs after {@link removeBefore}.
+   * Finishes the current segment and begins the next. On return all records are durable. The caller must begin the new segment
+   * with the state that it still needs after {@link removeBefore}.
    */
   roll(): void {
     this.#run('roll', () => {
@@ -214,7 +214,7 @@ export class Wal {
   /**
    * Deletes the segments before `segment`. Their contents must be durable elsewhere.
    *
-   * @param countMax deletes at most so many, the oldest first: each takes the disk a while
+   * @param countMax the most segments to delete, oldest first: each deletion is slow
    */
   removeBefore(segment: number, countMax: number = Infinity): void {
     assert(segment <= this.segment, 'The current segment cannot be removed');

@@ -181,7 +181,7 @@ describe('flipBit()', () => {
       }
       wal.close();
       expect(flipBit(fs, 'data', new Random(seed))).toMatch(/^flipped bit \d at offset \d+ of "data\/wal/);
-      expect(() => Wal.open(options), `seed ${seed}`).toThrow(/damaged|format|says it is/);
+      expect(() => Wal.open(options), `seed ${seed}`).toThrow(/damaged|format|its header names/);
     }
   });
 

@@ -124,5 +124,5 @@ test('BoltReader never reads more than there is, whatever a file says', () => {
   }
   expect(refusals).toBeGreaterThan(15);
   expect(() => readerOf(file.subarray(0, file.length - 1))).toThrow('the rest is missing');
-  expect(() => readerOf(Buffer.alloc(100_000, 'x'))).toThrow('it is not a database of etcd');
+  expect(() => readerOf(Buffer.alloc(100_000, 'x'))).toThrow('it is not an etcd database');
 });

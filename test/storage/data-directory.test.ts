@@ -57,12 +57,12 @@ describe('DataDirectory', () => {
     const again = open(fs);
     expect(again).toMatchObject({ witness: true, fresh: false });
     expect(() => open(fs, { witness: false })).toThrow(
-      `"${PATH}/node.json" belongs to a witness, not to one that keeps data; choose an empty one`,
+      `"${PATH}/node.json" belongs to a witness, not to a node that keeps data; choose an empty directory`,
     );
     const other = new CrashFileSystem();
     open(other);
     expect(() => open(other, { witness: true })).toThrow(
-      `"${PATH}/node.json" belongs to a node that keeps data, not to a witness; choose an empty one`,
+      `"${PATH}/node.json" belongs to a node that keeps data, not to a witness; choose an empty directory`,
     );
     expect(open(other).witness).toBe(false);
   });
@@ -122,7 +122,7 @@ describe('DataDirectory', () => {
       ),
     );
     expect(() => open(fs, { cluster: 'prod' })).toThrow(
-      /belongs to cluster "demo", not "prod"; start it with the addresses/,
+      /belongs to cluster "demo", not "prod"; start the node with the same addresses/,
     );
     expect(fs.list(PATH)).toEqual(before);
   });

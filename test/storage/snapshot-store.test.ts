@@ -218,7 +218,7 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['x']);
     fs.poke(pathOf(6), fs.peek(pathOf(5)));
-    expect(() => newest(store)).toThrow(/snapshot-0+6.jsonl": it says it is snapshot 5$/);
+    expect(() => newest(store)).toThrow(/snapshot-0+6.jsonl": its header names snapshot 5$/);
     fs.remove(pathOf(6));
     fs.poke(`${DIRECTORY}/notes.txt`, utf8('x'));
     expect(() => newest(store)).toThrow(/"notes.txt" does not belong there/);

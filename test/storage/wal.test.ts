@@ -319,7 +319,7 @@ describe('Wal.open() and damage', () => {
   test('a segment under the name of another is corruption', () => {
     const fs = threeSegments();
     fs.poke('wal/000004.wal', fs.peek('wal/000003.wal'));
-    expect(() => openWal(fs)).toThrow(/"wal\/000004.wal": damaged at offset 0: it says it is segment 3/);
+    expect(() => openWal(fs)).toThrow(/"wal\/000004.wal": damaged at offset 0: its header names segment 3/);
   });
 
   test('a record in the place of one of another segment is not a record', () => {

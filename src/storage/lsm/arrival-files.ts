@@ -22,7 +22,7 @@ export interface Arrival {
   readonly identity: SnapshotIdentity;
   readonly header: StreamHeader;
   readonly headerBytes: number;
-  /** Numbers of its files: from the first, below the next. */
+  /** Its files have the numbers from `firstNumber` up to, but not including, `nextNumber`. */
   readonly firstNumber: number;
   readonly nextNumber: number;
 }
@@ -40,7 +40,7 @@ export function arrivalPaths(directory: string, { header, firstNumber }: Arrival
   return [statePath(directory, firstNumber), ...tables];
 }
 
-/** The arrivals in a directory that can be continued. Others were installed, or are old or damaged. */
+/** The incoming checkpoints in a directory whose transfer can be resumed. Skips installed, outdated and damaged ones. */
 export function findArrivals(fs: FileSystem, directory: string, state: TreeState): readonly Arrival[] {
   const live = new Set<number>();
   for (const { meta } of allTables(state.levels)) live.add(meta.number);

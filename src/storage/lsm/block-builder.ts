@@ -67,7 +67,7 @@ export class BlockBuilder {
     this.#length += value.length;
   }
 
-  /** Adds an entry of an index block: the last key and revision of a data block, and its place. */
+  /** Adds an entry of an index block: the last key and revision of a data block, and its offset and size. */
   addHandle(key: string, revision: number, offset: number, bytes: number): void {
     this.#begin(key, varintBytes(revision) + varintBytes(offset) + varintBytes(bytes));
     this.#varint(revision);

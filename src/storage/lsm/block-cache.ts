@@ -27,12 +27,12 @@ interface CachedBlock {
   isUsed: boolean;
 }
 
-/** The budget and the clock. */
+/** Keeps the cache within its limit, and chooses the blocks to evict. */
 export class BlockCache {
   bytes: number = 0;
-  /** Reads since the start that found their block here. */
+  /** Cache hits since the start. */
   hits: number = 0;
-  /** Reads since the start that did not. */
+  /** Cache misses since the start. */
   misses: number = 0;
   readonly #bytesMax: number;
   readonly #clock: CachedBlock[] = [];

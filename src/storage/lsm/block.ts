@@ -7,10 +7,10 @@ import { CorruptionError } from '../../lib/errors.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 
-/** After the content of each block: its kind, one byte, and its checksum, four. */
+/** The trailer after the content of each block: its kind (one byte) and its checksum (four bytes). */
 export const TRAILER_BYTES = 5;
 
-/** Entries of a data block from one whole key to the next. */
+/** Number of entries from one restart point of a data block to the next. A restart point stores its whole key. */
 export const RESTART_INTERVAL = 16;
 
 /** The kinds of blocks, by the number in the trailer. */
@@ -47,7 +47,7 @@ export function openBlock(bytes: Uint8Array, kind: BlockKind, path: string, offs
   return bytes.subarray(0, length - TRAILER_BYTES);
 }
 
-/** The place of a data block. */
+/** The offset and size of a data block. */
 export interface BlockHandle {
   readonly offset: number;
   readonly bytes: number;
@@ -56,7 +56,7 @@ export interface BlockHandle {
 /* The complete keys of a block, which become slices of one string: creating a string from bytes costs several times as much as a slice. */
 let scratch = Buffer.alloc(4096);
 
-/** A data or index block. To be used before the next one is read: the cache may reuse its memory for that. */
+/** A data or index block. Valid only until the next block is read: the cache may reuse its memory. */
 export class Block {
   readonly #bytes: Uint8Array;
   readonly #path: string;

@@ -44,7 +44,7 @@ export class BloomBuilder {
   #hashes = new Uint32Array(1024);
   #length = 0;
 
-  /** @param bitsPerKey 10 for one false positive in a hundred; 0 for an empty filter */
+  /** @param bitsPerKey 10 for about 1% false positives; 0 for an empty filter */
   constructor(bitsPerKey: number) {
     assert(Number.isInteger(bitsPerKey) && bitsPerKey >= 0, 'Bits per key must be a natural number');
     this.#bitsPerKey = bitsPerKey;

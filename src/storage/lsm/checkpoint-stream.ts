@@ -9,7 +9,7 @@
  *   20      n     JSON: position, size and checksum of the state file, tables with their levels
  *   20+n          the state file, then the tables in the order of the header
  *
- * The checksum of the whole follows from the header alone. The receiver gives the files its own numbers.
+ * The checksum of the whole stream can be computed from the header alone. The receiver gives the files its own numbers.
  */
 import { laterFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
@@ -46,7 +46,7 @@ export interface StreamHeader {
   readonly index: number;
   readonly term: number;
   readonly state: StreamFile;
-  /** With the numbers of the sender, which are unique. */
+  /** With the sender's file numbers, which are unique. */
   readonly tables: readonly PlacedTable[];
 }
 
@@ -60,7 +60,7 @@ const HEADER: Shape<StreamHeader> = objectOf({
 /** Why a header is refused. */
 export type HeaderRefusal = Extract<SnapshotVerdict, { readonly kind: 'damaged' | 'newer' }>;
 
-/** The header for the checkpoint of a tree, also encoded. */
+/** The header for the checkpoint of a tree, and its encoded bytes. */
 export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; readonly bytes: Uint8Array } {
   const { checkpoint, levels } = tree;
   assert(checkpoint !== undefined, 'Only a checkpoint is sent');
@@ -91,7 +91,7 @@ export function streamChecksum(headerBytes: Uint8Array, files: readonly StreamFi
   return sum;
 }
 
-/** Length of the JSON by the fixed part; 0 for an impossible one. */
+/** The length of the JSON, read from the fixed part of the header; 0 if it is out of range. */
 export function headerJsonBytes(prefix: Uint8Array, totalBytes: number): number {
   assert(prefix.length === PREFIX_BYTES, 'The fixed part has arrived');
   const bytes = new DataView(prefix.buffer, prefix.byteOffset, PREFIX_BYTES).getUint32(12, true);
@@ -106,7 +106,7 @@ export function decodeHeader(
   // The checksum first: the fields of a damaged header may say anything.
   const prefix = bytes.subarray(0, PREFIX_BYTES);
   if (!equalBytes(prefix.subarray(0, MAGIC.length), MAGIC))
-    return damaged('it does not begin like a checkpoint');
+    return damaged('it does not begin with the magic bytes of a checkpoint');
   const json = bytes.subarray(PREFIX_BYTES);
   const view = new DataView(bytes.buffer, bytes.byteOffset, PREFIX_BYTES);
   const expected = view.getUint32(16, true);
@@ -123,9 +123,9 @@ export function decodeHeader(
   if (header === undefined) return damaged('its header has invalid fields');
   const { index, term } = header;
   if (index !== identity.index || term !== identity.term)
-    return damaged(`it says it is checkpoint ${index} of term ${term}`);
+    return damaged(`its header names another checkpoint: index ${index}, term ${term}`);
   const levels = levelsOf(header);
-  if (typeof levels === 'string') return damaged(`its tables do not fit together: ${levels}`);
+  if (typeof levels === 'string') return damaged(`its list of tables is invalid: ${levels}`);
   const files = filesOf(header);
   let totalBytes = bytes.length;
   for (const file of files) totalBytes += file.bytes;

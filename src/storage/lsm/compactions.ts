@@ -62,17 +62,17 @@ export class Compactions {
     this.#compactor = compactor;
   }
 
-  /** Describes the running compaction, for people; undefined without one. */
+  /** A human-readable status: the running compaction, or the shortage that delays the next; otherwise undefined. */
   get text(): string | undefined {
     if (this.#running !== undefined) return describe(this.#running.pick);
     return this.#wait > 0 ? `waiting for ${SHORTAGE_NAMES[this.#shortage]}` : undefined;
   }
 
   /**
-   * Does a bounded slice.
+   * Does a bounded slice of work.
    *
-   * @returns whether there is more to do here and now
-   * @throws CorruptionError that names the damaged table; StorageError when the disk refuses for good
+   * @returns whether this thread has more to do right now
+   * @throws CorruptionError that names the damaged table; StorageError for a permanent disk failure
    */
   work(): boolean {
     const running = this.#running;

@@ -6,7 +6,7 @@ export function manifestName(number: number): string {
   return `MANIFEST-${padded(number)}`;
 }
 
-/** The path of a state file, with the part of a checkpoint that is not versions. `tablePath` has that of a table. */
+/** The path of a state file, which holds a checkpoint without its versions. For tables see `tablePath`. */
 export function statePath(directory: string, number: number): string {
   return `${directory}/${padded(number)}.state`;
 }

@@ -13,7 +13,7 @@ import { tablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
 import type { Tree } from './tree.ts';
 
-/** What is flushed. */
+/** The input of a flush. */
 export interface FlushOptions {
   readonly tree: Tree;
   /** Read-only, newest first. */

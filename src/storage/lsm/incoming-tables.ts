@@ -102,7 +102,7 @@ export class IncomingTables implements IncomingCheckpoint {
     return defined(this.#checkpoint, 'a verified checkpoint').meta;
   }
 
-  /** The parts to install. The files belong to the tree from now on, which may call this again. */
+  /** The parts to install. From now on the tree owns the files. May be called again, to retry an installation. */
   take(): TakenTables {
     const isReady = this.#isTaken || !this.#isDone;
     assert(isReady && this.#verdict.kind === 'whole', 'Only a whole checkpoint is installed');

@@ -1,7 +1,7 @@
 /**
- * The tables of each level: immutable data, so that readers keep the state with which they began. Level 0 has the flushed
- * tables, newest first, which overlap. In every other level each key is in at most one table. Of each key, lower-numbered
- * levels have the newer versions.
+ * The tables of each level: immutable data, so that a reader keeps the levels that it started with. Level 0 has the flushed
+ * tables, newest first, which overlap. In every other level each key is in at most one table. A key's newer versions are in the
+ * lower-numbered levels.
  */
 import { assert, at } from '../../lib/assert.ts';
 import type { KeyRange } from '../../lib/key-range.ts';

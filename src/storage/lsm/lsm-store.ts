@@ -4,7 +4,7 @@
  *
  *   lsm/CURRENT, lsm/MANIFEST-000007     the files in use (manifest.ts)
  *   lsm/000123.sst                       tables (table-writer.ts)
- *   lsm/000124.state                     the part of a checkpoint that is not versions (state-file.ts)
+ *   lsm/000124.state                     a checkpoint without its versions (state-file.ts)
  *   lsm/incoming-…                       a checkpoint that is being received (arrival-files.ts)
  */
 import { assert } from '../../lib/assert.ts';
@@ -31,7 +31,7 @@ export interface LsmStoreOptions {
   readonly options?: LsmOptions;
   /** Runs compactions on another thread; without one `work()` runs them in slices. */
   readonly compactor?: Compactor;
-  /** Size of the edits at which a new manifest begins. */
+  /** A new manifest is started when the edits reach this size. */
   readonly manifestEditBytesMax?: number;
 }
 

@@ -6,8 +6,8 @@
  *   MANIFEST-000007   records (../record.ts) whose segment is the number of the manifest: the whole state as one edit,
  *                     then edits, each followed by a mark once it is durable
  *
- * An invalid record without a mark after it is a torn tail, and is cut. Records before a mark were durable: an invalid one is
- * damage. After a crash that left any doubt, the state is written to a new manifest.
+ * An invalid record without a mark after it is a torn tail, and is dropped. Records before a mark were durable, so an invalid one
+ * means corruption. If a crash left a torn tail or an edit without its mark, the state is written to a new manifest.
  */
 import { assert, at } from '../../lib/assert.ts';
 import { textOf, utf8 } from '../../lib/bytes.ts';
@@ -52,11 +52,11 @@ export interface Found {
   readonly state: TreeState;
   /** Size of the valid records. */
   readonly end: number;
-  /** The part of it that is known durable. */
+  /** The file is known to be durable up to this offset. */
   readonly durable: number;
   /** Size of the first record. */
   readonly baseBytes: number;
-  /** Whether there is no torn tail, and no doubt about the last edit. */
+  /** Whether there is no torn tail, and the last edit is known to be durable. */
   readonly isClean: boolean;
 }
 
@@ -191,7 +191,7 @@ export class Manifest {
 }
 
 /**
- * The current manifest; undefined in a new directory, from which it removes the leftover of an interrupted first start.
+ * Reads the current manifest. In a new directory it returns undefined, and removes the leftover of an interrupted first start.
  *
  * @throws CorruptionError when it is damaged, StorageError when it is of a later format
  */

@@ -1,5 +1,5 @@
 /**
- * Merges and filters sorted runs of versions, lazily. Ending a result ends its sources.
+ * Merges and filters sorted runs of versions, lazily. Closing a returned iterator closes its sources.
  */
 import { at } from '../../lib/assert.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';
@@ -50,8 +50,8 @@ export function visibleAt(run: Run, revision: number): Run {
 }
 
 /**
- * The versions that a compaction keeps: all above `horizon`, and of each key the newest at or below it. With `isDeepest` no
- * older versions are left in the tree, so that a tombstone there is dropped too.
+ * The versions that a compaction keeps: all above `horizon`, and of each key the newest at or below it. `isDeepest` means that
+ * the tree has no older versions: then a tombstone at or below `horizon` is dropped too.
  */
 export function withinHorizon(run: Run, horizon: number, isDeepest: boolean): Run {
   return newestOfKeys(run, horizon, { areLaterKept: true, areTombstonesKept: !isDeepest });

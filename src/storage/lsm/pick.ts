@@ -22,7 +22,7 @@ const MERGED_TABLES_MAX = 16;
 /** With this fraction of its maximum number of tables, level 0 has priority. */
 const URGENT_RATIO = 3 / 4;
 
-/** The input of the choice. */
+/** The input of {@link pickCompaction}. */
 export interface PickInput {
   readonly levels: Levels;
   readonly options: LsmOptions;
@@ -45,7 +45,7 @@ export interface Pick {
   readonly isMove: boolean;
 }
 
-/** Number of tables with which level 0 has priority, and writes begin to be slowed down. */
+/** The number of tables in level 0 at which it gets priority, and writes begin to be throttled. */
 export function urgentTables(level0TablesMax: number): number {
   return Math.ceil(level0TablesMax * URGENT_RATIO);
 }

@@ -43,7 +43,7 @@ export class Retention {
     for (const file of files) this.#retired.push({ ...file, until: this.epoch });
   }
 
-  /** Deletes the files that no reader uses, even if older readers exist. */
+  /** Deletes the files that no reader uses. A reader that began before a file was added does not keep it. */
   sweep(): void {
     if (this.#retired.length === 0) return;
     const held = [...this.#held.keys()];

@@ -1,7 +1,7 @@
 /**
  * The history of a tree, which may be larger than memory: sorted runs go to tables of their own, and are merged when they are read
- * (external merge sort). There each key begins with its position in the history, so that keys are in the order of revisions. No manifest names
- * these tables, so the next start removes them after a crash.
+ * (external merge sort). In those tables each key is prefixed with its revision and `sub`, so that key order is revision order.
+ * No manifest names these tables, so the next start removes them after a crash.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
@@ -27,7 +27,12 @@ const FREE_RATIO_MIN = 1 / 8;
 /** Characters of a place: the revision, eight bytes, and the place among the changes of that revision, four. */
 const PLACE_LENGTH = 12;
 
-/** @param run all versions of the tree; ended here @param upTo later revisions are left out */
+/**
+ * Sorts a history by revision.
+ *
+ * @param run all versions of the tree; this function closes it
+ * @param upTo the last revision to include
+ */
 export function* spooledHistory(
   tree: Tree,
   run: Run,

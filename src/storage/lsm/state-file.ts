@@ -1,5 +1,5 @@
 /**
- * The file for the part of a checkpoint that is not versions: a snapshot file (../snapshot-file.ts) without versions.
+ * State files: a checkpoint without its versions, in the format of a snapshot file (../snapshot-file.ts).
  */
 import { crc32 } from '../checksum.ts';
 import { CorruptionError } from '../../lib/errors.ts';
@@ -14,7 +14,7 @@ import type { StateFile } from './tree-state.ts';
  * Writes a state file, about 64 KiB a step. It is an orphan until a manifest names it.
  *
  * @param number must be free
- * @returns its description for the manifest. Then the file is durable, but not its name
+ * @returns its description for the manifest. The file is synced; the caller must still sync the directory
  */
 export function* writeStateFile(
   fs: FileSystem,
@@ -51,7 +51,9 @@ export function readStateFile(fs: FileSystem, directory: string, expected: State
     });
     while (!snapshot.check());
     if (snapshot.totalBytes !== expected.bytes || snapshot.crc32 !== expected.crc32)
-      throw new CorruptionError(`Cannot open checkpoint "${path}": it is another one`);
+      throw new CorruptionError(
+        `Cannot open checkpoint "${path}": its size or checksum is not the expected one`,
+      );
     return { meta: snapshot.meta, state: [...snapshot.lines()] };
   });
 }

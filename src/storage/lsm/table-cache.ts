@@ -15,11 +15,11 @@ export interface TableCacheOptions {
   readonly blocks: BlockCache;
   /** Limit for open files, at least 1. */
   readonly openTablesMax: number;
-  /** Opens any existing file. */
+  /** Opens some existing file, only to reserve a file descriptor. */
   readonly openReserve: () => File;
 }
 
-/** One a tree; its owner closes it. */
+/** Each tree has one cache, and closes it. */
 export class TableCache {
   readonly #options: TableCacheOptions;
   readonly #tables = new Map<number, Table>();

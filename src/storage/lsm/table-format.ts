@@ -8,10 +8,10 @@ import { type Version, compareVersions, isTombstone } from '../version-engine.ts
 
 /** The description of a table in the manifest: enough to choose tables without opening them. */
 export interface TableMeta {
-  /** Names the file: `000123.sst`. Never used twice in the life of a tree. */
+  /** Names the file: `000123.sst`. A tree never reuses a number. */
   readonly number: number;
   readonly bytes: number;
-  /** CRC-32 of the whole file, which a peer that receives it compares. */
+  /** CRC-32 of the whole file, which a receiving peer verifies. */
   readonly crc32: number;
   /** First and last key. */
   readonly first: string;
@@ -96,13 +96,13 @@ export type Run = IterableIterator<Version>;
 
 /** The sizes of a tree. */
 export interface LsmOptions {
-  /** A memtable of this size is flushed, by its estimated memory use. */
+  /** A memtable is flushed when its estimated memory use reaches this size. */
   readonly memtableBytesMax: number;
   readonly tableBytesMax: number;
   readonly blockBytes: number;
   readonly bloomBitsPerKey: number;
   readonly cacheBytesMax: number;
-  /** Number of tables in level 0 from which on a compaction is due, and from which on writes are refused. */
+  /** With `level0Tables` tables in level 0 a compaction is due; with `level0TablesMax` writes are refused. */
   readonly level0Tables: number;
   readonly level0TablesMax: number;
   /** Size of level 1; each deeper level may have `levelFactor` times as much. */
@@ -136,14 +136,14 @@ export interface CompactionJob {
   readonly toLevel: number;
   /** Newest first where they overlap. */
   readonly inputs: readonly TableMeta[];
-  /** Reserved numbers for its output, more than it can need. */
+  /** The range of file numbers reserved for the output: more than the job can need. */
   readonly firstNumber: number;
   readonly lastNumber: number;
   /** History before this revision may be dropped (see `VersionEngine.compact`). */
   readonly horizon: number;
   /** No deeper level has any of these keys, so that tombstones at or below the horizon may be dropped. */
   readonly isDeepest: boolean;
-  /** The job fails as on a full disk when less is free: the rest is reserved for others. */
+  /** The job fails as on a full disk when free space drops below this, to leave room for other writes. */
   readonly freeBytesMin: number;
   readonly options: LsmOptions;
 }

@@ -1,6 +1,6 @@
 /**
  * The index of a table in memory, which finds the data block for a key. A few bytes of each block's last key are in an array of
- * numbers, so that the search compares whole keys only where these are equal.
+ * numbers, so that the search compares whole keys only when those numbers are equal.
  */
 import type { Block, BlockHandle } from './block.ts';
 

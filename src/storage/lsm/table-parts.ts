@@ -23,7 +23,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
   const bytes = file.read(footerAt, FOOTER_BYTES);
   if (bytes.length !== FOOTER_BYTES) throw damaged(path, footerAt, 'its footer is cut off');
   if (!equalBytes(bytes.subarray(40), TABLE_MAGIC))
-    throw damaged(path, footerAt + 40, 'it does not end like a table');
+    throw damaged(path, footerAt + 40, 'it does not end with the magic bytes of a table');
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const expected = view.getUint32(36, true);
   const actual = blockChecksum(bytes, 0, 36, footerAt);

@@ -3,7 +3,7 @@
  *
  *   file        data block 0 … data block n-1, filter block, index block, properties block, footer: without gaps
  *   block       content, kind (1 byte: 1 data, 2 filter, 3 index, 4 properties), CRC-32 (4) of content and kind
- *               begun from the offset of the block in the file (mod 2^32) instead of 0, so that its place is checked too
+ *               seeded with the block's offset in the file (mod 2^32) instead of 0, so that its position is checked too
  *   varint      seven bits a byte, the lowest first; the top bit says that more follow
  *
  * Data and index blocks hold entries, then restart points:
@@ -12,18 +12,18 @@
  *   entry       shared varint, unshared varint, tail length varint, the last `unshared` bytes of the key, tail
  *
  * The key begins with the first `shared` bytes of the key of the entry before. At a restart point, each 16th entry of a data
- * block and each of an index block, `shared` is 0. Keys are bytes, one a latin-1 character. Entries are in the order of keys,
- * and of one key the highest revision comes first.
+ * block and each of an index block, `shared` is 0. Each byte of a key is one latin-1 character. Entries are sorted by key, then
+ * by descending revision.
  *
  *   data tail   revision varint, flags (1), [created varint, count of puts varint], [sub varint], [lease, 8], value
- *               flags 1: a tombstone, 2: the first put of a life (created = revision, count = 1): neither has the two fields
+ *               flags 1: a tombstone, 2: the put that created the key (created = revision, count = 1): both omit those fields
  *               flags 4: there is a sub, else it is 0; 8: there is a lease, else it is 0
  *   index tail  revision varint, offset varint, length varint: of the data block whose last key and revision these are
  *   filter      see bloom.ts
  *   properties  varints: data blocks, versions, obsolete versions, lowest revision, highest revision; then first and last key,
- *               each as length varint and bytes: what a manifest knows, to be compared with it
+ *               each as length varint and bytes: the same as in the manifest, and checked against it
  *   footer      offset of the filter block (8), of the index block (8), of the properties block (8), length of the file (8),
- *               format version (4), CRC-32 (4) of all before it begun from the offset of the footer, "OXIDESST" (8)
+ *               format version (4), CRC-32 (4) of the footer so far, seeded with the footer's offset, "OXIDESST" (8)
  *
  * A file is an orphan until a manifest names it. The caller syncs the directory.
  */
@@ -61,10 +61,11 @@ const VERSIONS_A_SLICE = 512;
 const BYTES_A_SLICE = 256 * 1024;
 
 /**
- * Writes a run to tables, in slices. Each table may exceed its size a little. After a failure or an early end it removes the files.
+ * Writes a run to tables, in slices. A table may slightly exceed `tableBytesMax`. If it fails or is aborted, the generator
+ * removes its files.
  *
- * @param into with the first and last reserved number
- * @returns the tables. Then the files are durable, but not their names
+ * @param into the settings, and the range of reserved file numbers
+ * @returns the tables. The files are synced; the caller must still sync the directory
  */
 export function* writeTables(
   fs: FileSystem,
@@ -73,7 +74,7 @@ export function* writeTables(
     readonly firstNumber: number;
     readonly lastNumber: number;
     readonly tableBytesMax: number;
-    /** Fails as on a full disk when less is free: the rest is reserved for others. */
+    /** Fails as on a full disk when free space drops below this, to leave room for other writes. */
     readonly freeBytesMin?: number;
   },
 ): Generator<undefined, readonly TableMeta[]> {
@@ -106,7 +107,7 @@ export function* writeTables(
       count += 1;
       if (count < VERSIONS_A_SLICE && writer.bytes - sliceStart < BYTES_A_SLICE) continue;
       if (freeBytesMin > 0 && freeBytesOf(fs, directory) < freeBytesMin) {
-        const why = `Cannot write to "${directory}": the rest of the disk is reserved for others`;
+        const why = `Cannot write to "${directory}": the remaining disk space is reserved for other writes`;
         throw new StorageError(why, { cause: { code: 'ENOSPC' } });
       }
       yield undefined;

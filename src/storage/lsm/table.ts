@@ -69,7 +69,7 @@ export class Table {
     this.#slots = new CacheSlots(options.cache);
   }
 
-  /** The newest version of `key` at or below `revision`; undefined without any, mostly by the Bloom filter. */
+  /** The newest version of `key` at or below `revision`; undefined if there is none. The Bloom filter answers most misses. */
   get(key: string, revision: number): Version | undefined {
     const { meta } = this;
     if (revision < meta.revisionMin || key < meta.first || key > meta.last) return undefined;
@@ -159,7 +159,8 @@ export class Table {
       checksum = crc32(raw, 0, raw.length, checksum);
       for (const version of block.versions()) {
         if (!tally.add(version)) throw damaged(this.#path, offset, 'its versions are out of order');
-        if (!mayContain(filter, version.key)) throw damaged(this.#path, offset, 'its filter misses a key');
+        if (!mayContain(filter, version.key))
+          throw damaged(this.#path, offset, 'one of its keys is not in its Bloom filter');
       }
       if (offset < stepEnd) continue;
       stepEnd = offset + STEP_BYTES;
@@ -273,7 +274,7 @@ export class Table {
 
   #whole(bytes: Uint8Array, offset: number, length: number): Uint8Array {
     if (bytes.length === length) return bytes;
-    throw damaged(this.#path, offset, `only ${bytes.length} of ${length} bytes are there`);
+    throw damaged(this.#path, offset, `only ${bytes.length} of ${length} bytes could be read`);
   }
 }
 

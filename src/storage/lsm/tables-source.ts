@@ -1,6 +1,7 @@
 /**
- * Sends the newest checkpoint to a peer (checkpoint-stream.ts) from the files of the tree, which stay until this is closed.
- * Each file is verified before its first byte is sent, and slices that are read again are compared with the verified checksums.
+ * Sends the newest checkpoint to a peer (checkpoint-stream.ts) from the files of the tree, which are kept until the source is
+ * closed. Each file is verified before its first byte is sent, and slices that are read again are compared with the verified
+ * checksums.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
 import { CorruptionError } from '../../lib/errors.ts';
@@ -86,7 +87,7 @@ export class TablesSource implements SnapshotSource {
     if (sum !== at(part.sums, slice + 1))
       throw corrupt(
         part,
-        `the bytes from ${slice * SNAPSHOT_SLICE_BYTES} on have changed since they were compared`,
+        `the bytes from ${slice * SNAPSHOT_SLICE_BYTES} on have changed since they were verified`,
       );
     return bytes.subarray(from - slice * SNAPSHOT_SLICE_BYTES);
   }

@@ -37,8 +37,8 @@ export interface TreeState {
   /** The newest checkpoint: the tables hold its versions. */
   readonly checkpoint: StateFile | undefined;
   /**
-   * History before this revision may be dropped. As of the checkpoint, so that entries applied again after it never need
-   * dropped history.
+   * History before this revision may be dropped. This is the horizon at the checkpoint, so that replaying the entries after the
+   * checkpoint never needs dropped history.
    */
   readonly horizon: number;
   /** The lowest number for new files: no file in a manifest ever had it or a higher one. */
@@ -106,7 +106,7 @@ export function editState(state: TreeState, edit: TreeEdit): TreeState | string 
   const numbers = edit.added.map(({ meta }) => meta.number);
   if (edit.checkpoint !== undefined) numbers.push(edit.checkpoint.number);
   const high = numbers.find((number) => number >= nextNumber);
-  if (high !== undefined) return `it names file ${high}, and says that ${nextNumber} is free`;
+  if (high !== undefined) return `it names file ${high}, but the next free file number is ${nextNumber}`;
   return { levels, checkpoint, horizon, nextNumber };
 }
 
@@ -117,7 +117,7 @@ export function editOf(state: TreeState): TreeEdit {
   return { added, removed: [], ...(checkpoint !== undefined && { checkpoint }), horizon, nextNumber };
 }
 
-/** An edit as JSON, and {@link parseEdit} its inverse. */
+/** An edit as JSON. {@link parseEdit} is the inverse. */
 export function formatEdit(edit: TreeEdit): string {
   return JSON.stringify({ format: LSM_FORMAT, ...edit });
 }

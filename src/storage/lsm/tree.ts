@@ -23,7 +23,7 @@ export interface TreeOptions {
   /** It must exist, and must not contain other files. */
   readonly directory: string;
   readonly options: LsmOptions;
-  /** Size of the edits at which a new manifest begins; default `MANIFEST_EDIT_BYTES_MAX`. */
+  /** A new manifest is started when the edits reach this size; default `MANIFEST_EDIT_BYTES_MAX`. */
   readonly manifestEditBytesMax?: number;
 }
 
@@ -83,9 +83,9 @@ export class Tree {
   }
 
   /**
-   * Deletes orphans, at the latest before anything is written. Not when the tree is opened: if the manifest was truncated exactly after a
-   * record, which cannot be detected, they are tables that it should name. The caller first checks that the tree reaches the beginning of
-   * the log.
+   * Deletes orphans; the first write does so at the latest. Opening the tree does not: a manifest that was truncated exactly
+   * after a record looks valid, and then the orphans are live tables. So the caller first checks that there is no gap between the
+   * tree's checkpoint and the log.
    *
    * @throws StorageError when one cannot be removed
    */
@@ -111,9 +111,10 @@ export class Tree {
   }
 
   /**
-   * Applies an edit, durably. The files that it adds must be durable, with their names.
+   * Applies an edit, durably. The files that it adds, and their directory, must be synced.
    *
-   * @throws StorageError when it is unknown whether the edit is durable; until the next one the files of both states stay
+   * @throws StorageError when it is unknown whether the edit is durable; the files of both states are kept until the next edit
+   *   succeeds
    */
   commit(edit: Omit<TreeEdit, 'nextNumber'>): void {
     this.tidy();

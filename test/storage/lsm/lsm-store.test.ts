@@ -175,7 +175,7 @@ describe('LsmStore', () => {
     save(second, { index: 7, term: 2 }, ['other']);
     second.close();
     other.poke(`${DIRECTORY}/${state()}`, first);
-    expect(() => openStore(other)).toThrow('it is another one');
+    expect(() => openStore(other)).toThrow('its size or checksum is not the expected one');
   });
 });
 

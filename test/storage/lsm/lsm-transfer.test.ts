@@ -108,7 +108,7 @@ describe('sending and receiving', () => {
     bytes[100] = (bytes[100] ?? 0) ^ 1;
     fs.poke(path, bytes);
     expect(() => partsOf(source)).toThrow(
-      `Cannot send "${path}": the bytes from 0 on have changed since they were compared`,
+      `Cannot send "${path}": the bytes from 0 on have changed since they were verified`,
     );
     source.close();
     store.close();

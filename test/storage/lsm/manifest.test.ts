@@ -127,7 +127,7 @@ describe('Manifest', () => {
     expect(() => manifest.append({ added: [], removed: [], nextNumber: 1 })).toThrow(
       'moves the next number back',
     );
-    expect(() => manifest.append({ ...edit(2), nextNumber: 4 })).toThrow('says that 4 is free');
+    expect(() => manifest.append({ ...edit(2), nextNumber: 4 })).toThrow('the next free file number is 4');
     manifest.append(edit(2));
     expect(() => manifest.append({ added: [], removed: [], horizon: 1, nextNumber: 9 })).toThrow(
       'horizon back',
