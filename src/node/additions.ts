@@ -21,7 +21,7 @@ export function additionProblem(node: Replica, changes: readonly MemberChange[])
 function formProblem({ options }: Replica, { address }: Addition): string | undefined {
   const { memberAddresses: rule = 'any' } = options;
   if (rule === 'none' && address !== '')
-    return 'it needs no address, for the nodes of this cluster are threads of one process';
+    return 'it must not have an address, because the nodes of this cluster are threads of one process';
   if (rule === 'needed' && addressOf(address) === undefined)
     return `its address is "${address}", expected host:port`;
   return undefined;
@@ -51,7 +51,9 @@ function placeProblem(
     additions.find((other) => other.node !== node && isSame(other.address, address))?.node;
   if (owner !== undefined) return `${address} is the address of n${owner}; ${remedy}`;
   const host = [node, options.id, ...members].find((id) => isSame(peers.clientOf(id), address));
-  return host === undefined ? undefined : `${address} is where the clients of n${host} connect; ${remedy}`;
+  return host === undefined
+    ? undefined
+    : `${address} is the client port of n${host}, not a peer address; ${remedy}`;
 }
 
 /** Whether both are the same `host:port`; false for an invalid address. */

@@ -13,7 +13,7 @@ const SAVED_MS = 50;
 /** Shortest pause: after each one all waiting writes are tried again. */
 const SHUT_MS_MIN = 5;
 
-/** The back-pressure of one node. Followers measure the rate too, in case they come to lead. */
+/** The back-pressure of one node. Followers measure the rate too, in case they become leader. */
 export class BackPressure {
   #nowMs: number;
   #pressurePercent = 0;

@@ -1,6 +1,6 @@
 /**
- * Backups of a node as database files of etcd, with the same keys, revisions, history and leases. Each contains the state at the moment at
- * which it was begun. The node writes it in slices, between which it serves others.
+ * Backups of a node as etcd database files, with the same keys, revisions, history and leases. Each contains the state at the
+ * moment at which it was begun. The node writes a backup in slices, and serves requests between them.
  */
 import { assert } from '../lib/assert.ts';
 import { utf8 } from '../lib/bytes.ts';
@@ -20,20 +20,20 @@ import { type History, sorted } from '../storage/history.ts';
 import { exclusionOf } from './readiness.ts';
 import type { Replica } from './replica.ts';
 
-/** Further ones are refused: each keeps versions in memory that are compacted meanwhile. */
+/** Limit of the concurrent backups: each keeps versions in memory that compaction would free. */
 const BACKUPS_MAX = 4;
 /**
- * Steps in one call: about two milliseconds, for which heartbeats and clients wait. Not by the clock, which also counts the time of other
- * processes.
+ * Steps in one call: about two milliseconds, for which heartbeats and clients wait. A time limit would also count the time that
+ * other processes take.
  */
 const STEPS_A_SLICE = 2;
 const LEASES_A_SLICE = 1024;
 
-const WITNESS = failed('unavailable', 'This node is a witness and has no data: ask another');
+const WITNESS = failed('unavailable', 'This node is a witness and has no data: back up another node');
 const CLOSED = failed('closed', 'The backup is closed');
-const REPLACED = 'A snapshot of the leader has replaced the state of this node meanwhile: try again';
+const REPLACED = 'This node installed a snapshot from the leader during the backup: try again';
 
-/** The backups that are under way. */
+/** The backups in progress. */
 export class Backups {
   readonly #node: Replica;
   readonly #open: Set<OpenBackup> = new Set();
@@ -55,7 +55,7 @@ export class Backups {
     return backup;
   }
 
-  /** Ends all, and refuses further ones: the node has stopped. */
+  /** Ends all backups, and rejects new ones: the node has stopped. */
   close(why: ErrorReply): void {
     this.#closed = why;
     for (const backup of this.#open) backup.end(why);
@@ -69,7 +69,7 @@ export class Backups {
     const why = exclusionOf(this.#node) ?? raft.lossObstacle;
     if (why !== undefined) return failed('unavailable', why);
     if (this.#open.size < BACKUPS_MAX) return undefined;
-    return failed('overloaded', `${BACKUPS_MAX} backups are under way already`);
+    return failed('overloaded', `${BACKUPS_MAX} backups are already in progress`);
   }
 }
 
@@ -153,7 +153,7 @@ function* leasesOf(
     if (found.length % LEASES_A_SLICE === 0) yield undefined;
   }
   const inOrder = yield* sorted(found, compareLeases);
-  // A client may have chosen the id that the lease of a single key gets in an etcd.
+  // A client may have chosen the id that the backup assigns to the lease of a single key.
   return inOrder.filter(({ id }, i) => id !== inOrder[i - 1]?.id);
 }
 
@@ -163,7 +163,7 @@ function compareLeases({ id: a }: EtcdLease, { id: b }: EtcdLease): number {
   return a < b ? -1 : 1;
 }
 
-/** All buckets of an etcd, by name. Its tools need some of them even if they are empty. */
+/** All buckets of an etcd database, by name. etcd's tools need some of them even if they are empty. */
 function bucketsOf(
   history: History,
   leases: readonly EtcdLease[],

@@ -30,7 +30,7 @@ const TEXT_FACTOR = 4 / 3;
 export class Checkpoints {
   readonly engine: VersionEngine;
   readonly kind: EngineKind;
-  /** The configuration of the newest checkpoint at the start; undefined without one. */
+  /** The configuration of the newest checkpoint when the node started; undefined without a checkpoint. */
   readonly config: Config | undefined;
   readonly #store: CheckpointStore;
 
@@ -52,7 +52,7 @@ export class Checkpoints {
     return { index, term };
   }
 
-  /** Whether the engine's memory is full, which a checkpoint frees. */
+  /** Whether the engine's memory is full: a checkpoint frees it. */
   get isDue(): boolean {
     return this.#store.isDue;
   }
@@ -82,7 +82,7 @@ export class Checkpoints {
     return Math.min((level0?.bytes ?? 0) + (level1?.bytes ?? 0), bytes + historyBytes);
   }
 
-  /** The state machine's own lines in the newest checkpoint; undefined without one. */
+  /** The serialized state besides the keys (sessions, leases) in the newest checkpoint; undefined without one. */
   get state(): readonly string[] | undefined {
     return this.#store.newest?.state;
   }
@@ -93,7 +93,7 @@ export class Checkpoints {
     return this.#store.begin({ index, term, config: plainConfig(config) }, state);
   }
 
-  /** Writes a whole checkpoint at once, for small ones. */
+  /** Writes a whole checkpoint in one call. Use it only for small checkpoints. */
   save(position: LogPosition, config: Config, state: readonly string[]): void {
     const writer = this.begin(position, config, state);
     while (!writer.advance());
@@ -110,8 +110,8 @@ export class Checkpoints {
   }
 
   /**
-   * Replaces the state of engine and machine, durably, by a checkpoint that has arrived. Throws what {@link CheckpointStore.install}
-   * throws.
+   * Durably replaces the state of the engine and the state machine with a received checkpoint. Throws what {@link
+   * CheckpointStore.install} throws.
    */
   install(incoming: IncomingCheckpoint, machine: Readonly<StateMachine>): void {
     const { state } = this.#store.install(incoming);

@@ -1,7 +1,7 @@
 /**
  * Records on disk that committed entries of this node contradict those of other replicas. After a restart the log alone may not show it: a
- * node that had elected itself would lead alone again until a peer connects. So the directory stays closed until an operator has decided
- * whose data to keep.
+ * node that had elected itself would lead alone again until a peer connects. So the node refuses to open the directory until an
+ * operator has decided whose data to keep.
  *
  *   contradiction.json   {why}
  */
@@ -28,8 +28,8 @@ export function refuseContradiction(fs: FileSystem, directory: string): void {
   const why = notedContradiction(fs, directory);
   if (why === undefined) return;
   throw new ContradictionError(
-    `Cannot open "${directory}", whose data contradict those of other nodes: ${why}. To keep theirs, save what only this node has ` +
-      `("oxide-kv inspect DIR --keys ''" shows it), remove it from the cluster, and add it again on an empty directory. To keep its own, ` +
-      `stop the others and delete "${directory}/${NOTE}"`,
+    `Cannot open "${directory}", whose data contradict those of other nodes: ${why}. To keep their data, save the keys that only this node has ` +
+      `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, and add it again on an empty directory. ` +
+      `To keep the data of this node, stop the other nodes and delete "${directory}/${NOTE}"`,
   );
 }

@@ -51,7 +51,7 @@ export const SHORTAGES: Readonly<Record<WriteObstacle, { readonly what: string; 
       what: 'no file descriptor is free',
       remedy: 'raise the limit (ulimit -n) or close connections',
     },
-    memory: { what: 'the operating system has no memory to give', remedy: 'end other programs' },
+    memory: { what: 'the operating system is out of memory', remedy: 'stop other programs' },
     directory: {
       what: 'its data directory was deleted or replaced while it ran',
       remedy: 'save the keys with "oxide-kv export" before you stop it',
@@ -76,7 +76,9 @@ export class DiskRoom {
   #checkSpaceAtMs = -Infinity;
   /** Free space on the disk at the last check; Infinity if the file system does not report it. */
   freeBytes: number = Infinity;
-  /** The part of it that log and history may still use: the rest is reserved for the next checkpoint and for the cluster itself. */
+  /**
+   * The free space that log and history may still use: the rest is reserved for the next checkpoint and for the cluster itself.
+   */
   spareBytes: number = Infinity;
   /** Why the node no longer uses the disk; undefined while it does. */
   failure: string | undefined;
@@ -90,7 +92,7 @@ export class DiskRoom {
     return this.failure === undefined && !this.isWaiting;
   }
 
-  /** Whether writes of the core wait, or would. */
+  /** Whether writes of the core are waiting, or would have to wait because the directory is gone. */
   get isWaiting(): boolean {
     return this.#isGone || this.#waiting.length > 0;
   }
@@ -171,7 +173,7 @@ export class DiskRoom {
       return `It cannot complete its writes, ${this.describe(shortage)}: ${SHORTAGES[shortage].remedy}`;
     const { options, machine } = this.#node;
     if (this.spareBytes >= WARNING_BYTES + machine.store.bytes * WARNING_RATIO) return undefined;
-    return `Its disk is nearly full: "${options.directory}" has ${mebibytes(this.freeBytes)} left, and ${mebibytes(this.freeBytes - this.spareBytes)} of it are kept for the next snapshot and for elections; make room soon`;
+    return `Its disk is nearly full: "${options.directory}" has ${mebibytes(this.freeBytes)} left, and ${mebibytes(this.freeBytes - this.spareBytes)} of it are reserved for the next snapshot and for elections; free some space soon`;
   }
 
   /** An obstacle in words; a lack of space with directory and free bytes. */
@@ -202,7 +204,7 @@ export class DiskRoom {
   /**
    * Makes a write durable, after installing its snapshot. It is queued behind writes that wait.
    *
-   * @returns false when it waits; the core is informed. Throws other failures.
+   * @returns false when the write has to wait; the core is informed. Throws any error that is not a shortage.
    */
   write(write: Write, nowMs: number): boolean {
     if (this.#waiting.length === 0 && this.#attempt([write], nowMs)) return true;
@@ -223,7 +225,8 @@ export class DiskRoom {
   }
 
   /**
-   * Retries the waiting writes, checks the free space, and reports durable writes and shortages to the core. Throws other failures.
+   * Retries the waiting writes, checks the free space, and reports durable writes and shortages to the core. Throws any error
+   * that is not a shortage.
    */
   retry(nowMs: number): void {
     this.#checkDirectory(nowMs);
@@ -274,7 +277,7 @@ export class DiskRoom {
     return this.#isGone;
   }
 
-  /** Runs work that is repeated anyway, and ignores a shortage. */
+  /** Runs work that will be retried anyway, and ignores a shortage. */
   ignoreShortage(run: () => void): void {
     try {
       run();
@@ -283,7 +286,7 @@ export class DiskRoom {
     }
   }
 
-  /** Runs background work. @param what its name, for the event @returns false after a shortage: the caller aborts it */
+  /** Runs background work. @param what its name, for the event @returns false after a shortage: the caller aborts the work */
   tryInBackground(what: string, run: () => void): boolean {
     try {
       run();

@@ -8,7 +8,7 @@ import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
 export interface Duties {
-  /** A snapshot holds the sessions as well as the rows, so that a retried command is recognized (thesis §6.3). */
+  /** A snapshot holds the sessions as well as the keys, so that a retried command is recognized (thesis §6.3). */
   snapshotState(lines: readonly string[]): readonly string[];
 
   /** Files are synced, and so are the directories that name them (Pillai and others, 2014). */
@@ -23,7 +23,7 @@ export interface Duties {
   /** The end of the log after replaying a write that ended at `written`: later entries stay truncated (§5.3). */
   endAfterReplay(written: LogIndex, before: LogIndex): LogIndex;
 
-  /** A member must keep its data directory: on a new one it has lost its votes and acknowledgements (§5.2, §5.4). */
+  /** A member must keep its data directory: with a new directory it has lost its votes and acknowledgements (§5.2, §5.4). */
   isSameDirectory(known: string, shown: string): boolean;
 
   /**
@@ -40,7 +40,7 @@ export interface Duties {
    */
   leaseClock(turnMs: number, nowMs: () => number): number;
 
-  /** A request keeps its session and number, by which a retry is recognized (thesis §6.3). */
+  /** A request keeps its session id and sequence number, which identify a retry (thesis §6.3). */
   request(request: LeaderRequest): LeaderRequest;
 }
 

@@ -17,7 +17,7 @@ export interface NodeEnv {
   /** Draws election timeouts. */
   readonly random: Delays;
   readonly ids: Ids;
-  /** The clock of the turns, read again within a turn because a slow disk may have blocked the thread. */
+  /** The monotonic clock. The node reads it again within a turn, because a slow disk may have blocked the thread. */
   readonly nowMs: () => number;
   /** Requests another turn soon. May be called at any time, also within a turn. */
   readonly wake: () => void;
@@ -25,7 +25,7 @@ export interface NodeEnv {
   readonly flushReplies: () => void;
   /** The peers of this node have changed. Called within a turn; must not call the node. */
   readonly contactsChanged?: (contacts: readonly Contact[]) => void;
-  /** The present problems around the node, a sentence each: unreachable peers, an old certificate. Default: none. */
+  /** Current problems of the environment, one sentence each: unreachable peers, an old certificate. Default: none. */
   readonly problems?: () => readonly string[];
 }
 
@@ -34,11 +34,11 @@ export interface Contact {
   readonly id: NodeId;
   /** From the configuration in the log; empty if it has none. */
   readonly address: string;
-  /** The log index at which it was added; 0 for a founder. */
+  /** The log index at which it was added; 0 for a founder (a member of the initial cluster). */
   readonly since: LogIndex;
 }
 
-/** The identity and settings of a node. Only times and sizes may change between runs on one data directory. */
+/** The identity and settings of a node. Only timing and size settings may change between restarts on one data directory. */
 export interface NodeOptions {
   readonly id: NodeId;
   /**
@@ -51,22 +51,22 @@ export interface NodeOptions {
   /** Whether nodes must be added with an address or without one. Default: either. */
   readonly memberAddresses?: 'needed' | 'none' | 'any';
   readonly cluster: string;
-  /** The id of the data directory; a wiped one gets another. */
+  /** The id of the data directory; a wiped directory gets a new id. */
   readonly incarnation: string;
   /** An existing data directory, locked by the caller. */
   readonly directory: string;
   readonly raft?: Partial<RaftConfig>;
-  /** For lessons and tests only, as are `duties`. */
+  /** `rules` and `duties` are for lessons and tests only. */
   readonly rules?: Rules;
   readonly duties?: Duties;
   /**
-   * Whether the first founder of a new cluster stands for election as soon as a majority is connected, instead of after an election
-   * timeout. Default false.
+   * Whether the founder with the lowest id in a new cluster stands for election as soon as a majority is connected, instead of
+   * after an election timeout. Default false.
    */
   readonly electsAtOnce?: boolean;
   /**
-   * Delay before a founder with an empty log that needs only its own vote becomes leader, also after peers have refused it. It may have
-   * lost its data, and then the members that were added since need time to connect and refuse it. Default 0.
+   * How long a sole voter with an empty log waits before it elects itself. It may be a founder that has lost its data: members
+   * that were added later need time to connect and refuse it. It waits again when a peer reconnects after a refusal. Default 0.
    */
   readonly listensAloneMs?: number;
   readonly requestTimeoutMs: number;
@@ -74,7 +74,7 @@ export interface NodeOptions {
   readonly snapshotEntries: number;
   /** Entries before a snapshot that stay in the log, for followers slightly behind. Default 10,000. */
   readonly trailingEntries?: number;
-  /** Number of old revisions that stay readable, unless they are too large; the leader compacts older ones. Default 100,000. */
+  /** Old revisions that stay readable; fewer if the history gets too large. The leader compacts older ones. Default 100,000. */
   readonly historyRevisions?: number;
   readonly segmentBytesMax?: number;
   /**

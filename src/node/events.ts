@@ -2,12 +2,12 @@
 import { unreachable } from '../lib/assert.ts';
 import type { Event, Role } from '../raft/messages.ts';
 
-/** 0 user action, 1 role, term, crash, 2 commit and truncation, 3 pre-votes, refusals and drops. */
+/** 0: user actions. 1: roles, terms and crashes. 2: commits and truncations. 3: pre-votes, rejections and dropped messages. */
 export type EventLevel = 0 | 1 | 2 | 3;
 
 /** An event in one sentence. Not sanitized. */
 export interface NodeEvent {
-  /** On the clock of the node's turns. */
+  /** On the node's monotonic clock. */
   readonly atMs: number;
   readonly level: EventLevel;
   readonly kind: string;
@@ -64,10 +64,13 @@ const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
   drop: 3,
 };
 
-/** The level of an event of the core. @param isLeader whether it happened on the leader, whose events about members count for all nodes */
+/**
+ * The level of an event of the core.
+ * @param isLeader whether it happened on the leader, which reports membership changes for the whole cluster
+ */
 export function levelOf(event: Event, isLeader: boolean): EventLevel {
   if (event.kind === 'config' && isLeader) return 1;
-  // A pre-vote binds nobody, and the candidate reports its result.
+  // A pre-vote is not binding, and the candidate reports its result.
   return event.kind === 'vote' && event.pre ? 3 : LEVELS[event.kind];
 }
 

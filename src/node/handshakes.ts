@@ -1,11 +1,12 @@
 /**
  * Handshakes with peers. Before any other message a peer must prove that it belongs to the same cluster, uses the same engine, and still
  * has the newest state of its own data directory. A member on a wiped directory, or on an old copy, has lost its votes and
- * acknowledgements: counted under its old identity it could cause the loss of committed entries, so it is refused until it is removed
+ * acknowledgements: if it counted under its old identity, committed entries could be lost. So it is refused until it is removed
  * and added again.
  *
- * Non-members are accepted too: one may wait to be added, or lead a newer configuration that this node has not received yet (§6: servers
- * accept entries from a leader that is not in their configuration). The core counts members only.
+ * Non-members are accepted too: such a node may be waiting to be added, or be the leader of a newer configuration that this node
+ * has not received yet (§6: servers accept entries from a leader that is not in their configuration). The core counts members
+ * only.
  */
 import type { EngineKind, EnvelopeOf, Life } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
@@ -31,7 +32,7 @@ const REFUSED_MS = 1000;
 const TRIES_MAX = 16;
 /** The remedy when a node that was started with `--join` seems to belong to another cluster. */
 const JOINING =
-  'a node that joins needs an empty directory, an --id of its own, and all addresses that the cluster began with as --peers';
+  'a node that joins needs an empty directory, an --id of its own, and --peers with the addresses of all initial members';
 
 /** A duplicate process that has not connected for this long is gone. */
 const DUPLICATE_MS = 10_000;
@@ -71,9 +72,9 @@ interface Peer {
 export interface HelloVerdict {
   /** The refusal to send; undefined when nothing is wrong. */
   readonly refusal: Refusal | undefined;
-  /** Whether its messages are accepted. A removed member is accepted and refused. */
+  /** Whether its messages are accepted. A removed member is accepted, but also gets a refusal that reports its removal. */
   readonly isAccepted: boolean;
-  /** Whether the refusal was not logged yet. */
+  /** Whether the refusal is new, and should be logged. */
   readonly isNews: boolean;
 }
 
@@ -123,7 +124,7 @@ export class Handshakes {
   }
 
   /**
-   * Makes the members of a configuration the peers. A removed one stays until its removal is committed.
+   * Sets the peers to the members of a configuration. A removed member stays a peer until its removal is committed.
    *
    * @param before the previous configuration, if the new one is not committed. Until its removal is committed, this node keeps its
    *   identity as a member: the others may need its log (thesis §4.2.2)
@@ -151,13 +152,13 @@ export class Handshakes {
     return [...this.#peers].filter(([, peer]) => peer.since !== undefined).map(([id]) => id);
   }
 
-  /** The connection to a peer is new: the handshake restarts on both sides. */
+  /** A peer has connected or reconnected: the handshake restarts on both sides. */
   connected(id: NodeId): void {
     if (id === this.#options.id) return;
     this.#resetPeer(id, this.#peers.get(id)?.since).connection += 1;
   }
 
-  /** A node sent a message without a handshake, perhaps because its side of an earlier one is still complete. */
+  /** A node sent a message without a handshake, perhaps because it considers an earlier handshake still valid. */
   skippedHandshake(id: NodeId, nowMs: number): void {
     if (id === this.#options.id) return;
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
@@ -182,14 +183,15 @@ export class Handshakes {
   }
 
   /**
-   * Whether the peer has accepted a hello of this run. Only then may the two vote for each other: a late hello of an earlier run may
-   * describe a directory that is gone, and the new one does not contain this node's vote (§5.2).
+   * Whether the peer has accepted a hello of this node's current life. Only then may the two vote for each other: a late hello of
+   * an earlier life may describe a directory that is gone, and the new directory does not contain the votes of the old one
+   * (§5.2).
    */
   knowsThisRun(id: NodeId): boolean {
     return this.#peers.get(id)?.knowsThisRun ?? false;
   }
 
-  /** The last hello of a node, also of one that waits to be added; undefined if it has not connected yet. */
+  /** The last hello of a node, even one that is not a member yet; undefined if it has not connected yet. */
   helloOf(id: NodeId): Hello | undefined {
     return this.#peers.get(id)?.hello;
   }
@@ -202,7 +204,7 @@ export class Handshakes {
     return deadlineMs;
   }
 
-  /** The peers that need a hello now. It is repeated later, unless they answer. */
+  /** The peers that need a hello now. The hello is resent until they answer. */
   due(nowMs: number): readonly NodeId[] {
     const due: NodeId[] = [];
     for (const [id, peer] of this.#peers) {
@@ -246,18 +248,21 @@ export class Handshakes {
     return [...this.#lossOfMajority(), ...each];
   }
 
-  /** A problem if so many voters have lost their data that the usual remedy, to remove and add them, needs a majority that is gone. */
+  /** Reports when so many voters have lost their data that no majority is left to remove them and add them again. */
   #lossOfMajority(): readonly string[] {
     const { voters } = this.#config;
     const lost = voters.filter((id) => this.refusalOf(id) === this.#wiped(id));
     if (lost.length === 0 || voters.length - lost.length >= majority(voters.length)) return [];
     return [
       `Too many voters have lost their data, so members cannot be changed: start ${names(lost)} on their old directories; if ` +
-        `those are lost, start a new cluster from a backup, or from what "oxide-kv inspect DIR --keys ''" finds in the directory of this node`,
+        `those are lost, start a new cluster from a backup, or from the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`,
     ];
   }
 
-  /** Why a member refuses this node, or the other way round; undefined if none does. A node without members yet considers all nodes. */
+  /**
+   * Why a member refuses this node, or the other way round; undefined if none does. A node that knows no members yet considers
+   * all peers.
+   */
   get peerRefusal(): string | undefined {
     const { members } = this;
     return (members.length === 0 ? [...this.#peers.keys()] : members).flatMap((id) =>
@@ -279,7 +284,7 @@ export class Handshakes {
   /** Why this node refuses a peer; undefined if it does not. */
   refusalOf(id: NodeId): string | undefined {
     const { isKnown, refused = '' } = this.#peers.get(id) ?? {};
-    // A peer that is accepted and refused was removed: that is no problem.
+    // An accepted peer with a refusal is a removed member: that is not a problem.
     return refused === '' || isKnown === true ? undefined : refused;
   }
 
@@ -338,8 +343,8 @@ export class Handshakes {
   }
 
   /**
-   * Whether a member refuses this node, which was removed or lost its directory. It lacks committed entries and could not win an
-   * election, so it does not disturb the others by trying (thesis §4.2.3).
+   * Whether a member refuses this node, because this node was removed or has lost its directory. Such a node lacks committed
+   * entries and cannot win an election, so it does not start one and disrupt the others (thesis §4.2.3).
    */
   get isRefused(): boolean {
     return this.rejection !== undefined;
@@ -397,7 +402,7 @@ export class Handshakes {
     const { id, engine: ownEngine } = this.#options;
     const own = ownEngine();
     const [wrong, right] = isVoter(this.#config, id) ? [from, own] : [id, engine];
-    return `n${from} keeps its data in the engine "${engine}", and n${id} in "${own}": start n${wrong} with --engine ${right} on an empty directory`;
+    return `n${from} uses the storage engine "${engine}", but n${id} uses "${own}": start n${wrong} with --engine ${right} on an empty directory`;
   }
 
   /** The refusal of a member that has lost its directory. */
@@ -413,8 +418,8 @@ export class Handshakes {
 
   /** The refusal of a witness that was added as a full node, or the other way round. */
   #wrongRole(id: NodeId, { witness }: Hello): string {
-    const [is, counts] = witness ? ['a witness', 'a copy of the data'] : ['no witness', 'one'];
-    return `n${id} is ${is}, and was added as ${counts}: ${this.#remedy(id, witness)}`;
+    const [is, counts] = witness ? ['a witness', 'a full node'] : ['a full node', 'a witness'];
+    return `n${id} is ${is}, but was added as ${counts}: ${this.#remedy(id, witness)}`;
   }
 
   /** The refusal of a member on an old copy of its directory. */

@@ -4,8 +4,8 @@
  *   life.17.3.2868904731     start 17, aged 3 times, by the process with this random number
  *
  * Peers record the newest life of a node, and require it in every later handshake. So they detect an old copy of the directory, which
- * lacks the latest votes and acknowledgements. While the node writes, its life ages now and then, so that a copy from the same run is
- * detected too.
+ * lacks the latest votes and acknowledgements. While the node writes, it periodically increments the age of its life, so that
+ * peers also detect a copy that was made since the last start.
  */
 import { defined } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
@@ -41,14 +41,17 @@ export class Lives {
     fs.syncDirectory(directory);
   }
 
-  /** Whether the directory still has this life. Throws StorageError when another process has begun a later one, or it cannot be read. */
+  /**
+   * Whether the directory still has this life. Throws StorageError when another process has started on the directory, or the
+   * directory cannot be read.
+   */
   get isPresent(): boolean {
     const { run } = defined(this.all.at(-1), 'the present life');
     const found = livesIn(this.#fs, this.#directory);
     const isOver = found.some((life) => life.run === run) && found.at(-1)?.run !== run;
     if (!isOver) return found.at(-1)?.run === run;
     throw new StorageError(
-      `Another process has started on "${this.#directory}", whose lock was removed: only one may write there, and this one stops`,
+      `Another process has started on "${this.#directory}", whose lock was removed: only one process may write there, so this one stops`,
     );
   }
 
@@ -58,7 +61,7 @@ export class Lives {
     return nowMs - this.#reached.atMs >= AGE_MS && last > this.#reached.last;
   }
 
-  /** Ages this life. Throws StorageError; it may have aged all the same. */
+  /** Increments the age of this life. Throws StorageError; the age may have changed even then. */
   age(nowMs: number, last: LogIndex): void {
     const present = defined(this.all.at(-1), 'the present life');
     const older = { ...present, age: present.age + 1 };

@@ -3,7 +3,7 @@
  * Storage", FAST 2018). The part before the damage is kept, the rest is set aside. Before that, a file records the end of the log and
  * the last vote: the core abstains from elections until its peers have restored the loss (rule `mustAbstain`).
  *
- *   lost.json   {index?, term, vote, segment?, offset?}   without `index`: unknown; with `segment`: the cut is not complete
+ *   lost.json   {index?, term, vote, segment?, offset?}   no `index`: the end is unknown; `segment`: truncation is in progress
  *   damaged/    the segments that were cut, as they were found
  */
 import { CorruptionError, messageOf } from '../lib/errors.ts';
@@ -39,7 +39,7 @@ const FIELDS = objectOf({
 /** The lost part of a log. */
 interface LossNote {
   readonly lost: LostLog;
-  /** The vote in the last of its terms. */
+  /** The node's vote in `lost.term`. */
   readonly vote: NodeId;
 }
 
@@ -51,7 +51,7 @@ interface Note extends LossNote {
 export interface LogOpening extends WalOpening {
   /** Undefined when nothing was lost, or after {@link removeLossNote}. */
   readonly loss: LossNote | undefined;
-  /** Why the log was cut at this start; undefined when it was not. */
+  /** Why the log was truncated at this start; undefined when it was not. */
   readonly damage: string | undefined;
 }
 
@@ -94,7 +94,7 @@ export function openLog(options: LogOptions): LogOpening {
  * Sets the whole log aside, because the state before it is lost, and records its last vote and its end.
  *
  * @param begin called before anything is changed
- * @returns false when the log may not be lost: nothing has changed then
+ * @returns false when peers could not restore the log; nothing has changed then
  * @throws CorruptionError when the end of the log is unknown
  */
 export function giveUpLog(options: LogOptions, begin: () => void): boolean {
@@ -122,12 +122,12 @@ export function hardStateAfter(loss: LossNote, hard: HardState): HardState {
   return { term, vote: loss.vote, commit: hard.commit };
 }
 
-/** Records a loss durably that the leader has detected, and not the disk. */
+/** Durably records a loss of entries that the leader has detected and local recovery has not. */
 export function noteLoss(fs: FileSystem, directory: string, loss: LossNote): void {
   writeNote(fs, directory, { ...loss, cutting: undefined });
 }
 
-/** Deletes the record: the loss is restored durably. */
+/** Deletes the record, once the lost entries are durable again. */
 export function removeLossNote(fs: FileSystem, directory: string): void {
   fs.remove(`${directory}/${NOTE}`);
   fs.syncDirectory(directory);

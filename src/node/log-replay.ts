@@ -56,7 +56,7 @@ export type LogRecord =
 /** The log as replayed so far; changed by {@link replayRecord}. */
 export interface Replay {
   hard: HardState;
-  /** Where the log begins: its first entry has the next index. A term of 0 at an index above 0 is unknown. */
+  /** Where the log begins: its first entry has the next index. Term 0 at an index above 0 means that the term is unknown. */
   base: LogPosition;
   entries: Entry[];
 }
@@ -91,7 +91,7 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
  * Replays one record.
  *
  * @param endAfter see `Duties.endAfterReplay`
- * @returns why it does not continue the log, in words; undefined when it does
+ * @returns why the record does not fit the log so far; undefined when it fits
  */
 export function replayRecord(
   replay: Replay,

@@ -26,9 +26,9 @@ interface CatchingUp {
 export interface SavedSnapshot {
   readonly nowMs: number;
   readonly snapshotIndex: LogIndex;
-  /** Entries kept before its end in any case. */
+  /** Number of entries before the snapshot's index that are always kept. */
   readonly trailingEntries: number;
-  /** Least number of entries between two snapshots. */
+  /** Minimum number of entries between two snapshots. */
   readonly snapshotEntries: number;
 }
 

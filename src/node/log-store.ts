@@ -28,7 +28,7 @@ export interface Recovered {
   readonly entries: readonly Entry[];
   /** The torn write at the end of the log, which recovery has removed. */
   readonly cut: WalCut | undefined;
-  /** The lost part, which this node may have acknowledged: the core abstains from elections. */
+  /** The lost part of the log, which this node may have acknowledged: the core abstains from elections. */
   readonly lost: LostLog | undefined;
   /** Why recovery truncated the log before damage; undefined when it did not. */
   readonly damage: string | undefined;
@@ -103,7 +103,7 @@ export class LogStore {
     return { store, recovered: { hard: replay.hard, entries: replay.entries, cut, lost, damage } };
   }
 
-  /** Whether a failure was final: see {@link Wal}. */
+  /** Whether the log has failed permanently: see {@link Wal}. */
   get hasFailed(): boolean {
     return this.#wal.hasFailed;
   }
@@ -142,9 +142,7 @@ export class LogStore {
     this.#wal.sync();
   }
 
-  /**
-   * Deletes the segments with no entry after `index`, which a checkpoint covers: one now, the others with {@link removeSlice}.
-   */
+  /** Deletes the segments with no entry after `index`, which must be checkpointed: one now, the rest with {@link removeSlice}. */
   compact(index: LogIndex): void {
     assert(index <= this.#covered.position.index, 'A checkpoint covers the compacted entries');
     // Every record has term and vote. If the current segment has no record yet, they are only in the one before.
@@ -161,7 +159,7 @@ export class LogStore {
     return this.#wal.firstSegment < this.#keepFrom;
   }
 
-  /** Deletes one segment: to delete many at once would delay heartbeats for seconds. */
+  /** Deletes one segment: deleting many at once would delay heartbeats for seconds. */
   removeSlice(): void {
     this.#wal.sync();
     this.#wal.removeBefore(this.#keepFrom, REMOVED_AT_ONCE_MAX);

@@ -1,7 +1,7 @@
 /**
- * Sends heartbeats during work that a turn can neither postpone nor split: one entry may delete all keys, and a snapshot begins with all
- * leases and sessions. Without them the followers of a busy leader would start an election, and then the leader would step down because
- * they are busy with the same entry.
+ * Sends heartbeats during work that a turn can neither postpone nor split: one entry may delete all keys, and a snapshot first
+ * serializes all leases and sessions. Without heartbeats the followers of a busy leader would start an election. Afterwards the
+ * leader would step down, because the followers are busy with the same entry and do not answer.
  */
 import { RAFT_CONFIG } from '../raft/config.ts';
 import type { Replica } from './replica.ts';

@@ -1,6 +1,6 @@
 /**
- * The session of a node (thesis §6.3), for writes of clients without a session of their own. With it the node can retry writes that were
- * in flight when a leader crashed, and the store applies each once.
+ * The session (thesis §6.3) that a node uses for the writes of clients that have none. It lets the node retry writes that were in
+ * flight when a leader crashed: the store applies each write only once.
  */
 import { addSession } from '../kv/command-codec.ts';
 import { defined } from '../lib/assert.ts';
@@ -45,7 +45,7 @@ export class OwnSession {
     else done(failed('overloaded', `Node has ${WAITING_MAX} writes waiting for its session`));
   }
 
-  /** Ends the writes that wait. They certainly had no effect. */
+  /** Fails the queued writes. They certainly had no effect. */
   failWaiting(refusal: ErrorReply): void {
     for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
       next.done(refusal);

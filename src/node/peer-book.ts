@@ -1,6 +1,6 @@
 /**
- * The file `peers.json`, in which a node records outside the log the founders of the cluster, the data directory of each member on its
- * first connection, and its newest life.
+ * The file `peers.json`, which a node keeps outside the log. It records the founders of the cluster and, for each member, the id
+ * of the data directory with which the member first connected, and the member's newest life.
  *
  *   {"format":3,"founders":[1,2,3],"peers":[{"id":2,"since":0,"incarnation":"…","generation":3,"age":0,"run":7}],"crc32":"…"}
  */
@@ -97,7 +97,7 @@ export class PeerBook {
     }
   }
 
-  /** Drops all others, which were removed; on disk with the next write. */
+  /** Forgets all nodes except `members`. The file is updated with the next write. */
   keepOnly(members: readonly NodeId[]): void {
     for (const id of this.#pins.keys()) if (!members.includes(id)) this.#pins.delete(id);
   }

@@ -42,7 +42,7 @@ export class Peers {
     return id === this.#node.options.id ? this.#client : (this.#node.handshakes.helloOf(id)?.client ?? '');
   }
 
-  /** The leader in the form for clients; undefined for 0. */
+  /** The leader hint for clients; undefined for 0 (no leader). */
   hintOf(leader: NodeId): LeaderHint | undefined {
     return leader === 0 ? undefined : { id: leader, client: this.clientOf(leader) };
   }
@@ -80,7 +80,7 @@ export class Peers {
     return config;
   }
 
-  /** The connection to a peer is new. */
+  /** A peer has connected or reconnected. */
   connected(peer: NodeId): void {
     this.#node.handshakes.connected(peer);
     this.#node.outbox.drop(peer);
@@ -92,7 +92,7 @@ export class Peers {
     this.#lost.add(peer);
   }
 
-  /** Reports to the core to which peers messages were lost. */
+  /** Reports peers as unreachable to the core, if messages to them may have been lost. */
   reportLost(nowMs: number): void {
     if (this.#lost.size === 0) return;
     for (const peer of this.#lost) this.#node.raft.step(nowMs, { kind: 'unreachable', peer });
@@ -117,7 +117,7 @@ export class Peers {
     });
   }
 
-  /** Handles a hello. After a shortage the peer's next hello repeats it. */
+  /** Handles a hello. During a shortage it is ignored: the peer will resend it. */
   helloReceived(from: NodeId, hello: EnvelopeOf<'hello'>): void {
     this.#node.room.ignoreShortage(() => this.#receive(from, hello));
   }

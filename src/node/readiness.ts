@@ -1,4 +1,4 @@
-/** Whether a node is ready for clients: the definition for scripts, health checks and load balancers. */
+/** The readiness check for scripts, health checks and load balancers: whether a node can serve clients. */
 import { NEWEST_REVISION } from '../kv/operation.ts';
 import { type ErrorReply, type ReadRequest, type Reply, failed } from '../net/protocol.ts';
 import { membersOf } from '../raft/membership.ts';
@@ -13,8 +13,8 @@ export const NEWEST: ReadRequest = { kind: 'query', query: NEWEST_REVISION };
 
 /**
  * Replies `ok` once this node has applied all entries that were committed at the time of the request; `unavailable` with the reason if
- * that takes too long, or if the node is not a member or is refused by one. A witness, which applies nothing, only needs an answer of
- * the leader.
+ * that takes too long, or if the node is not a member or is refused by one. A witness, which applies nothing, only needs an
+ * answer from the leader.
  */
 export function checkReady(node: Replica, done: (reply: Reply) => void): void {
   const obstacle = obstacleOf(node);

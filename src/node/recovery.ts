@@ -1,6 +1,6 @@
 /**
- * Recovers a node from its directory: the newest checkpoint, the log after it, and the state machine. Damaged data are set aside if peers
- * can restore them, and the node starts without data.
+ * Recovers a node from its directory: the newest checkpoint, the log after it, and the state machine. If the data are damaged and
+ * peers can restore them, the node sets them aside and starts without data.
  */
 import { CorruptionError, messageOf } from '../lib/errors.ts';
 import { StateMachine } from '../kv/state-machine.ts';

@@ -1,6 +1,7 @@
 /**
- * The watches of a witness, which has no state and therefore reads changes from the leader. Its own log shows when there are new ones. One
- * query after each batch of entries finds the watches with new changes, and only these read on.
+ * The watches of a witness, which has no state and therefore reads changes from the leader. Its own log shows when there are new
+ * ones. After each batch of entries, one query finds the watches that have new changes. Only those watches then fetch their
+ * changes.
  */
 import type { Changes, HistoryPosition, OperationRefusal } from '../kv/operation.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
@@ -19,9 +20,11 @@ import { NEWEST } from './readiness.ts';
 import { type OpenWatch, WatchSet, sendChanges } from './watch-set.ts';
 
 const WATCHES_MAX = 10_000;
-/** After so many revisions an idle watch receives the present one, from which its client can resume after a lost connection. */
+/**
+ * After this many revisions an idle watch gets a progress notification, so that its client can resume after a lost connection.
+ */
 const UNSENT_REVISIONS_MAX = 1000;
-const UNEXPECTED = failed('unavailable', 'The leader gave no changes');
+const UNEXPECTED = failed('unavailable', 'The leader sent an unexpected reply to a request for changes');
 
 interface RelayOptions {
   readonly machine: Pick<StateMachine, 'applied'>;

@@ -1,6 +1,7 @@
 /**
- * Receives a snapshot from the leader (§7) and writes it to disk part by part, in order. Each part and the whole are verified before they
- * are used; lost and damaged parts are requested again. Success is reported to the leader only when the snapshot is installed durably.
+ * Receives a snapshot from the leader (§7) and writes it to disk part by part, in order. Each part and the whole snapshot are
+ * verified before they are used; lost and damaged parts are requested again. Success is reported to the leader only when the
+ * snapshot is installed durably.
  */
 import { type EnvelopeOf, LIMITS, type SnapshotOutcome } from '../net/protocol.ts';
 import type { LogIndex, NodeId, Term } from '../raft/entry.ts';
@@ -87,7 +88,7 @@ export class SnapshotReceiver {
   /**
    * Verifies about 1 MiB more.
    *
-   * @returns the snapshot, once, when it is verified; or the end of the transfer, when it cannot be used
+   * @returns the snapshot, in the call that completes its verification; or the end of the transfer, if the snapshot is unusable
    */
   advance(view: ReceiverView): { readonly arrived: ArrivedSnapshot } | TransferEnd | undefined {
     const incoming = this.incoming;

@@ -10,7 +10,7 @@ import type { Replica } from './replica.ts';
 
 /** Entries before a snapshot that stay in the log, so that a follower slightly behind needs no snapshot. */
 const TRAILING_ENTRIES = 10_000;
-/** Their size limit, or this fraction of a snapshot if that is more: they save the follower from receiving one. */
+/** Size limit of the trailing entries, or this fraction of a snapshot if that is more. */
 const TRAILING_BYTES = 4 * 2 ** 20;
 const TRAILING_RATIO = 1 / 8;
 /**
@@ -100,7 +100,7 @@ export class SnapshotSaving {
   /** Requests a snapshot of the present state and compaction of the whole log before it. `done` is called once. */
   request(done: (reply: Reply) => void): void {
     if (this.#requests.length >= WAITING_MAX)
-      return done(failed('unavailable', 'Too many requests to compact are waiting'));
+      return done(failed('unavailable', 'Too many compaction requests are waiting'));
     this.#requests.push(done);
   }
 
@@ -140,7 +140,7 @@ export class SnapshotSaving {
     this.#saved(index, waiting, nowMs);
   }
 
-  /** Aborts the present snapshot: a newer one was received, or the node stops. Its requests wait for the next one. */
+  /** Aborts the present snapshot: a newer one was received, or the node stops. Pending requests wait for the next snapshot. */
   abort(): void {
     this.#saving?.writer.abort();
     this.#loggedBytes += this.#saving?.loggedBytes ?? 0;

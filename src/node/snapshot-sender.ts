@@ -87,8 +87,8 @@ export class SnapshotSender {
   #nextTransfer = 1;
 
   /**
-   * Begins a transfer, unless one to this peer is in progress and the log still continues its snapshot: if it restarted for each newer
-   * snapshot, a slow transfer would never end.
+   * Begins a transfer. A transfer to this peer that is in progress continues instead, as long as the log still has the entries
+   * after its snapshot: a slow transfer would never end if it restarted for each newer snapshot.
    *
    * @param snapshot `open` is called unless another transfer has opened it; the sender closes it
    * @param snapshot.logBase where the log begins
@@ -138,7 +138,7 @@ export class SnapshotSender {
     if (outgoing !== undefined) outgoing.lastMessageMs = nowMs;
   }
 
-  /** The connection to a peer is new: parts in flight are lost. */
+  /** A peer has reconnected: parts in flight are lost. */
   connected(peer: NodeId, nowMs: number): void {
     const outgoing = this.#outgoing.get(peer);
     if (outgoing === undefined) return;

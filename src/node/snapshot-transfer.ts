@@ -1,7 +1,7 @@
 /**
- * Connects sending and receiving of snapshots with the node: dispatches their messages, passes received snapshots to the core, reports to
- * it when a follower has installed one, and chooses how much of the log to keep. Errors thrown here mean a failed or corrupt disk, and
- * stop the node.
+ * Connects the snapshot sender and receiver to the node: dispatches their messages, passes received snapshots to the core,
+ * reports to it when a follower has installed one, and chooses how much of the log to keep. Errors thrown here mean a failed or
+ * corrupt disk, and stop the node.
  */
 import { defined, unreachable } from '../lib/assert.ts';
 import { CorruptionError } from '../lib/errors.ts';
@@ -49,7 +49,7 @@ export class SnapshotTransfer {
     }
   }
 
-  /** Continues to verify a received snapshot, and passes it to the core in the end. */
+  /** Continues to verify a received snapshot, and passes it to the core once it is verified. */
   takeArrivals(nowMs: number): void {
     this.#receiving(() => {
       const news = this.receiver.advance(this.#view);
@@ -61,7 +61,8 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Installs the snapshot that the core has accepted. Called again after a shortage, also when only the write after it has failed.
+   * Installs the snapshot that the core has accepted. After a shortage it is called again, even if only the log write after the
+   * installation failed.
    */
   install({ position, config }: InstalledSnapshot): void {
     const { index } = position;

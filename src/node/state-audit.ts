@@ -1,7 +1,7 @@
 /**
  * Compares the states of all replicas now and then, as etcd's corruption check does: equal logs must lead to equal states. The leader sends
- * the last index of its log, which no node has applied yet, and each node sends the hash of its state at that index to all others. If a
- * majority has another hash, the node's own data are corrupt.
+ * the last index of its log, which no node has applied yet, and each node sends the hash of its state at that index to all
+ * others. If a majority agrees on a different hash, the node's own data are corrupt.
  */
 import { defined } from '../lib/assert.ts';
 import { CorruptionError } from '../lib/errors.ts';
@@ -25,7 +25,7 @@ export interface StateAuditOptions {
   readonly report: (text: string) => void;
 }
 
-/** The audits as seen by one node. The methods throw CorruptionError when a majority has another state. */
+/** The audits as seen by one node. The methods throw CorruptionError when this node's state differs from that of a majority. */
 export class StateAudit {
   readonly #options: StateAuditOptions;
   #index: LogIndex = 0;
@@ -64,7 +64,7 @@ export class StateAudit {
     this.#judge();
   }
 
-  /** Another node requests the hash at an index, or sends its own. */
+  /** Another node requests the hash at an index, or sends its own hash. */
   receive(from: NodeId, { index, hash }: Audit): void {
     this.#begin(index);
     if (index === this.#index && hash !== '') this.#hashes.set(from, hash);

@@ -5,7 +5,7 @@
  * in a snapshot (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
  *
  *   damage.json     {why}: exists until all files are set aside
- *   damaged-data/   the damaged data of the last time
+ *   damaged-data/   the data files of the most recent damage
  *   damaged/        the log, see log-damage.ts
  */
 import { objectOf, text } from '../lib/shape.ts';
@@ -34,9 +34,9 @@ export function noteDamage(fs: FileSystem, directory: string, why: string): void
 }
 
 /**
- * Sets data and log aside, if peers can restore them (`log.mayLose`). After a crash in the middle, the same call completes it.
+ * Sets data and log aside, if peers can restore them (`log.mayLose`). If a crash interrupts it, call it again to finish.
  *
- * @returns whether it did
+ * @returns whether the files were set aside
  * @throws CorruptionError when the node's last vote and acknowledgement cannot be read from the log
  */
 export function setDataAside(log: LogOptions, why: string): boolean {

@@ -1,4 +1,4 @@
-/** The status of a node, for clients and for a screen. */
+/** The status of a node, for clients and for display. */
 import { displayText, fromLatin1 } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
@@ -19,7 +19,7 @@ const CELLS_MAX = 16;
 const KEYS_MAX = 12;
 const VALUE_CHARACTERS_MAX = 24;
 
-/** The status of a node in the form for clients. */
+/** The status of a node, as clients receive it. */
 export function statusOf(node: Replica): NodeStatus {
   const { raft, machine, peers, room, store, checkpoints, options } = node;
   return {
@@ -42,7 +42,7 @@ export function statusOf(node: Replica): NodeStatus {
   };
 }
 
-/** The status with the part for this process, at `nowMs`. `timerTotalMs`: the duration for which the node's timer was set. */
+/** The status at `nowMs`, including its `local` part. `timerTotalMs`: the duration for which the node's timer was set. */
 export function localStatusOf(node: Replica, nowMs: number, timerTotalMs: number): Required<NodeStatus> {
   // This comes first: a row that cannot be read stops the node, and the status must report that.
   const rows = recentRows(node);

@@ -53,7 +53,7 @@ export class WatchSet<W extends OpenWatch> implements Iterable<W> {
     return this.#open.values();
   }
 
-  /** Adds a watch, or rejects it: then it has ended. @returns whether it is open */
+  /** Adds a watch, or rejects and ends it. @returns whether it is open */
   add(watch: W): boolean {
     this.#open.add(watch);
     const { countMax } = this.#options;
@@ -90,7 +90,10 @@ export class WatchSet<W extends OpenWatch> implements Iterable<W> {
     for (const watch of this.#open) this.end(watch, why);
   }
 
-  /** Ends all watches when the obstacle has lasted for {@link WATCH_GRACE_MS}: otherwise their clients could not detect it. */
+  /**
+   * Ends all watches when the node could not serve them for {@link WATCH_GRACE_MS}. Otherwise their clients would not notice that
+   * they miss changes.
+   */
   endIfUnserved(nowMs: number): void {
     const obstacle = this.isEmpty ? undefined : this.#options.obstacle();
     if (obstacle === undefined) this.#endMs = Infinity;

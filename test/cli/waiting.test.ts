@@ -81,7 +81,7 @@ test('status --wait says after a second that there is no leader', () => saysSo('
 
 test.concurrent('a change of members waits for the one under way, and says so', () =>
   serving(async ({ service, run, hasWaited }) => {
-    const pending = failed('change_pending', 'The change of members at 7 is not complete yet');
+    const pending = failed('change_pending', 'The membership change at index 7 is not complete yet');
     service.intercept = ({ kind }) => (kind === 'changeMembers' && !hasWaited() ? pending : undefined);
     const [added, promoted] = await Promise.all([
       run('member', 'add', '3', '127.0.0.1:8003'),
@@ -90,11 +90,11 @@ test.concurrent('a change of members waits for the one under way, and says so', 
     expect(added).toMatchObject({
       code: 0,
       out: 'Node 3 is a member and becomes a voter once it has caught up\n',
-      err: 'Waiting: The change of members at 7 is not complete yet\n',
+      err: 'Waiting: The membership change at index 7 is not complete yet\n',
     });
     expect(promoted).toMatchObject({
       code: 1,
-      err: 'oxide-kv: The change of members at 7 is not complete yet\n',
+      err: 'oxide-kv: The membership change at index 7 is not complete yet\n',
     });
   }));
 

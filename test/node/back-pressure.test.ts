@@ -112,7 +112,11 @@ describe('Requests at a gate', () => {
     desk.ask(SET);
     expect(desk.dispatch(0, SELF, true, refusingGate()).proposals).toEqual([]);
     expect(desk.only).toEqual([
-      { kind: 'error', code: 'overloaded', message: 'The leader is behind with compacting its tables' },
+      {
+        kind: 'error',
+        code: 'overloaded',
+        message: 'The leader rejects writes until its LSM compaction catches up',
+      },
     ]);
     const read = desk.ask(GET);
     expect(desk.dispatch(0, SELF, true, refusingGate()).reads).toEqual([read]);

@@ -132,6 +132,6 @@ describe.each(STORES)('a backup of $kind', (storage) => {
 test('a witness has no backup, and neither has a node that waits to be added', () => {
   const solo = new Solo({ isWitness: true });
   expect(solo.node.backup().next()).toMatchObject({
-    message: 'This node is a witness and has no data: ask another',
+    message: 'This node is a witness and has no data: back up another node',
   });
 });

@@ -97,7 +97,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     for (const request of [set('2'), GET])
       expect(answer(solo, request)).toMatchObject({ kind: 'error', code: 'storage_failed' });
     expect(solo.node.status().problems).toEqual([
-      'It has stopped: Another process has started on "data", whose lock was removed: only one may write there, and this one stops',
+      'It has stopped: Another process has started on "data", whose lock was removed: only one process may write there, so this one stops',
     ]);
     expect(valueIn(answer(other, GET))).toBe('1');
     expect(answer(other, set('3'))).toMatchObject({ kind: 'done' });

@@ -385,7 +385,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     expect(running.status().freeBytes).toBeGreaterThan(100_000);
     expect(running.status().problems).toEqual([
       expect.stringMatching(
-        /^Its disk is nearly full: "[^"]+" has 0\.\d MiB left, and 0\.\d MiB of it are kept /,
+        /^Its disk is nearly full: "[^"]+" has 0\.\d MiB left, and 0\.\d MiB of it are reserved /,
       ),
     ]);
   });

@@ -179,7 +179,7 @@ describe('Handshakes', () => {
       'that was started to join another cluster',
       { cluster: 'other', founders: [] },
       'n2 belongs to another cluster: to "other", not to "test"; a node that joins needs an empty directory, ' +
-        'an --id of its own, and all addresses that the cluster began with as --peers',
+        'an --id of its own, and --peers with the addresses of all initial members',
     ],
     [
       'that was told of other founders',
@@ -189,7 +189,7 @@ describe('Handshakes', () => {
     [
       'with another engine',
       { engine: 'lsm' },
-      'n2 keeps its data in the engine "lsm", and n1 in "memory": start n2 with --engine memory on an empty directory',
+      'n2 uses the storage engine "lsm", but n1 uses "memory": start n2 with --engine memory on an empty directory',
     ],
   ])('refuse a node %s, and remember nothing of it', (_name, odd, says) => {
     const fs = durableDisk();
@@ -212,11 +212,11 @@ describe('Handshakes', () => {
       { ...helloOf(5), since: 2 },
     ];
     expect(why(handshakes, 4, { ...four, witness: true })).toBe(
-      'n4 is a witness, and was added as a copy of the data: remove n4 and add it again, ' +
+      'n4 is a witness, but was added as a full node: remove n4 and add it again, ' +
         'with "oxide-kv member remove 4" and "oxide-kv member add 4 h4:1 --witness"',
     );
     expect(why(handshakes, 5, five)).toBe(
-      'n5 is no witness, and was added as one: remove n5 and add it again, ' +
+      'n5 is a full node, but was added as a witness: remove n5 and add it again, ' +
         'with "oxide-kv member remove 5" and "oxide-kv member add 5 h5:1"',
     );
     expect(why(handshakes, 4, four)).toBeUndefined();

@@ -145,8 +145,14 @@ describe('a change of members', () => {
     expect(change(made, 1, add(4)).kind).toBe('ok');
     const wrong: readonly (readonly [MemberChange, string])[] = [
       [{ kind: 'add', node: 5, address: 'host-4:1' }, 'host-4:1 is the address of n4; '],
-      [{ kind: 'add', node: 5, address: 'host-2:9' }, 'host-2:9 is where the clients of n2 connect; '],
-      [{ kind: 'addLearner', node: 5, address: 'host-5:9' }, 'host-5:9 is where the clients of n5 connect; '],
+      [
+        { kind: 'add', node: 5, address: 'host-2:9' },
+        'host-2:9 is the client port of n2, not a peer address; ',
+      ],
+      [
+        { kind: 'addLearner', node: 5, address: 'host-5:9' },
+        'host-5:9 is the client port of n5, not a peer address; ',
+      ],
     ];
     for (const at of [1, 2, 4])
       for (const [one, problem] of wrong)

@@ -89,7 +89,7 @@ test('a node that was started with another engine than the cluster is told so, a
   newcomer.hear(2, { ...helloOf(2), engine: 'lsm' });
   newcomer.turn();
   const own =
-    'It refuses n2: n2 keeps its data in the engine "lsm", and n1 in "memory": start n1 with --engine lsm on an empty directory';
+    'It refuses n2: n2 uses the storage engine "lsm", but n1 uses "memory": start n1 with --engine lsm on an empty directory';
   expect(newcomer.ask(READY)).toMatchObject([{ code: 'unavailable', message: own }]);
   expect(newcomer.node.status().problems).toEqual([own]);
 
@@ -98,7 +98,7 @@ test('a node that was started with another engine than the cluster is told so, a
   leader.hear(4, { ...helloOf(4), founders: [], engine: 'lsm' });
   leader.turn();
   const why =
-    'n4 keeps its data in the engine "lsm", and n1 in "memory": start n4 with --engine memory on an empty directory';
+    'n4 uses the storage engine "lsm", but n1 uses "memory": start n4 with --engine memory on an empty directory';
   expect(leader.node.status().problems).toEqual([`It refuses n4: ${why}`]);
   const changes = [{ kind: 'add', node: 4, address: '' }] as const;
   expect(leader.ask({ kind: 'changeMembers', changes })).toMatchObject([
