@@ -1,11 +1,11 @@
 /**
- * The clocks of a simulation. Each node has a monotonic clock, which starts anywhere and drifts. Nodes have no wall clock, so its jumps
- * cannot matter.
+ * The clocks of a simulation. Each node has a monotonic clock, which starts at an arbitrary value and drifts. Nodes use no wall
+ * clock, so wall-clock jumps need no simulation.
  */
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 
-/** The largest deviation of a rate from 1 with which no two clocks differ by more than the fraction `drift`. */
+/** How far a clock's rate may deviate from 1, so that no two clocks differ by more than the fraction `drift`. */
 export function clockSpread(drift: number): number {
   return (0.9999 * drift) / (2 - drift);
 }

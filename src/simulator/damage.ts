@@ -1,5 +1,5 @@
 /**
- * Damages the disk of a stopped node: flips a bit that a checksum covers, or removes the end of the log, which nothing can detect.
+ * Damages the disk of a stopped node: flips a bit that a checksum covers, or truncates the log, which no checksum can detect.
  */
 import { at } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
@@ -11,7 +11,7 @@ import type { CrashFileSystem } from './disk.ts';
  * Flips one bit below `directory`, but not at the end of the log: where no record proves that the bytes were durable, damage looks like
  * a torn tail.
  *
- * @param fs without faults meanwhile
+ * @param fs must not inject faults during this call
  * @returns a description of what was done
  */
 export function flipBit(fs: CrashFileSystem, directory: string, random: Random): string {

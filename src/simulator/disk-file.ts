@@ -34,7 +34,7 @@ export interface DiskFile {
   readonly kind: 'file';
   /** The present bytes. */
   readonly content: Content;
-  /** Changes since all of the file was durable, oldest first. */
+  /** Changes since the whole file was last durable, oldest first. */
   changes: LoggedChange[];
 }
 
@@ -98,7 +98,7 @@ export function readAll(content: Content): Uint8Array {
   return read(content, 0, content.size);
 }
 
-/** A copy with bytes of its own. */
+/** A deep copy. */
 export function copyOf(content: Content): Content {
   return { ...content, bytes: readAll(content) };
 }

@@ -1,8 +1,8 @@
 /**
- * A simulated disk that loses data like a real one. Every write, truncation and change of a name is *pending* until it is
- * synced: `File.sync()` for data and size, `syncDirectory()` for names. At a power cut each pending operation is kept, lost or
- * (a write) torn, independently of the others and of their order, as operating systems allow (Pillai et al., "All File Systems
- * Are Not Created Equal", 2014). Single calls can be made to fail.
+ * A simulated disk that loses data like a real one. Every write, truncation and change of a directory entry (a name) is *pending*
+ * until it is synced: `File.sync()` for data and size, `syncDirectory()` for names. At a power cut each pending operation is
+ * kept, lost or, if it is a write, torn, independently of the others and of their order, as operating systems allow (Pillai et
+ * al., "All File Systems Are Not Created Equal", 2014). Single calls can be made to fail.
  */
 import { CANNOT_SYNC, StorageError } from '../lib/errors.ts';
 import type { Random } from '../lib/random.ts';
@@ -32,7 +32,7 @@ export class PowerCut extends Error {
   }
 }
 
-/** The calls of a disk. */
+/** The kinds of file system calls. */
 export type CallKind =
   | 'create'
   | 'open'
@@ -60,7 +60,7 @@ export interface Call {
 
 export type Errno = keyof typeof ERRNO_TEXT;
 
-/** The fault of a call. */
+/** A fault that is injected into a call. */
 export type Fault =
   /** A power cut during the call: its change is pending, and all later calls fail. */
   | { readonly kind: 'powerCut' }
@@ -76,14 +76,14 @@ export type Fault =
 /** Returns the fault of a call; undefined for none. */
 export type Intercept = (call: Call) => Fault | undefined;
 
-/** A future fault: of the `atCall`th call from now, or of the first of `kind` from then on. */
+/** A planned fault. It hits the `atCall`th call from now; with `kind`, the first call of that kind from then on. */
 export interface DiskFault {
   readonly atCall: number;
   readonly kind?: CallKind;
   readonly fault: Fault;
 }
 
-/** `fault` for the call with this number; with `kind`, for the nth of that kind. */
+/** Injects `fault` into the call with this number. With `kind`, only calls of that kind are counted. */
 export function nthCall(number: number, fault: Fault, kind?: CallKind): Intercept {
   return (call) => {
     if (kind === undefined) return call.number === number ? fault : undefined;
@@ -91,7 +91,7 @@ export function nthCall(number: number, fault: Fault, kind?: CallKind): Intercep
   };
 }
 
-/** `worst`: all pending operations are lost. `best`: all are kept. `any`: each by chance. */
+/** `worst`: all pending operations are lost. `best`: all are kept. `any`: each is kept or lost at random. */
 export type CrashMode = 'worst' | 'best' | 'any';
 
 const ERRNO_TEXT = {
@@ -129,19 +129,19 @@ export interface Directory {
 /** The contents of a disk with all pending operations, as plain data, which can be sent to another thread. */
 export interface DiskImage {
   readonly root: Directory;
-  /** Pending changes of names, oldest first. Those of one rename are atomic. */
+  /** Pending changes of names, oldest first. The changes of one rename are atomic. */
   readonly pendingNames: readonly (readonly NameChange[])[];
 }
 
-/** Observes what becomes durable. */
+/** Is notified when changes become durable. */
 export interface DurableListener {
   /** Changes of a file, oldest first. */
   synced(file: DiskFile, changes: readonly DataChange[]): void;
-  /** Names below `root`. */
+  /** Directory entries below `root` have become durable. */
   named(root: Directory): void;
 }
 
-/** The disk. One owner; after {@link CrashFileSystem.crash} or a power cut only the disk that `crash` returned works. */
+/** The simulated disk. After {@link CrashFileSystem.crash} or a power cut, only the disk that `crash` returned works. */
 export class CrashFileSystem implements FileSystem {
   /** Called before every call. */
   intercept: Intercept | undefined;
@@ -167,7 +167,7 @@ export class CrashFileSystem implements FileSystem {
     this.#pendingNames = options.image?.pendingNames ?? [];
   }
 
-  /** The contents, for another disk: then this one must not be used. */
+  /** The contents, to move them to another disk. Do not use this disk afterwards. */
   get image(): DiskImage {
     return { root: this.#root, pendingNames: this.#pendingNames };
   }
@@ -177,7 +177,7 @@ export class CrashFileSystem implements FileSystem {
     return this.#calls;
   }
 
-  /** Space that all files take: not that of a hole at the end of one. */
+  /** Space that all files take. A hole at the end of a file does not count. */
   get usedBytes(): number {
     let used = 0;
     for (const inode of this.#inodes()) used += inode.content.holeStart;
@@ -230,7 +230,7 @@ export class CrashFileSystem implements FileSystem {
     return readAll(this.#inode(path, 'read').content);
   }
 
-  /** Replaces or creates a file, durably, unnoticed by the program that uses the disk: for damage, or an old copy. */
+  /** Durably replaces or creates a file, unnoticed by the program: to inject damage, or to restore an old copy. */
   poke(path: string, bytes: Uint8Array): void {
     const { directory, name } = this.#parent(path, 'write');
     const inode = newFile(new Uint8Array(bytes));

@@ -35,7 +35,9 @@ export class EventQueue<T> {
     this.#insert({ atMs, tie: this.#random.uint32(), event });
   }
 
-  /** Adds an event before all others at that time, except earlier ones of this function. Uses no randomness. */
+  /**
+   * Adds an event that runs before those that `push` adds for the same time. Such events keep their order. Uses no randomness.
+   */
   pushFirst(atMs: number, event: T): void {
     this.#firsts += 1;
     this.#insert({ atMs, tie: this.#firsts - Number.MAX_SAFE_INTEGER, event });

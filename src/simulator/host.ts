@@ -13,7 +13,7 @@ import type { Rules } from '../raft/rules.ts';
 import type { StorageChoice } from '../storage/open-store.ts';
 import type { CrashMode, DiskFault } from './disk.ts';
 
-/** Returns all rules and duties, of which the named one is broken; undefined: none is. */
+/** Returns all rules and duties, with the named one broken. With undefined, none is broken. */
 export type Breaker = (name: string | undefined) => { readonly rules: Rules; readonly duties: Duties };
 
 /** The settings of a simulated node, the same at every start. */
@@ -34,12 +34,12 @@ export interface NodePlan {
   /** Entries below the index of a snapshot that stay in the log, for slow followers. */
   readonly trailingEntries: number;
   readonly segmentBytesMax: number;
-  /** Revisions that stay readable, at least. */
+  /** Minimum number of revisions that stay readable. */
   readonly historyRevisions: number;
   /** With less free space than this, a node refuses clients' writes. */
   readonly reserveBytes: number;
   readonly storage: StorageChoice;
-  /** Name of the rule or duty that is broken in this run; undefined for a sound node. */
+  /** Name of the rule or duty that is broken in this run; undefined for a correct node. */
   readonly broken: string | undefined;
 }
 
@@ -60,11 +60,14 @@ export type HostCall =
       readonly nowMs: number;
       /** How fast the clock runs, for time that passes within the turn. */
       readonly clockRate: number;
-      /** How long the thread was paused after it had read the time. Requests may have come meanwhile; all frames came before. */
+      /**
+       * How long the thread was paused after it had read the time. Requests may have arrived during the pause; all frames arrived
+       * before it.
+       */
       readonly stalledMs: number;
       /** See `Node.turn`. */
       readonly heardEverything: boolean;
-      /** Peers whose connection is new. */
+      /** Peers that have connected or reconnected. */
       readonly connected: readonly NodeId[];
       readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
       readonly requests: readonly {
@@ -83,8 +86,8 @@ export type HostCall =
   /** Replaces the faults of the disk. */
   | { readonly kind: 'disk'; readonly state: DiskState }
   /**
-   * Damages the disk of a stopped node. `flip`: inverts one bit of durable data that a checksum covers; `cut`: removes the end
-   * of the log, which nothing can detect.
+   * Damages the disk of a stopped node. `flip`: inverts one bit of durable data that a checksum covers; `cut`: truncates the log,
+   * which no checksum can detect.
    */
   | { readonly kind: 'damage'; readonly how: 'flip' | 'cut' }
   /** Makes a copy of the disk. */
@@ -104,7 +107,7 @@ export interface DiskState {
   readonly freeBytes: number;
   /** Syncs report success and do nothing. */
   readonly lies: boolean;
-  /** No file can be opened, for want of descriptors. */
+  /** No file can be opened: the process is out of file descriptors. */
   readonly noDescriptors: boolean;
 }
 
@@ -120,7 +123,7 @@ export const HEALTHY_DISK: DiskState = {
 /** Why a node is down. `bug`: it threw an unexpected error, which fails the simulation. */
 export type DownCause = 'requested' | 'powerCut' | 'storage' | 'corruption' | 'bug';
 
-/** Messages and replies of a call. Each leaves once the syncs before it are done: `afterMs` after the beginning of the call. */
+/** Messages and replies of a call. Each is sent once the syncs before it are done: `afterMs` after the beginning of the call. */
 export interface NodeOutput {
   readonly sent: readonly { readonly to: NodeId; readonly bytes: Uint8Array; readonly afterMs: number }[];
   readonly replies: readonly { readonly id: number; readonly reply: Reply; readonly afterMs: number }[];
@@ -143,7 +146,7 @@ export type HostResult =
   /** `sent`, `replies`: output before it went down. */
   | (NodeOutput & {
       readonly kind: 'down';
-      /** For people. */
+      /** A human-readable reason. */
       readonly reason: string;
       readonly cause: DownCause;
       readonly granted: readonly Grant[];
@@ -156,17 +159,17 @@ export type HostResult =
 /** The result of a call that runs the node. */
 export type ActResult = Extract<HostResult, { readonly kind: 'up' | 'down' }>;
 
-/** A real vote that left the node: for another candidate, or its own, implied by its request for votes. */
+/** A vote (not a pre-vote) that a node has sent. A request for votes counts as the candidate's vote for itself. */
 export interface Grant {
   readonly term: Term;
   readonly candidate: NodeId;
 }
 
-/** The state of a node after a turn. Of the log it has the changes since the last turn. */
+/** The state of a node after a turn. It includes only the changes of the log since the last turn. */
 export interface Observation extends ReturnType<Node['observe']> {
   /** The log was first truncated after this index; undefined if it was not. */
   readonly cutAfter: LogIndex | undefined;
-  /** Entries appended then, each with its checksum. */
+  /** Entries appended since the last turn, after any truncation, each with its checksum. */
   readonly appended: readonly { readonly index: LogIndex; readonly term: Term; readonly crc: number }[];
   /** The hash of the state machine at `raft.applied`. */
   readonly stateHash: string;

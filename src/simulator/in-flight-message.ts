@@ -1,4 +1,4 @@
-/** Single messages between whole nodes, and the frames in which they travel. */
+/** Individual messages between simulated nodes, and the frames that carry them. */
 import { ENVELOPES } from '../net/codec.ts';
 import type { Envelope } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';

@@ -9,7 +9,7 @@ import { SimNode } from './sim-node.ts';
 
 export interface InProcessOptions {
   readonly seed: string;
-  /** Default: accepts nodes without broken rules only. */
+  /** By default no rule can be broken. */
   readonly breaker?: Breaker | undefined;
   /** A real directory that mirrors the disk of a node; undefined, and by default: the disk is in memory only. */
   readonly homeOf?: (id: NodeId) => DiskHome | undefined;
@@ -34,7 +34,7 @@ export class InProcessHost implements NodeHost {
     return this.node(id).call(call);
   }
 
-  /** To read its state between calls. */
+  /** Returns a node, so that the caller can read its state between calls. */
   node(id: NodeId): SimNode {
     const { seed, breaker = soundOnly, homeOf } = this.#options;
     const node =

@@ -1,6 +1,6 @@
 /**
  * Control over single messages of a simulated cluster: scripts, tests and the demo drop, hold, duplicate and reorder them, and
- * deliver each when they like. A message in hand has left the network: no time of arrival applies to it.
+ * deliver each when they like. A held message (`inHand`) is taken out of the network, and has no arrival time.
  */
 
 /** Selects messages. */
@@ -9,7 +9,7 @@ export type Choice<M> = (message: M) => boolean;
 /** Which of the selected messages: all, the next to arrive, the last, or the nth, from 1. */
 export type Which = 'all' | 'next' | 'last' | number;
 
-/** The network below. */
+/** The underlying network. */
 export interface Wire<M> {
   /** Removes messages in flight, the next to arrive first. */
   readonly seize: (choice: Choice<M>, which: Which) => readonly M[];
@@ -19,7 +19,7 @@ export interface Wire<M> {
 
 /** Holds and drops the messages of one cluster. */
 export class MessageControl<M> {
-  /** Oldest first. */
+  /** The held messages, oldest first. */
   inHand: readonly M[] = [];
   readonly #wire: Wire<M>;
   #watches: readonly ((message: M) => void)[] = [];
@@ -69,7 +69,7 @@ export class MessageControl<M> {
     this.#copies = [];
   }
 
-  /** Delivers all messages in hand, and holds no more. */
+  /** Delivers all held messages, and stops holding. */
   release(isReversed = false): void {
     this.holdNothing();
     this.deliver(isReversed ? this.inHand.toReversed() : this.inHand);
@@ -80,7 +80,7 @@ export class MessageControl<M> {
     return this.#losses.some((choice) => choice(message));
   }
 
-  /** Appends a message to those in hand. */
+  /** Appends a message to the held ones. */
   take(message: M): void {
     this.inHand = [...this.inHand, message];
   }
@@ -94,7 +94,7 @@ export class MessageControl<M> {
     return !isHeld;
   }
 
-  /** Takes matching messages in hand. Numbers count the messages in flight first, then those in hand. */
+  /** Selects matching messages, and holds them. A number in `which` counts messages in flight first, then held ones. */
   pick(choice: Choice<M>, which: Which): readonly M[] {
     if (typeof which === 'number') {
       let count = 0;
@@ -105,30 +105,30 @@ export class MessageControl<M> {
     return which !== 'all' && seized.length > 0 ? seized : only(which, this.inHand.filter(choice));
   }
 
-  /** Drops messages in hand. */
+  /** Drops held messages. */
   drop(messages: readonly M[]): void {
     this.inHand = this.inHand.filter((message) => !messages.includes(message));
   }
 
-  /** Delivers messages in hand now, in this order. */
+  /** Delivers held messages now, in this order. */
   deliver(messages: readonly M[]): void {
     this.drop(messages);
     this.#wire.deliver(messages);
   }
 
-  /** Appends copies of messages to those in hand. */
+  /** Appends copies of messages to the held ones. */
   repeat(messages: readonly M[]): void {
     this.inHand = [...this.inHand, ...messages.map((message) => ({ ...message }))];
   }
 
-  /** Reverses the order of messages, and moves them to the end of those in hand. */
+  /** Reverses the order of messages, and moves them to the end of the held ones. */
   reverse(messages: readonly M[]): void {
     this.drop(messages);
     this.inHand = [...this.inHand, ...messages.toReversed()];
   }
 }
 
-/** The selected items of a list in the order of arrival. */
+/** The items that `which` selects from a list that is sorted by arrival. */
 export function only<T>(which: Which, list: readonly T[]): readonly T[] {
   if (typeof which === 'number') return list.slice(which - 1, which);
   return which === 'all' ? list : which === 'next' ? list.slice(0, 1) : list.slice(-1);

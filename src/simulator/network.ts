@@ -24,11 +24,11 @@ export interface LinkQuality {
   readonly replay: number;
   /** Probability that a frame may overtake earlier ones. */
   readonly reorder: number;
-  /** Most frames in flight; more are lost. */
+  /** Limit of the frames in flight; further frames are lost. */
   readonly framesMax: number;
 }
 
-/** The quality of a link without faults, except its latency. */
+/** The quality of a link without faults. The caller adds the latency. */
 export const FAULTLESS = {
   tail: 0,
   tailFactor: 1,

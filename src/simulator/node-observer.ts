@@ -1,4 +1,4 @@
-/** Observes a node after each turn. Takes time in proportion to the changes of its log, not to its length. */
+/** Observes a node after each turn. The cost is proportional to the changes of the log, not to its length. */
 import { at } from '../lib/assert.ts';
 import { crc32 } from '../lib/crc32.ts';
 import type { Node } from '../node/node.ts';

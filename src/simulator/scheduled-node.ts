@@ -1,4 +1,4 @@
-/** The scheduler's state of each node: its clock, its input for the next turn, and when that is due. */
+/** The scheduler's state of each node: its clock, its input for the next turn, and when that turn is due. */
 import { assert, defined } from '../lib/assert.ts';
 import { Random } from '../lib/random.ts';
 import type { Request, SubmitOptions } from '../net/protocol.ts';
@@ -25,9 +25,9 @@ export interface TurnInput {
 
 /** Frames and replies that leave a node together, once the sync before them is done. A crash before that loses them. */
 export interface OutputBatch {
-  /** After the beginning of the call. */
+  /** Delay from the beginning of the call. */
   readonly afterMs: number;
-  /** Loses the frames of connections that break meanwhile. */
+  /** If a connection breaks before the batch is sent, its frames are removed. */
   sent: NodeOutput['sent'];
   readonly replies: NodeOutput['replies'];
 }
@@ -52,7 +52,7 @@ export class ScheduledNode {
   readonly random: Random;
   /** See `RaftConfig.priority`. */
   readonly priority: number;
-  /** It joined later, with an empty data directory: it is no founding voter. */
+  /** It joined later, with an empty data directory: it is not a founder. */
   isNewcomer = false;
   readonly clock: NodeClock = new NodeClock();
   /** Number of starts. */
@@ -62,7 +62,7 @@ export class ScheduledNode {
   busyUntilMs = 0;
   /** End of a pause. The node does not know of it. */
   pausedUntilMs = 0;
-  /** Whether it had no turn since a pause. */
+  /** Whether its next turn is the first after a pause. */
   wasPaused = false;
   /** The input of a turn that was paused in the middle. */
   turnInput: TurnInput | undefined;
@@ -142,7 +142,7 @@ export class ScheduledNodes {
   readonly #all: Map<NodeId, ScheduledNode> = new Map();
   present: readonly ScheduledNode[] = [];
 
-  /** @param livesBefore at least as many as the earlier starts on the same disks */
+  /** @param livesBefore an upper bound of the number of earlier starts on the same disks */
   constructor(seed: string, livesBefore: number) {
     this.#seed = seed;
     this.#livesBefore = livesBefore;
@@ -183,7 +183,7 @@ export class ScheduledNodes {
     return leader;
   }
 
-  /** The leader's configuration. Without a leader, the newest that a running node has; undefined for none. */
+  /** The leader's configuration. Without a leader, the newest configuration of any running node; undefined for none. */
   get config(): Config | undefined {
     const { leader } = this;
     let found: RaftStatus | undefined;

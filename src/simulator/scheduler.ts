@@ -39,7 +39,7 @@ export interface Pace {
   /** A turn keeps a node busy for this long, and up to `turnJitterMs` more. */
   readonly turnMs: number;
   readonly turnJitterMs: number;
-  /** Between a client and a node, one way. */
+  /** One-way latency between a client and a node. */
   readonly clientMs: number;
   /** After a pause, timers run before the input that arrived meanwhile. */
   readonly timersFirst: boolean;
@@ -97,7 +97,10 @@ export class Scheduler {
   nowMs = 0;
   /** Events with an effect so far. */
   events = 0;
-  /** Events taken from the queue so far, also those without an effect. Alarms do not count, since equal runs may differ in them. */
+  /**
+   * Events taken from the queue so far, including those without an effect. Alarms do not count, since equal runs may differ in
+   * them.
+   */
   steps = 0;
   /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
   readonly messages: MessageControl<InFlightMessage> = new MessageControl({
@@ -129,7 +132,7 @@ export class Scheduler {
     readonly plan: Omit<NodePlan, 'id'>;
     /** Seeds the nodes' own randomness. Default: derived from the seed of the plan. */
     readonly nodeSeed?: string;
-    /** In the order of `nodes`. */
+    /** Election priorities, in the order of `nodes`. */
     readonly priorities: readonly number[];
     readonly pace: Pace;
     readonly quality: LinkQuality;
@@ -175,7 +178,7 @@ export class Scheduler {
     return this.#nodes.config;
   }
 
-  /** Adds a node with an empty disk, without starting it. It is no founder: the others must add it as a member. */
+  /** Adds a node with an empty disk, without starting it. It is not a founder: the others must add it as a member. */
   add(id: NodeId, priority: number): void {
     if (this.#nodes.has(id)) this.#host.call(id, { kind: 'wipe' });
     else this.network.add(id);
@@ -301,7 +304,10 @@ export class Scheduler {
     this.#end(id, { kind: 'cutPower', mode });
   }
 
-  /** Ends the process of a node and deletes its directory. `isReplaced`: the next one waits to be added as a member. */
+  /**
+   * Ends the process of a node and deletes its directory. `isReplaced`: after its next start the node waits to be added as a
+   * member.
+   */
   wipe(id: NodeId, isReplaced: boolean): void {
     this.node(id).isNewcomer ||= isReplaced;
     this.#end(id, { kind: 'wipe' });

@@ -1,5 +1,5 @@
 /**
- * Parses the words that the prompt of the demo and all scripts share: nodes, groups, times and messages.
+ * Parses the syntax that the demo's prompt and all scripts share: nodes, groups and message selectors.
  */
 import type { Envelope } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';
@@ -59,14 +59,14 @@ export class ExpectationFailure extends Error {
   override readonly name = 'ExpectationFailure';
 }
 
-/** The kind of a message in selectors. */
+/** The word that selectors use for the kind of a Raft message. */
 export function wordOf(message: Message): string {
   if (message.kind === 'vote') return message.pre ? 'preVote' : 'vote';
   if (message.kind === 'voteReply') return message.pre ? 'preVoteReply' : 'voteReply';
   return message.kind;
 }
 
-/** The same for all messages between nodes. */
+/** Like {@link wordOf}, for any message between nodes. */
 export function envelopeWord(envelope: Envelope): string {
   return envelope.kind === 'raft' ? wordOf(envelope.message) : envelope.kind;
 }
@@ -127,7 +127,7 @@ export function selects({ links, kinds }: Selector, from: NodeId, to: NodeId, ki
   return (links.length === 0 || isOnLink) && (kinds.length === 0 || isOfKind);
 }
 
-/** The same for messages between whole nodes. */
+/** A selector as a predicate on messages in flight. */
 export function choiceOf(selector: Selector): Choice<InFlightMessage> {
   return ({ from, to, envelope }) => selects(selector, from, to, envelopeWord(envelope));
 }

@@ -19,11 +19,11 @@ export const DATA_DIRECTORY = 'data';
 /** Calls that need a file descriptor. */
 const OPENING: ReadonlySet<CallKind> = new Set<CallKind>(['create', 'open', 'list', 'syncDirectory']);
 
-/** A real directory with the durable contents of a disk. */
+/** A real directory that mirrors the durable contents of a simulated disk. */
 export interface DiskHome extends DurableListener {
   /** The contents of the directory. */
   load(): DiskImage;
-  /** Begins to follow a disk that has the same contents. */
+  /** Starts to mirror a disk that has the same contents. */
   adopt(root: Directory): void;
 }
 
@@ -58,9 +58,9 @@ export class SimDisk {
   #calls = 0;
 
   /**
-   * @param options.seed of this disk alone
+   * @param options.seed used for this disk only
    * @param options.home a real directory for it. Default: an empty disk in memory
-   * @param options.packed its state from another thread, which `home` has already
+   * @param options.packed its state from another thread; `home` must already mirror that state
    */
   constructor(options: {
     readonly seed: string;
@@ -83,7 +83,7 @@ export class SimDisk {
     this.#attach();
   }
 
-  /** The disk for another thread, which copies it before anything changes here. */
+  /** The disk as plain data for another thread. The data are shared: clone them before the disk changes again. */
   pack(): PackedDisk {
     return {
       image: this.fs.image,

@@ -62,7 +62,7 @@ export class SimNode {
     return this.#node;
   }
 
-  /** All rows of the running node as one text, to compare stores. */
+  /** All keys and values of the running node as one string, to compare stores. */
   get rows(): string {
     const { engine } = defined(this.#store, 'store');
     const versions = [...engine.scan(EVERYTHING, Number.MAX_SAFE_INTEGER)];
