@@ -1,6 +1,6 @@
 /**
- * Checks configurations (I13, and the majorities of I1 and I9): they change one at a time, and voters only through joint ones
- * (§6, thesis §4.3). It counts majorities in the simplest way, independently of the core.
+ * Checks configurations (I13, and the majorities of I1 and I9): configurations change one at a time, and voters change only
+ * through joint consensus (§6, thesis §4.3). It counts majorities in the simplest way, independently of the core.
  */
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import type { RaftStatus } from '../raft/messages.ts';
@@ -14,7 +14,7 @@ export type Members = Pick<Config, 'voters' | 'outgoing'>;
 export class ConfigAudit {
   /** The configuration at each observed position, as text. */
   readonly #positions: Map<string, string> = new Map();
-  /** The newest committed one. */
+  /** The newest committed configuration. */
   committed: { readonly index: LogIndex; readonly config: Members };
   /** The configuration of the leader of the highest term, committed or not. */
   leaders: { readonly term: number; readonly config: Members };
@@ -107,7 +107,7 @@ function textOf(config: Config): string {
   return [describeConfig(config), ...config.promoting.map((id) => `promoting n${id}`)].join(', ');
 }
 
-/** Whether a majority of the voters agrees, and in a joint configuration also one of the old voters (§6). */
+/** Whether a majority of the voters agrees, and in a joint configuration also a majority of the old voters (§6). */
 export function isQuorum(
   { voters, outgoing }: Pick<Config, 'voters' | 'outgoing'>,
   agrees: (id: NodeId) => boolean,

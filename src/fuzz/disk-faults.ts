@@ -1,10 +1,10 @@
 /**
  * Disk faults: failed calls, full and slow disks, disks that do not sync, bit rot, and lost disks.
  *
- * Faults that destroy data affect at most a minority of the disks, and only one kind of them is in a run: no cluster survives more. They
- * include a disk that acknowledged syncs without writing, and then lost power: its node has lost votes and acknowledged entries without
- * noticing, and two of three such nodes would be a majority without an acknowledged write. So that node runs partitioned from the others,
- * to check that it starts or refuses to start cleanly, and is then replaced by an empty one.
+ * Faults that destroy data affect at most a minority of the disks, and a run has only one kind of them: no cluster survives more.
+ * One such fault is a disk that acknowledges syncs without writing, and then loses power. Its node has lost votes and
+ * acknowledged entries without noticing, so it could be part of a majority that lacks an acknowledged write. Therefore that node
+ * runs partitioned from the others, to check that it starts or refuses to start cleanly. Then its disk is wiped.
  */
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';

@@ -58,7 +58,7 @@ export interface RunPlan {
   /** Largest deviation of a clock's rate from 1, which leases allow for. */
   readonly clockSpread: number;
   readonly pace: Pace;
-  /** Links without and during disturbances. */
+  /** Link quality in the calm phases, and in the phase with disturbances. */
   readonly calm: LinkQuality;
   readonly rough: LinkQuality;
   /** Whether a leader is elected before the first disturbance. Otherwise nodes have had no handshakes, and none may be wiped. */
@@ -71,7 +71,7 @@ export interface RunPlan {
   readonly thinkMsMax: number;
   /** Whether clients scan: then all keys must be checked together, which takes longer. */
   readonly scans: boolean;
-  /** Timeout of a client for one answer, longer than that of a node, so that it sees the node's errors. */
+  /** A client's request timeout. It is longer than the node's, so that the client sees the node's errors. */
   readonly clientTimeoutMs: number;
   readonly disturbances: readonly Planned<FaultKind>[];
 }

@@ -28,7 +28,7 @@ export class Elections {
       fail('I2 one vote a term', `n${id} votes for n${known.candidate} and n${candidate} in term ${term}`);
   }
 
-  /** A node leads. @param configs one of these was in effect at its election */
+  /** A node leads. @param configs the configurations that may have been in effect at its election */
   won(
     { id, life }: { readonly id: NodeId; readonly life: number },
     term: Term,

@@ -1,4 +1,7 @@
-/** Checks keys with a time to live, apart from the keys of the workload: they are renewed now and then, and must not expire early. */
+/**
+ * Checks keys with a time to live, separately from the keys of the workload: they are renewed now and then, and must not expire
+ * early.
+ */
 import type { Random } from '../lib/random.ts';
 import { type Put, leaseFor, putOf } from '../kv/operation.ts';
 import { writeOf } from '../net/request-kinds.ts';

@@ -1,6 +1,6 @@
 /**
- * The invariants of a cluster, checked after every turn: the properties in Figure 3 of the paper, and those on which they rest.
- * It uses only the observed states of nodes, across crashes, and its cost depends on what has changed.
+ * The invariants of a cluster, checked after every turn: the properties in Figure 3 of the paper, and the invariants that they
+ * depend on. It uses only the observed states of nodes, across crashes, and its cost depends on what has changed.
  *
  * It throws the first violation, which ends the run.
  */
@@ -212,7 +212,10 @@ export class Invariants {
       fail('I5 log matching', `n${id} begins its log after a position that no log ever had`);
     const known = this.#committed.get(base.index)?.hash;
     if (known !== undefined && known !== hash)
-      fail('I10 committed is immutable', `the log of n${id} begins after another entry ${base.index}`);
+      fail(
+        'I10 committed is immutable',
+        `the log of n${id} begins after an entry ${base.index} that is not the committed one`,
+      );
     return hash;
   }
 
@@ -279,7 +282,10 @@ export class Invariants {
       const known = this.#committed.get(index);
       if (known === undefined) this.#committed.set(index, { hash, term });
       else if (known.hash !== hash)
-        fail('I10 committed is immutable', `n${id} commits another entry ${index} than was committed before`);
+        fail(
+          'I10 committed is immutable',
+          `n${id} commits an entry ${index} that differs from the one committed before`,
+        );
     }
     const isNews = commit > this.#commit;
     this.#commit = Math.max(this.#commit, commit);

@@ -1,6 +1,6 @@
 /**
- * Checks leaders: none has a lease while another one leads a later term (thesis §6.4.1), and none stays leader with a disk that is too slow
- * (hashicorp/raft #503).
+ * Checks leaders: no leader holds a lease while another node leads a later term (thesis §6.4.1), and no node stays leader with a
+ * disk that is too slow (hashicorp/raft #503).
  */
 import type { NodeId, Term } from '../raft/entry.ts';
 import type { RaftStatus } from '../raft/messages.ts';
@@ -21,7 +21,7 @@ export class Leadership {
   /**
    * A node has taken a turn.
    *
-   * @param turn additional time of its disk, and number of new entries
+   * @param turn how long the disk blocked the turn, and the number of new entries
    * @param others all other nodes except those that have lost their votes
    */
   observed(
@@ -54,7 +54,7 @@ export class Leadership {
   }
 }
 
-/** A node won a term: another one, whose clock shows `nowMs`, must not have a lease of an earlier term. */
+/** A node has won a term: `other`, whose clock shows `nowMs`, must not still hold a lease from an earlier term. */
 export function checkLease(
   { winner, term }: { readonly winner: NodeId; readonly term: Term },
   other: RaftStatus | undefined,

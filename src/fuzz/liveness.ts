@@ -1,7 +1,8 @@
 /**
  * Checks liveness: the progress that a cluster must make once faults have ended (I27). First a majority is healthy, while all other nodes
- * are down, partitioned or slow: it must elect a leader, and serve without a gap (I28). Then all nodes are healthy: they must get the same
- * log and state, every request must be answered, and no acknowledged write may be lost. Messages are counted since the election (I26).
+ * are down, partitioned or slow: the majority must elect a leader, and serve without a long gap (I28). Then all nodes are
+ * healthy: they must get the same log and state, every request must be answered, and no acknowledged write may be lost. The
+ * number of messages since the election must be bounded (I26).
  */
 import { unreachable } from '../lib/assert.ts';
 import { Random } from '../lib/random.ts';

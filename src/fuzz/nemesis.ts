@@ -31,7 +31,7 @@ export interface Target {
   readonly replaced: (id: NodeId) => void;
 }
 
-/** Begins a disturbance of a node. @returns as in {@link Disturbances.begin} */
+/** Begins a disturbance of a node. @returns its description; undefined when it was impossible */
 export type Disturb = (id: NodeId, random: Random) => string | undefined;
 
 /** The disturbances of one run. */

@@ -1,4 +1,7 @@
-/** The report of a simulated run, the same for all profiles: campaigns, shrinking and tables use nothing else. */
+/**
+ * The report of a simulated run, in the same form for all profiles. Fuzzing campaigns, shrinking and result tables use only this
+ * report.
+ */
 
 import { messageOf } from '../lib/errors.ts';
 import type { Disturbances } from './disturbances.ts';
@@ -31,7 +34,7 @@ export interface Disturbance {
   /** Its number within the run, for `omit`. */
   readonly number: number;
   readonly atMs: number;
-  /** For people: `cut n1 from n2 n3`. */
+  /** A description: `cut n1 from n2 n3`. */
   readonly text: string;
 }
 
@@ -53,8 +56,8 @@ export interface RunReport {
 }
 
 /**
- * The rare paths that a run has covered, by the texts of its events without numbers. A campaign that never covers a path proves nothing
- * about it.
+ * The rare paths that a run has covered. A path is identified by the text of an event, without its numbers. A campaign that never
+ * covers a path proves nothing about it.
  */
 export class Paths {
   readonly #texts: Set<string> = new Set();

@@ -1,6 +1,6 @@
 /** Parses lists of seeds: `7`, `1..1000`, `1,5,20..30`. */
 
-/** Seeds of one campaign. */
+/** Limit of the seeds in one campaign. */
 export const SEEDS_MAX = 10_000_000;
 
 /** Consecutive seeds, both ends included. */

@@ -1,6 +1,6 @@
 /**
- * Checks availability, while only a minority has faults (I28), and that the number of messages is bounded (I26). liveness.ts
- * decides when.
+ * Checks that the cluster is available while only a minority has faults (I28), and that the number of messages is bounded (I26).
+ * liveness.ts decides when the checks apply.
  */
 import type { NodeId } from '../raft/entry.ts';
 import { fail } from './violation.ts';
@@ -49,8 +49,8 @@ export class TrafficMeter {
   }
 
   /**
-   * Throws when there were more messages than necessary, by {@link TRAFFIC_FACTOR} (I26): an entry needs an append, an
-   * acknowledgement and a commit index for each peer; a read needs a round.
+   * Throws when the nodes sent more than {@link TRAFFIC_FACTOR} times the necessary messages (I26): an entry needs an append, an
+   * acknowledgement and a commit index for each peer; a read needs a round of heartbeats.
    */
   check(nowMs: number): void {
     const durationMs = nowMs - this.#sinceMs;

@@ -1,6 +1,7 @@
 /**
- * Checks a shortage on all nodes at once, as on one machine, without other faults (I28). While all disks are full, the leader stays, reads
- * succeed, and writes are answered soon; afterwards writes succeed under the same leader. No shortage stops a node for good.
+ * Checks a shortage that hits all nodes at once, as if they shared a machine, without other faults (I28). While all disks are
+ * full, the leader stays, reads succeed, and writes are answered soon; afterwards writes succeed under the same leader. No
+ * shortage stops a node for good.
  */
 import { putOf } from '../kv/operation.ts';
 import { Random } from '../lib/random.ts';
@@ -94,7 +95,7 @@ class Watch {
     const what = `${request.kind} at n${node}`;
     const id = scheduler.submit(node, request, (answer) => {
       this.#open.delete(id);
-      if (answer === 'lost') fail(NAME, `n${node} went down with a ${what}`);
+      if (answer === 'lost') fail(NAME, `n${node} went down during a ${what}`);
       if (expected === undefined || answer.kind === expected) return;
       const why = answer.kind === 'error' ? `${answer.code}, ${answer.message}` : answer.kind;
       fail(NAME, `a ${what} is answered with ${why}`);

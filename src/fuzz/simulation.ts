@@ -1,6 +1,7 @@
 /**
- * Runs one seed with whole nodes. At first clients work under all kinds of faults. Then a majority is healthy, and must elect a leader and
- * serve. Then all nodes are healthy, and must converge. Invariants are checked after every turn, and the history of the clients at the end.
+ * Runs one seed with whole nodes, not only Raft cores. At first clients work under all kinds of faults. Then a majority is
+ * healthy, and must elect a leader and serve. Then all nodes are healthy, and must converge. Invariants are checked after every
+ * turn, and the history of the clients at the end.
  */
 import { Random } from '../lib/random.ts';
 import type { Reply, Request } from '../net/protocol.ts';
@@ -51,7 +52,7 @@ export type HostMaker = (options: {
   readonly breaker: Breaker;
 }) => NodeHost;
 
-/** The runs of a profile with whole nodes. @param makeHost by default with all nodes on this thread */
+/** Returns the function that runs a seed of this profile. @param makeHost by default, all nodes run on this thread */
 export function runNodes(
   profile: NodeProfile,
   makeHost: HostMaker = (options) => new InProcessHost(options),
@@ -145,7 +146,7 @@ export class Simulation implements SchedulerObserver {
     );
   }
 
-  /** A node has lost durable data without noticing. */
+  /** Records that a node has lost durable data without noticing. */
   lostData(id: NodeId): void {
     this.#hasLostData = true;
     this.#invariants.wiped(id);
@@ -218,7 +219,7 @@ export class Simulation implements SchedulerObserver {
     const { cause, reason } = result;
     const isDamaged = this.nemesis.disks.damaged.has(node);
     if (cause === 'corruption' && !isDamaged)
-      fail('I19 durability', `n${node} refuses a disk without damage: ${reason}`);
+      fail('I19 durability', `n${node} reports corruption on an undamaged disk: ${reason}`);
     if (this.#counts(node)) this.#invariants.wentDown(node, result, inTurn);
     else if (cause === 'bug') fail('I30 assertion', `n${node} died: ${reason}`);
     this.#paths.add(`is down: ${cause}${inTurn ? ' in a turn' : ''}`);

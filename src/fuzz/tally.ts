@@ -21,7 +21,7 @@ export interface SeedFailure {
 /** Limit of the failures; those with the lowest seeds are kept. */
 const FAILURES_MAX = 100;
 
-/** The totals of no runs. */
+/** The totals before the first run. */
 export const NO_TOTALS: Totals = {
   seeds: 0,
   simulatedMs: 0,

@@ -48,7 +48,7 @@ function restoreOldCopy(run: Simulation, id: NodeId): void {
   scheduler.start(id);
   write(run);
   if (matchOf(run, id) !== acknowledged)
-    fail('I19 durability', `an old copy of the disk of n${id} counts as if it had lost nothing`);
+    fail('I19 durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
   scheduler.crash(id);
   scheduler.tamper(id, { kind: 'swap' });
   run.distrusted.delete(id);
@@ -65,7 +65,7 @@ function cutLog(run: Simulation, id: NodeId, random: Random): void {
   scheduler.start(id);
   awaitConvergence(run, `n${id} has lost the end of its log`);
   if (leaderOf(run).raft.term !== leader.raft.term)
-    fail('I28 availability', `n${id} lost the end of its log, and the cluster its leader`);
+    fail('I28 availability', `n${id} lost the end of its log, and that caused a new election`);
   const others = random.shuffled(plan.nodes.filter((other) => other !== id));
   const spare = Math.floor((plan.nodes.length - 1) / 2);
   for (const other of others.slice(0, spare)) scheduler.crash(other);

@@ -1,6 +1,6 @@
 /**
- * The simulated clients of a run: a few, on few keys, so that their operations conflict. It sends requests through a function, and is
- * independent of the scheduler.
+ * The simulated clients of a run. They share only a few keys, so that their operations conflict. The workload sends requests
+ * through a function, and is independent of the scheduler.
  */
 import { judgeHistory } from '../linearizability/judge.ts';
 import { HistoryClock, type Operation } from '../linearizability/history.ts';

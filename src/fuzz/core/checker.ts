@@ -1,6 +1,7 @@
 /**
- * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the paper, and those on which they rest. The cost
- * depends only on what has changed. It observes all messages, writes and turns, across crashes, and uses none of the rules that it checks.
+ * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the paper, and the invariants that they
+ * depend on. The cost depends only on what has changed. It observes all messages, writes and turns, across crashes, and shares no
+ * code with the rules that it checks.
  */
 import { at, defined } from '../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../raft/entry.ts';
@@ -109,8 +110,8 @@ export class CoreChecker {
   }
 
   /**
-   * A node has won an election: no other one leads the term (I1), and its log has all entries committed in earlier terms (I6). It may win
-   * late, when later terms have begun.
+   * A node has won an election: no other node leads the term (I1), and its log has all entries committed in earlier terms (I6).
+   * It may win late, when later terms have begun.
    */
   won(node: Replica, term: Term): void {
     if (node.isWitness) fail('I31 data is kept', `n${node.id} leads term ${term} and keeps no data`);
@@ -146,8 +147,8 @@ export class CoreChecker {
   }
 
   /**
-   * A leader has committed its log up to `index`. New entries are on a majority of disks (I9), which would not elect a leader
-   * without them (I6); others are equal to those committed before (I10).
+   * A leader has committed its log up to `index`. Newly committed entries are on a majority of disks (I9), and no node that lacks
+   * them could win an election (I6). Entries that were committed before are unchanged (I10).
    *
    * @param onNew called for each newly committed proposal
    */
@@ -173,7 +174,7 @@ export class CoreChecker {
     for (const { index } of entries) this.#compareCommitted(node, index);
   }
 
-  /** A state machine has applied an entry: in order, and the same as all others (I7). */
+  /** A state machine has applied an entry: in order, and the same entry as all other nodes (I7). */
   applied(node: Replica, entry: Entry): void {
     if (entry.index !== node.applied + 1)
       fail('I7 state machine safety', `n${node.id} applies ${entry.index} after ${node.applied}`);
@@ -332,9 +333,12 @@ export class CoreChecker {
   #checkState(node: Replica): void {
     const known = this.#committed[node.applied]?.hash;
     if (known === undefined)
-      fail('I7 state machine safety', `n${node.id} applies ${node.applied}, which nobody has committed`);
+      fail('I7 state machine safety', `n${node.id} applies ${node.applied}, which is not committed`);
     if (known !== node.stateHash)
-      fail('I7 state machine safety', `n${node.id} has another state at ${node.applied} than was committed`);
+      fail(
+        'I7 state machine safety',
+        `n${node.id} has a state at ${node.applied} that differs from the committed one`,
+      );
   }
 
   /** The last committed entry, and so all others, are on the disks of a majority. */
@@ -347,7 +351,7 @@ export class CoreChecker {
     };
     const isKept = this.#nodes.some(({ id, isWitness }) => !isWitness && holds(id));
     if (!isKept && this.#nodes.some(({ isWitness }) => isWitness))
-      fail('I31 data is kept', `entry ${index} is committed, and no disk has it but those of witnesses`);
+      fail('I31 data is kept', `entry ${index} is committed, but only witnesses have it on disk`);
     if (isQuorum(this.#config, holds)) return;
     const holders = this.#nodes.filter(({ id }) => holds(id)).map(({ id }) => `n${id}`);
     fail(

@@ -1,6 +1,6 @@
 /**
- * The clients of a simulated run. They send requests with pauses, without waiting for responses: mostly to the leader, and sometimes to
- * an old one.
+ * The clients of a simulated run. They send requests with pauses, without waiting for responses: mostly to the leader, and
+ * sometimes to a deposed leader.
  */
 import { Random } from '../../lib/random.ts';
 import type { Event } from '../../raft/messages.ts';
@@ -24,7 +24,7 @@ export class Clients implements Watcher {
     if (eagerness > 0) cluster.watchers.add(this);
   }
 
-  /** Ends all requests. */
+  /** Stops sending requests. */
   close(): void {
     this.#isOpen = false;
     this.#cluster.watchers.delete(this);

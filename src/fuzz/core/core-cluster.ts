@@ -41,7 +41,7 @@ export class CoreCluster {
   readonly trace: ((line: string) => void) | undefined;
   /** Largest delay of timers. */
   timerLateMs = 0;
-  /** Probability that a report of the disk is delayed until the next one. */
+  /** Probability that the report of a finished sync is delayed until the next sync. */
   reportLateness = 0;
   readonly #stubs: Stubs = new Stubs();
   readonly #code: ReturnType<Breaker>;
@@ -186,7 +186,10 @@ export class CoreCluster {
     node.pendingRequests.clear();
   }
 
-  /** Replaces the disk of a node by an empty one, and restarts it: it waits to be added. @returns false unless it was removed */
+  /**
+   * Replaces the disk of a node by an empty one, and restarts it: it waits to be added.
+   * @returns false, and does nothing, unless its removal is committed
+   */
   wipe(node: Replica): boolean {
     const { leader, checker } = this;
     if (leader === undefined || leader.commit < checker.committedIndex) return false;
@@ -208,7 +211,7 @@ export class CoreCluster {
     if (node.raft !== undefined) node.isPaused = true;
   }
 
-  /** Ends a pause. `timersFirst`: the node handles its timer before its input, like a host without care. */
+  /** Ends a pause. `timersFirst`: the node handles its timer before its input, as a naive host would. */
   resume(node: Replica, timersFirst: boolean): void {
     if (node.raft === undefined || !node.isPaused) return;
     node.isPaused = false;

@@ -1,6 +1,6 @@
 /**
- * The model of a replica's disk: its durable state, and pending writes. A power cut keeps a random number of these, the oldest ones, each
- * as a unit, and nothing else is lost.
+ * The model of a replica's disk: its durable state, and pending writes. A power cut keeps a random prefix of the pending writes.
+ * No write is torn, and no durable data are lost.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import type { Entry, LogIndex } from '../../raft/entry.ts';
@@ -34,7 +34,7 @@ export class ModelDisk {
   /** Lost entries, noticed or not, with the old end of the log. */
   #damage: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
   #given: Given[] = [];
-  /** Members that were added before this index had another disk. */
+  /** If this node was added as a member before this index, it had another disk then. */
   readonly since: LogIndex;
 
   /**
@@ -67,7 +67,7 @@ export class ModelDisk {
     return this.#given[0]?.write;
   }
 
-  /** @param given the write itself, which has stubs if the core is that of a witness */
+  /** @param given the write as the core has output it, with stubs on a witness */
   give(write: Write, snapshot: ModelSnapshot | undefined, given: Write = write): void {
     assert(write.seq === this.givenSeq + 1, 'Writes are numbered without gaps');
     this.givenSeq = write.seq;
@@ -90,7 +90,9 @@ export class ModelDisk {
     this.givenSeq = 0;
   }
 
-  /** Loses the log after `after`. `blind`: the old end of the log is unknown; `unnoticed`: the loss itself too */
+  /**
+   * Loses the log after `after`. `blind`: the node does not know where its log ended; `unnoticed`: it does not notice the loss
+   */
   damage(after: LogIndex, how: 'noticed' | 'blind' | 'unnoticed'): void {
     const { index, hash } = this.log.last;
     const lost = { index: how === 'blind' ? Infinity : index, term: this.hard.term };
@@ -118,14 +120,17 @@ export class ModelDisk {
 }
 
 /**
- * Maps the stubs of witnesses to commands. The disk models of witnesses contain the commands, so that logs and states can be compared with
- * those of other nodes; only their cores have stubs.
+ * Maps the stubs of witnesses (entries without their payload) to commands. The disk models of witnesses contain the commands, so
+ * that logs and states can be compared with those of other nodes; only their cores have stubs.
  */
 export class Stubs {
   /** All commands that any core has written, by position. */
   readonly #commands: Map<string, Entry> = new Map();
 
-  /** Converts a write for the disk model. @throws InvariantViolation when a witness keeps commands, or another node stubs */
+  /**
+   * Converts a write for the disk model.
+   * @throws InvariantViolation when a witness stores commands, or another node stores stubs
+   */
   write(node: Replica, write: Write): Write {
     const { append } = write;
     if (append === undefined) return write;
@@ -133,7 +138,7 @@ export class Stubs {
       if (entry.kind === (node.isWitness ? 'command' : 'stub'))
         fail(
           'I31 data is kept',
-          `n${node.id}, ${node.isWitness ? 'a witness' : 'no witness'}, keeps entry ${entry.index} as a ${entry.kind}`,
+          `n${node.id}, ${node.isWitness ? 'a witness' : 'not a witness'}, keeps entry ${entry.index} as a ${entry.kind}`,
         );
       if (entry.kind === 'command') this.#commands.set(key(entry), entry);
     }

@@ -1,6 +1,6 @@
 /**
- * The second part of a run: all faults end, but at first only a majority runs, and then all nodes. In bounded time (I27) the cluster must
- * elect a leader, answer twenty requests, and reach equal logs without a pending request.
+ * The second phase of a run: all faults end. At first a minority may stay down; then all nodes run. In bounded time (I27) the
+ * cluster must elect a leader, answer twenty requests, and converge on one log, with no request left pending.
  */
 import { Random } from '../../lib/random.ts';
 import { membersOf } from '../../raft/membership.ts';

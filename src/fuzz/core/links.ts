@@ -1,6 +1,6 @@
 /**
- * The network between replicas. Each link has its own faults, which are counted, so that they can overlap. The last messages of each kind
- * are kept for replays.
+ * The network between replicas. Each link has its own faults. They are reference-counted, so that they can overlap. The last
+ * messages of each kind are kept for replays.
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -31,7 +31,7 @@ export class Link {
   doubling = 0;
   minMs = 0;
   spanMs = 0;
-  /** Kinds of messages that are lost, with the number of causes. */
+  /** Kinds of messages that are lost, with the number of faults that drop each kind. */
   readonly muted: Map<MessageKind, number> = new Map();
   /** Arrival of the last message, which no later one overtakes on an ordered link. */
   lastMs = 0;
@@ -90,7 +90,7 @@ export class CoreNetwork {
   readonly links: readonly Link[];
   /** The links by their ends. */
   readonly #byEnds: readonly Link[];
-  /** Probability that the hint of a rejection is lowered, as if the peer had searched less. */
+  /** Probability that the hint of a rejection is lowered, as if the peer had found a less precise hint. */
   hintLowering = 0;
   readonly #nodes: readonly Replica[];
   readonly #time: Timeline;

@@ -1,4 +1,4 @@
-/** Faults for real logs: full disks, and a sequence that is hard to write. */
+/** Faults for real logs: full disks, and conflicting entries that arrive in the same turn as a snapshot. */
 import { defined } from '../../lib/assert.ts';
 import { stubsOf } from '../../raft/entry.ts';
 import type { Input, Message } from '../../raft/messages.ts';

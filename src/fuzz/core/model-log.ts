@@ -1,6 +1,6 @@
 /**
- * A log with a hash up to each position, so that logs are compared in one step. It is used by the disk models, and for the checker's
- * copies of the cores' logs.
+ * A log with a rolling hash at each position, so that logs are compared in one step. It is used by the disk models, and for the
+ * checker's copies of the cores' logs.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
 import { crc32 } from '../../lib/crc32.ts';
@@ -161,7 +161,7 @@ export class ModelLog {
     return log;
   }
 
-  /** Begins after a snapshot. `keepLog`: later entries stay. */
+  /** Restarts the log after a snapshot. `keepLog`: later entries stay. */
   startOver({ position, hash, config }: ModelSnapshot, keepLog = false): void {
     const kept = keepLog ? this.#entries.filter((entry) => entry.index > position.index) : [];
     this.baseTerm = position.term;

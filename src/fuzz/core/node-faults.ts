@@ -1,4 +1,4 @@
-/** Faults of replicas, their disks and clocks, and disturbing requests of clients and operators. */
+/** Faults of replicas, their disks and clocks, and disruptive requests of clients and operators. */
 import type { Event, Message } from '../../raft/messages.ts';
 import { type MemberChange, isAddition } from '../../raft/membership.ts';
 import { changesText, drawChanges } from '../member-changes.ts';

@@ -103,7 +103,7 @@ export interface CorePlan {
   readonly raft: Tuning;
   /** Empty in most runs. */
   readonly witnesses: readonly NodeId[];
-  /** By node. */
+  /** The election priority of each node. */
   readonly priorities: readonly number[];
   /** Largest deviation of a clock's rate from 1. */
   readonly clockSpread: number;
@@ -130,7 +130,7 @@ export interface CorePlan {
   readonly payloadBytesMax: number;
   /** Probability that a new leader gets a request at once. */
   readonly eagerness: number;
-  /** Probability that a request goes to any leader, also of an old term, instead of the newest one. */
+  /** Probability that a request goes to any node that acts as leader, even a deposed one, instead of the newest leader. */
   readonly stubbornness: number;
   readonly safetyMs: number;
   readonly disturbances: readonly Planned<DisturbanceKind>[];
@@ -161,13 +161,13 @@ export function planLog(seed: number): CorePlan {
   };
 }
 
-/** The plan of a seed. @param name seeds all of it */
+/** The plan of a seed. @param name seeds all random streams of the run */
 export function planCore(seed: number, name = `core/${seed}`): CorePlan {
   const random = new Random(name);
   const turnover = new Random(`${name}/turnover`);
   const hasTurnover = turnover.chance(0.15);
   const many = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
-  // By the oldest part of every log, a founder that started alone is a majority by itself.
+  // In the first configuration of every log, a founder that started alone is a majority by itself.
   const voters = hasTurnover && turnover.chance(0.6) ? 1 : many;
   const few = random.chance(0.6) ? voters : Math.min(8, voters + random.int(1, 3));
   const nodes = hasTurnover ? Math.min(8, voters + 3) : few;

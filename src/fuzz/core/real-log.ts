@@ -48,7 +48,7 @@ export class RealLog {
     return this.#checkpoint.position;
   }
 
-  /** Whether to try a restart now. To try it after each write would take too long. */
+  /** Whether to try a restart now. Trying it after each write would take too long. */
   get shouldTryRestart(): boolean {
     return this.#options.random.chance(RESTART_SHARE);
   }

@@ -28,19 +28,19 @@ export class Replica {
   /** Number of starts. */
   life = 0;
   raft: Raft | undefined;
-  /** A copy of the core's log, made of its writes. */
+  /** A copy of the core's log, rebuilt from its writes. */
   memory: ModelLog;
   disk: ModelDisk;
   readonly clock: NodeClock = new NodeClock();
 
-  /** The state by the core's output. */
+  /** Role, term and commit index, according to the core's output. */
   role: Role = 'follower';
   term: Term = 0;
   commit: LogIndex = 0;
   /** The state machine: the last applied index, and the hash of the log up to there. */
   applied: LogIndex = 0;
   stateHash = 0;
-  /** The newest configuration by the core's events. */
+  /** The newest configuration, according to the core's events. */
   effective: Config;
   /** The configuration in effect at `applied`. */
   config: Config;
@@ -61,7 +61,7 @@ export class Replica {
   isFrozen = false;
   /** When its timer is due, in true time. */
   tickAtMs: number = Infinity;
-  /** Delay of its next timer, as a fraction of the longest one. */
+  /** Delay of its next timer, as a fraction of the maximum delay. */
   lateness = 0;
   isSyncing = false;
   /** Its syncs do not complete. */
@@ -73,7 +73,7 @@ export class Replica {
   isShort = false;
   sync: SyncSpeed = { minMs: 0, spanMs: 0 };
 
-  /** @param config the first one of the cluster */
+  /** @param config the initial configuration of the cluster */
   constructor(id: NodeId, config: Config, isWitness = false) {
     this.id = id;
     this.isWitness = isWitness;

@@ -57,7 +57,7 @@ export class Requests {
     return at(this.#all, id - 1);
   }
 
-  /** A request ends. Each ends once. */
+  /** Ends a request. A request must end only once. */
   end(id: number, verdict: Exclude<Verdict, 'open'>): void {
     const request = this.get(id);
     if (request.verdict !== 'open') fail('I14 honest outcome', `request ${id} was answered twice`);

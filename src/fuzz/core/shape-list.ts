@@ -1,8 +1,8 @@
 /**
  * Shapes: sequences of events that are known to break incorrect implementations, written as lists of moves.
  *
- *   elect a · wait 0.4         a campaigns until it wins · about so many election timeouts pass
- *   propose a 2 · read a       clients send a so many requests
+ *   elect a · wait 0.4         a campaigns until it wins · about 0.4 election timeouts pass
+ *   propose a 2 · read a       clients send 2 writes to a · a read to a
  *   transfer a b               an operator transfers leadership from a to b
  *   isolate a · only a b c     a is connected to no node, or only to these, until:  join a
  *   hold a · release a         messages to a are held back · they are delivered
@@ -35,7 +35,7 @@ export interface Move {
 
 export interface Shape {
   readonly name: string;
-  /** The shape tests promises that only leases need. */
+  /** The shape tests lease reads: it only matters when followers promise not to vote during a lease. */
   readonly isForLeases?: true;
   /** May depend on the number of voters. */
   readonly moves: string | ((n: number) => string);

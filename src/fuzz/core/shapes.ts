@@ -1,4 +1,7 @@
-/** Plays sequences of events that are known to break incorrect implementations, with random changes. Pure chance would find them late. */
+/**
+ * Plays sequences of events that are known to break incorrect implementations, with random changes. Purely random faults would
+ * take long to produce them.
+ */
 import { at, defined } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { Link, MessageKind } from './links.ts';

@@ -1,7 +1,7 @@
 /**
- * Checks availability: a leader without a majority (thesis §6.2) or with a hanging disk (hashicorp/raft #503) steps down in time, and a
- * replica that hears from a live leader does not help to depose it (thesis §4.2.3, §9.6). It ignores cases in which time or order are
- * uncertain.
+ * Checks availability: a leader without a majority (thesis §6.2) or with a stalled disk (hashicorp/raft #503) steps down in time,
+ * and a replica that hears from a live leader does not help to depose it (thesis §4.2.3, §9.6). It ignores cases in which time or
+ * order are uncertain.
  */
 import { at } from '../../lib/assert.ts';
 import type { NodeId, Term } from '../../raft/entry.ts';

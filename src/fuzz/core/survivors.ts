@@ -51,10 +51,13 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker, stu
   for (const entry of stubs.filled(entries)) {
     log.push(entry);
     if (checker.hashOf(entry.index, entry.term) !== log.lastHash)
-      fail('I5 log matching', `${found}: no log was ever the same up to ${entry.index}`);
+      fail('I5 log matching', `${found}: its entries up to ${entry.index} match no log that ever existed`);
   }
   if (hard.commit > log.lastIndex || !checker.isCommitted(hard.commit, log.hashAt(hard.commit)))
-    fail('I10 committed is immutable', `${found}: it takes ${hard.commit} for committed, which is not`);
+    fail(
+      'I10 committed is immutable',
+      `${found}: its commit index is ${hard.commit}, but that entry is not committed`,
+    );
   const { term, vote } = disk.hard;
   if (hard.term < term || (hard.term === term && vote !== 0 && hard.vote !== vote))
     fail('I12 monotonic', `${found}: it was in term ${term} and had voted for n${vote}`);

@@ -163,7 +163,9 @@ describe('a wrong log is noticed', () => {
     node.disk.sync();
     real.cutPower([]);
     real.recovered = { ...real.recovered, hard: { term: 1, vote: 0, commit: 1 } };
-    expect(() => adoptLog(node, real, checker, new Stubs())).toThrow('takes 1 for committed, which is not');
+    expect(() => adoptLog(node, real, checker, new Stubs())).toThrow(
+      'its commit index is 1, but that entry is not committed',
+    );
   });
 });
 
