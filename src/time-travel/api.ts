@@ -1,4 +1,4 @@
-/** The interface of screens, lessons and scripts to a cluster, whose time they may control. */
+/** The interface through which screens, lessons and scripts use a cluster and control its time. */
 import type { ClientOptions, LogClient } from '../client/api.ts';
 import type { Clock } from '../client/clock.ts';
 import type { Reply, Request } from '../net/protocol.ts';
@@ -14,14 +14,14 @@ import type { VirtualAct } from './virtual-run.ts';
 export type TimeAct = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
 
 /**
- * Acts on single messages. `hold`: present and later ones wait until `release`. `duplicate`: one copy arrives now, the other at its own
- * time.
+ * Acts on single messages. `hold`: matching messages, also later ones, wait until `release`. `duplicate`: one copy arrives now,
+ * the other at its usual time.
  */
 export type MessageAct = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
 
 /** The start of a run: its nodes, from n1 on, have empty disks. */
 export interface Beginning {
-  /** Their number. */
+  /** The number of nodes. */
   readonly nodes: number;
   readonly seed: number;
   /** Nodes whose election timeout is shorter than that of the others. */
@@ -43,7 +43,7 @@ export interface TimeControl extends Clock {
   /** Carries out an act that only virtual time allows, such as filling a disk. @throws OxideError if there is no such node */
   act(act: VirtualAct): void;
   steer(act: TimeAct): void;
-  /** When something changed, in the cluster's time, oldest first. The list is bounded. */
+  /** The times at which something changed, on the cluster's clock, oldest first. The list is bounded. */
   moments(): readonly number[];
   /** Stops time, and shows the cluster as it was then. */
   lookAt(atMs: number): void;
@@ -53,7 +53,7 @@ export interface TimeControl extends Clock {
    * Runs for `ms` at full speed, or until `isDone`. Other programs live in real time and could not renew their leases, so the cluster does
    * it for them, unless `isSilent`.
    *
-   * @returns whether it is done
+   * @returns whether `isDone` holds
    */
   runFor(ms: number, isDone: () => boolean, options?: { readonly isSilent?: boolean }): Promise<boolean>;
   /**

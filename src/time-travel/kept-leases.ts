@@ -1,6 +1,6 @@
 /**
- * Leases that other programs keep alive. Their clients live in real time: while virtual time leaps by half an hour, they would renew
- * nothing, and every lock would expire. So the cluster sends the renewals for them, as often as etcd's clients do.
+ * Leases that other programs keep alive. Their clients live in real time: if virtual time jumps by half an hour, they renew
+ * nothing, and every lock expires. So the cluster sends the renewals for them, as often as etcd's clients do.
  */
 import type { StoreClient } from '../client/store-client.ts';
 import { type VirtualTime, betweenSlices } from './virtual-time.ts';
@@ -50,7 +50,7 @@ export class KeptLeases {
     else void this.#silence.then(renew, renew);
   }
 
-  /** Lets time pass, and renews leases meanwhile. See `TimeControl.runFor`. @param leap.client gets closed */
+  /** Lets time pass, and renews leases meanwhile. See `TimeControl.runFor`. @param leap.client is closed at the end */
   async leap({ ms, isDone, clock, client }: Leap): Promise<boolean> {
     const untilMs = clock.nowMs() + ms;
     // A client may have closed its stream just before the command, on another connection.

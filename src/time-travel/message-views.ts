@@ -25,7 +25,7 @@ const BESIDE_RAFT: { readonly [Kind in Envelope['kind']]?: string } = {
 type Message = EnvelopeOf<'raft'>['message'];
 type Reading = Pick<MessageView, 'what' | 'name' | 'fields'>;
 
-/** Groups messages of one kind: `n1 n2 n4 yes n5`. First by sender, then by receiver. */
+/** Groups messages of one kind, first by sender, then by receiver: n1, n2 and n4 send `yes` to n5. */
 export function groupMessages(messages: readonly InFlightMessage[]): readonly MessageGroup[] {
   const single = messages
     .filter(isOfInterest)
@@ -136,7 +136,7 @@ function readingOfRaft(message: Message): Reading {
         name: 'Answer to AppendEntries',
         fields: [
           ['success', 'no', `it has no such entry ${message.rejected}`],
-          ['hint', String(message.hint.index), 'the leader may try behind this one'],
+          ['hint', String(message.hint.index), 'the leader may retry after this entry'],
         ],
       };
     case 'heartbeat':
@@ -167,7 +167,7 @@ function readingOfRaft(message: Message): Reading {
     case 'rebase':
       return {
         what: message.kind,
-        name: 'The log of a witness begins anew',
+        name: 'A witness restarts its log at this entry',
         fields: previous(message.position),
       };
     case 'lossNotice':
@@ -235,6 +235,6 @@ function readingOfAppend({
 function previous({ index, term }: { readonly index: number; readonly term: number }): readonly FieldView[] {
   return [
     ['prevLogIndex', String(index), 'the entry before these'],
-    ['prevLogTerm', String(term), 'the receiver must have it, too'],
+    ['prevLogTerm', String(term), 'the receiver must have that entry'],
   ];
 }

@@ -35,7 +35,7 @@ export class PastViews {
     return this.#shownIndex === undefined ? undefined : at(this.#views, this.#shownIndex).position;
   }
 
-  /** When anything except the time changed, oldest first, and the present. */
+  /** The times at which the cluster's state changed, oldest first, followed by the present time. */
   get moments(): readonly number[] {
     const all = this.#views;
     const changed = all.filter(({ facts }, i) => facts !== all[i - 1]?.facts || i === all.length - 1);
@@ -65,7 +65,7 @@ export class PastViews {
     this.#shownIndex = Math.max(0, index);
   }
 
-  /** Shows the next view, or the next event. Behind the last one comes the present. */
+  /** Shows the next view, or the next event. After the last one it returns to the present. */
   forward(to: 'turn' | 'event'): void {
     const from = this.#shownIndex ?? this.#views.length;
     const index = this.#views.findIndex(({ isEvent }, i) => i > from && (isEvent || to === 'turn'));

@@ -1,6 +1,6 @@
 /**
- * The platform below a cluster in virtual time: storage, threads and ports. It does not influence the run, so that a cluster in a web
- * page, which has none of them, does the same.
+ * The platform below a cluster in virtual time: storage, threads and ports. It does not influence the run, so a cluster
+ * in a web page, which has none of them, behaves the same.
  */
 import type { ClusterIdentity } from '../cluster/identity.ts';
 import type { NodeHost } from '../simulator/host.ts';
@@ -9,11 +9,11 @@ import type { DiskHome } from '../simulator/sim-disk.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 import type { VirtualServers } from './virtual-servers.ts';
 
-/** A host that gives access to its nodes between the calls. */
+/** A host whose nodes can be inspected between calls. */
 export type VisibleHost = NodeHost & Pick<InProcessHost, 'node'>;
 
 export interface HostOptions extends InProcessOptions {
-  /** Whether the user waits for a replay: threads start afterwards. Default: never. */
+  /** Whether the user is waiting for a replay. If so, threads start only after it. Default: never. */
   readonly isHurried?: () => boolean;
 }
 
@@ -27,7 +27,7 @@ export interface DataOptions {
 /** The data of a cluster. */
 export interface ClusterData {
   readonly identity: ClusterIdentity;
-  /** The number of this run on these data. */
+  /** Counts the runs on this data, from 1. */
   readonly run: number;
   /** The real directory that mirrors a node's disk; undefined: it is in memory only. */
   diskOf(id: number): DiskHome | undefined;

@@ -141,7 +141,7 @@ export class Recording {
     return this.#commands;
   }
 
-  /** Records an act. A full recording ends for good: later acts are useless behind a gap. */
+  /** Records an act. Once the recording is full, it records nothing more: acts after a gap are useless. */
   add(recorded: RecordedAct): void {
     const bytes = bytesOf(recorded.act);
     const { act, position } = recorded;

@@ -73,7 +73,7 @@ export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
 const KEPT_WRITES = 5000;
 /** A node starts less often in one run. */
 const LIVES_MAX = 1_000_000;
-/** The election priority of all nodes, unless some are eager: then the others have 0, and a longer timeout. */
+/** The election priority of every node. If some nodes are eager, the others get 0, and so a longer timeout. */
 export const PRIORITY: number = PRIORITY_MAX;
 
 /** The seed of all randomness in a run, also on the disks of its nodes. */

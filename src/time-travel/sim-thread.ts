@@ -1,4 +1,4 @@
-/** The inside of a {@link ReplayThread}: repeats the calls of a simulated node, and compares the results. */
+/** The worker side of a {@link ReplayThread}: repeats the calls of a simulated node, and compares the results. */
 import type { OwnBytes } from '../lib/bytes.ts';
 import { Packr } from 'msgpackr/pack'; // without the native add-on
 import type { MessagePort } from 'node:worker_threads';
@@ -44,7 +44,7 @@ function unpackCalls(packed: Uint8Array): readonly HostCall[] {
   return packr.unpack(packed) as readonly HostCall[];
 }
 
-/** Runs one start of a node, until it goes down. */
+/** Runs one life of a node, until it goes down. */
 export function runSimThread({ seed, port }: SimThreadStart, breaker: Breaker): void {
   const hash = new RunHash();
   let node: SimNode | undefined;

@@ -80,7 +80,8 @@ async function restart(
 async function share({ run, past, data }: Parts): Promise<string> {
   const { isNew, engine } = data.identity;
   const { seed, nodes, eager, broken, singleEntries, sleepAfterMs } = run.settings;
-  if (!isNew) throw new OxideError('bad_request', 'it started with data that only this machine has');
+  if (!isNew)
+    throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
   const position = past.position ?? run.position;
   return await textOfRun({
     version: VERSION,

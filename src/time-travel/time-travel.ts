@@ -1,4 +1,4 @@
-/** Goes back in a run: replays it up to the position that the view shows, where it branches off. */
+/** Rewinds a run: replays it up to the position that the view shows, and continues from there as a new branch. */
 import { unreachable } from '../lib/assert.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { NodeHost } from '../simulator/host.ts';
@@ -55,7 +55,7 @@ export class TimeTravel {
     return this.#playsUntilMs !== undefined;
   }
 
-  /** Whether the events of now were shown before. */
+  /** Whether the present events repeat ones that the user has already seen. */
   get isAlreadyShown(): boolean {
     return this.#parts.run.isReplaying && !this.isPlaying;
   }

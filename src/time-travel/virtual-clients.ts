@@ -30,7 +30,7 @@ type WatchesAt = (node: number, wake: () => void) => Watches | undefined;
 export interface Program {
   /** Whether messages between it and the nodes arrive. */
   readonly isConnected: boolean;
-  /** Runs code of its clients, as soon as the program can run. `request`, `reply`: given when this is an answer. */
+  /** Runs code of its clients, as soon as the program can run. `request` and `reply` are given if `run` delivers a reply. */
   deliver(run: () => void, request?: Request, reply?: Reply): void;
 }
 
@@ -173,8 +173,8 @@ export class VirtualClients {
   }
 
   /**
-   * Opens a watch at a node. A watch only reads the node's state, so it is no event of the run, and is not recorded. When it has to know
-   * the revision of the cluster, it sends a read with `submit`.
+   * Opens a watch at a node. A watch only reads the node's state, so it is not an event of the run, and is not recorded. When it
+   * has to know the revision of the cluster, it sends a read with `submit`.
    */
   watch(
     node: number,
@@ -189,7 +189,7 @@ export class VirtualClients {
     return ENDED_WATCH;
   }
 
-  /** To be called after each turn of a node: its watches send what is new. */
+  /** To be called after each turn of a node: its watches send their new events. */
   afterTurn(node: number): void {
     this.#watches.get(node)?.advance(this.#time.nowMs());
   }
@@ -199,7 +199,7 @@ export class VirtualClients {
     this.#waiting.set(id, onAnswer);
   }
 
-  /** Whether a request may still get an answer. After a timeout it counts no more, or a frozen node would keep time running for ever. */
+  /** Whether a request may still get an answer. Timed-out ones do not count: a frozen node would keep time running for ever. */
   get hasPending(): boolean {
     return this.#waiting.size > 0 && this.#time.nowMs() - this.#requestedAtMs < ANSWER_MS_MAX;
   }

@@ -1,6 +1,6 @@
 /**
- * A cluster in virtual time for its users: the simulator's scheduler runs nodes that have threads and directories of their own. The same
- * seed, data and input at the same moments give the same run.
+ * An interactive cluster in virtual time: the simulator's scheduler runs nodes that have their own threads and directories. The
+ * same seed, data and input at the same moments give the same run.
  */
 import { clearInterval, setInterval } from 'node:timers';
 import type { StoreClient } from '../client/store-client.ts';

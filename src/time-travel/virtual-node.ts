@@ -130,11 +130,11 @@ export class VirtualNode implements ClusterNode {
 
   wentDown(reason: string): void {
     this.#enter('crashed', reason);
-    const error = new OxideError('unavailable', `Node ${this.id} does not run: ${reason}`);
+    const error = new OxideError('unavailable', `Node ${this.id} is not running: ${reason}`);
     for (const { reject } of this.#waiting.splice(0)) reject(error);
   }
 
-  /** The network adds `cut` and `group`. */
+  /** The node's view. The cluster adds `cut`, `group` and `standing`. */
   view(): Omit<NodeView, 'cut' | 'group' | 'standing'> {
     if (this.#state === 'running') this.#refresh();
     // A failing disk fails one write, and that has happened.

@@ -26,7 +26,7 @@ import {
 
 /** External input: an act of the user or a program. */
 export type VirtualAct =
-  /** `add`: a node with an empty disk, not started, and no member yet. `remove`: the node must be down. */
+  /** `add`: a node with an empty disk, not started, and not a member yet. `remove`: the node must be down. */
   | { readonly kind: 'add' | 'remove' | 'crash' | 'wipe' | 'freeze' | 'thaw'; readonly node: number }
   /** The node crashes, and its disk loses all unsynced writes. */
   | { readonly kind: 'cutPower'; readonly node: number }
@@ -94,12 +94,12 @@ export class VirtualRun {
     this.#network = this.#newNetwork();
   }
 
-  /** To read, and to advance time. {@link replay} replaces it. */
+  /** Use it only to read state and to advance time. {@link replay} replaces it. */
   get scheduler(): Scheduler {
     return this.#scheduler;
   }
 
-  /** To read only. */
+  /** The network faults, read-only. */
   get network(): Pick<NetworkFaults, 'isIsolated' | 'groupOf' | 'harmed'> {
     return this.#network;
   }
@@ -118,7 +118,7 @@ export class VirtualRun {
     return this.#isReplaying;
   }
 
-  /** Whether a node still has to apply writes that the leader can send it, soon after an act: its watches wait for them. */
+  /** Whether a node that the leader can reach has committed writes left to apply. Only true shortly after an act. */
   get isCatchingUp(): boolean {
     const { leader, nowMs, up } = this.#scheduler;
     if (leader === 0 || nowMs - this.#actedAtMs > CATCH_UP_MS) return false;
@@ -166,9 +166,9 @@ export class VirtualRun {
   /**
    * Replays the run with new nodes from its beginning to `position`, and drops all later acts.
    *
-   * @param acts all before the position, untrusted. Default: the recorded ones
-   * @throws OxideError when acts are missing in the recording: nothing has changed then. Also when the run diverges from the recorded
-   *   one: it has stopped there
+   * @param acts all acts before the position, untrusted. Default: the recorded ones
+   * @throws OxideError if the recording lacks acts (nothing has changed then), or if the replay diverges from the recorded run
+   *   (it stops at that point)
    */
   async replay(
     host: NodeHost,

@@ -72,7 +72,7 @@ export class VirtualServers {
     return note;
   }
 
-  /** To be called when a node has crashed: its clients lose their connections. */
+  /** To be called when a node has crashed. In a test store (with `script`), its clients lose their connections. */
   hangUp(id: number): void {
     if (this.#options.script !== undefined) this.#servers.get(id)?.hangUp();
   }

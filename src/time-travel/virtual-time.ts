@@ -1,6 +1,6 @@
 /**
- * Virtual time under the user's control: stopped, in single steps, or at a chosen speed. While nothing happens it runs faster, or the first
- * election would take half a minute.
+ * Virtual time under the user's control: stopped, in single steps, or at a chosen speed. It speeds up while nothing happens:
+ * otherwise the first election would take half a minute.
  */
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setImmediate, setInterval, setTimeout } from 'node:timers';
@@ -156,7 +156,7 @@ export class VirtualTime implements Clock {
     run();
   }
 
-  /** Stops time before `atMs` until `work` is done, which is outside the run and never rejects. */
+  /** Holds time just before `atMs` until `work` is done. `work` is outside the run, and must not reject. */
   waitAt(atMs: number, work: Promise<unknown>): void {
     this.#holds.set(work, atMs);
     const goOn = async (): Promise<void> => {
@@ -180,7 +180,7 @@ export class VirtualTime implements Clock {
   /**
    * To be called when something happens: an important event, a reply, or just a turn with a change.
    *
-   * @returns whether users can see it by itself: time slows down for it, or is slow already
+   * @returns whether the user can follow it: time slows down for it, or is slow already
    */
   notice(what: 'turn' | 'request' | 'event'): boolean {
     this.#mayHaveReached = true;
@@ -265,7 +265,7 @@ export class VirtualTime implements Clock {
     else this.#raceUntilMs ??= this.nowMs() + RACE_MS;
   }
 
-  /** Advances from one event of clients to the next, as long as anything is awaited. */
+  /** Advances stopped time for as long as a client waits. Does nothing without the option `isAwaited`. */
   runWhileAwaited(): void {
     const isAwaited = this.#isAwaited;
     if (isAwaited === undefined || this.#isAwaitedSoon) return;

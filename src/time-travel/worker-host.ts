@@ -23,7 +23,7 @@ export interface WorkerOptions extends HostOptions {
   readonly timeoutMs?: number;
 }
 
-/** Starts a new thread each time when a node starts. */
+/** Starts a new thread each time a node starts. */
 export class WorkerHost implements NodeHost {
   readonly #here: InProcessHost;
   readonly #options: WorkerOptions;

@@ -195,7 +195,7 @@ describe('a run as text', () => {
     await first.stop();
     const second = await VirtualCluster.start(options);
     onTestFinished(() => second.stop());
-    await expect(second.time.share()).rejects.toThrow('it started with data that only this machine has');
+    await expect(second.time.share()).rejects.toThrow('existing data, which only this machine has');
   });
 
   test('every act comes back as it was', async () => {
