@@ -1,16 +1,16 @@
 /**
- * Names a position and the learner's progress in a link: `the-longer-log+f9c402`. So a reload, a bookmark or a link for a whole class
- * opens the position, without an account. Pure.
+ * Encodes a lesson position and the learner's progress in a link: `the-longer-log+f9c402`. So a reload, a bookmark or a link for
+ * a whole class opens the position, without an account. Pure.
  */
 import type { Place } from './lesson.ts';
 import { LESSONS } from './lessons.ts';
 
-/** The mark of each solved position, by its name: 1, 2 or 3. */
+/** The mark (score) of each solved position, from 1 to 3, by the position's name. */
 export type Progress = ReadonlyMap<string, number>;
 
-/** Free play, in an address. */
+/** The name of free play in an address. */
 export const FREE = 'free';
-/** The name of every level from a link, whatever its title, so that none can pass for a built-in one. */
+/** All levels loaded from links get this name, so that none can pose as a built-in level. */
 export const WRITTEN = 'level';
 
 /** All positions by name. */
@@ -46,7 +46,7 @@ export function addressOf(name: string, progress: Progress): string {
   return marks === '' ? name : `${name}+${marks}`;
 }
 
-/** Parses an address. Invalid marks count as unsolved: chats may cut links. */
+/** Parses an address. Invalid marks count as unsolved: chat programs may truncate links. */
 export function readAddress(address: string): { readonly name: string; readonly progress: Progress } {
   const [name = '', marks = ''] = address.replace(/%2b/i, '+').split('+');
   const progress = MARKED.flatMap(({ name: marked, digit, shift }) => {

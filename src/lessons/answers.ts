@@ -23,7 +23,7 @@ export function answersText(answers: Answers): string {
   return keys.join('').replace(/-+$/, '');
 }
 
-/** Parses input of a browser. Undefined: these are no possible answers. */
+/** Parses the answers that a browser sent. Undefined if the text is invalid. */
 export function readAnswers(text: string): Answers | undefined {
   if (text.length > QUESTIONS.size) return undefined;
   const questions = [...QUESTIONS].slice(0, text.length);

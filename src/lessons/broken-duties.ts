@@ -28,7 +28,7 @@ export const BROKEN_DUTIES: readonly BrokenDuty[] = [
   // oxide-kv (Rust), node.rs:1897: the error of the write-ahead log is ignored and success is answered.
   broken(
     'ignores-a-failed-sync',
-    'A node goes on after a failed write or sync, as if the data were durable.',
+    'A node continues after a failed write or sync, as if the data were durable.',
     { stopsAfter: () => false },
   ),
   // This store, before it distinguished the two: too many connections for a moment stopped a node for good.
@@ -68,13 +68,13 @@ export const BROKEN_DUTIES: readonly BrokenDuty[] = [
   // openraft's FAQ and etcd both warn of it: a node that reuses an id without its data votes as before.
   broken(
     'welcomes-the-wiped',
-    'A member that lost its data directory goes on voting, as if it still knew its earlier votes.',
+    'A member that lost its data directory keeps voting, as if it still knew its earlier votes.',
     { isSameDirectory: () => true },
   ),
   // A restored backup, or a virtual machine reset to a snapshot: etcd's disaster recovery guide forbids both.
   broken(
     'welcomes-old-copies',
-    'A member goes on from an old copy of its data directory, and votes again in a term in which it has voted.',
+    'A member restarts from an old copy of its data directory, and votes again in a term in which it has voted.',
     { remembers: () => true },
   ),
   broken(

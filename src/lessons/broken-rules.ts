@@ -173,13 +173,13 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   ),
   broken(
     'tells-witnesses-first',
-    'A witness gets entries that no full copy has yet, and then votes for none of them.',
+    'A witness gets entries before the nodes with data do, and then refuses to vote for any of those nodes.',
     { witnessEnd: ({ last }) => last },
   ),
   // Ongaro, raft-dev, July 2015: the bug in single-server changes; openraft #2051, axon #120.
   broken(
     'changes-members-too-soon',
-    'A leader changes members while an earlier change, or its own term, is not committed.',
+    'A leader changes members before an earlier change, or any entry of its own term, is committed.',
     { mayChangeConfig: () => true },
   ),
   broken(
@@ -204,7 +204,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   // raft-rs #234, etcd #12704: the vote request says that it is part of a transfer, but not of which one.
   broken(
     'obeys-a-late-transfer',
-    'A voter accepts the candidate of a transfer, however long ago the leader has aborted it.',
+    'A voter votes for the target of a leadership transfer, even long after the leader aborted the transfer.',
     { mayBypassLease: () => true },
   ),
   broken('leases-through-a-transfer', 'A leader goes on reading by its lease during a leadership transfer.', {

@@ -2,8 +2,8 @@
  * The requests and replies of a cluster's clients, so that linearizability can be checked at any time. A request is recorded when it is
  * sent, because a pending one may have taken effect already.
  *
- * Memory is bounded: of each key the latest operations are kept, with any value before the first of them. Older ones are dropped only at
- * a point where one reply alone determines the value. So a history that was linearizable stays so.
+ * Memory is bounded: only the latest operations of each key are kept, and the key's initial value counts as unknown. Older ones
+ * are dropped only at a point where one reply alone determines the value. So a linearizable history stays linearizable.
  */
 import type { Clock } from '../client/clock.ts';
 import {
@@ -44,7 +44,7 @@ export interface HistoryVerdict {
   readonly unsure: readonly string[];
 }
 
-/** The source of a request, which is a process in the history. */
+/** The source of a request. Each source is one process in the history. */
 export type Source = 'screen' | 'load' | 'others';
 
 const PROCESSES: Readonly<Record<Source, number>> = { screen: 1, load: 2, others: 3 };
@@ -77,7 +77,7 @@ export class ClientHistory {
   readonly #answers = new WriteTally();
   #contradiction: Explanation | undefined;
 
-  /** @param options.seesAll no other program writes; otherwise a contradiction only shows that one does */
+  /** @param options.seesAll every write is recorded; otherwise a contradiction may just be another program's write */
   constructor(options: { readonly clock: Clock; readonly seesAll: boolean }) {
     this.#clock = options.clock;
     this.#seesAll = options.seesAll;
@@ -110,7 +110,7 @@ export class ClientHistory {
     }
   }
 
-  /** A write could not be recorded. */
+  /** Call it when a write could not be recorded. */
   missedWrite(): void {
     this.#seesAll = false;
   }

@@ -3,7 +3,7 @@ import type { Lesson } from './lesson.ts';
 import { LEVELS } from './levels.ts';
 import { START, TOUR } from './tour.ts';
 
-/** The demo begins with the last. */
+/** The demo starts with the last of them, the opening. */
 export const LESSONS: readonly [tour: Lesson, levels: Lesson, opening: Lesson] = [
   TOUR,
   { name: 'levels', title: 'Levels', isGuided: false, positions: LEVELS },

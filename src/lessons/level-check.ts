@@ -1,6 +1,6 @@
 /**
- * Tests a level by playing it: its solution solves it, needs each of its acts, and has no effect if all rules are on; common first tries
- * do not solve it.
+ * Tests a level by playing it. The solution must solve it, must need each of its acts, and must fail if all rules are on. The
+ * common first tries must not solve it.
  */
 import { messageOf, OxideError } from '../lib/errors.ts';
 import { isUseOf } from './commands.ts';
@@ -26,11 +26,17 @@ export async function* checkLevel(level: Level, stage: Stage): AsyncGenerator<Le
     yield await expectPlay(level, solution, stage, { isSolved: true, text: 'The solution' });
     const { broken: _, ...sound } = level;
     if (broken !== undefined)
-      yield await expectPlay(sound, solution, stage, { isSolved: false, text: `Without "${broken}" it` });
+      yield await expectPlay(sound, solution, stage, {
+        isSolved: false,
+        text: `Without "${broken}", the solution`,
+      });
     for (const [i, line] of solution.entries()) {
       if (!isAct(line)) continue;
       const others = solution.filter((_line, k) => k !== i);
-      yield await expectPlay(level, others, stage, { isSolved: false, text: `It without "${line}"` });
+      yield await expectPlay(level, others, stage, {
+        isSolved: false,
+        text: `Without "${line}", the solution`,
+      });
     }
   }
   for (const { acts } of tries)

@@ -15,8 +15,8 @@ export interface Moment {
 const TOGETHER_MS = 100;
 
 /**
- * The level's answer to these acts, if they are one of its first tries. Between the acts, time must have run exactly where it does in the
- * first try: otherwise the effects may differ.
+ * The level's feedback on these acts, if they match one of its first tries. Time must have run between the same acts as in that
+ * try: otherwise the effects may differ.
  */
 export function answerTo({ tries }: Pick<Level, 'tries'>, acts: readonly TimedCommand[]): string | undefined {
   return tries.find((each) => isTry(each.acts, acts))?.answer;

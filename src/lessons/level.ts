@@ -29,7 +29,7 @@ export interface Level extends Position {
 export interface FirstTry {
   /** Lines of a script. */
   readonly acts: readonly string[];
-  /** Shown if they have not reached the goal. */
+  /** The feedback, shown if these acts have not reached the goal. */
   readonly answer: string;
 }
 
@@ -44,7 +44,7 @@ const NEEDED = ['cluster', 'tools', 'text', 'goal', 'hint', 'why'] as const;
 const HEADERS = [...NEEDED, 'chapter', 'teaches', 'broken', 'messages', 'try', 'rule', 'you'] as const;
 type HeaderName = (typeof HEADERS)[number];
 
-/** Limits a level from a link. */
+/** The size limit of a level, which may come from a link. */
 export const CHARACTERS_MAX = 20_000;
 /** The longest prelude. Under a load it takes about twenty seconds, for which the learner waits. */
 const BEFORE_MS_MAX = 600_000;

@@ -5,7 +5,7 @@ import { MAJORITY_LEVELS } from './levels/majority.ts';
 import { MEMORY_LEVELS } from './levels/memory.ts';
 import { MESSAGE_LEVELS } from './levels/messages.ts';
 
-/** In their order, which is fixed: the number of a level is the place of its mark in links. */
+/** The order is fixed: a level's number is the slot of its mark in links. */
 export const LEVELS: readonly (Level & Required<Pick<Level, 'number'>>)[] = [
   ...FIRST_LEVELS,
   ...MAJORITY_LEVELS,

@@ -1,6 +1,6 @@
 /**
- * "Now with the rule on": repeats the acts that solved a level on nodes that follow all rules, and finds the first objection. Both runs are
- * the same until the rule matters.
+ * "Now with the rule on": repeats the acts that solved a level on nodes that follow all rules, and finds the first
+ * "objection": the event where the rule makes a difference. Both runs are the same until then.
  */
 import type { ClusterEvent } from '../cluster/view.ts';
 import type { TimedCommand } from '../time-travel/api.ts';
@@ -32,8 +32,8 @@ interface Run {
 }
 
 /**
- * Plays the learner's acts with and without the rule, and leaves the run with the rule at the objection: a node that refuses, a client with
- * another answer, or else the first event that is missing.
+ * Plays the learner's acts with and without the rule, and stops the run with the rule at the objection. That is
+ * a node's refusal, or else a different answer to a client, or else the first event that differs.
  *
  * @param acts `stage.time.commands()` of the run that solved the level, read before this starts other runs
  * @returns undefined when the rule makes no difference to these acts

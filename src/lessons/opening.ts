@@ -23,7 +23,7 @@ const CUT_TWO: Offered = {
   does: { command: 'partition n3 n1 | n2 n4 n5' },
 };
 
-/** The default start of the demo, then the same with the rule off, and on again. */
+/** The default start of the demo, then the same run with the majority rule off, then with the rule on again. */
 export const OPENING: readonly Position[] = [
   {
     ...AT_WORK,

@@ -1,4 +1,4 @@
-/** Stops time in a level when the learner may want to act, so that nobody needs quick fingers. */
+/** Stops time in a level when the learner may want to act, so that the learner need not react quickly. */
 import type { ShownView } from '../time-travel/view.ts';
 import { leadersOf } from './conditions.ts';
 import type { Level } from './level.ts';
@@ -15,10 +15,10 @@ const FASTER_STEPS = 3;
 /** Nodes without a majority would start elections for ever. */
 const RUN_MS_MAX = 12_000;
 
-/** The reason when only the learner can change anything. */
+/** The reason for a pause when nothing will change until the learner acts. */
 export const QUIET = 'Nothing more happens by itself';
 
-/** One stretch of running time. The owner closes it. */
+/** Decides when to pause, for one stretch of running time. The owner closes it. */
 export class Pauses {
   readonly #level: Level;
   readonly #stage: Stage;
@@ -53,7 +53,8 @@ export class Pauses {
     const view = this.#stage.cluster.view();
     const news = leadersIn(view).find((each) => !this.#leaders.includes(each));
     if (news !== undefined) return `${news}.`;
-    if (this.#followsSolution && !this.#isToRun()) return 'Time stands: this may be a good moment to act.';
+    if (this.#followsSolution && !this.#isToRun())
+      return 'Time is stopped: this may be a good moment to act.';
     const nowMs = this.#stage.clock.nowMs();
     const quietMs = nowMs - this.#lastNewsMs(view, nowMs);
     const isWaiting = this.#stage.isWaiting;

@@ -11,7 +11,7 @@ interface Promised {
   readonly write: SafeWrite;
 }
 
-/** The number of acknowledged writes that are kept, and of those that were lost. */
+/** How many acknowledged writes still exist, and how many were lost. */
 export interface PromiseCount {
   readonly keptCount: number;
   readonly brokenCount: number;

@@ -9,7 +9,7 @@ export interface SafeWrite {
   readonly index: number;
   /** Undefined: the entry was in no visible log, so that it cannot be checked. */
   readonly term: number | undefined;
-  /** The highest term at the time of the reply. The leader of an earlier term may lack the write: it was replaced. */
+  /** The highest term at the time of the reply. A deposed leader of an earlier term may lack the write. */
   readonly sinceTerm: number;
 }
 
@@ -21,7 +21,7 @@ export function safeWrite(what: string, index: number, { nodes, term }: ShownVie
   return { what, index, term: committed.find((cell) => cell.index === index)?.term, sinceTerm: term };
 }
 
-/** Whether the leader lacks the write. No leader of a later term may (Leader Completeness, Raft §5.4.3). */
+/** Whether the leader lacks the write. Every leader of a later term must have it (Leader Completeness, Raft §5.4.3). */
 export function isLost(write: SafeWrite, { nodes, leader }: Pick<ShownView, 'nodes' | 'leader'>): boolean {
   const status = nodes.find(({ id }) => id === leader)?.status;
   if (status === undefined || write.term === undefined || status.raft.term < write.sinceTerm) return false;

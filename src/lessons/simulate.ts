@@ -7,7 +7,7 @@ import { runNodes } from '../fuzz/simulation.ts';
 import { NO_TOTALS, type Totals, add, totalsOf } from '../fuzz/tally.ts';
 import { breaker } from './breaker.ts';
 
-/** One of this many seeds runs twice, and both runs must have the same events. */
+/** One in this many seeds runs twice, and both runs must have the same events. */
 export const DOUBLED_EVERY = 20;
 
 /** A batch of seeds for one thread. */

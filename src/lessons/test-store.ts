@@ -63,7 +63,7 @@ export class TestStore {
     return outcome;
   }
 
-  /** {@link run} for a port. */
+  /** {@link run} with a callback, for the client ports. */
   async answer(script: string, done: (outcome: ScriptOutcome) => void): Promise<void> {
     done(await this.run(script));
   }

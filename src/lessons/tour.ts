@@ -22,7 +22,7 @@ function ask(text: string, choices: Readonly<Record<string, string>>): Question 
 
 const PAGES: readonly Position[] = [
   words(
-    'Five computers, called nodes, form a cluster: all keep the same list of writes. Any two of them may fail, and nothing is lost. How do they agree, when any message may be late or lost? Raft is the answer. Time stands still while you read.',
+    'Five computers, called nodes, form a cluster: all keep the same list of writes. Any two of them may fail, and nothing is lost. How do they agree, when any message may be late or lost? Raft is the answer. Time is stopped while you read.',
   ),
   {
     ...FIVE,

@@ -1,4 +1,4 @@
-/** A background load of small writes, which a failure might lose, with a few reads, which would notice that. */
+/** A background load of small writes, with a few reads that would reveal a lost write. */
 import type { Clock } from '../client/clock.ts';
 import type { LogClient } from '../client/api.ts';
 import { hadNoEffect } from '../lib/errors.ts';
@@ -40,7 +40,7 @@ export class DemoLoad {
   readonly #unknown = new WriteTally();
 
   /**
-   * @param options.client its own; the caller closes it
+   * @param options.client used by the load only; the caller closes it
    * @param options.onOk called for each acknowledged write, with its index in the log
    */
   constructor(options: {

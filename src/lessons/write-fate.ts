@@ -16,7 +16,7 @@ export type Fate =
   | { readonly kind: 'committed' }
   | { readonly kind: 'dropped' };
 
-/** A write that is being followed. */
+/** A write that is tracked through the logs. */
 export interface FollowedWrite {
   readonly request: ClientRequest;
   /** The last index of each node when the write was sent: its entry comes later. */
@@ -33,7 +33,7 @@ export function followWrite(request: ClientRequest, { nodes }: Pick<ShownView, '
   return { request, ends, entries: [], fate: undefined };
 }
 
-/** The write after one more view. Committed and dropped are final. */
+/** Updates the write from one more view. The fates `committed` and `dropped` are final. */
 export function seenIn(write: FollowedWrite, { nodes }: Pick<ShownView, 'nodes'>): FollowedWrite {
   if (isSettled(write)) return write;
   const entries = [...write.entries];

@@ -5,7 +5,7 @@ import { GLOSSARY } from '../../src/lessons/glossary.ts';
 
 /** Words that people know from elsewhere, or that the screen explains where it shows them. */
 const PLAIN = new Set(
-  `oxide-kv replicated node nodes role state live up running starting time stands at links no with entry entries
+  `oxide-kv replicated node nodes role state live up running starting time stopped at links no with entry entries
   clients connect to timer still does not and of the ms s k m g a b c d leader's yet committed conflicts missing none
   by user memory gone stays disk x y z t n keys key full speed need space runs stops next event one turn back q`.split(
     /\s+/,

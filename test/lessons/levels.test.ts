@@ -139,7 +139,7 @@ test('checkLevel() finds what is wrong with a level', async () => {
   for await (const { isGood, text } of checkLevel(readLevel(wrong), stage)) if (!isGood) bad.push(text);
   expect(bad).toEqual([
     'The tools of the level do not offer "read color"',
-    expect.stringMatching(/^It without "read color" solves the level after \d+ ms: two leaders$/),
+    expect.stringMatching(/^Without "read color", the solution solves the level after \d+ ms: two leaders$/),
     expect.stringMatching(/^First try "freeze n1" solves the level after/),
   ]);
 });

@@ -1,4 +1,4 @@
-/** Levels with all rules on: who leads, and what an "ok" is worth. The form: level.ts. */
+/** Levels with all rules on: who leads, and what an "ok" is worth. See level.ts for the format. */
 
 /** Chapters 1 and 2. */
 export const FIRST_LEVELS: readonly string[] = [

@@ -1,4 +1,4 @@
-/** Levels where a majority is not one, or may vote for anybody. The form: level.ts. */
+/** Levels with a broken quorum rule or a broken voting rule. See level.ts for the format. */
 
 /** Chapters 3 and 4. */
 export const MAJORITY_LEVELS: readonly string[] = [

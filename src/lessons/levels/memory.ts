@@ -1,4 +1,4 @@
-/** Levels where nodes forget what they must remember. The form: level.ts. */
+/** Levels where nodes forget what they must remember. See level.ts for the format. */
 
 /** Chapter 5. */
 export const MEMORY_LEVELS: readonly string[] = [

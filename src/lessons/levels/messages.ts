@@ -1,4 +1,4 @@
-/** Levels that are played message by message, and the last one, where no rule is broken. The form: level.ts. */
+/** Levels that are played message by message, and the last one, where no rule is broken. See level.ts for the format. */
 
 /** Chapters 6 and 7. */
 export const MESSAGE_LEVELS: readonly string[] = [
