@@ -20,7 +20,7 @@ export interface Menu {
   readonly title: string;
   /** The first part is open, the others are collapsed. */
   readonly parts: readonly { readonly title: string; readonly items: readonly MenuItem[] }[];
-  /** Fields of a message, to read. */
+  /** The fields of a message, for display. */
   readonly fields: readonly FieldView[];
 }
 
@@ -29,7 +29,7 @@ const PARTS: readonly (readonly [section: Section, title: string])[] = [
   ['members', 'members'],
 ];
 
-/** The menu of a node. In the guided tour, only the keys that lead on and are about this node. */
+/** The menu of a node. In the guided tour it has only the keys that advance the tour and concern this node. */
 export function nodeMenu(state: State, id: number): Menu {
   const title = `n${id}`;
   if (state.lesson?.lesson.isGuided === true) {

@@ -28,7 +28,7 @@ header {display:flex;gap:12px;align-items:center;padding:5px 12px}
 #people .none, #people.few .none {min-width:5px} #people .none > :not(i) {visibility:hidden;width:0} #people .none i {background:var(--line)}
 #picture {position:relative;min-height:0}
 #picture > div {position:absolute;inset:0}
-/* Until there is something to see beside the ring, it stands in the middle. */
+/* The ring is centred until there is something to show beside it. */
 #picture:not(:has(.log, .sketch)) > div {transform:translateY(12%)}
 #picture[data-form=wide]:not(:has(.log, .sketch)) > div {transform:translateX(25%)}
 #moves, #moves svg {pointer-events:none}
@@ -45,7 +45,7 @@ header {display:flex;gap:12px;align-items:center;padding:5px 12px}
 #promises {font-weight:700;font-size:26px;line-height:1.3;font-variant-numeric:tabular-nums}
 body.large #words {height:168px}
 body.large #words p {font-size:28px;line-height:1.25}
-/* Those who only watch have no buttons, and read in the words what can be answered. */
+/* Viewers of the shared page have no buttons: the text lists the possible answers. */
 #offers:empty {display:none}
 #words:not(:has(.page)):has(~ #offers:empty) {height:200px}
 body.large #words:not(:has(.page)):has(~ #offers:empty) {height:226px}
@@ -83,7 +83,7 @@ kbd {font:inherit;font-weight:700;margin-right:7px}
   #words {height:156px} #words p {font-size:16px;line-height:1.35}
   #offers {min-height:90px;max-height:104px} #offers button {min-height:34px;padding:2px 9px} #offers .main {min-height:40px;font-size:16px}
 }
-/* A phone held sideways, and a page at 200 %: the picture has the whole height, and the words stand beside it. */
+/* A phone held sideways, and a page at 200 %: the picture has the whole height, and the text is beside it. */
 @media(max-height:600px) and (min-aspect-ratio:1/1){
   body {grid-template:auto minmax(0, 1fr) auto auto / minmax(0, 1fr) minmax(250px, 38%);font-size:15px}
   body:has(.page) {grid-template-columns:minmax(0, 1fr) minmax(250px, 62%)}

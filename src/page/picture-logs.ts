@@ -1,4 +1,4 @@
-/** The logs of all nodes below each other, to compare them, and below them the replies to clients. */
+/** Draws the logs, one row per node for comparison, and the replies to clients in a last row. */
 import type { LogCell, NodeView } from '../cluster/view.ts';
 import { isLost } from '../lessons/safe-write.ts';
 import { type Standing, standingOf } from '../lessons/write-fate.ts';

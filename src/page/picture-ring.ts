@@ -68,7 +68,7 @@ export function faultOf(
   return spoken(`From n${from} to n${to}: ${blocked ? 'cut' : what}`, line(a, b, 'harm') + label);
 }
 
-/** A node, filled if it leads. Whatever is unusual about it stands beside it. */
+/** A node, filled if it leads. A label beside it shows its faults, and its role unless it is a follower. */
 export function nodeOf(
   node: NodeView,
   view: ScreenView,
@@ -207,7 +207,7 @@ function conversation({ request, verdict, answer }: ClientResult): string {
   return `${sent}: ${verdict === 'ok' && key === '' ? answer : verdict}`;
 }
 
-/** A position between two nodes for something of this size. It is to the right of the line, since replies pass on the other side. */
+/** A position between two nodes for a box of this size: right of the line, since replies pass on the other side. */
 export function between(
   from: Point,
   to: Point,

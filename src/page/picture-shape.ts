@@ -4,7 +4,7 @@ import { at } from '../lib/assert.ts';
 import type { ScreenView } from '../tui/model.ts';
 import type { Point } from './svg.ts';
 
-/** The measures of a picture. */
+/** The dimensions of a picture. */
 export interface Shape {
   readonly width: number;
   readonly height: number;
@@ -59,7 +59,7 @@ export type Form = keyof typeof SHAPES;
 /** All layouts. */
 export const FORMS: readonly Form[] = ['wide', 'square', 'tall'];
 
-/** The layout with the largest texts in this room. */
+/** The layout that gives the largest text in the available space. */
 export function formFor(room: { readonly width: number; readonly height: number }): Form {
   const textIn = (form: Form): number => {
     const { width, height, text } = SHAPES[form];
@@ -73,7 +73,7 @@ const NODES_IN_FULL = 5.6;
 /** The gap between the pieces of a divided ring, as a share of its height. */
 const APART = 0.22;
 
-/** The measures for this number of nodes. */
+/** The dimensions for this number of nodes. */
 export function shapeFor(form: Form, nodeCount: number): Shape {
   const shape = SHAPES[form];
   const { logs, height } = shape;
@@ -130,7 +130,7 @@ export function piecesOf({ nodes }: Pick<ScreenView, 'nodes'>, { ring }: Shape):
   return pieces;
 }
 
-/** The middle of each node. */
+/** The centre of each node. */
 export type Positions = ReadonlyMap<number, Point>;
 
 /** The position of each node. */

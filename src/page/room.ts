@@ -1,6 +1,6 @@
 /**
- * The demo for a whole class: a small HTTP server that shows its cluster to all browsers, and at `own` gives each one a cluster of its own.
- * It trusts no client, and accepts only GET requests for the paths below.
+ * The demo for a whole class: a small HTTP server that shows its cluster to all browsers, and at `/own` gives each a private
+ * cluster. It trusts no client, and accepts only GET requests for the paths below.
  */
 import { readFileSync } from 'node:fs';
 import { type IncomingMessage, type Server, type ServerResponse, createServer } from 'node:http';
@@ -18,7 +18,7 @@ import { codeOf } from './code.ts';
 import { isOfThisMachine, isOwnHost } from './own-host.ts';
 import { watchedText } from './shown.ts';
 
-/** The default port. If it is in use, the next free one. */
+/** The default port. If it is in use, the server takes the next free one. */
 export const WEB_PORT = 9080;
 const PORTS_TRIED = 10;
 /** Each browser keeps one open, and needs a few more to load the page. */
@@ -159,9 +159,13 @@ export class Room {
       response.writeHead(status, { ...HEADERS, ...type }).end(`${why}\n`);
     };
     if (!isOwnHost(headers.host, this.#names))
-      return refuse(403, `The demo is at ${this.address}. --web-name NAME lets it answer to another name`);
+      return refuse(
+        403,
+        `The demo is at ${this.address}. To allow another host name, start it with --web-name NAME`,
+      );
     const hasBody = headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0';
-    if (method !== 'GET' || hasBody) return refuse(405, 'This page only shows');
+    if (method !== 'GET' || hasBody)
+      return refuse(405, 'This server accepts only GET requests without a body');
     const parameters = new URLSearchParams(query);
     const place = parameters.get('place') ?? '';
     const answers = readAnswers(parameters.get('answers') ?? '');

@@ -26,13 +26,13 @@ export interface Offer {
   /** Its name in the terminal. */
   readonly name: string;
   readonly does: string;
-  /** It leads on in a lesson. */
+  /** It advances the lesson. */
   readonly isMain: boolean;
 }
 
-/** The people in browsers, for the shared page. */
+/** The audience, as the shared page shows it. */
 export interface ShownRoom {
-  /** The address of the page. At `own` beside it, each browser gets a cluster of its own. */
+  /** The address of the page. At `/own`, each browser gets a private cluster. */
   readonly address: string;
   readonly groups: readonly BarGroup[];
 }
@@ -63,9 +63,9 @@ export interface Shown {
   /** The first visible line. */
   readonly top: number;
   readonly offers: readonly Offer[];
-  /** Less frequent ones, behind a button. */
+  /** Rarely used offers, in the "more" menu. */
   readonly more: readonly Offer[];
-  /** The people in browsers. Undefined on the page of one of them. */
+  /** The audience. Undefined on a viewer's private page. */
   readonly room: ShownRoom | undefined;
 }
 

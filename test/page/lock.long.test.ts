@@ -75,7 +75,7 @@ describe.skipIf(CHROMIUM === undefined)(
       await browser.click('#store');
       const { atMs } = (await runOfText(found.replay)).position;
       await browser.until(
-        `document.querySelector('#clock')?.textContent === 'time stands ${(atMs / 1000).toFixed(3)} s'`,
+        `document.querySelector('#clock')?.textContent === 'time stopped ${(atMs / 1000).toFixed(3)} s'`,
         60_000,
       );
       expect(browser.problems).toEqual([]);

@@ -86,14 +86,14 @@ describe.skipIf(CHROMIUM === undefined)('oxide-kv.html in Chromium, from a file'
     await open(`#${text}`);
     const endMs = (await runOfText(text)).position.atMs;
     await browser.until(
-      `document.querySelector('#clock').textContent === 'time stands ${(endMs / 1000).toFixed(3)} s'`,
+      `document.querySelector('#clock').textContent === 'time stopped ${(endMs / 1000).toFixed(3)} s'`,
     );
     const here = await shared();
     expect(here.position).toEqual((await runOfText(text)).position);
     await browser.press('c');
     await browser.until(`document.querySelector('#still .down') !== null`);
     await browser.press('>', '>');
-    await browser.until(`document.querySelector('#clock').textContent.startsWith('time stands')`);
+    await browser.until(`document.querySelector('#clock').textContent.startsWith('time stopped')`);
     const there = await shared();
     expect(there.acts.length).toBeGreaterThan(here.acts.length);
     const cluster = await VirtualCluster.start({ ...there, isToPlay: true, makeHost: onOneThread });
@@ -146,7 +146,7 @@ describe.skipIf(CHROMIUM === undefined)('oxide-kv.html in Chromium, from a file'
   test('a click offers what can be done, and the line of time leads to every moment', async () => {
     await open('#free');
     await browser.press('>');
-    await browser.until(`/^time stands 0\\.[1-9]/.test(document.querySelector('#clock').textContent)`);
+    await browser.until(`/^time stopped 0\\.[1-9]/.test(document.querySelector('#clock').textContent)`);
     await browser.click(`#still [data-node='2'] .name`);
     await browser.until(`document.querySelector('#menu > div button') !== null`);
     const names = await browser.ask(

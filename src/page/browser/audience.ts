@@ -1,4 +1,4 @@
-/** The part of the shared page about the people in the room: the QR code for a cluster of one's own, and everybody's progress. */
+/** The audience panel of the shared page: the QR code that gives each viewer a private cluster, and the viewers' progress. */
 import { type BarGroup, typed } from '../../tui/audience.ts';
 import { codeOf } from '../code.ts';
 import { isOfThisMachine } from '../own-host.ts';
@@ -16,7 +16,7 @@ const FEW = 18;
 
 let shown = '';
 
-/** Shows this from now on. */
+/** Renders the invitation and the progress bars, if they have changed. */
 export function showRoom({ address, groups }: ShownRoom): void {
   const next = JSON.stringify([address, groups]);
   if (next === shown) return;

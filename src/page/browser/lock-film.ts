@@ -1,4 +1,4 @@
-/** The film of a failure on the lock page: line by line, with the store's state at the selected line. */
+/** The timeline of a failure on the lock page, one step per line, with the store's state at the selected line. */
 import { screenView } from '../../tui/model.ts';
 import type { FilmLine } from '../../lock-page/film.ts';
 import { MEMORY_PLATFORM } from '../../time-travel/memory-platform.ts';

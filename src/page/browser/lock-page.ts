@@ -118,8 +118,8 @@ export class LockPage {
         await navigator.clipboard.writeText(location.href);
       };
       copy().then(
-        () => this.#say('Copied: the link shows others the same'),
-        () => this.#say('The link is the address of this page now'),
+        () => this.#say('Link copied: others will see the same code and result'),
+        () => this.#say('Cannot copy the link: take it from the address bar'),
       );
     });
     addEventListener('hashchange', () => void this.open());

@@ -1,6 +1,6 @@
 /**
- * The lock page. Pasted code runs in a worker with the program of the page, but without access to the network or the page: the policy in
- * lock.html ensures that.
+ * The lock page. Pasted code runs in a worker with the page's own script, but without access to the network or the page: the
+ * policy in lock.html ensures that.
  */
 import { type Finding, hunt, repairOf } from '../../lock-page/hunt.ts';
 import { messageOf } from '../../lib/errors.ts';

@@ -15,7 +15,7 @@ channel.port1.addEventListener('message', () => {
 });
 channel.port1.start();
 
-/** A message, since timers wait for some milliseconds. */
+/** Uses a message channel, since browsers delay timers by some milliseconds. */
 export function setImmediate(run: () => void): void {
   waiting.push(run);
   channel.port2.postMessage(undefined);
@@ -34,8 +34,8 @@ export function format(...all: readonly unknown[]): string {
 }
 
 /**
- * `node:async_hooks`. Processes in virtual time run one after the other, each until its promises are done: a value lasts for one
- * turn.
+ * `node:async_hooks`. Processes in virtual time run one after the other, each until its promises are done. So a stored
+ * value only has to last for one turn of the event loop.
  */
 export class AsyncLocalStorage<T> {
   #store: T | undefined;

@@ -1,6 +1,6 @@
 /**
- * A cluster in this page, with the session of the terminal: its keys, commands and lessons. This file passes on the input: keys, clicks,
- * typed text and links.
+ * Runs a cluster inside this page, with the same session as the terminal: same keys, commands and lessons. This file forwards the
+ * input: keys, clicks, typed text and links.
  */
 import { messageOf } from '../../lib/errors.ts';
 import { breaker } from '../../lessons/breaker.ts';
@@ -279,7 +279,7 @@ class OwnRun {
   /** The button for the less frequent keys. */
   #moreButton(more: readonly Offer[]): HTMLElement {
     const items = more.map(({ key, name, does }) => ({ name: does, does: `key ${name}`, keys: [key] }));
-    const made = button('more …', 'what else can be done', () => {
+    const made = button('more …', 'more actions', () => {
       const { x, y } = made.getBoundingClientRect();
       openMenu({ title: 'more', parts: [{ title: '', items }], fields: [] }, { x, y }, (item) =>
         this.#choose(item),

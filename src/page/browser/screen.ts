@@ -41,7 +41,7 @@ export function show(next: Shown): void {
   const { view } = next;
   const time = view?.time;
   const { isPast, isRunning, speed } = time ?? { isPast: false, isRunning: true, speed: 1 };
-  const moving = isPast ? 'the past' : isRunning ? 'time runs' : 'time stands';
+  const moving = isPast ? 'the past' : isRunning ? 'time runs' : 'time stopped';
   const pace = isRunning && speed !== 1 ? ` ×${speed}` : '';
   clock.textContent =
     view === undefined ? 'the nodes are starting' : `${moving}${pace} ${seconds(view.atMs)} s`;

@@ -1,4 +1,4 @@
-/** The slider for the run so far, with its turning points, and the buttons for time. All events have the same distance on it. */
+/** The slider for the run so far, with its turning points, and the buttons for time. Events are evenly spaced on it. */
 import { COMMANDS } from '../../lessons/commands.ts';
 import { seconds } from '../../tui/panels/format.ts';
 import { SIGNS } from '../../tui/panels/tape.ts';
