@@ -4,11 +4,11 @@ import { QUESTIONS } from '../lessons/answers.ts';
 import { LESSONS } from '../lessons/lessons.ts';
 import type { State } from './state.ts';
 
-/** How many watch, and where those are who have a cluster of their own. */
+/** How many people watch, and which lesson positions the people with a private cluster have reached. */
 export interface RoomView {
   /** The page that shows the cluster of this demo. */
   readonly address: string;
-  /** The address of a cluster for each, as a QR code: see `codeOf`. Empty: other machines cannot reach it. */
+  /** The address for private clusters, as a QR code: see `codeOf`. Empty: other machines cannot reach it. */
   readonly code: readonly string[];
   readonly watchingCount: number;
   /** People with a cluster of their own, counted by the name of their position in the lessons. */
@@ -76,8 +76,8 @@ export function learnerCount({ people }: Pick<RoomView, 'people'>): number {
 }
 
 /**
- * The room's answers to the open question: `n3: 2 · n4: 19 · all five: 6`. Until it is answered here, only their number, so that
- * nobody copies the majority. Empty without answers or question.
+ * The room's answers to the open question: `n3: 2 · n4: 19 · all five: 6`. Until the teacher answers, only their
+ * number, so that learners cannot copy the majority. Empty without answers or question.
  */
 export function answersOfRoom({ lesson, room, ascii }: Pick<State, 'lesson' | 'room' | 'ascii'>): string {
   const name = lesson && nameOf(lesson);

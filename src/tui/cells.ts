@@ -1,7 +1,7 @@
 /** Splits lines into cells, and writes the bytes that turn one line on the screen into another: only characters and styles. */
 import { width } from './text.ts';
 
-/** A line of the screen. Both lists have one element a column. Immutable once made. */
+/** A line of the screen. Both lists have one element per column. Immutable once made. */
 export interface Cells {
   /** The character in each cell, with its accents; empty in the second cell of a wide one. */
   readonly texts: readonly string[];

@@ -87,7 +87,7 @@ function obey(line: string, session: ScreenSession, say: (sentence: string) => v
       return;
     default:
       if (session.state.lesson?.lesson.isGuided !== true) return session.line(line);
-      say('The tour waits for something else.');
+      say('The tour expects a different input.');
       lessonSentences(session.state).slice(-1).forEach(say);
   }
 }

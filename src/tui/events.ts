@@ -25,8 +25,8 @@ const OUTCOMES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * `state` with new events of the cluster. When a run begins, or goes on from an earlier moment, events that are no longer part of
- * it go.
+ * `state` with new events of the cluster. When a run begins or is rewound, drops the events that are no longer part
+ * of it.
  */
 export function withEvents(state: State, news: readonly ClusterEvent[]): State {
   const fresh = news.filter((event) => !isEcho(event, state.userAtMs));

@@ -1,8 +1,8 @@
 /**
- * Puts whole frames on a terminal: only the cells that changed, each run at its own place, between synchronized-update
+ * Puts whole frames on a terminal: it writes only the runs of changed cells, between synchronized-update
  * brackets. It never clears the screen and never scrolls. While the terminal is busy, only the newest frame is kept.
  *
- * It stands in for Ink's own output, which for a frame as tall as the screen clears screen and scrollback every time.
+ * It replaces Ink's own output, which clears screen and scrollback for every frame that is as tall as the screen.
  */
 import { cellsOf, Painter, type Cells } from './cells.ts';
 

@@ -13,7 +13,7 @@ import { display, displayOwn } from './text.ts';
 export interface Judged {
   /** What the first unmet goal lacks; empty: all are met. Undefined: not checked yet. */
   readonly missing: string | undefined;
-  /** The facts that prove that the goals are met. Empty: they are not, or the goals say it all. */
+  /** The facts that prove that the goals are met. Empty if they are not met, or if the facts only repeat the goals. */
   readonly proof: string;
   /** The learner's acts in this position. */
   readonly acts: readonly TimedCommand[];
@@ -25,7 +25,7 @@ export interface Judged {
   readonly next: { readonly act: Act; readonly text: string } | undefined;
 }
 
-/** The judge of one cluster. */
+/** Checks lesson goals on one cluster. */
 export class Judge {
   readonly #stage: Stage;
   readonly #ascii: boolean;
@@ -38,7 +38,7 @@ export class Judge {
     this.#ascii = ascii;
   }
 
-  /** Ends the present run's pauses. */
+  /** Stops checking for pauses, and forgets the reason for the last one. */
   rest(): void {
     this.#pauses?.close();
     this.#pauses = undefined;

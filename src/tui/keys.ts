@@ -123,7 +123,7 @@ export class KeyDecoder {
     return keys;
   }
 
-  /** Nothing more came: a lone ESC is the Esc key; any other unfinished sequence is dropped. */
+  /** Call it when no more input came: a lone ESC is the Esc key; any other unfinished sequence is dropped. */
   flush(): readonly Key[] {
     if (this.#rest.startsWith(PASTE_BEGIN)) return [];
     const isEscape = this.#rest === '\u001b';

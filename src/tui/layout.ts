@@ -39,7 +39,7 @@ export interface ScreenLayout {
   readonly isBoxed: boolean;
   /** Columns of the right half of the lower panels; 0: not divided. */
   readonly sideColumns: number;
-  /** The same while the right half shows the storage of a node. */
+  /** Replaces `sideColumns` while the right half shows the storage of a node. */
   readonly storageColumns: number;
   /** The lower panels one above the other. */
   readonly isStacked: boolean;

@@ -21,7 +21,7 @@ import { done, withToast, type LessonPlace, type Next, type State } from './stat
 /** Keys that always work in the guided tour. */
 const ALWAYS: ReadonlySet<string> = new Set(['?', 'q', 'v']);
 
-/** What a key does in a lesson; undefined for keys that work as everywhere. */
+/** What a key does in a lesson; undefined for keys that keep their usual meaning. */
 export function lessonKey(state: State, shown: LessonPlace, key: Key, nowMs: number): Next | undefined {
   const pressed = keyName(key);
   const { lesson, index, phase } = shown;
@@ -33,7 +33,7 @@ export function lessonKey(state: State, shown: LessonPlace, key: Key, nowMs: num
   if (offered !== undefined) return take(state, offered, nowMs);
   // A key that this position offers at other times has no other meaning meanwhile: P would crash all nodes.
   if (positions.some(({ offers = [] }) => offers.some((each) => each.key === pressed)))
-    return done(withToast(state, `${pressed} has nothing to do just now`, nowMs));
+    return done(withToast(state, `${pressed} does nothing right now`, nowMs));
   const isLast = index + 1 === positions.length;
   const isNext = phase === 'solved' && (pressed === 'enter' || (isGuided && pressed === ' '));
   if (isNext && !isLast) return toPosition(state, lesson, index + 1);
@@ -73,7 +73,8 @@ function guidedKey(before: State, shown: LessonPlace, pressed: string, nowMs: nu
   const isNext = pressed === 'enter' || pressed === ' ' ? keys.includes('Enter') : keys.includes(pressed);
   if (!isNext) {
     const awaited = keys.length === 1 ? keys.join() : `one of ${keys.join(' ')}`;
-    const text = keys.length === 0 ? 'Time runs: a moment' : `Press ${awaited} to go on. Esc leaves the tour`;
+    const text =
+      keys.length === 0 ? 'Time is running: wait a moment' : `Press ${awaited} to go on. Esc leaves the tour`;
     return done(withToast(state, text, nowMs));
   }
   const isAnswer = position.question !== undefined && answer === '';
@@ -112,6 +113,6 @@ function leave(state: State, { lesson, index }: LessonPlace, leftAt: number, now
   const free = { ...state, lesson: undefined, ...(lesson.isGuided ? { leftAt } : {}) };
   if (lesson.isGuided && index === 0)
     return state.isReady ? done(free, { kind: 'time', act: 'run' }) : done(free);
-  const text = 'All keys are yours: ? lists them, Space starts time, T leads back to the tour';
+  const text = 'All keys work now: ? lists them, Space starts time, T returns to the tour';
   return done(withToast(free, text, nowMs));
 }

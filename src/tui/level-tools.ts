@@ -11,9 +11,9 @@ import type { State } from './state.ts';
 export interface Tool {
   readonly key: string;
   readonly says: string;
-  /** Undefined: the key works as everywhere, such as to open a prompt. */
+  /** Undefined: the key keeps its usual meaning, such as opening a prompt. */
   readonly act: Act | undefined;
-  /** It leads on. */
+  /** It advances the lesson. */
   readonly isNext: boolean;
 }
 
@@ -47,7 +47,7 @@ export function isOffered(command: StageCommand, state: Pick<State, 'lesson'>): 
   return isOpenToAll(state) || openLevel(state)?.tools.includes(command) === true;
 }
 
-/** The commands of the level where the learner is; none elsewhere, and when it is solved. */
+/** The commands of the learner's level. Empty outside of levels, and once the level is solved. */
 export function toolsOf(state: State): readonly Tool[] {
   const level = openLevel(state);
   const tools = new Map<string, Tool>();
@@ -58,7 +58,7 @@ export function toolsOf(state: State): readonly Tool[] {
   return [...tools.values()].slice(0, TOOLS_MAX);
 }
 
-/** The keys that lead on: in a level its tools, time, and a hint; elsewhere those of the lesson. */
+/** The keys that advance the lesson. In an unsolved level: its tools, the key for time, and the hint. */
 export function keysInLesson(state: State): readonly Tool[] {
   const shown = shownLesson(state);
   const keys = [...(shown?.keys ?? [])].map(([key, says]): Tool => ({

@@ -107,7 +107,7 @@ function edgeStyle({ isFocused }: Heading): Style {
   return isFocused ? 'accent' : 'dim';
 }
 
-/** Lines of text with a hanging indent: the first follows `head`, the others as many blanks. */
+/** Lines of text with a hanging indent: the first follows `head`, the others are indented by its width. */
 export function behind(head: Line, texts: readonly string[], style: Style = 'plain'): readonly Line[] {
   const blanks = ' '.repeat(lineWidth(head));
   return texts.map((text, i) => [...(i === 0 ? head : [blanks]), [text, style]]);

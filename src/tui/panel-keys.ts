@@ -40,7 +40,7 @@ export function panelKey(state: State, key: KeyName): State {
   return { ...state, eventsTop: undefined, keysTop: 0, resultsTop: 0, storageTop: 0, isAnswerNew: false };
 }
 
-/** The same on the page `name`. */
+/** The state after a named key, while the page `name` is open. */
 export function pageKey(state: State, name: PageName, key: KeyName): State {
   const { view } = state;
   const lines = SCROLLS.get(key);
@@ -90,7 +90,7 @@ function openPage(state: State, page: PageName): State {
   return { ...state, page, pageTop: 0, messageIndex: 0, openMessage: undefined };
 }
 
-/** The node `id` selected, if there is one. */
+/** Selects the node `id`; shows a toast if there is no such node. */
 export function select(state: State, id: number, nowMs: number): State {
   const isThere = idsOf(state).includes(id);
   return isThere ? { ...state, selected: id } : withToast(state, `There is no n${id}`, nowMs);

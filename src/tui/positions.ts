@@ -16,10 +16,10 @@ import {
   type State,
 } from './state.ts';
 
-/** The key of each level on their page. `q` quits there, too. */
+/** The key of each level on the page of levels. `q` is left out, since it quits. */
 export const LEVEL_KEYS: readonly string[] = Array.from('abcdefghijklmnoprstuvwxyz');
 
-/** Starts to prepare the cluster for a position. Until it is ready, the screen shows the position before. */
+/** Starts to prepare the cluster for a position. Until it is ready, the screen shows the previous position. */
 export function toPosition(state: State, lesson: Lesson, index: number): Next {
   // Events of the new run must not pass for echoes of acts in the old one.
   const quiet = { page: undefined, toast: undefined, userAtMs: -Infinity };
@@ -32,7 +32,7 @@ export function positionOf({ lesson, index }: Place): Position {
   return at(lesson.positions, index);
 }
 
-/** The state after the cluster was prepared for a position, or that has failed. */
+/** The state after preparing the cluster for a position has succeeded or failed. */
 export function arrived(
   state: State,
   { problem, nowMs }: Extract<KeyAction, { readonly kind: 'arrived' }>,
@@ -59,7 +59,7 @@ function hintsKept(before: LessonPlace | undefined, { lesson, index }: Place): n
 /** The speeds below real time. At the first one, messages can be read. */
 const FASTER: readonly number[] = [0.01, 0.1];
 
-/** Starts a position whose time runs, at real speed. The next position gets back the slower speed. */
+/** Starts time at real speed if the position has `isRunning`. After such a position, restores the slower speed. */
 export function setOff(state: State, { lesson: before }: State): Next {
   const speed = state.view?.time?.speed ?? 1;
   if (isRunning(state.lesson)) {
@@ -106,13 +106,13 @@ export function switchRuleOn(state: State): Next {
   return done({ ...state, coming: state.lesson, toast: undefined }, { kind: 'ruleOn' });
 }
 
-/** The state after these acts were repeated with the rule on. */
+/** The state after the learner's acts were repeated with the rule on. */
 export function objected(state: State, objection: string): State {
   const { lesson } = state;
   return { ...state, coming: undefined, lesson: lesson && { ...lesson, objection } };
 }
 
-/** Before the first check. */
+/** The learner's progress before the first check. */
 export const UNJUDGED: Judged = {
   missing: undefined,
   proof: '',
@@ -140,7 +140,7 @@ export interface ShownLesson {
   readonly question: string;
   /** The last hint, a proof or the rule. */
   readonly note: string;
-  /** The keys that lead on, each with its meaning; none while the learner has to wait. */
+  /** The keys that advance the lesson, each with its meaning; none while the learner has to wait. */
   readonly keys: ReadonlyMap<string, string>;
 }
 
@@ -235,7 +235,7 @@ function verdictOf(shown: LessonPlace): ShownLesson['verdict'] {
     : { isRight: false, text: `You said "${own}". The answer is "${other}".` };
 }
 
-/** After the hints of a level, one more shows the next act of the solution. */
+/** The number of hints. A level with a solution has one extra, which shows the solution's next act. */
 export function hintCountMax(position: Position): number {
   return position.hints.length + (isLevel(position) && parOf(position) > 0 ? 1 : 0);
 }

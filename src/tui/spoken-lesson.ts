@@ -14,7 +14,7 @@ const WAYS: ReadonlyMap<string, Key> = new Map<string, Key>([
 
 /** Read out before the first page. */
 export const WELCOME =
-  'This is a tour of ten minutes. Type back for the page before, free for free play, status to hear the present state.';
+  'This is a tour of ten minutes. Type "back" for the previous page, "free" for free play, "status" to hear the present state.';
 
 /** The sentences of a lesson; none while time runs to its goals. */
 export function lessonSentences(state: State): readonly string[] {

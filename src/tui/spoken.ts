@@ -40,7 +40,7 @@ export function newsOf(before: State, after: State): readonly string[] {
   return [
     ...lesson,
     ...(isNew && !isTold ? [sentence(typed(toast.text))] : []),
-    ...waiting.map(({ request }) => `${request}: no answer yet, since time stands: type run.`),
+    ...waiting.map(({ request }) => `${request}: no answer yet, since time is stopped: type run.`),
     ...answers.map(answerSentence),
     ...(sharedRun === before.sharedRun ? [] : ['This command plays the run again up to here:', sharedRun]),
     ...(view === undefined || !after.isReady
@@ -101,7 +101,7 @@ function typed(text: string): string {
   return text
     .replace(/^(n\d+)(.*): \S (restart|thaw|crash|rejoin)e?s it$/, '$1$2: type $3 $1')
     .replace(/: h heals every link$/, ': type heal')
-    .replace(/: \. goes on by one turn of a node$/, ': type step');
+    .replace(/: press \. to step one turn$/, ': type step');
 }
 
 function isSameAnswer(a: ClientResult, b: ClientResult): boolean {
@@ -117,7 +117,7 @@ function summaryOf(view: ScreenView): readonly string[] {
     .map(({ upCount, voterCount, needed }) => `${upCount} of ${voterCount} voters run, ${needed} are needed`)
     .join('; ');
   return [
-    `Time ${view.time?.isRunning === false ? 'stands' : 'runs'} at ${seconds(view.atMs)} seconds.`,
+    `Time ${view.time?.isRunning === false ? 'is stopped' : 'runs'} at ${seconds(view.atMs)} seconds.`,
     leaderSentence(view),
     `${majority}.`,
   ];
@@ -166,7 +166,7 @@ function changesOf(before: ScreenView, after: ScreenView): readonly string[] {
     lines.push(hasMajority ? 'A majority runs again.' : 'No majority runs: nothing can be written.');
   const areWhole = after.links.length === 0;
   if ((before.links.length === 0) !== areWhole)
-    lines.push(areWhole ? 'Every link is whole.' : 'Some links are cut or disturbed.');
+    lines.push(areWhole ? 'All links are up.' : 'Some links are cut or disturbed.');
   return lines;
 }
 

@@ -1,4 +1,4 @@
-/** The marks on the tape: the turning points of a run, taken from its events. Pure. */
+/** The marks on the tape, the timeline at the bottom of the screen: the turning points of a run, taken from its events. Pure. */
 import type { ScreenEvent } from './model.ts';
 
 /** If two share a cell, the first of these kinds is drawn. */

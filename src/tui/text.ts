@@ -81,7 +81,7 @@ function asciiOf(text: string): string {
   });
 }
 
-/** The width of `text` in cells. It must have passed `display`, but for our own signs. */
+/** The width of `text` in cells. Except for our own signs, the text must have passed `display`. */
 export function width(text: string): number {
   if (ASCII.test(text)) return text.length;
   let cells = 0;

@@ -45,7 +45,7 @@ describe('the servers of a VirtualCluster', () => {
     expect((await runOfText(await cluster.time.share())).nodes).toBe(3);
   });
 
-  test('say at once that time stands, and no client tries again', async () => {
+  test('say at once that time is stopped, and no client tries again', async () => {
     const cluster = await started();
     cluster.time.steer('run');
     await until('somebody leads', () => cluster.view().leader !== 0);

@@ -13,7 +13,7 @@ afterEach(async () => {
   for (const each of undo.splice(0)) await each();
 });
 
-/** A screen at which somebody types these commands, each when time stands again. */
+/** A screen at which somebody types these commands, each when time has stopped again. */
 async function play(commands: readonly string[], broken?: string): Promise<ScreenSession> {
   const rule = broken === undefined ? {} : { broken };
   const cluster = await VirtualCluster.start({ nodes: 5, seed: 3, makeHost: onOneThread, ...rule });

@@ -30,7 +30,7 @@ describe('keys that the opening offers', () => {
     const keyboard = new Keyboard().ready();
     keyboard.state = { ...keyboard.state, lesson: arrivedAt(opening) };
     expect(keyboard.type('PN')).toEqual([]);
-    expect(keyboard.toast).toBe('N has nothing to do just now');
+    expect(keyboard.toast).toBe('N does nothing right now');
     expect(keyboard.type('1C')).toEqual([{ kind: 'crash', node: keyboard.state.view?.leader }]);
   });
 
@@ -41,7 +41,7 @@ describe('keys that the opening offers', () => {
     expect(keyboard.toast).toBe('The cluster is still starting');
     keyboard.ready();
     expect(keyboard.type('C')).toEqual([]);
-    expect(keyboard.toast).toBe('Too early: press that again');
+    expect(keyboard.toast).toBe('Not ready yet: press the key again');
   });
 });
 
@@ -93,7 +93,7 @@ describe('keys for faults', () => {
     expect(alone.type('x')).toEqual([]);
     expect(alone.toast).toMatch(/only node/);
     expect(alone.type('p')).toEqual([]);
-    expect(alone.toast).toMatch(/cannot be divided/);
+    expect(alone.toast).toMatch(/cannot be partitioned/);
   });
 
   it('wait for the cluster', () => {

@@ -22,7 +22,7 @@ afterEach(async () => {
   for (const each of undo.splice(0)) await each();
 });
 
-/** Somebody who presses keys and waits until time stands. */
+/** Somebody who presses keys and waits until time stops. */
 class Learner {
   readonly session: ScreenSession;
   isOver = false;

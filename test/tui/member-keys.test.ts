@@ -107,13 +107,13 @@ describe('keys for members', () => {
     keyboard.ready();
     const refusals: readonly (readonly [keys: string, why: string])[] = [
       ['3mv', 'n3 votes already'],
-      ['2mv', 'n2 votes by itself as soon as it has caught up'],
-      ['4mv', 'n4 is no member of the cluster'],
+      ['2mv', 'n2 is promoted automatically once it has caught up'],
+      ['4mv', 'n4 is not a member of the cluster'],
       ['1mr', 'n1 is a learner: remove it and add another'],
-      ['4mr', 'n4 is no member of the cluster: remove deletes it'],
+      ['4mr', 'n4 is not a member of the cluster: use remove to delete it'],
       ['3mt', 'n3 leads already'],
       ['1mt', 'n1 is a learner and cannot lead: promote it first'],
-      ['4mt', 'n4 is no member of the cluster and cannot lead'],
+      ['4mt', 'n4 is not a member of the cluster and cannot lead'],
       ['5mt', 'n5 is crashed and cannot lead'],
       ['5ms', 'n5 is crashed: only a running node saves a snapshot'],
     ];

@@ -1,4 +1,4 @@
-/** Somebody who plays levels at the screen by keys alone, and waits until time stands. */
+/** Somebody who plays levels at the screen by keys alone, and waits until time stops. */
 import { breaker } from '../../src/lessons/breaker.ts';
 import { PLACES } from '../../src/lessons/address.ts';
 import { defined } from '../../src/lib/assert.ts';
@@ -65,7 +65,7 @@ export class Player {
     await this.#rest();
   }
 
-  /** Presses keys, one after the other, each when time stands. */
+  /** Presses keys, one after the other, each when time has stopped. */
   async press(...names: readonly string[]): Promise<void> {
     for (const name of names) {
       const key: Key = name === 'Enter' ? { kind: 'named', name: 'enter' } : { kind: 'char', char: name };

@@ -249,7 +249,7 @@ describe('the screen', () => {
     const bench = staged({ columns: 80, rows: 24 }, 3);
     const bottom = (): string => frameOf(bench).split('\n').slice(-3).join('\n');
     bench.type('2md');
-    expect(bottom()).toMatch(/^ {2}remove n2 for good\? Its data stay on disk {3}y\/n$/m);
+    expect(bottom()).toMatch(/^ {2}remove n2 permanently\? Its data stays on disk {3}y\/n$/m);
     expect(bottom()).toMatch(/^ y yes {2}n no {2}Esc cancel +\? help$/m);
     bench.type('y');
     expect(bottom()).toMatch(/^ +under way: remove n2…$/m);
@@ -269,7 +269,7 @@ describe('the screen', () => {
     expect(frameOf(bench)).toContain('↓ more, ? words, Esc closes');
     expect(frameOf(bench)).not.toContain('□ outside');
     bench.type('\u001b[6~'.repeat(5));
-    expect(frameOf(bench)).toContain('□ outside: no member');
+    expect(frameOf(bench)).toContain('□ outside: non-member');
     expect(frameOf(bench)).not.toContain('more');
     bench.type('\u001b[A');
     expect(frameOf(bench)).toContain('↓ more');
@@ -333,7 +333,7 @@ describe('the screen', () => {
     bench.type('v3');
     expect(frameOf(bench)).toMatch(/─ {2}3 {2}select a node ─/);
     bench.type('ma');
-    expect(frameOf(bench)).toMatch(/─ {2}m a {2}add a node, which votes ─/);
+    expect(frameOf(bench)).toMatch(/─ {2}m a {2}add a voter ─/);
     bench.type('gk');
     expect(frameOf(bench)).toContain('› Keys');
   });

@@ -172,11 +172,11 @@ describe('Session', () => {
     await stage.type('2mt1ms3mdy5mry');
     const results = stage.last?.results.map(({ request, answer }) => `${request}: ${answer}`);
     expect(results?.toReversed()).toEqual([
-      'add learner: n6 learns',
+      'add learner: n6 is a learner',
       'promote n6: n6 votes',
       'transfer n2: n2 leads',
-      'snapshot n1: it holds the log up to 8',
-      'remove n3: n3 is gone, its data stay on disk',
+      'snapshot n1: the snapshot covers the log up to 8',
+      'remove n3: n3 is removed; its data stays on disk',
       'replace n5: n7 votes in its place',
     ]);
     expect(stage.cluster.calls).toEqual([

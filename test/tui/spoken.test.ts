@@ -67,7 +67,7 @@ describe('converse()', () => {
     expect(await listener.type('status')).toContainEqual(
       expect.stringMatching(/^n2: crashed, term \d+, log up to \d+, committed up to \d+\.$/),
     );
-    expect(await listener.type('help')).toContain('crash n1: crash: only the disk stays.');
+    expect(await listener.type('help')).toContain('crash n1: crash it; its disk survives.');
     await listener.type('quit');
     await listener.ended;
   });

@@ -1,4 +1,4 @@
-/** Somebody at the screen of a cluster in virtual time, who types commands and waits until time stands again. */
+/** Somebody at the screen of a cluster in virtual time, who types commands and waits until time stops again. */
 import { VirtualCluster, type VirtualClusterOptions } from '../../src/time-travel/virtual-cluster.ts';
 import { ScreenSession } from '../../src/tui/session.ts';
 import type { State } from '../../src/tui/state.ts';

@@ -60,7 +60,7 @@ describe('the screen in virtual time', () => {
     expect(bench.effects).toEqual([{ kind: 'share' }]);
     bench.act({ kind: 'shared', command: `oxide-kv replay "${await cluster.time.share()}"` });
     expect((await runOfText(bench.text())).position.atMs).toBe(cluster.view().atMs);
-    expect(bench.text()).toContain('select it here');
+    expect(bench.text()).toContain('select all of it here');
     bench.act({ kind: 'shared', command: 'x'.repeat(1001) });
     expect(bench.text()).toContain('into a file');
     bench.type('\u001b');
@@ -82,7 +82,7 @@ describe('the screen in virtual time', () => {
     expect(typist.cluster.node(1).state).toBe('crashed');
   });
 
-  it('forgets the answers that were undone, also while time stands', async () => {
+  it('forgets the answers that were undone, also while time is stopped', async () => {
     const typist = await Typist.sitDown({ nodes: 3, seed: 5 });
     undo.push(() => typist.leave());
     const told = (): unknown => {
@@ -132,7 +132,7 @@ describe('the screen in virtual time', () => {
 
   it('says at first how time is set going', async () => {
     const { bench } = await sitDown({ columns: 80, rows: 24 });
-    expect(bench.text()).toContain('TIME STANDS  at 0.000');
+    expect(bench.text()).toContain('TIME STOPPED  at 0.000');
     expect(bench.text()).toContain('Space runs and stops time');
   });
 
@@ -161,7 +161,7 @@ describe('the screen in virtual time', () => {
     const { bench, cluster } = await sitDown({ columns: 80, rows: 24 });
     // All but the last two lines: the tape tells the past from the present.
     const shown = (): string =>
-      bench.text().replace('LOOKING BACK', ' TIME STANDS').split('\n').slice(0, -2).join('\n');
+      bench.text().replace('LOOKING BACK', 'TIME STOPPED').split('\n').slice(0, -2).join('\n');
     cluster.time.steer('slower'); // draws the beginning
     const frames = [shown()];
     while (cluster.view().leader === 0) {
@@ -177,7 +177,7 @@ describe('the screen in virtual time', () => {
       expect(shown()).toBe(frame);
     }
     while (cluster.view().time?.isPast === true) cluster.time.steer('event');
-    expect(bench.text()).toContain('TIME STANDS');
+    expect(bench.text()).toContain('TIME STOPPED');
     expect(cluster.hash, 'looking changes nothing').toBe(hash);
   });
 
@@ -194,7 +194,7 @@ describe('the screen in virtual time', () => {
     undo.push(() => typist.leave());
     const before = typist.state;
     await typist.say('write color red');
-    const sentence = 'write color red: no answer yet, since time stands: type run.';
+    const sentence = 'write color red: no answer yet, since time is stopped: type run.';
     expect(newsOf(before, typist.state)).toContain(sentence);
   });
 });

@@ -129,8 +129,8 @@ const STORAGE_MARKS: Readonly<Record<NodeStatus['storage'], Styled>> = {
 };
 
 /**
- * Everything unusual about a node, each in a few words: its standing unless its role says it, the progress of a learner, faults
- * of links, disk and clock in capitals, and a leader's transfer or lease.
+ * Short labels for a node: its membership status unless the role shows it, the progress of a learner, faults of
+ * links, disk and clock in capitals, and a leader's transfer or lease.
  */
 export function marksOf(node: NodeView, leader: NodeView | undefined): readonly Styled[] {
   const { status, hardware, cut } = node;
@@ -193,7 +193,7 @@ export function majoritiesOf(nodes: readonly NodeView[]): readonly Majority[] {
   ];
 }
 
-/** Whether a quorum runs: every majority that is needed. */
+/** Whether enough voters are running for every majority that is needed. */
 export function majorityRuns(nodes: readonly NodeView[]): boolean {
   return majoritiesOf(nodes).every(({ upCount, needed }) => upCount >= needed);
 }

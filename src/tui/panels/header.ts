@@ -98,7 +98,7 @@ function timeFacts({ atMs, time }: ScreenView): readonly Fact[] {
 }
 
 function stillText({ isPast, repeated }: TimeView): string {
-  if (repeated === undefined) return isPast ? 'LOOKING BACK' : 'TIME STANDS';
+  if (repeated === undefined) return isPast ? 'LOOKING BACK' : 'TIME STOPPED';
   return `${isPast ? 'GOING BACK' : 'REPLAY'} ${Math.floor(100 * repeated)} %`;
 }
 

@@ -1,4 +1,4 @@
-/** The help: all keys, in the words of the events. In two columns if there is room. */
+/** The help page: lists all keys, in two columns if there is room. */
 import { box, fitLine, type Heading, type Line } from '../look.ts';
 import { COMMANDS, type Section } from '../../lessons/commands.ts';
 import { fit } from '../text.ts';
@@ -13,7 +13,7 @@ const LEFT: readonly Chapter[] = [
       ['1-9 ← →', 'select a node'],
       ['Enter', 'its details'],
       ...keysOf('node'),
-      ['d k', 'harm its disk, its clock'],
+      ['d k', 'disk faults, clock faults'],
     ],
   ],
   ['Members', keysOf('members')],
@@ -28,10 +28,10 @@ const RIGHT: readonly Chapter[] = [
     [
       [':', 'type a command'],
       ['Tab g', 'next panel, go to a page'],
-      ['g w', 'links, to harm one by one'],
+      ['g w', 'faults of single links'],
       ['↑ ↓', 'scroll, Esc to the newest'],
       ['f', 'events: level 0 to 3'],
-      ['v', 'all panels, large, few things'],
+      ['v', 'view: small, full, large'],
       ['q Ctrl-C', 'quit, Ctrl-Z suspend'],
     ],
   ],
@@ -45,7 +45,7 @@ function keysOf(section: Section): readonly KeyHelp[] {
   return [...keys].map(([key, does]) => [labelOf(key), does]);
 }
 
-/** A key as the help names it, with its text; undefined for arrow keys. `name` holds both letters of a menu and its command. */
+/** A key as the help names it, with its text; undefined for arrow keys. For a menu command, `name` has both letters. */
 export function meaningOf(name: string): { readonly key: string; readonly does: string } | undefined {
   const key = labelOf(name);
   const keys = [...LEFT, ...RIGHT].flatMap(([, list]) => list);
@@ -63,7 +63,7 @@ const TWO_COLUMNS_MIN = 76;
 /** Last, since on the screen they have words beside them. */
 const SYMBOLS = [
   ' ★ leader  ○ follower  ◐ candidate  ◇ pre-vote  ✕ crashed  ‖ frozen',
-  ' ☆ learner  △ joining  ▽ leaving  □ outside: no member  ◌ witness',
+  ' ☆ learner  △ joining  ▽ leaving  □ outside: non-member  ◌ witness',
   ' 1 red: written in term 1   ✓ safe   … not safe yet   ✕ lost',
   " [t] committed entry of term t  (t) not yet  · missing  ! not the leader's",
 ];

@@ -68,7 +68,7 @@ function tileLines(node: NodeView, { state, view, cells }: Area, rows: number): 
   return lines.slice(0, rows);
 }
 
-/** What is unusual about a node; otherwise the time until its election timeout. */
+/** The node's first label from `marksOf`, such as a fault; without one, the time until its election timeout. */
 export function waitText(node: NodeView, leader: NodeView | undefined): string {
   const { state, status } = node;
   const [mark] = marksOf(node, leader);

@@ -5,7 +5,7 @@ import { fitLine, lineWidth, type Line, type Styled } from '../look.ts';
 import type { ScreenView } from '../model.ts';
 import { clip } from '../text.ts';
 
-/** The sign of each standing, and its meaning. */
+/** The sign for each commit state of an entry, and its meaning. */
 export const SIGNS: Readonly<Record<Standing, { readonly sign: Styled; readonly means: string }>> = {
   safe: { sign: ['✓', 'good'], means: 'safe' },
   open: { sign: ['…', 'warn'], means: 'not safe yet' },

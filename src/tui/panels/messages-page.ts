@@ -1,4 +1,4 @@
-/** The messages between nodes, one line each, the next to arrive first; and one of them read to its end. */
+/** The messages between nodes, one line each, the next to arrive first; and the details of one message. */
 import type { MessageView } from '../../time-travel/view.ts';
 import { behind, type Line, type Part } from '../look.ts';
 import type { ScreenView } from '../model.ts';
@@ -12,7 +12,7 @@ const WHAT_CELLS = 20;
 const NAME_CELLS = 14;
 const VALUE_CELLS = 9;
 const SENTENCE_LINES_MAX = 6;
-const NONE = 'No message is in flight. A dot goes on by one turn of a node, > to the next event.';
+const NONE = 'No message is in flight. Press . to step one turn of a node, or > for the next event.';
 
 /** The message that is selected or open; undefined if it is no longer in flight. */
 export function selectedMessage(

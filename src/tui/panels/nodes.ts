@@ -57,8 +57,8 @@ function factLines(node: NodeView, status: Required<NodeStatus>, cells: number):
 }
 
 function timerLine(node: NodeView, status: Required<NodeStatus>, cells: number): Line {
-  if (node.state !== 'running' || status.storage === 'failed') return [['timer stands still', 'dim']];
-  if (neverStands(node)) return [['does not vote or stand', 'dim']];
+  if (node.state !== 'running' || status.storage === 'failed') return [['timer stopped', 'dim']];
+  if (neverStands(node)) return [['is not a voter', 'dim']];
   if (node.standing === 'witness') return [['votes, keeps no data', 'dim']];
   const label = status.raft.role === 'leader' ? 'hb ' : 'tmo';
   return [`${label} ${timerText(status.local, Math.max(4, Math.min(20, cells - 11)))}`];
@@ -109,7 +109,7 @@ interface Column {
 /** The columns that are dropped if the state of a node does not fit after them, the least important first. */
 const OPTIONAL_COLUMNS = ['timer', 'vote', 'grp', 'commit/last', 'term'];
 
-/** A table: a heading, and a line for each node. Whatever is unusual about a node is never cut. */
+/** A table: a heading, and a line for each node. A node's labels, such as its faults, are never clipped. */
 export function tableLines(area: Area): readonly Line[] {
   const { view, cells } = area;
   const leader = nodeIn(view, view.leader);

@@ -30,7 +30,7 @@ export function noteLines(
     lines.push(...marked(VERDICTS[result.verdict], clip(asked, askedCells) + outcome, rows));
   }
   if (problem !== undefined && lines.length < room.rows) {
-    const more = others.length === 0 ? '' : ` (and ${others.length} more: Enter shows those of a node)`;
+    const more = others.length === 0 ? '' : ` (and ${others.length} more: Enter lists a node's problems)`;
     lines.push(...marked(['!', 'bad'], problem + more, room.rows - lines.length));
   }
   return lines;
@@ -43,7 +43,10 @@ function answerText(
 ): readonly [asked: string, outcome: string] {
   const took = duration(tookMs);
   if (verdict === 'waiting')
-    return [request, `: no answer yet${view?.time?.isRunning === false ? ', time stands' : ` (${took})`}`];
+    return [
+      request,
+      `: no answer yet${view?.time?.isRunning === false ? ', time is stopped' : ` (${took})`}`,
+    ];
   // The fate of a write says more than the error.
   if (verdict !== 'ok')
     return [request, `: ${verdict} (${took})${fate === undefined ? `: ${answer}` : `, now ${fate.text}`}`];

@@ -33,10 +33,10 @@ const LINES_MAX = 6;
 /* The link or command that replays the run. */
 
 const LINK =
-  'This link opens the run up to here, and it goes on from there. It is in the clipboard, if your browser allows that, and in the address of this page. "oxide-kv replay" takes it, too.';
+  'This link replays the run up to here, and lets you continue. It is in the clipboard, if your browser allows that, and in the address of this page. "oxide-kv replay" takes it, too.';
 const COMMAND =
-  'This command replays the run up to here, on any machine with the same version, and goes on from there. It is in the clipboard, if your terminal allows that, and in the terminal after q';
-const SHORT = '; or select it here, whole.';
+  'This command replays the run up to here, on any machine with the same version, and lets you continue. It is in the clipboard, if your terminal allows that, and is printed when you quit';
+const SHORT = '. You can also select all of it here.';
 /** Not every shell takes so long a line. */
 const LONG = '. It is long: put it into a file, and "oxide-kv replay FILE" plays that.';
 /** On a screen of 80 by 24 it is completely visible. */

@@ -22,7 +22,7 @@ const HALVES: ReadonlyMap<string, string> = new Map([
 export function peoplePage({ room, ascii }: Pick<State, 'room' | 'ascii'>, cells: number): Panel {
   const title = 'People';
   if (room === undefined)
-    return { title, note: [], lines: [[' Nobody can watch: "oxide-kv demo --web" shows this to browsers']] };
+    return { title, note: [], lines: [[' Not shared: "oxide-kv demo --web" shows this to browsers']] };
   // ASCII has no characters for square modules.
   const code = ascii ? [] : codeLines(room.code);
   const codeCells = code.length === 0 ? 0 : room.code.length + 2 * MARGIN;

@@ -10,7 +10,7 @@ export const SIGNS: Readonly<Record<Mark['kind'], { readonly sign: Styled; reado
     means: 'A node was elected, in the term whose number follows.',
   },
   crash: { sign: ['✕', 'bad'], means: 'A node went down.' },
-  cut: { sign: ['/', 'warn'], means: 'Somebody cut links: of a node, between two, or between groups.' },
+  cut: { sign: ['/', 'warn'], means: 'Links were cut: of one node, between two nodes, or between groups.' },
   commit: { sign: ['·', 'plain'], means: 'Entries were committed, writes among them.' },
 };
 
