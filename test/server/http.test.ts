@@ -1,4 +1,6 @@
 /** HTTP/1.1 at the server: the questions of load balancers, and who is refused. test/server/etcd has the JSON gateway. */
+import { once } from 'node:events';
+import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { protocolOf } from '../../src/server/any-connection.ts';
@@ -102,6 +104,17 @@ describe('questions of load balancers', () => {
     expect(await fetched(path)).toEqual([404, 'Not Found\n']);
     expect(service.requests).toEqual([]);
   });
+
+  test.each(['__proto__', 'constructor', 'toString'])(
+    '%s, which every object has, is not found',
+    async (name) => {
+      const session = connectHttp2(`http://127.0.0.1:${server.port}`);
+      const [head] = await once(session.request({ ':path': name }), 'response');
+      session.destroy();
+      expect(head).toMatchObject({ ':status': 404 });
+      expect(await untilClosed(server.port, `GET ${name} HTTP/1.0\r\n\r\n`)).not.toContain('200');
+    },
+  );
 
   test('a page is refused, whatever it asks', async () => {
     const headers = { origin: 'http://127.0.0.1' };
