@@ -193,3 +193,11 @@ test('FieldReader takes broken blocks without any other exception', () => {
   expect(refusedCount).toBeGreaterThan(rounds / 5);
   expect(refusedCount).toBeLessThan(0.95 * rounds);
 }, 60_000);
+
+test('FieldReader keeps a copy of a block that it remembers, and no view of the chunk around it', () => {
+  const reader = new FieldReader();
+  const chunk = Buffer.of(0x82);
+  expect(lines(reader.read(chunk))).toEqual([':method: GET']);
+  chunk[0] = 0x83;
+  expect(lines(reader.read(chunk))).toEqual([':method: POST']);
+});
