@@ -64,3 +64,9 @@ test('link prints a link that contains the level, and none for a file that is no
   expect(wrong).toMatchObject({ code: 64, out: '' });
   expect(wrong.err).toContain('line 5: There is no header "gaol": did you mean "goal"?');
 });
+
+test('a mistyped action is named, and not taken for the file', async () => {
+  const { code, err } = await runHere(['lesson', 'chek', 'my-level.txt']);
+  expect(err).toContain('There is no action "chek"');
+  expect(code).toBe(64);
+});

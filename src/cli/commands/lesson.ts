@@ -27,6 +27,11 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const verb = [CHECK, LINK].find((each) => args.positional(0) === each);
+    if (verb === undefined && args.positionals.length > 1)
+      throw new UsageError(
+        `There is no action "${args.positional(0)}"`,
+        `Use ${CHECK} or ${LINK}, or give FILE alone`,
+      );
     const path = args.positional(verb === undefined ? 0 : 1);
     if (path === '')
       throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
