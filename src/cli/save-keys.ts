@@ -48,9 +48,7 @@ export async function saveKeys(saving: Saving, args: Args, context: Context): Pr
           await file.write(await saving.textOf(page, store));
           const name = counted(keys, 'key');
           const isWhole = prefix === '' && typeof expected === 'number';
-          progress.show(
-            isWhole ? progressBar(bytes, expected, name) : `Exported ${name}, ${bytesText(bytes)}`,
-          );
+          progress.show(isWhole ? progressBar(bytes, expected, name) : `Saved ${name}, ${bytesText(bytes)}`);
           if (signal.isStopped) break;
         }
       }
