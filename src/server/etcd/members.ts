@@ -7,6 +7,7 @@ import {
   type MemberStatus,
   type NodeStatus,
   type Request,
+  isLearner,
 } from '../../net/protocol.ts';
 import { type Caller, type Context, type Output, answer, unary } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
@@ -42,17 +43,21 @@ export const Cluster = {
     membersOf(context, output, (members) => answer(output, { header: context.header(0), members })),
   ),
   // In etcd the members choose the id of a new one. Here the next one that is free is given to the node when it is started.
-  MemberAdd: unary(m.MemberAddRequest, m.MemberAddResponse, (context, { peerURLs, isLearner }, output) => {
-    const address = addressIn(peerURLs);
-    statusOf(context, output, (status) => {
-      if (status.members.some((member) => member.address === address)) return output.fail(URL_TAKEN);
-      const node = Math.max(...status.members.map(({ id }) => id)) + 1;
-      change(context, output, { kind: isLearner ? 'addLearner' : 'add', node, address }, (members) => {
-        const member = members.find(({ ID }) => ID === BigInt(node));
-        answer(output, { header: context.header(0), member, members });
+  MemberAdd: unary(
+    m.MemberAddRequest,
+    m.MemberAddResponse,
+    (context, { peerURLs, isLearner: asLearner }, output) => {
+      const address = addressIn(peerURLs);
+      statusOf(context, output, (status) => {
+        if (status.members.some((member) => member.address === address)) return output.fail(URL_TAKEN);
+        const node = Math.max(...status.members.map(({ id }) => id)) + 1;
+        change(context, output, { kind: asLearner ? 'addLearner' : 'add', node, address }, (members) => {
+          const member = members.find(({ ID }) => ID === BigInt(node));
+          answer(output, { header: context.header(0), member, members });
+        });
       });
-    });
-  }),
+    },
+  ),
   MemberRemove: unary(m.MemberRequest, m.MembersResponse, (context, { ID }, output) =>
     change(context, output, { kind: 'remove', node: nodeIn(ID) }, (members) =>
       answer(output, { header: context.header(0), members }),
@@ -97,7 +102,7 @@ function memberOf(context: Context, { id, standing, address, client }: MemberSta
     // Threads of one process have no address for each other, and clients want one.
     peerURLs: [`http://${address === '' ? `n${id}` : address}`],
     clientURLs: client === '' ? [] : [context.urlOf(client)],
-    isLearner: standing === 'learner' || standing === 'promoting',
+    isLearner: isLearner(standing),
   };
 }
 

@@ -3,6 +3,7 @@ import type { ClusterEvent, NodeStanding, NodeState, NodeStatus, NodeView } from
 import type { Line, Styled } from '../look.ts';
 import type { ScreenView } from '../model.ts';
 import type { State } from '../state.ts';
+import { isLearner } from '../../net/protocol.ts';
 
 /** The state that a panel shows, and the width of its lines. */
 export interface Area {
@@ -167,7 +168,7 @@ function standingMark({ standing, state, status }: NodeView): string {
 
 /** The share of the leader's log that a learner has: `learns 80 %`; empty for other nodes. */
 function learnsText(node: NodeView, leader: NodeView | undefined): string {
-  if (node.state !== 'running' || (node.standing !== 'learner' && node.standing !== 'promoting')) return '';
+  if (node.state !== 'running' || !isLearner(node.standing)) return '';
   const peer = leader?.status?.raft.peers.find(({ id }) => id === node.id);
   if (peer === undefined) return '';
   if (peer.mode === 'snapshot') return 'learns by snapshot';

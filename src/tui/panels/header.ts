@@ -14,6 +14,7 @@ import {
   nodeName,
   type Majority,
 } from './format.ts';
+import { isLearner } from '../../net/protocol.ts';
 
 /** The state of the cluster; below it the messages in flight, or the addresses for clients. */
 export function headerLines(
@@ -48,7 +49,7 @@ function factsOf(view: ScreenView): readonly Fact[] {
   const hasQuorum = majorityRuns(view.nodes);
   const both = (text: (majority: Majority) => string): string => majorities.map(text).join(' and ');
   const links = view.links.some(({ blocked }) => blocked) ? 'LINKS CUT' : 'LINKS POOR';
-  const learners = view.nodes.filter(({ standing }) => standing === 'learner' || standing === 'promoting');
+  const learners = view.nodes.filter(({ standing }) => isLearner(standing));
   return [
     ['links', view.links.length === 0 ? [] : [[links, 'warn'], '  ']],
     ...timeFacts(view),

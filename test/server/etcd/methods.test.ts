@@ -9,6 +9,7 @@ import { GATEWAY, METHODS } from '../../../src/server/etcd/methods.ts';
 import { STATUS } from '../fake-service.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
+import { ask } from './marks.ts';
 
 let service: StoreService;
 let server: NodeServer;
@@ -389,6 +390,16 @@ describe('calls', () => {
   test.each(['/etcdserverpb.KV/RangeStream', '/no.Such/Thing'])('%s is not implemented', async (path) => {
     expect(await client.call(path, {})).toMatchObject({ code: 12, message: `unknown method ${path}` });
   });
+
+  test.each(['learner', 'promoting'] as const)(
+    'a member that is %s is a learner in status and list',
+    async (standing) => {
+      const members = [{ id: STATUS.raft.id, standing, address: '', client: '' }];
+      service.intercept = () => ({ kind: 'status', status: { ...STATUS, members } });
+      expect(await ask(client, 'Status')).toMatchObject({ isLearner: true });
+      expect(await ask(client, 'MemberList')).toMatchObject({ members: [{ isLearner: true }] });
+    },
+  );
 
   test('what a web page sends is refused', async () => {
     const { fields } = await client.call('/etcdserverpb.KV/Put', { key: b('a') }, { origin: 'http://evil' });
