@@ -8,7 +8,7 @@ test('two-phase tells its story on real clusters', async () => {
   const shown = out.split('\n').filter((line) => /lock on|record of/.test(line));
   expect(shown[0]).toBe('    record of carl = 0                        lock on bob = 110, by carl 1');
   expect(out).toContain('record of carl = 1 aborted');
-  expect(out).toContain('carries the lock out. Bob has 125.');
+  expect(out).toContain('applies the write that the lock holds. Bob has 125.');
   expect(out).toContain('Bob has … no answer for two seconds.');
   expect(out).toContain('The machine is back, and Bob has 125.');
 });

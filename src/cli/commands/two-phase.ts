@@ -58,7 +58,7 @@ class Presentation {
     await this.#as('carl', pay(10), 2);
     await this.#show(`Carl moves 10 from Ann to Bob, and dies after "prepare": a lock beside Bob holds his new sum.
 Was it paid? Carl's record on shard A decides. It says 0, and the lock is of transaction 1: not yet.
-Reading waits for nobody. Bob has ${await this.#sumOf('bob')}.`);
+A read does not wait. Bob has ${await this.#sumOf('bob')}.`);
     await this.#as('dora', pay(5));
     await this.#show(`Dora wants to pay Bob 5. She waits three seconds for Carl. Then she writes "1 aborted" on his record, undoes
 his lock, and pays. If Carl only slept, he comes too late: his record has changed, so he cannot decide.`);
@@ -67,8 +67,8 @@ his lock, and pays. If Carl only slept, he comes too late: his record has change
       `Eve moves 20, and dies right after "decide": Ann's shard has it, and Bob's does not know yet.`,
     );
     const sum = await this.#sumOf('bob');
-    await this.#show(`It is paid, because her record says "1 committed". Whoever reads Bob finds the lock, asks the record, and
-carries the lock out. Bob has ${sum}.`);
+    await this.#show(`It is paid, because her record says "1 committed". The next read of Bob finds the lock, looks up the record, and
+applies the write that the lock holds. Bob has ${sum}.`);
     await this.#as('finn', pay(1), 2);
     const machine = at(this.#clusters, 0).node(1);
     await machine.crash();
@@ -77,7 +77,7 @@ carries the lock out. Bob has ${sum}.`);
       (resolve) => void setTimeout(resolve, SILENCE_MS, '… no answer for two seconds'),
     );
     await this.#say(`Now the textbook, which keeps the decision on one machine. So does shard A: it has a single node, which goes
-down after Finn has prepared. Did he pay? Nobody can tell, and nobody may guess.
+down after Finn has prepared. Did he pay? Shard B cannot know, and must not guess.
 Bob has ${String(await Promise.race([reading, silence]))}.`);
     await machine.restart();
     const late = await reading;
