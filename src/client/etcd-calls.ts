@@ -27,7 +27,7 @@ export interface Login {
 }
 
 /** How a call ended: see `CallEnd`. */
-export type Outcome<T> =
+export type CallResult<T> =
   | { readonly kind: 'answered'; readonly answer: T }
   | Failure
   | { readonly kind: 'unsent' | 'lost' };
@@ -46,7 +46,7 @@ export class EtcdCalls {
   /** The heads of calls with the present token, by path. */
   #heads: Map<string, Uint8Array> = new Map();
   #token = '';
-  #renewal: Promise<Outcome<string>> | undefined;
+  #renewal: Promise<CallResult<string>> | undefined;
   /** Without an answer. */
   #count = 0;
   /** Calls that wait until another has ended. */
@@ -84,7 +84,7 @@ export class EtcdCalls {
   }
 
   /** Makes a call. It is repeated once if it had no effect because the token has expired. */
-  async ask<T>(request: Call<T>): Promise<Outcome<T>> {
+  async ask<T>(request: Call<T>): Promise<CallResult<T>> {
     const token = this.#token;
     const outcome = await this.#askOnce(request);
     if (this.#login === undefined || outcome.kind !== 'failed' || !needsToken(outcome)) return outcome;
@@ -96,7 +96,7 @@ export class EtcdCalls {
   }
 
   /** Gets a token, if there is a user. */
-  renew(): Promise<Outcome<string>> {
+  renew(): Promise<CallResult<string>> {
     this.#renewal ??= this.#authenticate().finally(() => (this.#renewal = undefined));
     return this.#renewal;
   }
@@ -107,7 +107,7 @@ export class EtcdCalls {
     clearTimeout(this.#probe);
   }
 
-  async #authenticate(): Promise<Outcome<string>> {
+  async #authenticate(): Promise<CallResult<string>> {
     if (this.#login === undefined) return { kind: 'answered', answer: '' };
     const outcome = await this.#askOnce(tokenFor(this.#login.user, this.#login.password));
     if (outcome.kind === 'answered') {
@@ -117,7 +117,7 @@ export class EtcdCalls {
     return outcome;
   }
 
-  async #askOnce<T>(request: Call<T>): Promise<Outcome<T>> {
+  async #askOnce<T>(request: Call<T>): Promise<CallResult<T>> {
     while (this.#count >= CALLS_MAX) await new Promise<void>((go) => this.#queue.push(go));
     if (this.#isClosed) return { kind: 'unsent' };
     if (this.#count === 0) this.#watchdog.expect();

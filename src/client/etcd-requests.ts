@@ -3,7 +3,7 @@ import { PAGE_BYTES_MAX } from '../kv/operation.ts';
 import { unreachable } from '../lib/assert.ts';
 import { OxideError } from '../lib/errors.ts';
 import { type ReadRequest, type Request, type WriteRequest, failed } from '../net/protocol.ts';
-import type { EtcdCalls, Outcome } from './etcd-calls.ts';
+import type { EtcdCalls, CallResult } from './etcd-calls.ts';
 import { MEMBERS, STATUS, operationOf, readCall, writeCall } from './etcd-codec.ts';
 import { failureOf } from './etcd-failures.ts';
 import { leasesLeft, withLeases } from './etcd-leases.ts';
@@ -15,7 +15,7 @@ import type { StatusDocument } from './status-document.ts';
 const PAGE_ROWS_MAX = 1024;
 
 /** Asks a member for its status. */
-export async function statusBy(calls: EtcdCalls): Promise<Outcome<StatusDocument>> {
+export async function statusBy(calls: EtcdCalls): Promise<CallResult<StatusDocument>> {
   const [members, status] = await Promise.all([calls.ask(MEMBERS), calls.ask(STATUS)]);
   if (members.kind !== 'answered') return members;
   if (status.kind !== 'answered') return status;
@@ -102,7 +102,7 @@ function answered(answer: Answer): Ending {
 }
 
 /** How a request ends. @param kind `read`: it has no effect, so that it may be repeated whatever has happened */
-function endingOf(outcome: Outcome<Answer>, kind: 'read' | 'done'): Ending {
+function endingOf(outcome: CallResult<Answer>, kind: 'read' | 'done'): Ending {
   if (outcome.kind === 'answered') return answered(outcome.answer);
   if (outcome.kind !== 'failed') return { kind: outcome.kind, cause: new Error('the etcd has not answered') };
   const failure = failureOf(outcome, kind === 'read');

@@ -20,7 +20,7 @@ const PATH = '/etcdserverpb.Watch/Watch';
 const DENIED = 'permission denied';
 /** Changes buffered for one listener. */
 const WAITING_BYTES_MAX = 1_048_576;
-/** Parts of long answers have 1.5 MB and one change, unless somebody has raised the limits of the etcd. */
+/** Parts of long answers have 1.5 MB and one change, unless the limits of the etcd were raised. */
 const ANSWER_BYTES_MAX: number = 4 * LIMITS.resultBytesMax;
 
 type Position = Required<HistoryPosition>;

@@ -85,7 +85,7 @@ interface Coordinator extends TransactionId {
 }
 
 /** The part of a transaction on one shard. */
-interface Part {
+interface ShardPart {
   readonly shard: number;
   readonly ranges: readonly KeyRange[];
   /** They hold if nothing that was read has changed. */
@@ -93,8 +93,8 @@ interface Part {
   readonly writes: readonly TxnStep[];
 }
 
-/** `forgotten`: the record has gone on or is gone. It waits for all locks that are to be carried out, so any other is void. */
-type Outcome = 'undecided' | 'committed' | 'aborted' | 'forgotten';
+/** `forgotten`: the record has moved on, or was deleted. That happens only after all its committed locks were applied, so any other is void. */
+type CommitState = 'undecided' | 'committed' | 'aborted' | 'forgotten';
 
 /** A shard did nothing: something that was read has changed, or something is locked. */
 class Refused extends Conflict {
@@ -183,13 +183,13 @@ export class TwoPhaseCommit {
 
   /** The first phase: locks the keys of these parts. @throws the first refusal, once the other locks are undone */
   async #prepare(
-    parts: readonly Part[],
+    parts: readonly ShardPart[],
     id: Coordinator,
     footprint: Footprint,
     attempt: number,
   ): Promise<readonly Lock[]> {
     const locks: Lock[] = [];
-    const lock = async (part: Part): Promise<void> => {
+    const lock = async (part: ShardPart): Promise<void> => {
       const writes = part.ranges.map(({ start }) => lockFor(id, start, footprint));
       const times = part.ranges.flatMap(({ start }) => timeFor(start, footprint));
       const { revision } = await this.#write({ ...part, writes: [...writes, ...times] });
@@ -209,7 +209,7 @@ export class TwoPhaseCommit {
   }
 
   /** The second phase: writes the decision, and with it everything on the home shard. @returns its revision */
-  async #decide(home: Part, id: Coordinator, locks: readonly Lock[]): Promise<number> {
+  async #decide(home: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
     const record = RECORD + id.coordinator;
     const compares = [isAt(record, id.revision), ...home.compares];
     const writes = [...home.writes, putOf(record, `${id.number} committed`)];
@@ -279,9 +279,9 @@ export class TwoPhaseCommit {
   }
 
   /** Whether all that was read was there at one moment; false if only locks can tell. @throws Conflict if it was not */
-  async #wasAtOnce(parts: readonly Part[], { reads }: Footprint, attempt: number): Promise<boolean> {
+  async #wasAtOnce(parts: readonly ShardPart[], { reads }: Footprint, attempt: number): Promise<boolean> {
     if (reads.size === 1) return true;
-    const look = async ({ shard, ranges }: Part): Promise<void> => {
+    const look = async ({ shard, ranges }: ShardPart): Promise<void> => {
       const { rows } = await this.#look(shard, ranges);
       const keys = [...ranges.map(({ start }) => start), ...rows.map(({ key }) => key)];
       const isSame = keys.every((key) => (reads.get(key) ?? 0) === revisionIn(rows, key));
@@ -323,7 +323,7 @@ export class TwoPhaseCommit {
   }
 
   /** The state of a transaction by its record. @param isImpatient aborts it if it is undecided */
-  async #outcomeOf(id: TransactionId, isImpatient: boolean): Promise<Outcome> {
+  async #outcomeOf(id: TransactionId, isImpatient: boolean): Promise<CommitState> {
     for (;;) {
       const [record] = (await this.#read(id.home, [keyOnly(RECORD + id.coordinator)])).rows;
       if (record === undefined) return 'forgotten';
@@ -357,7 +357,7 @@ export class TwoPhaseCommit {
   }
 
   /** In the order in which all clients lock the shards and decide on the last, so that one of two conflicting transactions wins. */
-  #partsOf({ reads, prefixes, writes }: Footprint): readonly Part[] {
+  #partsOf({ reads, prefixes, writes }: Footprint): readonly ShardPart[] {
     const parts = new Map<number, { ranges: KeyRange[]; compares: Compare[]; writes: TxnStep[] }>();
     const partWith = (range: KeyRange) => {
       const shard = this.#options.shardOf(range);
@@ -425,7 +425,7 @@ export class TwoPhaseCommit {
   }
 
   /** @param also what to read if it is refused, beside the locks. @throws Refused if something has changed or is locked */
-  async #write(part: Part, also: readonly KeyRange[] = []): Promise<TxnResult> {
+  async #write(part: ShardPart, also: readonly KeyRange[] = []): Promise<TxnResult> {
     const { shard, ranges, writes: success } = part;
     const compares = [...ranges.map(isFree), ...part.compares];
     const failure = [...ranges.map(locksIn), ...also].map(rowsIn);

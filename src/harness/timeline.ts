@@ -2,12 +2,12 @@
 import { isObject, valueAt } from '../lib/shape.ts';
 import type { ProcessEnvironment, StandIn, StandIns } from './stand-ins.ts';
 
-type Entry = ReturnType<typeof performance.getEntries>[number];
+type TimelineEntry = ReturnType<typeof performance.getEntries>[number];
 
 /** By process: as in Node.js, none sees the entries of another. */
-const timelines: WeakMap<ProcessEnvironment, readonly Entry[]> = new WeakMap();
+const timelines: WeakMap<ProcessEnvironment, readonly TimelineEntry[]> = new WeakMap();
 
-function entriesOf(env: ProcessEnvironment): readonly Entry[] {
+function entriesOf(env: ProcessEnvironment): readonly TimelineEntry[] {
   return timelines.get(env) ?? [];
 }
 
@@ -42,7 +42,7 @@ const measure: StandIn = (env, [name, from, to], real) => {
   return add(env, real(name, { ...times, duration, detail }));
 };
 
-function found(env: ProcessEnvironment, name: unknown, type: unknown): readonly Entry[] {
+function found(env: ProcessEnvironment, name: unknown, type: unknown): readonly TimelineEntry[] {
   return entriesOf(env)
     .filter((entry) => (name ?? entry.name) === entry.name && (type ?? entry.entryType) === entry.entryType)
     .toSorted((a, b) => a.startTime - b.startTime);

@@ -10,7 +10,7 @@ import { type IncomingCheckpoint, isSameIdentity } from '../storage/checkpoint.t
 import { crc32 } from '../storage/checksum.ts';
 import type { Checkpoints } from './checkpoints.ts';
 
-type Part = EnvelopeOf<'snapshotPart'>;
+type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
 type End = EnvelopeOf<'snapshotEnd'>;
 
@@ -68,7 +68,7 @@ export class SnapshotReceiver {
    * @returns the answer; undefined for a late or repeated part, or when the leader should retry later
    * @throws StorageError when it cannot be written
    */
-  receive(from: NodeId, part: Part, view: ReceiverView): Ack | End | undefined {
+  receive(from: NodeId, part: SnapshotPart, view: ReceiverView): Ack | End | undefined {
     const { term, transfer, offset, bytes } = part;
     // The core reports the new term to a deposed leader.
     if (term < Math.max(view.term, this.incoming?.term ?? 0)) return undefined;
@@ -133,7 +133,7 @@ export class SnapshotReceiver {
   }
 
   /** The file that a part belongs to; undefined when a newer snapshot is arriving, or one waits to be installed. */
-  #fileOf(from: NodeId, part: Part): IncomingCheckpoint | undefined {
+  #fileOf(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
     const { term, transfer, position, totalBytes } = part;
     const identity = { ...position, totalBytes, crc32: part.crc32 };
     const present = this.incoming;
@@ -151,7 +151,7 @@ export class SnapshotReceiver {
 }
 
 /** Why a transfer ends before it begins; undefined when its parts are wanted. */
-function outcomeOf(part: Part, view: ReceiverView): SnapshotOutcome | undefined {
+function outcomeOf(part: SnapshotPart, view: ReceiverView): SnapshotOutcome | undefined {
   if (!view.wants(part.position.index)) return 'installed';
   return part.totalBytes > LIMITS.snapshotBytesMax ? 'tooLarge' : undefined;
 }

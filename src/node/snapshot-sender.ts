@@ -15,7 +15,7 @@ import type { LogIndex, NodeId, Term } from '../raft/entry.ts';
 import type { LogPosition } from '../raft/messages.ts';
 import type { SnapshotSource } from '../storage/checkpoint.ts';
 
-type Part = EnvelopeOf<'snapshotPart'>;
+type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
 type End = EnvelopeOf<'snapshotEnd'>;
 
@@ -188,10 +188,10 @@ export class SnapshotSender {
     nowMs: number,
     isNeeded: (peer: NodeId, term: Term) => boolean,
   ): {
-    readonly parts: readonly { readonly to: NodeId; readonly part: Part }[];
+    readonly parts: readonly { readonly to: NodeId; readonly part: SnapshotPart }[];
     readonly ended: readonly EndedTransfer[];
   } {
-    const parts: { readonly to: NodeId; readonly part: Part }[] = [];
+    const parts: { readonly to: NodeId; readonly part: SnapshotPart }[] = [];
     const ended: EndedTransfer[] = [];
     for (const source of this.#sources.values()) source.isVerified ||= source.bytes.check();
     for (const [peer, outgoing] of this.#outgoing) {
@@ -291,7 +291,7 @@ function endOf(
   return undefined;
 }
 
-function* partsOf(outgoing: Outgoing, nowMs: number): IterableIterator<Part> {
+function* partsOf(outgoing: Outgoing, nowMs: number): IterableIterator<SnapshotPart> {
   const { bytes } = outgoing.source;
   if (nowMs >= outgoing.probeAtMs) {
     outgoing.probeAtMs = nowMs + outgoing.probeMs;
@@ -308,7 +308,7 @@ function* partsOf(outgoing: Outgoing, nowMs: number): IterableIterator<Part> {
   }
 }
 
-function partOf(outgoing: Outgoing, offset: number, bytes: Uint8Array): Part {
+function partOf(outgoing: Outgoing, offset: number, bytes: Uint8Array): SnapshotPart {
   const { term, transfer, source } = outgoing;
   return {
     kind: 'snapshotPart',

@@ -5,7 +5,7 @@ import { failed } from '../net/protocol.ts';
 import { type Connection, type ConnectionHost, TLS_ALONE, mustSpeakTls } from './connection.ts';
 import { Context } from './etcd/context.ts';
 import { Http1Connection } from './http1-connection.ts';
-import { Http2Connection } from './http2-connection.ts';
+import { Http2ClientConnection } from './http2-connection.ts';
 import { JsonConnection } from './json-connection.ts';
 import { SecureConnection } from './secure-connection.ts';
 
@@ -116,7 +116,7 @@ export class AnyConnection implements Connection {
       case 'http1':
         return new Http1Connection(socket, host, context);
       case 'http2':
-        return new Http2Connection(socket, host, context);
+        return new Http2ClientConnection(socket, host, context);
       default:
         return unreachable(protocol);
     }

@@ -11,15 +11,15 @@ const GONE_MAX = 1024;
 /**
  * Counts requests or calls: begun, and ended by outcome. Every outcome starts at 0, since monitoring needs that to compute rates.
  */
-export class Tally<Outcome extends string> {
+export class Tally<Label extends string> {
   begun = 0;
-  readonly ended: Map<Outcome, number>;
+  readonly ended: Map<Label, number>;
 
-  constructor(outcomes: readonly Outcome[]) {
+  constructor(outcomes: readonly Label[]) {
     this.ended = new Map(outcomes.map((outcome) => [outcome, 0]));
   }
 
-  end(outcome: Outcome): void {
+  end(outcome: Label): void {
     this.ended.set(outcome, (this.ended.get(outcome) ?? 0) + 1);
   }
 

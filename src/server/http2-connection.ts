@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { type HeaderField, encodeFields } from '../lib/hpack.ts';
 import { TALK } from '../net/client-call.ts';
-import { Http2Connection as Http2, type Http2Stream, type StreamListener } from '../net/http2.ts';
+import { Http2Connection, type Http2Stream, type StreamListener } from '../net/http2.ts';
 import { type Connection, type ConnectionHost, mustSpeakTls } from './connection.ts';
 import type { Client } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
@@ -16,11 +16,11 @@ import { TalkCall } from './talk-call.ts';
 /** How long calls that require a leader go on without one: three of etcd's election timeouts. */
 const LEADERLESS_MS = 3000;
 
-export class Http2Connection implements Connection {
+export class Http2ClientConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;
   readonly #client: Client;
-  readonly #http2: Http2;
+  readonly #http2: Http2Connection;
   readonly #pace: Pace;
   readonly #calls: Set<GrpcCall | TalkCall> = new Set();
   /** Requests other than gRPC. */
@@ -28,7 +28,7 @@ export class Http2Connection implements Connection {
   #openCount = 0;
   #leaderSeenAtMs: number;
   /** The last value of `Http2.unfinished`, and since when it is unchanged. */
-  #unfinished: Http2['unfinished'];
+  #unfinished: Http2Connection['unfinished'];
   #unfinishedSinceMs = 0;
   #finishedAtMs: number | undefined;
 
@@ -42,7 +42,7 @@ export class Http2Connection implements Connection {
     this.#client = { context, gates, nowMs: host.nowMs, mustSpeakTls: mustSpeakTls(socket, host) };
     socket.on('drain', () => gates.look());
     socket.once('close', () => gates.close());
-    this.#http2 = new Http2(socket, {
+    this.#http2 = new Http2Connection(socket, {
       role: 'server',
       open: (stream, fields) => this.#open(stream, fields),
     });

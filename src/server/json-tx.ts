@@ -10,7 +10,7 @@ import { type ParsedRequest, operate } from './json-operations.ts';
 
 const RECORD_MS = 86_400_000;
 
-type Outcome = 'committed' | 'aborted';
+type Decision = 'committed' | 'aborted';
 
 /**
  * Decides a transaction unless it is decided.
@@ -20,9 +20,9 @@ type Outcome = 'committed' | 'aborted';
  */
 function decide(
   id: string,
-  outcome: Outcome | undefined,
+  outcome: Decision | undefined,
   writes: readonly (Put | DeleteRange)[],
-  answer: (found: Outcome | undefined, revision: number) => object,
+  answer: (found: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${latin1OfText(id)}`;
   const record = outcome === undefined ? [] : [putOf(key, outcome, leaseFor(RECORD_MS))];
@@ -51,7 +51,7 @@ export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): Par
 }
 
 /** `DecideTx`: aborts a transaction before it commits, or confirms that it has committed. */
-export function decideTx(id: string, wanted: Outcome): ParsedRequest {
+export function decideTx(id: string, wanted: Decision): ParsedRequest {
   return decide(id, wanted === 'aborted' ? wanted : undefined, [], (found, index) =>
     found === wanted ? { status: 'ok', index } : refusalOf(id, found),
   );
@@ -66,7 +66,7 @@ export function abortTx(id: string): ParsedRequest {
   );
 }
 
-function refusalOf(id: string, found: Outcome | undefined): object {
+function refusalOf(id: string, found: Decision | undefined): object {
   const error = { status: 'error', tx_id: id };
   if (found === undefined) return { ...error, code: 'tx_not_found', message: 'There is no such transaction' };
   return { ...error, code: 'compare_failed', message: `The transaction is ${found}` };

@@ -50,7 +50,7 @@ const REMEMBERED = 16;
 /** Between the arrivals of two frames in order. */
 const GAP_MS = 0.001;
 
-interface Link {
+interface SimulatedLink {
   readonly random: Random;
   quality: LinkQuality;
   /** Faults that cut it now: it works again when all have ended. */
@@ -67,7 +67,7 @@ interface Link {
 
 /** All links. */
 export class Network {
-  readonly #links: Map<NodeId, Map<NodeId, Link>> = new Map();
+  readonly #links: Map<NodeId, Map<NodeId, SimulatedLink>> = new Map();
   readonly #seed: string;
   readonly #quality: LinkQuality;
 
@@ -85,7 +85,7 @@ export class Network {
   /** Adds a node, with links to all others. */
   add(id: NodeId): void {
     assert(!this.#links.has(id), `Node ${id} has its links already`);
-    const own = new Map<NodeId, Link>();
+    const own = new Map<NodeId, SimulatedLink>();
     for (const [other, links] of this.#links) {
       links.set(id, this.#newLink(other, id));
       own.set(other, this.#newLink(id, other));
@@ -170,11 +170,11 @@ export class Network {
     return link.cuts === 0 && frame >= link.firstFrame;
   }
 
-  #link(from: NodeId, to: NodeId): Link {
+  #link(from: NodeId, to: NodeId): SimulatedLink {
     return defined(this.#links.get(from)?.get(to), `link from ${from} to ${to}`);
   }
 
-  #newLink(from: NodeId, to: NodeId): Link {
+  #newLink(from: NodeId, to: NodeId): SimulatedLink {
     return {
       random: new Random(`${this.#seed}/link/${from}-${to}`),
       quality: this.#quality,
@@ -189,7 +189,7 @@ export class Network {
   }
 }
 
-function arrivalOf(link: Link, nowMs: number): number {
+function arrivalOf(link: SimulatedLink, nowMs: number): number {
   const { random, quality } = link;
   const factor = quality.tail > 0 && random.chance(quality.tail) ? quality.tailFactor : 1;
   const usual = quality.latencyMsMin + random.ratio() * quality.jitterMs;
@@ -200,7 +200,7 @@ function arrivalOf(link: Link, nowMs: number): number {
   return atMs;
 }
 
-function remember(link: Link, bytes: Uint8Array): void {
+function remember(link: SimulatedLink, bytes: Uint8Array): void {
   const again = repeatable(bytes);
   if (again === undefined) return;
   if (link.remembered.length < REMEMBERED) link.remembered.push(again);

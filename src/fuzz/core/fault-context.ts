@@ -1,7 +1,7 @@
 /** The context of a disturbance: its random stream, the cluster, and functions to undo its effects later. */
 import type { Random } from '../../lib/random.ts';
 import type { Disturbances } from '../disturbances.ts';
-import type { Link } from './links.ts';
+import type { CoreLink } from './links.ts';
 import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
 
@@ -49,7 +49,7 @@ export class FaultContext {
   }
 
   /** Changes links, and undoes it after `forMs`. @returns that time in whole milliseconds */
-  onLinks(links: readonly Link[], forMs: number, change: (link: Link, by: 1 | -1) => void): number {
+  onLinks(links: readonly CoreLink[], forMs: number, change: (link: CoreLink, by: 1 | -1) => void): number {
     for (const link of links) change(link, 1);
     this.later(forMs, () => {
       for (const link of links) change(link, -1);
@@ -58,7 +58,7 @@ export class FaultContext {
   }
 
   /** All links, those of one node, those in one direction, or one. */
-  someLinks(): { readonly links: readonly Link[]; readonly where: string } {
+  someLinks(): { readonly links: readonly CoreLink[]; readonly where: string } {
     const all = this.cluster.network.links;
     const { id } = this.victim();
     switch (this.random.int(0, 4)) {

@@ -1,6 +1,6 @@
 /** Network faults: links that lose, duplicate, delay, hold or cut messages, and replays of old messages. */
 import type { Role } from '../../raft/messages.ts';
-import type { Link, MessageKind } from './links.ts';
+import type { CoreLink, MessageKind } from './links.ts';
 import { type Disturb, type FaultContext } from './fault-context.ts';
 import { PARTITIONS, partition } from '../../simulator/network.ts';
 import type { Watcher } from './observers.ts';
@@ -136,7 +136,7 @@ function worsen(fault: FaultContext, what: 'loss' | 'doubling' | 'spanMs', draw:
   return `${words[what]} ${much} on ${where} for ${forMs} ms`;
 }
 
-function flap(fault: FaultContext, links: readonly Link[], everyMs: number, times: number): void {
+function flap(fault: FaultContext, links: readonly CoreLink[], everyMs: number, times: number): void {
   if (times <= 0) return;
   fault.onLinks(links, everyMs * fault.random.ratio(), (link, by) => link.cut(by));
   fault.later(everyMs, () => flap(fault, links, everyMs, times - 1));

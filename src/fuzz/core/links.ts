@@ -18,7 +18,7 @@ const APART_MS = 0.001;
 export type MessageKind = Message['kind'];
 
 /** The faults of one directed link. Each fault adds to a field, and later subtracts the same. */
-export class Link {
+export class CoreLink {
   readonly from: NodeId;
   readonly to: NodeId;
   /** Above 0: all messages are lost. */
@@ -87,9 +87,9 @@ export class Link {
 /** The links of one run. */
 export class CoreNetwork {
   /** Every link from one node to another. */
-  readonly links: readonly Link[];
+  readonly links: readonly CoreLink[];
   /** The links by their ends. */
-  readonly #byEnds: readonly Link[];
+  readonly #byEnds: readonly CoreLink[];
   /** Probability that the hint of a rejection is lowered, as if the peer had found a less precise hint. */
   hintLowering = 0;
   readonly #nodes: readonly Replica[];
@@ -106,7 +106,7 @@ export class CoreNetwork {
     this.#isOrdered = plan.isOrdered;
     const ids = nodes.map(({ id }) => id);
     this.#byEnds = ids.flatMap((from) =>
-      ids.map((to) => new Link(from, to, new Random(`${plan.name}/link${from}-${to}`))),
+      ids.map((to) => new CoreLink(from, to, new Random(`${plan.name}/link${from}-${to}`))),
     );
     this.links = this.#byEnds.filter(({ from, to }) => from !== to);
     for (const link of this.links) {
@@ -115,7 +115,7 @@ export class CoreNetwork {
     }
   }
 
-  link(from: NodeId, to: NodeId): Link {
+  link(from: NodeId, to: NodeId): CoreLink {
     return at(this.#byEnds, (from - 1) * this.#nodes.length + to - 1);
   }
 
@@ -179,7 +179,7 @@ export class CoreNetwork {
   }
 
   /** Lowers the hint of a rejection, unless it says how much of a damaged log is left. */
-  #withLowerHint(message: Message, { random }: Link): Message {
+  #withLowerHint(message: Message, { random }: CoreLink): Message {
     if (message.kind !== 'appendReject' || message.lost === true) return message;
     if (!random.chance(this.hintLowering)) return message;
     const memory = this.#nodes[message.from - 1]?.memory;

@@ -4,7 +4,7 @@
  */
 import { at, defined } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
-import type { Link, MessageKind } from './links.ts';
+import type { CoreLink, MessageKind } from './links.ts';
 import type { Replica } from './replica.ts';
 import { type Move, SHAPES, type Who, movesOf } from './shape-list.ts';
 import type { FaultContext } from './fault-context.ts';
@@ -115,7 +115,7 @@ class Play {
   /** Cuts all links of a node, except those to `others`. */
   #connect(node: Replica, others: readonly Who[]): void {
     const kept = new Set([node, ...others.map((other) => this.#node(other))].map(({ id }) => id));
-    const isCut = ({ from, to }: Link): boolean =>
+    const isCut = ({ from, to }: CoreLink): boolean =>
       (from === node.id || to === node.id) && !(kept.has(from) && kept.has(to));
     this.#onLinks(node, 'cut', isCut, (link, by) => link.cut(by));
   }
@@ -137,8 +137,8 @@ class Play {
   #onLinks(
     node: Replica,
     what: Undo['what'],
-    isMeant: (link: Link) => boolean,
-    change: (link: Link, by: 1 | -1) => void,
+    isMeant: (link: CoreLink) => boolean,
+    change: (link: CoreLink, by: 1 | -1) => void,
   ): void {
     const links = this.#fault.cluster.network.links.filter(isMeant);
     for (const link of links) change(link, 1);
@@ -165,11 +165,11 @@ class Play {
 
 const isTo =
   (node: Replica) =>
-  (link: Link): boolean =>
+  (link: CoreLink): boolean =>
     link.to === node.id;
 const isFrom =
   (node: Replica) =>
-  (link: Link): boolean =>
+  (link: CoreLink): boolean =>
     link.from === node.id;
 
 /** Randomly leaves out some moves, and changes the node or the order of others. */

@@ -18,7 +18,7 @@ import type { Tree } from './tree.ts';
 /** Larger files are read again while they are sent; others are kept in memory. Most tables have half this size. */
 const HELD_BYTES_MAX = 16 * 2 ** 20;
 
-interface Part {
+interface StreamedFile {
   readonly path: string;
   readonly file: StreamFile;
   /** Offset in the whole stream. */
@@ -33,11 +33,11 @@ export class TablesSource implements SnapshotSource {
   readonly #tree: Tree;
   readonly #epoch: number;
   readonly #header: Uint8Array;
-  readonly #parts: readonly Part[];
+  readonly #parts: readonly StreamedFile[];
   /** The open file of the part that was read last. */
-  #open: { readonly part: Part; readonly file: File } | undefined;
+  #open: { readonly part: StreamedFile; readonly file: File } | undefined;
   /** The verified bytes of the current file, if it is small enough. */
-  #held: { readonly part: Part; readonly bytes: Uint8Array } | undefined;
+  #held: { readonly part: StreamedFile; readonly bytes: Uint8Array } | undefined;
   #isClosed = false;
 
   /** @param tree has a checkpoint */
@@ -52,7 +52,7 @@ export class TablesSource implements SnapshotSource {
     ];
     let start = bytes.length;
     this.#parts = files.map((file, i) => {
-      const part: Part = { path: at(paths, i), file, start, sums: [0] };
+      const part: StreamedFile = { path: at(paths, i), file, start, sums: [0] };
       start += file.bytes;
       return part;
     });
@@ -100,7 +100,7 @@ export class TablesSource implements SnapshotSource {
     this.#tree.release(this.#epoch);
   }
 
-  #fileOf(part: Part): File {
+  #fileOf(part: StreamedFile): File {
     if (this.#open?.part === part) return this.#open.file;
     this.#open?.file.close();
     this.#open = undefined;
@@ -110,7 +110,7 @@ export class TablesSource implements SnapshotSource {
   }
 
   /** Verifies a whole file, once. Keeps it in memory if it is small enough. */
-  #compare(part: Part, file: File): void {
+  #compare(part: StreamedFile, file: File): void {
     const fileBytes = part.file.bytes;
     const slices = Math.ceil(fileBytes / SNAPSHOT_SLICE_BYTES);
     if (part.sums.length > slices) return;
@@ -131,7 +131,7 @@ export class TablesSource implements SnapshotSource {
   }
 }
 
-function readSlice(part: Part, file: File, slice: number, into?: Uint8Array): Uint8Array {
+function readSlice(part: StreamedFile, file: File, slice: number, into?: Uint8Array): Uint8Array {
   const start = slice * SNAPSHOT_SLICE_BYTES;
   const length = Math.min(SNAPSHOT_SLICE_BYTES, part.file.bytes - start);
   const bytes = file.read(start, length, into?.subarray(0, length));
@@ -139,6 +139,6 @@ function readSlice(part: Part, file: File, slice: number, into?: Uint8Array): Ui
   return bytes;
 }
 
-function corrupt(part: Part, why: string): CorruptionError {
+function corrupt(part: StreamedFile, why: string): CorruptionError {
   return new CorruptionError(`Cannot send "${part.path}": ${why}`);
 }

@@ -1,11 +1,11 @@
 /** Looks for a run of the model in which the protocol does something wrong: by chance, or in every run of a small world. */
 import { at } from '../../../src/lib/assert.ts';
 import { hash } from './told.ts';
-import { type Deed, type Move, Problem, World, type WorldOptions } from './world.ts';
+import { type Act, type Move, Problem, World, type WorldOptions } from './world.ts';
 
 /** @returns a number below `below` */
 type Choose = (below: number) => number;
-type Writes = Exclude<Deed, 'sweep'>['writes'];
+type Writes = Exclude<Act, 'sweep'>['writes'];
 
 export interface Found {
   readonly runs: number;
@@ -16,13 +16,13 @@ export interface Found {
 }
 
 export interface SmallWorld extends Pick<WorldOptions, 'expiries'> {
-  readonly clients: readonly (readonly Deed[])[];
-  readonly before?: readonly Deed[];
+  readonly clients: readonly (readonly Act[])[];
+  readonly before?: readonly Act[];
 }
 
-const deed = (reads: readonly string[], ...writes: Writes): Deed => ({ reads, writes });
+const act = (reads: readonly string[], ...writes: Writes): Act => ({ reads, writes });
 
-const ONE_OF_TWO: readonly Deed[] = (
+const ONE_OF_TWO: readonly Act[] = (
   [
     ['b', 'v1'],
     ['a'],
@@ -35,47 +35,39 @@ const ONE_OF_TWO: readonly Deed[] = (
     ['b', 'v5'],
     ['a'],
   ] as const
-).map(([key, value]) => deed([], [key, value]));
+).map(([key, value]) => act([], [key, value]));
 
 /** Small worlds in which the known mistakes of such protocols show. */
 export const SMALL_WORLDS: ReadonlyMap<string, SmallWorld> = new Map<string, SmallWorld>([
   [
     'both move money',
-    { clients: [[deed(['a', 'b'], ['a', 'v1'], ['b', 'v2'])], [deed(['a', 'b'], ['a', 'v3'], ['b', 'v4'])]] },
+    { clients: [[act(['a', 'b'], ['a', 'v1'], ['b', 'v2'])], [act(['a', 'b'], ['a', 'v3'], ['b', 'v4'])]] },
   ],
-  ['write skew', { clients: [[deed(['a', 'b'], ['a', 'v1'])], [deed(['a', 'b'], ['b', 'v2'])]] }],
-  ['a reader beside a writer', { clients: [[deed([], ['a', 'v1'], ['b', 'v2'])], [deed(['a', 'b'])]] }],
-  [
-    'one key, then the other',
-    { clients: [[deed([], ['a', 'v1'], ['b', 'v2'])], [deed(['b']), deed(['a'])]] },
-  ],
+  ['write skew', { clients: [[act(['a', 'b'], ['a', 'v1'])], [act(['a', 'b'], ['b', 'v2'])]] }],
+  ['a reader beside a writer', { clients: [[act([], ['a', 'v1'], ['b', 'v2'])], [act(['a', 'b'])]] }],
+  ['one key, then the other', { clients: [[act([], ['a', 'v1'], ['b', 'v2'])], [act(['b']), act(['a'])]] }],
   [
     'never b without a',
     {
       clients: [
-        [
-          deed([], ['a', 'v1']),
-          deed([], ['b', 'v2']),
-          deed([], ['b', undefined]),
-          deed([], ['a', undefined]),
-        ],
-        [deed(['a', 'b'])],
+        [act([], ['a', 'v1']), act([], ['b', 'v2']), act([], ['b', undefined]), act([], ['a', undefined])],
+        [act(['a', 'b'])],
       ],
     },
   ],
   [
     'always one of the two',
-    { before: ONE_OF_TWO.slice(0, 1), clients: [ONE_OF_TWO.slice(1), [deed(['b', 'a'])]] },
+    { before: ONE_OF_TWO.slice(0, 1), clients: [ONE_OF_TWO.slice(1), [act(['b', 'a'])]] },
   ],
   [
     'two in a row',
-    { clients: [[deed([], ['a', 'v1'], ['b', 'v2']), deed([], ['c', 'v3'], ['d', 'v4'])], [deed(['b'])]] },
+    { clients: [[act([], ['a', 'v1'], ['b', 'v2']), act([], ['c', 'v3'], ['d', 'v4'])], [act(['b'])]] },
   ],
   [
     'swept meanwhile',
     {
       clients: [
-        [deed([], ['a', 'v1'], ['b', 'v2']), deed([], ['a', 'v3'], ['b', 'v4'])],
+        [act([], ['a', 'v1'], ['b', 'v2']), act([], ['a', 'v3'], ['b', 'v4'])],
         ['sweep', 'sweep'],
       ],
     },
@@ -83,8 +75,8 @@ export const SMALL_WORLDS: ReadonlyMap<string, SmallWorld> = new Map<string, Sma
   [
     'a key that expires',
     {
-      before: [deed([], ['b', 'ttl0'])],
-      clients: [[deed(['b'], ['a', 'v1'])], [deed(['b']), deed(['a'])]],
+      before: [act([], ['b', 'ttl0'])],
+      clients: [[act(['b'], ['a', 'v1'])], [act(['b']), act(['a'])]],
       expiries: 1,
     },
   ],
@@ -113,8 +105,8 @@ export async function runSeed(seed: number, options: WorldOptions = {}): Promise
   });
   try {
     const isKnown = choose(16) === 0;
-    const clients = isKnown ? [ONE_OF_TWO, [deed(['a', 'b']), deed(['b', 'a'])]] : programs(choose);
-    const before = [deed([], ['a', 'ttl0']), deed([], ['b', 'ttl00'])];
+    const clients = isKnown ? [ONE_OF_TWO, [act(['a', 'b']), act(['b', 'a'])]] : programs(choose);
+    const before = [act([], ['a', 'ttl0']), act([], ['b', 'ttl00'])];
     await world.run(clients, isKnown ? before.slice(0, 1) : choose(2) === 0 ? before : []);
     if (choose(4) === 0) await world.checkGarbage();
     return { runs: 1 };
@@ -248,15 +240,15 @@ function sleepy(choose: Choose): (moves: readonly Move[]) => Move {
 }
 
 /** Two or three clients with one or two transactions each, over two or three keys, and perhaps somebody who sweeps. */
-function programs(choose: Choose): readonly (readonly Deed[])[] {
+function programs(choose: Choose): readonly (readonly Act[])[] {
   const keys = ['a', 'b', 'c'].slice(0, 2 + choose(2));
   const some = (): readonly string[] => keys.filter(() => choose(3) > 0);
   let count = 0;
   const valueOf = (): string | undefined =>
     choose(4) === 0 ? undefined : `${choose(3) === 0 ? 'ttl' : 'v'}${++count}`;
-  const drawn = (): Deed => {
+  const drawn = (): Act => {
     const reads = some();
-    return deed(reads, ...(choose(4) === 0 ? [] : some().map((key) => [key, valueOf()] as const)));
+    return act(reads, ...(choose(4) === 0 ? [] : some().map((key) => [key, valueOf()] as const)));
   };
   const clients = Array.from({ length: 2 + choose(2) }, () => Array.from({ length: 1 + choose(2) }, drawn));
   return choose(3) === 0 ? [...clients, ['sweep', 'sweep', 'sweep']] : clients;

@@ -17,7 +17,7 @@ export const KEYS = ['a', 'b', 'c', 'd'];
 const STEPS_MAX = 2000;
 
 /** What a client does: a transaction, or a sweep. The value undefined deletes a key; `ttl…` may expire. */
-export type Deed =
+export type Act =
   | {
       readonly reads: readonly string[];
       readonly writes: readonly (readonly [key: string, value: string | undefined])[];
@@ -100,7 +100,7 @@ export class World {
    *
    * @throws Problem when what they saw has no order
    */
-  async run(programs: readonly (readonly Deed[])[], before: readonly Deed[] = []): Promise<void> {
+  async run(programs: readonly (readonly Act[])[], before: readonly Act[] = []): Promise<void> {
     await this.#calmly('before', before);
     for (const [i, program] of programs.entries()) this.#start(`c${i + 1}`, program);
     await this.#steps(this.#pick);
@@ -123,7 +123,7 @@ export class World {
     return KEYS.indexOf(key) % this.shards.length;
   }
 
-  #start(name: string, program: readonly Deed[]): void {
+  #start(name: string, program: readonly Act[]): void {
     const client: Client = {
       name,
       isOver: false,
@@ -154,9 +154,9 @@ export class World {
       .finally(() => (client.isOver = true));
   }
 
-  async #live(client: Client, store: TwoPhaseCommit, program: readonly Deed[]): Promise<void> {
-    for (const [i, deed] of program.entries()) {
-      if (deed === 'sweep') {
+  async #live(client: Client, store: TwoPhaseCommit, program: readonly Act[]): Promise<void> {
+    for (const [i, act] of program.entries()) {
+      if (act === 'sweep') {
         await store.sweep().catch(unless('unavailable', 'unknown'));
         continue;
       }
@@ -173,9 +173,9 @@ export class World {
       try {
         await store.transact(async (tx) => {
           const reads: [string, string | undefined][] = [];
-          Object.assign(seen, { reads, writes: deed.writes });
-          for (const key of deed.reads) reads.push([key, await tx.getText(key)]);
-          for (const [key, value] of deed.writes) {
+          Object.assign(seen, { reads, writes: act.writes });
+          for (const key of act.reads) reads.push([key, await tx.getText(key)]);
+          for (const [key, value] of act.writes) {
             if (value === undefined) tx.delete(key);
             else tx.set(key, value);
           }
@@ -311,7 +311,7 @@ export class World {
     return this.#calmly(when, [{ reads: KEYS, writes: [] }]);
   }
 
-  async #calmly(name: string, program: readonly Deed[]): Promise<void> {
+  async #calmly(name: string, program: readonly Act[]): Promise<void> {
     this.#start(name, program);
     await this.#steps((moves) => at(moves, 0));
   }
