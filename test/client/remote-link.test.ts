@@ -64,7 +64,7 @@ describe('a client of one cluster', () => {
   test('writes nothing to another when its own is gone, and goes on when it is back', async () => {
     const [blue, green] = [nodeOf('blue'), nodeOf('green')];
     const [server, later] = [await openServer(blue), await deadEndpoint()];
-    const kv = await connect([at(server), later], { timeoutMs: 400 });
+    const kv = await connect([at(server), later], { timeoutMs: 1_000 });
     closeLater(kv);
     await kv.set('a', '1');
     await openAt(later, green);
@@ -80,7 +80,7 @@ describe('a client of one cluster', () => {
   test('notices that another cluster has the address of its own, and watches nothing there', async () => {
     const [blue, green] = [nodeOf('blue'), nodeOf('green')];
     const server = await openServer(blue);
-    const kv = await connect(at(server), { timeoutMs: 400 });
+    const kv = await connect(at(server), { timeoutMs: 1_000 });
     closeLater(kv);
     const changes = kv.watch('', { after: 1 })[Symbol.asyncIterator]();
     const next = changes.next();

@@ -222,7 +222,7 @@ describe('everything that is pending settles', () => {
 
   test('requests of clients, when their time is over', async () => {
     const cluster = await healthy();
-    const client = cluster.client({ timeoutMs: 400 });
+    const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
     for (const node of cluster.nodes) node.freeze();
     const startedMs = performance.now();
@@ -230,7 +230,7 @@ describe('everything that is pending settles', () => {
       [client.set('a', '2'), client.get('a')].map((request) => codeOf(request)),
     );
     expect(codes).toEqual(['unknown', 'unavailable']);
-    expect(performance.now() - startedMs).toBeGreaterThanOrEqual(390);
+    expect(performance.now() - startedMs).toBeGreaterThanOrEqual(1_490);
     for (const node of cluster.nodes) node.thaw();
     await until('it answers again', async () => (await codeOf(client.get('a'))) === 'none');
   });

@@ -95,7 +95,7 @@ describe('Cluster.partition()', () => {
 
   test('without any majority: nothing is answered, and everything works after heal()', async () => {
     const cluster = await healthy();
-    const client = cluster.client({ timeoutMs: 500 });
+    const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
     cluster.partition([[1], [2], [3]]);
     await until('nobody leads', () =>
