@@ -123,6 +123,11 @@ export function hasSession(bytes: Uint8Array): boolean {
   return !opensSession(bytes) && ((bytes[1] ?? 0) & FLAG_SESSION) !== 0;
 }
 
+/** Whether {@link addSession} takes these bytes, which need not be a valid command. */
+export function lacksSession(bytes: Uint8Array): boolean {
+  return bytes.length >= HEAD_BYTES && !opensSession(bytes) && !hasSession(bytes);
+}
+
 /** Whether an encoded command opens a session. */
 export function opensSession(bytes: Uint8Array): boolean {
   return bytes[0] === CODE_OPEN_SESSION;

@@ -94,6 +94,15 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     }
   });
 
+  test('are refused when they are too short for the node to add its session', () => {
+    const { network, leader } = led({ storage });
+    for (const command of [Uint8Array.of(), Uint8Array.of(0x11)]) {
+      const write = network.submit(leader, { kind: 'write', command }, { forward: true, repeat: true });
+      network.runUntil(() => write.outcome !== undefined, 1000);
+      expect(write.outcome).toMatchObject({ code: 'bad_request' });
+    }
+  });
+
   test('of one session and number happen once, and are answered alike', () => {
     const { network, leader } = led({ storage });
     const opened = network.ask(leader, OPEN_SESSION);
