@@ -8,7 +8,9 @@ import {
   type OperationResult,
   type Put,
   deletionOf,
+  leaseFor,
   putOf,
+  txnOf,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { defined } from '../../src/lib/assert.ts';
@@ -252,5 +254,14 @@ describe('StateMachine', () => {
     const txn = { kind: 'txn', compares: [], success: [put('a', '1'), ...reads], failure: [] } as const;
     expect(apply(machine, txn)).toMatchObject({ kind: 'refused', reason: 'rangeTooLarge' });
     expect(machine.get('a')).toBeUndefined();
+  });
+
+  it('refuses a put with the lease of another key, which the same transaction may revoke', () => {
+    const machine = new StateMachine(new MemoryEngine());
+    apply(machine, put('a', '1', leaseFor(1000)));
+    const lease = defined(machine.leases.ids()[0], 'lease');
+    const txn = txnOf([], [deletionOf('a'), put('b', '1', lease)]);
+    expect(apply(machine, txn)).toMatchObject({ kind: 'refused', reason: 'leaseNotFound' });
+    expect(machine.get('a')).toBe('1');
   });
 });
