@@ -30,6 +30,11 @@ export function singleKeyOf(range: KeyRange): string | undefined {
   return end.endsWith('\0') && end.startsWith(start) ? start : undefined;
 }
 
+/** Whether each range begins before the other ends. */
+export function overlaps(a: KeyRange, b: KeyRange): boolean {
+  return (b.end === undefined || a.start < b.end) && (a.end === undefined || b.start < a.end);
+}
+
 /** Whether `key` is in the range. */
 export function contains(range: KeyRange, key: string): boolean {
   return key >= range.start && (range.end === undefined || key < range.end);

@@ -15,7 +15,7 @@ import {
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
-import { keyOnly } from '../../src/lib/key-range.ts';
+import { EVERYTHING, keyOnly } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { drawOperation, drawRangeQuery } from '../support/kv-draw.ts';
@@ -263,5 +263,34 @@ describe('StateMachine', () => {
     const txn = txnOf([], [deletionOf('a'), put('b', '1', lease)]);
     expect(apply(machine, txn)).toMatchObject({ kind: 'refused', reason: 'leaseNotFound' });
     expect(machine.get('a')).toBe('1');
+  });
+
+  describe('counts in the size of the answer to a transaction', () => {
+    const large = 'v'.repeat(1_000_000);
+    const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
+
+    it('the values that it puts and then reads', () => {
+      const machine = new StateMachine(new MemoryEngine());
+      const reads = keys.map(() => ({ ...ALL_ROWS, range: keyOnly('a') }));
+      expect(apply(machine, txnOf([], [put('a', large), ...reads])).kind).toBe('refused');
+      expect(machine.get('a')).toBeUndefined();
+      expect(apply(machine, txnOf([], [put('a', large), ...reads.slice(2)])).kind).toBe('txn');
+    });
+
+    it('the rows that its deletions move into the limit of a read', () => {
+      const machine = new StateMachine(new MemoryEngine());
+      apply(machine, txnOf([], [put('a', '1'), put('b', large)]));
+      const reads = keys.map(() => ({ ...ALL_ROWS, range: EVERYTHING, limit: 1 }));
+      expect(apply(machine, txnOf([], [deletionOf('a'), ...reads])).kind).toBe('refused');
+      expect(apply(machine, txnOf([], [deletionOf('a'), ...reads.slice(2)])).kind).toBe('txn');
+    });
+
+    it('the previous rows of its puts', () => {
+      const machine = new StateMachine(new MemoryEngine());
+      for (const key of keys) apply(machine, put(key, large));
+      const puts = keys.map((key) => ({ ...put(key, ''), prevKv: true }));
+      expect(apply(machine, txnOf([], puts)).kind).toBe('refused');
+      expect(apply(machine, txnOf([], puts.slice(2))).kind).toBe('txn');
+    });
   });
 });
