@@ -93,6 +93,11 @@ export class Network {
     this.#links.set(id, own);
   }
 
+  /** Whether a node was added. */
+  has(id: NodeId): boolean {
+    return this.#links.has(id);
+  }
+
   /** Changes how a link behaves. */
   setQuality(from: NodeId, to: NodeId, quality: LinkQuality): void {
     this.#link(from, to).quality = quality;

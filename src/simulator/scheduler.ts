@@ -534,6 +534,8 @@ export class Scheduler {
   }
 
   #send(from: NodeId, to: NodeId, sent: Uint8Array): void {
+    // A client may add any id as a member, without a node for it.
+    if (!this.network.has(to)) return;
     const bytes = this.messages.isIdle ? sent : this.#passing(from, to, sent);
     if (bytes.length === 0) return;
     const { frame, arrivals } = this.network.send(from, to, bytes, this.nowMs);

@@ -45,6 +45,16 @@ describe('the servers of a VirtualCluster', () => {
     expect((await runOfText(await cluster.time.share())).nodes).toBe(3);
   });
 
+  test('go on after a client has added a member that does not run', async () => {
+    const cluster = await started();
+    cluster.time.steer('run');
+    const server = at(cluster.nodes, 0).client;
+    const addition = { AddNode: { server: { node_id: 4, addr: '127.0.0.1:8004' } } };
+    expect(await say(server, addition)).toMatchObject({ status: 'ok' });
+    expect(await say(server, { Set: { key: 'k', value: 'v' } })).toMatchObject({ status: 'ok' });
+    expect(await say(server, { RemoveNode: { node_id: 4 } })).toMatchObject({ status: 'ok' });
+  });
+
   test('say at once that time is stopped, and no client tries again', async () => {
     const cluster = await started();
     cluster.time.steer('run');
