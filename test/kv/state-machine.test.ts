@@ -265,6 +265,15 @@ describe('StateMachine', () => {
     expect(machine.get('a')).toBe('1');
   });
 
+  it('refuses to list the keys of a lease if they exceed the limit of an answer', () => {
+    const machine = new StateMachine(new MemoryEngine());
+    apply(machine, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
+    for (let i = 0; i < 250; i++) apply(machine, put(String(i).padEnd(65_000), '', 7n));
+    const query = { kind: 'leaseTimeToLive', id: 7n } as const;
+    expect(machine.query({ ...query, keys: true }).kind).toBe('refused');
+    expect(machine.query({ ...query, keys: false }).kind).toBe('leaseTimeToLive');
+  });
+
   describe('counts in the size of the answer to a transaction', () => {
     const large = 'v'.repeat(1_000_000);
     const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
