@@ -167,9 +167,15 @@ export class Handshakes {
     peer.helloMs = nowMs + REFUSED_MS;
   }
 
-  /** Peers whose handshake is complete on both sides. */
+  /** Whether the handshake with a peer is complete on both sides. */
+  isListening(id: NodeId): boolean {
+    const peer = this.#peers.get(id);
+    return peer !== undefined && peer.isKnown && peer.hasOurs;
+  }
+
+  /** The peers for which {@link isListening} holds. */
   get listeners(): readonly NodeId[] {
-    return [...this.#peers].filter(([, peer]) => peer.isKnown && peer.hasOurs).map(([id]) => id);
+    return [...this.#peers.keys()].filter((id) => this.isListening(id));
   }
 
   /** The number of the present connection to this peer. */

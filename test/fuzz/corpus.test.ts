@@ -23,6 +23,8 @@ const SLOW: ReadonlySet<string> = new Set([
   'lease 1',
   'full 711535',
   'disk 1609643112',
+  'disk 7100853',
+  'disk 7101231',
 ]);
 
 describe('the corpus', () => {

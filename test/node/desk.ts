@@ -64,6 +64,7 @@ export class Desk {
       hasData: canRead,
       canRead: () => canRead,
       leader: () => node.leader,
+      isListening: () => true,
       get backPressure() {
         const { state, opensAtMs } = node.backPressure;
         return {

@@ -1,6 +1,6 @@
 /** One node at its edges: what it does when snapshots, disks, peers and requests come together in an unlucky way. */
 import { getOf, valueIn } from '../support/requests.ts';
-import { putOf } from '../../src/kv/operation.ts';
+import { putOf, leaseFor } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
 import type { Intercept } from '../../src/simulator/disk.ts';
@@ -339,5 +339,47 @@ describe('a cluster whose leader loses its disk', () => {
       network.host(other).running.status().raft.applied;
     expect(network.runUntil(isBack, 5000)).toBe(true);
     expect(valueIn(network.ask(failed, getOf('k')))).toBe('again');
+  });
+});
+
+describe('Node whose leader has not accepted its hello', () => {
+  test('holds a write back until it has, since the leader would drop it', () => {
+    const solo = new Solo();
+    solo.hear(2, { ...helloOf(2), greeted: 0, settled: false });
+    solo.hearRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1 });
+    solo.turn();
+    solo.ask(writeOf(putOf('a', '1')));
+    const forwards = (): number => said(solo.turn(50)).filter(({ kind }) => kind === 'forward').length;
+    expect(forwards()).toBe(0);
+    solo.hear(2, helloOf(2));
+    expect(forwards()).toBe(1);
+  });
+});
+
+describe('Node that leads and commits slowly', () => {
+  test('proposes to revoke an expired lease once, however long that takes', () => {
+    const solo = new Solo().greet();
+    const term = solo.lead();
+    const { raft } = solo.node.status();
+    const last = (): number => solo.node.status().raft.last.index;
+    const acknowledge = (match: number): void =>
+      solo.hearRaft(2, { kind: 'appendReply', term, match, round: 0 });
+    acknowledge(raft.last.index);
+    for (let i = 0; i < 100; i++) solo.ask(writeOf(putOf(`k${i}`, '', leaseFor(1000))));
+    solo.turn();
+    const written = last();
+    acknowledge(written);
+    // The follower stays in touch for ten seconds, and acknowledges no further entry.
+    for (let i = 0; i < 200; i++)
+      for (const { to, envelope } of solo.turn(50))
+        if (to === 2 && envelope.kind === 'raft' && envelope.message.kind === 'heartbeat')
+          solo.hearRaft(2, { kind: 'heartbeatReply', term, round: envelope.message.round });
+    expect(solo.node.status()).toMatchObject({ keys: 100, raft: { role: 'leader' } });
+    // Beside the revocations it logs the lease clock.
+    expect(last() - written).toBeGreaterThanOrEqual(100);
+    expect(last() - written).toBeLessThan(150);
+    acknowledge(last());
+    solo.turn();
+    expect(solo.node.status().keys).toBe(0);
   });
 });
