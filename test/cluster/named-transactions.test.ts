@@ -1,14 +1,18 @@
 /** `BeginTx`, `DecideTx` and `AbortTx` at the JSON server of a real cluster. */
-import { describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { say, sharedCluster } from './support.ts';
 
 const cluster = sharedCluster({ nodes: 1, clientPorts: true });
+let address: string;
+
+beforeEach(async () => {
+  address = at((await cluster()).nodes, 0).client;
+});
 
 async function ask(request: unknown): Promise<Readonly<Record<string, unknown>>> {
-  return Object(await say(at((await running).nodes, 0).client, request));
+  return Object(await say(address, request));
 }
-let running = cluster();
 
 const begin = (id: string, ...ops: readonly object[]): unknown => ({ BeginTx: { tx_id: id, ops } });
 const decide = (id: string, decision: object): unknown => ({ DecideTx: { tx_id: id, decision } });
@@ -16,7 +20,6 @@ const put = (key: string, value: string): object => ({ Put: { key, value } });
 
 describe('a transaction with a name', () => {
   test('commits once, in one entry of the log, and the last write of a key counts', async () => {
-    running = cluster();
     const before = await ask({ Set: { key: 'b', value: '1' } });
     const ops = [put('a', '0'), put('a', '1'), put('b', '2'), { Delete: { key: 'b' } }];
     const committed = await ask(begin('t1', ...ops));
@@ -42,7 +45,6 @@ describe('a transaction with a name', () => {
   });
 
   test('can be aborted before it commits, and not after', async () => {
-    running = cluster();
     expect(await ask({ AbortTx: { tx_id: 't9' } })).toMatchObject({
       status: 'error',
       code: 'tx_not_found',
