@@ -256,13 +256,15 @@ describe('StateMachine', () => {
     expect(machine.get('a')).toBeUndefined();
   });
 
-  it('refuses a put with the lease of another key, which the same transaction may revoke', () => {
+  it('passes the lease of a key on to another, also after the same transaction has deleted the first', () => {
     const machine = new StateMachine(new MemoryEngine());
     apply(machine, put('a', '1', leaseFor(1000)));
     const lease = defined(machine.leases.ids()[0], 'lease');
     const txn = txnOf([], [deletionOf('a'), put('b', '1', lease)]);
-    expect(apply(machine, txn)).toMatchObject({ kind: 'refused', reason: 'leaseNotFound' });
-    expect(machine.get('a')).toBe('1');
+    expect(apply(machine, txn).kind).toBe('txn');
+    expect(machine.leases.get(lease)?.keys).toEqual(new Set(['b']));
+    apply(machine, deletionOf('b'));
+    expect(machine.leases.count).toBe(0);
   });
 
   it('refuses to list the keys of a lease if they exceed the limit of an answer', () => {
