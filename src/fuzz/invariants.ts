@@ -29,6 +29,7 @@ interface Tracked {
   /**
    * Whether it counts as having all committed entries. Either its disk may have more than was observed, because the node crashed or the disk
    * failed in the middle of a turn. Or the disk has lost entries and the node abstains: then it elects no candidate without them.
+   * That lasts until the restored entries are durable: after a crash before that, the node abstains again.
    */
   mayHoldMore: boolean;
   readonly log: LogHashes;
@@ -110,7 +111,8 @@ export class Invariants {
     else this.#followLog(tracked, seen);
     if (seen.raft.role === 'leader' && !isOldLeader) this.#checkNewLeader(tracked, last, seen.raft);
     tracked.durable = Math.min(seen.raft.durable, tracked.log.last);
-    tracked.mayHoldMore = seen.isAbstaining;
+    const isRestoring = last !== undefined && tracked.mayHoldMore && tracked.durable < tracked.log.last;
+    tracked.mayHoldMore = seen.isAbstaining || isRestoring;
     if (seen.raft.role === 'leader') this.#checkMatches(tracked, last, seen.raft);
     this.#checkCommit(tracked, last, seen);
     this.#checkState(tracked, last, seen);
