@@ -25,6 +25,7 @@ const SLOW: ReadonlySet<string> = new Set([
   'disk 1609643112',
   'disk 7100853',
   'disk 7101231',
+  'disk 7200429',
 ]);
 
 describe('the corpus', () => {

@@ -383,3 +383,21 @@ describe('Node that leads and commits slowly', () => {
     expect(solo.node.status().keys).toBe(0);
   });
 });
+
+describe('Node that adds a former member again', () => {
+  test('does not count a late acknowledgement of its former disk, in that turn or a later one', () => {
+    const solo = new Solo().greet();
+    const term = solo.lead();
+    const late = { kind: 'appendReply', term, match: 1, round: 0 } as const;
+    solo.hearRaft(2, late);
+    solo.hear(4, { ...helloOf(4), founders: [] });
+    solo.turn();
+    expect(solo.node.isKnown(4)).toBe(true);
+    solo.ask({ kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 4, address: '' }] });
+    for (let turn = 0; turn < 2; turn++) {
+      solo.hearRaft(4, late);
+      solo.turn();
+      expect(solo.node.status().raft.peers.find(({ id }) => id === 4)).toMatchObject({ match: 0 });
+    }
+  });
+});

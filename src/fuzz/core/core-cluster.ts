@@ -202,6 +202,9 @@ export class CoreCluster {
     node.disk.real = this.#newLog(node);
     checker.wiped(node);
     this.network.forget();
+    // A whole node takes messages before requests, and none of a member that it has just added before their handshake.
+    for (const other of this.nodes)
+      other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
     this.start(node);
     return true;
   }
