@@ -79,11 +79,14 @@ class Watch {
   #leader: { readonly node: ScheduledNode; readonly term: number } | undefined;
   /** Whether all nodes have noticed the shortage. */
   #hasBegun = false;
+  /** The index of each node's snapshot when the shortage began. */
+  readonly #snapshots: ReadonlyMap<number, number | undefined>;
   readonly #open: Map<number, { readonly what: string; readonly sinceMs: number }> = new Map();
 
   constructor(run: Simulation, nodes: readonly ScheduledNode[], keepsLeader: boolean) {
     this.#run = run;
     this.#nodes = nodes;
+    this.#snapshots = new Map(nodes.map(({ id, seen }) => [id, seen?.snapshotIndex]));
     const node = nodes.find(({ seen }) => seen?.raft.role === 'leader');
     if (node === undefined) fail(NAME, 'there is no leader, although there are no faults');
     this.#leader = keepsLeader ? { node, term: node.seen?.raft.term ?? 0 } : undefined;
@@ -106,13 +109,17 @@ class Watch {
   run(forMs: number, isDuringShortage: boolean): void {
     const { scheduler } = this.#run;
     scheduler.run(scheduler.nowMs + forMs, () => {
-      const canAnyWrite = this.#nodes.some(({ seen }) => seen?.storage === 'ok');
-      this.#hasBegun ||= !canAnyWrite;
+      this.#hasBegun ||= this.#nodes.every(({ seen }) => seen?.storage !== 'ok');
       // A node that has freed space by compaction can write again, and may become leader.
-      if (isDuringShortage && this.#hasBegun && canAnyWrite) this.#leader = undefined;
+      if (isDuringShortage && this.#nodes.some((node) => this.#hasFreedSpace(node))) this.#leader = undefined;
       this.#check(scheduler.nowMs);
       return false;
     });
+  }
+
+  /** A node that reports no shortage may only not have noticed it yet, unless all had, or it has saved a snapshot since. */
+  #hasFreedSpace({ id, seen }: ScheduledNode): boolean {
+    return seen?.storage === 'ok' && (this.#hasBegun || seen.snapshotIndex !== this.#snapshots.get(id));
   }
 
   #check(nowMs: number): void {

@@ -26,6 +26,7 @@ const SLOW: ReadonlySet<string> = new Set([
   'disk 7100853',
   'disk 7101231',
   'disk 7200429',
+  'disk 7500396',
 ]);
 
 describe('the corpus', () => {
