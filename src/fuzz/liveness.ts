@@ -214,11 +214,15 @@ function operate(run: Simulation, { core, slow }: Healthy, random: Random): void
   // A leader that sends one entry at a time makes progress, too, while it commits the entries from before the repair.
   const left = Math.max(...core.concat(slow).map((id) => scheduler.node(id).seen?.raft.last.index ?? 0));
   let committed = 0;
+  // Meanwhile requests time out and are retried. So it also makes progress while it commits faster than its log grows.
+  let backlogMin = Infinity;
   const isDone = (): boolean => {
-    if (committed < left) {
-      const commit = membersIn(run, core, slow)?.[0]?.seen?.raft.commit ?? 0;
-      if (commit > committed) watch.acknowledged(scheduler.nowMs);
-      committed = Math.max(committed, commit);
+    const raft = membersIn(run, core, slow)?.[0]?.seen?.raft;
+    if (raft !== undefined && raft.commit > committed) {
+      const backlog = raft.last.index - raft.commit;
+      if (committed < left || backlog < backlogMin) watch.acknowledged(scheduler.nowMs);
+      committed = raft.commit;
+      backlogMin = Math.min(backlogMin, backlog);
     }
     if (done < OPERATIONS) watch.check(scheduler.nowMs);
     return done === OPERATIONS;
