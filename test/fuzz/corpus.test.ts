@@ -27,6 +27,8 @@ const SLOW: ReadonlySet<string> = new Set([
   'disk 7101231',
   'disk 7200429',
   'disk 7500396',
+  'disk 7601217',
+  'disk 7601512',
 ]);
 
 describe('the corpus', () => {

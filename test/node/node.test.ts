@@ -356,6 +356,24 @@ describe('Node whose leader has not accepted its hello', () => {
   });
 });
 
+describe('Node that is quiesced, and whose leader may be dead', () => {
+  test.each([
+    ['holds back', { ...helloOf(2), greeted: 0, settled: false }],
+    ['forwards only once', helloOf(2)],
+  ])('wakes for a write that it %s', (_, hello) => {
+    const solo = new Solo();
+    solo.hear(2, hello);
+    solo.hear(3, helloOf(3));
+    solo.hearRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1, quiesce: true });
+    solo.turn();
+    solo.turn(10_000);
+    expect(solo.node.status().raft).toMatchObject({ role: 'follower', leader: 2 });
+    solo.ask(writeOf(putOf('a', '1')));
+    for (let i = 0; i < 18; i++) solo.turn(50);
+    expect(solo.node.status().raft.role).toBe('preCandidate');
+  });
+});
+
 describe('Node that leads and commits slowly', () => {
   test('proposes to revoke an expired lease once, however long that takes', () => {
     const solo = new Solo().greet();
