@@ -1,0 +1,168 @@
+/** Every state that the executor accepts can be restored from its checkpoint, also at the limits. */
+import { describe, expect, test } from 'vitest';
+import { encodeCommand } from '../../src/kv/command-codec.ts';
+import type { Command, Result } from '../../src/kv/command.ts';
+import {
+  LEASES_MAX,
+  LEASE_TTL_SECONDS_MAX,
+  type Operation,
+  TXN_OPERATIONS_MAX,
+  TXN_TREE_OPERATIONS_MAX,
+  leaseFor,
+  putOf,
+  txnOf,
+} from '../../src/kv/operation.ts';
+import { SESSIONS_MAX, SESSION_ANSWERS_MAX } from '../../src/kv/sessions.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
+import { EVERYTHING } from '../../src/lib/key-range.ts';
+import { Random } from '../../src/lib/random.ts';
+import { LIMITS } from '../../src/net/protocol.ts';
+import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
+import { openStore } from '../../src/storage/open-store.ts';
+import type { EngineKind } from '../../src/storage/version-engine.ts';
+import { drawOperation } from '../support/kv-draw.ts';
+import { HOSTILE_KEYS } from './hostile.ts';
+
+const DAY = leaseFor(86_400_000);
+const MAX = Number.MAX_SAFE_INTEGER;
+
+/** A state machine on a disk. */
+class Replica {
+  readonly #fs = new CrashFileSystem();
+  readonly #kind: EngineKind;
+  #store: CheckpointStore;
+  machine: StateMachine;
+
+  constructor(kind: EngineKind) {
+    this.#kind = kind;
+    for (const folder of ['snapshots', 'lsm']) this.#fs.makeDirectory(`data/${folder}`);
+    this.#store = this.#open();
+    this.machine = new StateMachine(this.#store.engine);
+  }
+
+  apply(command: Command): Result {
+    return this.machine.apply(this.machine.applied + 1, encodeCommand(command));
+  }
+
+  write(operation: Operation): Result {
+    return this.apply({ kind: 'operation', operation, session: undefined });
+  }
+
+  /** Puts 1,000 keys in one transaction. */
+  putMany(prefix: string, lease: bigint): Result {
+    const putHundred = (i: number): ReturnType<typeof txnOf> =>
+      txnOf(
+        [],
+        Array.from({ length: 100 }, (_, j) => putOf(`${prefix}/${i}/${j}`, '', lease)),
+      );
+    return this.write(
+      txnOf(
+        [],
+        Array.from({ length: 10 }, (_, i) => putHundred(i)),
+      ),
+    );
+  }
+
+  /** Saves a checkpoint, continues from it, and checks that the state is the same. */
+  expectRestorable(): void {
+    const { machine: before } = this;
+    const page = { kind: 'page', range: EVERYTHING, revision: 0, limit: 100 } as const;
+    const rows = JSON.stringify(before.query(page), (_, value: unknown) => toText(value));
+    const writer = this.#store.begin({ index: before.applied, term: 1 }, before.stateLines());
+    while (!writer.advance());
+    this.#store.close();
+    this.#store = this.#open();
+    this.machine = new StateMachine(this.#store.engine);
+    this.machine.restore(before.applied, this.#store.newest?.state ?? []);
+    expect(this.machine.stateHash()).toBe(before.stateHash());
+    expect(this.machine.sessionCount).toBe(before.sessionCount);
+    expect(JSON.stringify(this.machine.query(page), (_, value: unknown) => toText(value))).toBe(rows);
+  }
+
+  #open(): CheckpointStore {
+    return openStore({ fs: this.#fs, directory: 'data', choice: { kind: this.#kind } });
+  }
+}
+
+function toText(value: unknown): unknown {
+  if (value instanceof Uint8Array) return Buffer.from(value).toString('base64');
+  return typeof value === 'bigint' ? String(value) : value;
+}
+
+/** Draws an operation whose numbers, sizes or depth are at a limit, or which shares the lease of another key. */
+function drawExtreme(random: Random, machine: StateMachine): Operation {
+  const key = random.pick([...HOSTILE_KEYS, '\xef\xbb\xbfa', '\xff'.repeat(LIMITS.keyBytesMax)]);
+  const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
+  const found = machine.query({ kind: 'row', key: random.pick(HOSTILE_KEYS) });
+  const shared = found.kind === 'row' ? (found.row?.lease ?? 0n) : 0n;
+  const lease = random.pick([id, shared, shared, leaseFor(1), leaseFor(1000 * LEASE_TTL_SECONDS_MAX)]);
+  const value = random.chance(0.01) ? '\0'.repeat(1_000_000) : random.pick(HOSTILE_KEYS);
+  const put = { ...putOf(key, value, lease), prevKv: true };
+  let nested = txnOf([], [put]);
+  for (let depth = random.int(TXN_OPERATIONS_MAX - 3, TXN_OPERATIONS_MAX); depth > 1; depth--)
+    nested = txnOf([], [nested]);
+  return random.pick<Operation>([
+    put,
+    put,
+    { ...put, value: '', ignoreValue: true },
+    nested,
+    { kind: 'leaseGrant', id, ttlSeconds: random.pick([-MAX, 0, LEASE_TTL_SECONDS_MAX, MAX]) },
+    { kind: 'leaseKeepAlive', id: lease },
+    { kind: 'leaseRevoke', id: lease },
+    { kind: 'leaseClock', clockMs: machine.leases.clockMs + random.int(0, 2 ** 30), applied: MAX },
+    { kind: 'compact', revision: random.pick([-MAX, 0, machine.store.revision, MAX]) },
+  ]);
+}
+
+/** Applies random commands, most of them in sessions. */
+function applyRandomly(replica: Replica, random: Random, count: number): void {
+  for (let i = 0; i < count; i++) {
+    const { machine } = replica;
+    const id = random.pick([1, 2, SESSIONS_MAX, MAX]);
+    if (random.chance(0.05)) replica.apply({ kind: 'openSession', id });
+    const seq = random.chance(0.05) ? MAX - random.int(0, 40) : machine.applied + 1;
+    const ackedBelow = random.chance(0.02) ? machine.applied : 0;
+    const operation = random.chance(0.5)
+      ? drawExtreme(random, machine)
+      : drawOperation(random, machine.store.revision);
+    // A deletion of a wide range would take the store away from its limits.
+    if (
+      machine.store.count > 1000 &&
+      /"(?:deleteRange|range)"/.test(JSON.stringify(operation, (_, value: unknown) => toText(value)))
+    )
+      continue;
+    replica.apply({
+      kind: 'operation',
+      operation,
+      session: random.chance(0.8) ? { id, seq, ackedBelow } : undefined,
+    });
+  }
+}
+
+describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
+  test('random operations with extreme arguments leave a state that can be restored', () => {
+    for (let seed = 1; seed <= 5; seed++) {
+      const replica = new Replica(kind);
+      const random = new Random(seed);
+      for (let round = 0; round < 5; round++) {
+        applyRandomly(replica, random, 200);
+        replica.expectRestorable();
+      }
+    }
+  });
+
+  test('full tables of sessions, answers and leases can be restored', () => {
+    const replica = new Replica(kind);
+    for (let id = 1; id <= SESSIONS_MAX + 1; id++) replica.apply({ kind: 'openSession', id });
+    for (let seq = 1; seq <= SESSION_ANSWERS_MAX + 1; seq++)
+      replica.apply({ kind: 'operation', operation: putOf('a', ''), session: { id: 2, seq, ackedBelow: 0 } });
+    for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, DAY);
+    // Keys that share the lease of a single key get leases of their own, although the table is full.
+    const [shared = 0n] = replica.machine.leases.ids();
+    for (let i = 0; i < 3; i++) for (const lease of [shared, DAY]) replica.putMany(`more/${i}`, lease);
+    expect(replica.machine.leases.count).toBeGreaterThan(LEASES_MAX + TXN_TREE_OPERATIONS_MAX);
+    applyRandomly(replica, new Random(kind), 500);
+    replica.expectRestorable();
+  });
+});
