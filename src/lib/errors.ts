@@ -59,10 +59,17 @@ export function unlessExpected(error: unknown): void {
   if (!(error instanceof OxideError)) throw error;
 }
 
-/** Damaged data. The replica stops, names file and offset, and never guesses. */
+/** Data that are invalid or contradict each other. The node stops, names file and offset, and leaves its files alone. */
 export class CorruptionError extends Error {
   override readonly name = 'CorruptionError';
 }
+
+/**
+ * A checksum or the framing of a file proves that the data are not those that were written. Only this error lets a node discard its
+ * data and get them again from its peers. Disks fail independently, but invalid data with a valid checksum come from a bug, which
+ * may affect all nodes at once.
+ */
+export class DiskDamageError extends CorruptionError {}
 
 /** A resource that has run out. The disk is intact, and the operation may succeed later. */
 export type Shortage = 'space' | 'descriptors' | 'memory';

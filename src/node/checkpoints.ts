@@ -2,7 +2,7 @@
  * The checkpoints of a replica. Each holds the state up to a position of the log, and the configuration there. The engine's
  * {@link CheckpointStore} decides how they are stored.
  */
-import type { StateMachine } from '../kv/state-machine.ts';
+import { StateMachine } from '../kv/state-machine.ts';
 import type { StoreReader } from '../kv/store.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { ifValid } from '../lib/shape.ts';
@@ -15,6 +15,7 @@ import type {
   SnapshotIdentity,
   SnapshotSource,
 } from '../storage/checkpoint.ts';
+import { MemoryEngine } from '../storage/memory-engine.ts';
 import type { SnapshotFields } from '../storage/snapshot-file.ts';
 import type { EngineKind, VersionEngine } from '../storage/version-engine.ts';
 
@@ -114,6 +115,8 @@ export class Checkpoints {
    * CheckpointStore.install} throws.
    */
   install(incoming: IncomingCheckpoint, machine: Readonly<StateMachine>): void {
+    // Installing deletes this node's own checkpoint, so a trial must first show that the new state can be restored.
+    new StateMachine(new MemoryEngine()).restore(incoming.identity.index, incoming.state);
     const { state } = this.#store.install(incoming);
     machine.restore(incoming.identity.index, state);
   }

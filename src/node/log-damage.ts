@@ -6,7 +6,7 @@
  *   lost.json   {index?, term, vote, segment?, offset?}   no `index`: the end is unknown; `segment`: truncation is in progress
  *   damaged/    the segments that were cut, as they were found
  */
-import { CorruptionError, messageOf } from '../lib/errors.ts';
+import { DiskDamageError, messageOf } from '../lib/errors.ts';
 import { natural, optional, objectOf } from '../lib/shape.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { type Config, decodeConfig } from '../raft/membership.ts';
@@ -80,7 +80,7 @@ export function openLog(options: LogOptions): LogOpening {
   try {
     return { ...Wal.open(wal), loss: note, damage: undefined };
   } catch (error) {
-    if (!(error instanceof CorruptionError)) throw error;
+    if (!(error instanceof DiskDamageError)) throw error;
     const found = findDamage(fs, wal.directory);
     const loss = found === undefined ? undefined : lossOf(found, note);
     if (found === undefined || loss === undefined || !mayLose(membersBefore(found))) throw error;

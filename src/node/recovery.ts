@@ -2,7 +2,7 @@
  * Recovers a node from its directory: the newest checkpoint, the log after it, and the state machine. If the data are damaged and
  * peers can restore them, the node sets them aside and starts without data.
  */
-import { CorruptionError, messageOf } from '../lib/errors.ts';
+import { DiskDamageError, messageOf } from '../lib/errors.ts';
 import { StateMachine } from '../kv/state-machine.ts';
 import type { CheckpointStore } from '../storage/checkpoint.ts';
 import { Checkpoints } from './checkpoints.ts';
@@ -30,8 +30,8 @@ export interface Opened {
 /**
  * Opens the directory of a node, which the caller has locked.
  *
- * @throws CorruptionError when it is damaged and peers cannot restore it; StorageError when it cannot be read; ContradictionError when
- *   its data contradict those of other nodes
+ * @throws CorruptionError when it is inconsistent, or damaged and peers cannot restore it; StorageError when it cannot be read;
+ *   ContradictionError when its data contradict those of other nodes
  */
 export function openDirectory(options: OpeningOptions): Opened {
   refuseContradiction(options.fs, options.directory);
@@ -40,7 +40,7 @@ export function openDirectory(options: OpeningOptions): Opened {
     try {
       return open(options);
     } catch (error) {
-      if (!(error instanceof CorruptionError)) throw error;
+      if (!(error instanceof DiskDamageError)) throw error;
       damage = messageOf(error);
       if (!setDataAside(options, damage)) throw error;
     }
@@ -55,6 +55,10 @@ function open(options: OpeningOptions): Opened {
   let store: LogStore | undefined;
   try {
     const checkpoints = new Checkpoints(data);
+    // The state is restored first, because opening the log and tidying change files.
+    const machine = new StateMachine(checkpoints.engine);
+    const base = checkpoints.position;
+    if (checkpoints.state !== undefined) machine.restore(base.index, checkpoints.state);
     const log = LogStore.open({
       ...options,
       covered: checkpoints,
@@ -63,9 +67,6 @@ function open(options: OpeningOptions): Opened {
     store = log.store;
     const { recovered } = log;
     data.tidy();
-    const machine = new StateMachine(checkpoints.engine);
-    const base = checkpoints.position;
-    if (checkpoints.state !== undefined) machine.restore(base.index, checkpoints.state);
     return { checkpoints, store, recovered, machine, summary: describeRecovery(recovered, base) };
   } catch (error) {
     store?.close();

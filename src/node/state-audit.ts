@@ -4,7 +4,7 @@
  * others. If a majority agrees on a different hash, the node's own data are corrupt.
  */
 import { defined } from '../lib/assert.ts';
-import { CorruptionError } from '../lib/errors.ts';
+import { DiskDamageError } from '../lib/errors.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { EnvelopeOf } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
@@ -25,7 +25,10 @@ export interface StateAuditOptions {
   readonly report: (text: string) => void;
 }
 
-/** The audits as seen by one node. The methods throw CorruptionError when this node's state differs from that of a majority. */
+/**
+ * The audits as seen by one node. The methods throw DiskDamageError when this node's state differs from that of a majority: the hash
+ * is a checksum, and the majority that agrees on it keeps its data.
+ */
 export class StateAudit {
   readonly #options: StateAuditOptions;
   #index: LogIndex = 0;
@@ -88,7 +91,7 @@ export class StateAudit {
     const before = this.#differing;
     this.#differing = received.filter((member) => this.#hashes.get(member) !== own);
     if (this.#differing.some((other) => this.#supporters(other, received) >= majority(members.length)))
-      throw new CorruptionError(`At entry ${this.#index} a majority has another state than this node`);
+      throw new DiskDamageError(`At entry ${this.#index} a majority has another state than this node`);
     if (this.#differing.some((other) => !before.includes(other)))
       report(defined(this.problem, 'a difference'));
   }

@@ -1,5 +1,5 @@
 /**
- * Repairs damaged data on a node with peers: a table, a snapshot or the manifest is corrupt, or does not match the log. Data and log are
+ * Repairs damaged data on a node with peers: a table, a snapshot or the manifest fails its checksum (DiskDamageError). Data and log are
  * both set aside, since the log alone is incomplete, and the node restarts with only its term, its vote, and the last index of its log.
  * It abstains from elections until a leader has restored the log up to there, as after damage to the log (log-damage.ts). The data come
  * in a snapshot (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).

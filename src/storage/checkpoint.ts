@@ -72,10 +72,16 @@ export interface IncomingCheckpoint {
   readonly isComplete: boolean;
   /** Writes the bytes of a part from offset `received` on. Ignores a part that begins after `received`. */
   write(offset: number, bytes: Uint8Array): void;
-  /** Verifies the next slice on disk. All parts must have been received. */
+  /**
+   * Verifies the next slice on disk. All parts must have been received.
+   *
+   * @throws CorruptionError for invalid versions under a valid checksum, which another transfer would not repair
+   */
   verify(): SnapshotVerdict;
   /** Available once it is verified completely. */
   readonly meta: SnapshotFields;
+  /** The lines of the state machine. Available once it is verified completely. */
+  readonly state: readonly string[];
   /** Stops receiving. The parts stay on disk, for the next attempt. */
   close(): void;
   /** Stops receiving, and deletes the parts. Does nothing after an installation. */

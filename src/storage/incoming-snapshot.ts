@@ -12,9 +12,15 @@ import { type IncomingCheckpoint, type SnapshotIdentity, incomingStem, newBytesO
 import type { File, FileSystem } from './fs.ts';
 import { hex32 } from './record.ts';
 import { type SnapshotFields, SnapshotFile, type SnapshotVerdict } from './snapshot-file.ts';
+import type { Version } from './version-engine.ts';
+import { readVersions } from './version-lines.ts';
 
 /** Limit for unsynced bytes: a power cut may lose, tear or keep each unsynced write. */
 export const UNSYNCED_BYTES_MAX: number = 8 * 1024 * 1024;
+
+/** One step parses about 1 MiB of versions, and at most 2,048 of them: a few milliseconds. */
+const VERSION_BYTES_PER_STEP = 1024 * 1024;
+const VERSION_OVERHEAD_BYTES = 512;
 
 const NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})\.part$/;
 
@@ -33,10 +39,12 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   readonly identity: SnapshotIdentity;
   readonly path: string;
   received: number = 0;
+  readonly state: string[] = [];
   readonly #fs: FileSystem;
   readonly #file: File;
   #synced = 0;
   #check: SnapshotFile | undefined;
+  #versions: Iterator<Version> | undefined;
   /** Whether the file is closed, or was handed over by {@link take}. */
   #isDone = false;
 
@@ -72,11 +80,23 @@ export class IncomingSnapshot implements IncomingCheckpoint {
       expected: { index, term },
     });
     const verdict = this.#check.verify();
-    if (verdict.kind !== 'whole' || this.#check.crc32 === crc32) return verdict;
+    if (verdict.kind !== 'whole') return verdict;
+    if (this.#check.crc32 === crc32) return this.#verifyVersions(this.#check);
     return {
       kind: 'damaged',
       why: `checksum of all bytes is ${hex32(this.#check.crc32)}, expected ${hex32(crc32)}`,
     };
+  }
+
+  /** Parses the next versions, so that an invalid one is found before this snapshot replaces the node's own. */
+  #verifyVersions(file: SnapshotFile): SnapshotVerdict {
+    this.#versions ??= readVersions(file.lines(), file.stateLines, this.state);
+    for (let bytes = 0; bytes < VERSION_BYTES_PER_STEP;) {
+      const next = this.#versions.next();
+      if (next.done === true) return { kind: 'whole' };
+      bytes += VERSION_OVERHEAD_BYTES + next.value.key.length + next.value.value.length;
+    }
+    return { kind: 'more' };
   }
 
   /** The header of a verified snapshot. */

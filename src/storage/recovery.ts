@@ -3,7 +3,7 @@
  * crash interrupts it.
  */
 import { at } from '../lib/assert.ts';
-import { CorruptionError, StorageError } from '../lib/errors.ts';
+import { CorruptionError, DiskDamageError, StorageError } from '../lib/errors.ts';
 import { readFile, withFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { type LogFault, type WalRecord, readSegment, segmentName, segmentNumber } from './segment.ts';
@@ -113,5 +113,5 @@ function pathOf(directory: string, number: number): string {
 function refusal(directory: string, { segment, offset, why, isLater }: LogFault): Error {
   const what = `Cannot open segment "${pathOf(directory, segment)}"`;
   if (isLater) return new StorageError(`${what}: ${why}`);
-  return new CorruptionError(`${what}: damaged at offset ${offset}: ${why}`);
+  return new DiskDamageError(`${what}: damaged at offset ${offset}: ${why}`);
 }

@@ -13,7 +13,7 @@ import { laterFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
 import { concatBytes, textOf } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
-import { CorruptionError, StorageError } from '../lib/errors.ts';
+import { CorruptionError, DiskDamageError, StorageError } from '../lib/errors.ts';
 import { ifValid, isNatural, object, parseJson } from '../lib/shape.ts';
 import type { File } from './fs.ts';
 import { hex32 } from './record.ts';
@@ -105,6 +105,8 @@ export class SnapshotFile {
   /** Checksum of everything before the end line. */
   #bodySum = 0;
   #lineCount = 0;
+  /** Whether the end line matches the bytes before it. Any fault that is found after that is not the disk's. */
+  #isIntact = false;
   #header: Record<string, unknown> | undefined;
   #verdict: SnapshotVerdict = { kind: 'more' };
 
@@ -131,11 +133,12 @@ export class SnapshotFile {
    * {@link verify}, with an exception for any fault.
    *
    * @returns whether the file is verified completely
-   * @throws CorruptionError when it is damaged, StorageError when it is of a later format
+   * @throws DiskDamageError when it is damaged, CorruptionError when its header is invalid, StorageError when it is of a later format
    */
   check(): boolean {
     const verdict = this.verify();
-    if (verdict.kind === 'damaged') throw this.#corrupt(verdict.why);
+    if (verdict.kind === 'damaged')
+      throw new (this.#isIntact ? CorruptionError : DiskDamageError)(`${this.#action}: ${verdict.why}`);
     if (verdict.kind === 'newer') throw new StorageError(`${this.#action}: ${verdict.why}`);
     return verdict.kind === 'whole';
   }
@@ -165,7 +168,7 @@ export class SnapshotFile {
   /**
    * The bytes from `offset` to the end of their slice, in new memory.
    *
-   * @throws CorruptionError when they have changed since they were verified
+   * @throws DiskDamageError when they have changed since they were verified
    */
   read(offset: number): Uint8Array {
     assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
@@ -175,7 +178,9 @@ export class SnapshotFile {
     const bytes = this.#file.read(start, Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start));
     const sum = crc32(bytes, 0, bytes.length, at(this.#sums, slice));
     if (sum !== at(this.#sums, slice + 1))
-      throw this.#corrupt(`the bytes from ${start} on have changed since they were verified`);
+      throw new DiskDamageError(
+        `${this.#action}: the bytes from ${start} on have changed since they were verified`,
+      );
     return bytes.subarray(offset - start);
   }
 
@@ -208,7 +213,7 @@ export class SnapshotFile {
 
   #textOf(parts: readonly Uint8Array[], number: number): string {
     const text = textOf(parts.length === 1 ? at(parts, 0) : concatBytes(parts));
-    if (text === undefined) throw this.#corrupt(`line ${number} is not UTF-8`);
+    if (text === undefined) throw new CorruptionError(`${this.#action}: line ${number} is not UTF-8`);
     return text;
   }
 
@@ -254,6 +259,7 @@ export class SnapshotFile {
     const lineCount = this.#lineCount - 1;
     if (end.fields['lines'] !== lineCount)
       return damaged(`it has ${lineCount} lines, expected ${String(end.fields['lines'])}`);
+    this.#isIntact = true;
     if (this.#header === undefined || !hasPosition(this.#header))
       return damaged('its first line names no index and term');
     if (format !== SNAPSHOT_FORMAT || !isNatural(stateLines) || stateLines > lineCount)
@@ -262,10 +268,6 @@ export class SnapshotFile {
     if (index !== (this.#expected.index ?? index)) return damaged(`its header names snapshot ${index}`);
     if (term !== (this.#expected.term ?? term)) return damaged(`its header names term ${term}`);
     return { kind: 'whole' };
-  }
-
-  #corrupt(why: string): CorruptionError {
-    return new CorruptionError(`${this.#action}: ${why}`);
   }
 }
 

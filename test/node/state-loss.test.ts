@@ -1,7 +1,12 @@
 /** Damaged data on a node with peers: it begins again without them, abstains, and is made whole by a snapshot. */
 import { getOf } from '../support/requests.ts';
 import { putOf } from '../../src/kv/operation.ts';
-import { describe, expect, test } from 'vitest';
+import { afterEach, describe, expect, test, vi } from 'vitest';
+import { StateMachine } from '../../src/kv/state-machine.ts';
+import { crc32 } from '../../src/storage/checksum.ts';
+import { encodeSnapshot } from '../../src/storage/snapshot-file.ts';
+import { bootstrapConfig, plainConfig } from '../../src/raft/membership.ts';
+import { makeEntry } from '../../src/raft/entry.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
@@ -166,6 +171,106 @@ describe.each([
   });
 });
 
+/** The checksum of each file in these folders of a node. */
+function readFiles(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap<string, number> {
+  const home = homeOf(fs);
+  const paths = folders
+    .filter((folder) => fs.exists(`${home}/${folder}`))
+    .flatMap((folder) => fs.list(`${home}/${folder}`).map((name) => `${home}/${folder}/${name}`));
+  return new Map(paths.map((path) => [path, crc32(fs.peek(path))]));
+}
+
+function expectNothingSetAside(fs: CrashFileSystem): void {
+  expect(fs.list(homeOf(fs)).filter((name) => name.startsWith('damage'))).toEqual([]);
+}
+
+/** From now on all nodes write checkpoints that have valid checksums and cannot be restored, as a bug would. */
+function breakCheckpoints(): void {
+  vi.spyOn(StateMachine.prototype, 'stateLines').mockReturnValue(['{"revision":0}']);
+}
+
+afterEach(() => void vi.restoreAllMocks());
+
+describe.each([
+  ['memory', { kind: 'memory' }],
+  ['lsm', TREE],
+] as const)('inconsistent data with valid checksums, in the engine %s', (_, storage) => {
+  const folders = ['wal', 'snapshots', 'lsm'];
+
+  test('a state that cannot be restored stops every node at every start, and changes no file', () => {
+    breakCheckpoints();
+    const network = grown(storage);
+    for (const id of [1, 2, 3]) {
+      network.crash(id);
+      const { fs } = network.host(id);
+      const before = readFiles(fs, folders);
+      for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
+      expect(readFiles(fs, folders)).toEqual(before);
+      expectNothingSetAside(fs);
+    }
+  });
+
+  test('a missing file stops the node', () => {
+    const network = grown(storage);
+    network.crash(1);
+    const { fs } = network.host(1);
+    for (const path of readFiles(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
+    const before = readFiles(fs, folders);
+    expect(() => network.start(1)).toThrow(CorruptionError);
+    // Opening the log truncates the zeros at its end, so only the names are compared.
+    expect([...readFiles(fs, folders).keys()]).toEqual([...before.keys()]);
+    expectNothingSetAside(fs);
+  });
+
+  test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
+    const network = grown(storage);
+    const behind = network.leader?.id === 1 ? 2 : 1;
+    network.crash(behind);
+    breakCheckpoints();
+    for (let i = 0; i < 300; i++) expect(ask(network, set(`more${i}`)).kind).toBe('done');
+    network.run(network.nowMs + 500);
+    vi.restoreAllMocks();
+    network.start(behind);
+    network.run(network.nowMs + 3000);
+    expect(saidBy(network, behind)).toContain('stops voting and acknowledging: Cannot restore state');
+    expectNothingSetAside(network.host(behind).fs);
+    network.crash(behind);
+    expect(network.start(behind)).toBe(true);
+    expect(network.host(behind).running.status().keys).toBeGreaterThan(50);
+  });
+});
+
+describe('invalid input with a valid checksum stops a follower, which keeps its data', () => {
+  const head = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
+
+  function expectStop(send: (solo: Solo) => void, why: RegExp): void {
+    const solo = new Solo().greet();
+    solo.hear(2, snapshotPart(3, head.prev));
+    solo.turn();
+    const before = readFiles(solo.fs, ['snapshots']);
+    send(solo);
+    solo.turn();
+    expect(JSON.stringify(solo.node.status())).toMatch(why);
+    expect(solo.node.mustRestart).toBe(false);
+    expect([...readFiles(solo.fs, ['snapshots'])]).toEqual(expect.arrayContaining([...before]));
+    expectNothingSetAside(solo.fs);
+  }
+
+  test('a committed entry that is not a command', () => {
+    const entries = [makeEntry({ term: 3, index: 4, kind: 'command', payload: Uint8Array.of(0xee, 0) })];
+    expectStop((solo) => solo.hearRaft(2, { ...head, commit: 4, entries }), /kind is 0xee/);
+  });
+
+  test('a snapshot with a line that is not a version', () => {
+    const position = { index: 9, term: 3 };
+    const meta = { ...position, config: plainConfig(bootstrapConfig([1, 2, 3])) };
+    const bytes = Buffer.concat([...encodeSnapshot(meta, [], [['{}']])]);
+    const sums = { totalBytes: bytes.length, crc32: crc32(bytes), partCrc32: crc32(bytes) };
+    const part = { ...snapshotPart(3, position), ...sums, transfer: 2, bytes };
+    expectStop((solo) => solo.hear(2, part), /it is not a version/);
+  });
+});
+
 /** Cuts the manifest of a tree behind its first record: in itself it is sound, and the tables are not named any more. */
 function cutManifest(fs: CrashFileSystem, directory: string): void {
   const found = findManifest({ fs, directory }) ?? expect.fail('no manifest');
@@ -200,7 +305,7 @@ describe('a manifest that ends too early, behind a whole record', () => {
     expect(tablesIn(fs, `${home}/lsm`)).toEqual(tables);
   });
 
-  test('with peers: the tables are set aside with it, and the node is made whole', () => {
+  test('with peers: no checksum proves damage, so the node stops and keeps its tables', () => {
     const network = grown(TREE);
     const rotten = network.leader?.id === 1 ? 2 : 1;
     network.crash(rotten);
@@ -208,10 +313,8 @@ describe('a manifest that ends too early, behind a whole record', () => {
     const home = homeOf(fs);
     const tables = tablesIn(fs, `${home}/lsm`);
     cutManifest(fs, `${home}/lsm`);
-    expect(network.start(rotten)).toBe(true);
-    expect(tablesIn(fs, `${home}/damaged-data`)).toEqual(tables);
-    network.run(network.nowMs + 3000);
-    expectWhole(network, rotten);
+    expect(() => network.start(rotten)).toThrow(/the log begins after/);
+    expect(tablesIn(fs, `${home}/lsm`)).toEqual(tables);
   });
 });
 

@@ -3,7 +3,7 @@
  * demand.
  */
 import { latin1, latin1At } from '../../lib/bytes.ts';
-import { CorruptionError } from '../../lib/errors.ts';
+import { CorruptionError, DiskDamageError } from '../../lib/errors.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 
@@ -29,7 +29,12 @@ export function blockChecksum(bytes: Uint8Array, start: number, end: number, off
 }
 
 /** The error for damaged bytes of a table. */
-export function damaged(path: string, offset: number, reason: string): CorruptionError {
+export function damaged(path: string, offset: number, reason: string): DiskDamageError {
+  return new DiskDamageError(`Cannot read table "${path}" at offset ${offset}: ${reason}`);
+}
+
+/** The error for invalid content of a table whose checksums are valid. */
+export function inconsistent(path: string, offset: number, reason: string): CorruptionError {
   return new CorruptionError(`Cannot read table "${path}" at offset ${offset}: ${reason}`);
 }
 
@@ -43,7 +48,7 @@ export function openBlock(bytes: Uint8Array, kind: BlockKind, path: string, offs
     throw damaged(path, offset, `checksum is ${actual.toString(16)}, expected ${expected.toString(16)}`);
   }
   const found = bytes[length - TRAILER_BYTES];
-  if (found !== kind) throw damaged(path, offset, `block of kind ${found}, expected ${kind}`);
+  if (found !== kind) throw inconsistent(path, offset, `block of kind ${found}, expected ${kind}`);
   return bytes.subarray(0, length - TRAILER_BYTES);
 }
 
@@ -74,7 +79,7 @@ export class Block {
     this.#offset = offset;
     this.restartCount = bytes.length < 4 ? 0 : uint32(bytes, bytes.length - 4);
     this.#entriesEnd = bytes.length - 4 - 4 * this.restartCount;
-    if (this.restartCount === 0 || this.#entriesEnd <= 0) throw this.#damaged(0, 'it has no entries');
+    if (this.restartCount === 0 || this.#entriesEnd <= 0) throw this.#inconsistent(0, 'it has no entries');
   }
 
   /** Size in memory. */
@@ -137,7 +142,7 @@ export class Block {
       const tail = this.#varint();
       const suffix = this.#at;
       const next = suffix + unshared + tail;
-      if (!(next <= end) || shared > keyLength) throw this.#damaged(entry, 'an entry is out of bounds');
+      if (!(next <= end) || shared > keyLength) throw this.#inconsistent(entry, 'an entry is out of bounds');
       if (unshared > 0 || shared < keyLength || tails.length === 0) {
         if (used + shared + unshared > scratch.length) growScratch(used + shared + unshared);
         const keys = scratch;
@@ -174,7 +179,8 @@ export class Block {
       this.#varint();
       const offset = this.#varint();
       const bytes = this.#varint();
-      if (this.#at !== this.#intervalEnd(restart)) throw this.#damaged(this.#at, 'an entry is out of bounds');
+      if (this.#at !== this.#intervalEnd(restart))
+        throw this.#inconsistent(this.#at, 'an entry is out of bounds');
       handles.push({ offset, bytes });
     }
     return handles;
@@ -195,7 +201,7 @@ export class Block {
       const tail = this.#varint();
       const suffix = this.#at;
       const next = suffix + unshared + tail;
-      if (!(next <= end)) throw this.#damaged(entry, 'an entry is out of bounds');
+      if (!(next <= end)) throw this.#inconsistent(entry, 'an entry is out of bounds');
       if (shared < matched) return undefined;
       if (shared === matched) {
         const most = Math.min(unshared, key.length - matched);
@@ -253,7 +259,7 @@ export class Block {
     const length = this.#varint();
     const tail = this.#varint();
     if (shared !== 0 || !(this.#at + length + tail <= this.#entriesEnd)) {
-      throw this.#damaged(entry, 'an entry is out of bounds');
+      throw this.#inconsistent(entry, 'an entry is out of bounds');
     }
     return length;
   }
@@ -280,13 +286,14 @@ export class Block {
       this.#at += 8;
     }
     const length = end - this.#at;
-    if (!(length >= 0) || flags > ALL_FLAGS) throw this.#damaged(start, 'a version is out of bounds');
+    if (!(length >= 0) || flags > ALL_FLAGS) throw this.#inconsistent(start, 'a version is out of bounds');
     return { key, revision, sub, created, version, lease, value: latin1At(bytes, this.#at, end) };
   }
 
   #restart(index: number): number {
     const start = uint32(this.#bytes, this.#entriesEnd + 4 * index);
-    if (start >= this.#entriesEnd) throw this.#damaged(this.#entriesEnd, 'a restart point is out of bounds');
+    if (start >= this.#entriesEnd)
+      throw this.#inconsistent(this.#entriesEnd, 'a restart point is out of bounds');
     return start;
   }
 
@@ -309,8 +316,8 @@ export class Block {
     return value;
   }
 
-  #damaged(at: number, reason: string): CorruptionError {
-    return damaged(this.#path, this.#offset + at, reason);
+  #inconsistent(at: number, reason: string): CorruptionError {
+    return inconsistent(this.#path, this.#offset + at, reason);
   }
 }
 

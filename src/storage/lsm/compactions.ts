@@ -2,7 +2,13 @@
  * Schedules compactions: picks one at a time, runs it in slices or on another thread, and commits the result to the manifest.
  */
 import { at, unreachable } from '../../lib/assert.ts';
-import { CorruptionError, type Shortage, StorageError, shortageOf } from '../../lib/errors.ts';
+import {
+  CorruptionError,
+  DiskDamageError,
+  type Shortage,
+  StorageError,
+  shortageOf,
+} from '../../lib/errors.ts';
 import { freeBytesOf, removeQuietly } from '../files.ts';
 import { runCompaction } from './compaction.ts';
 import { bytesOf, keysOf } from './levels.ts';
@@ -161,6 +167,8 @@ export class Compactions {
       case 'done':
         this.#unlessShort(() => this.#accept(pick, job, result));
         return;
+      case 'damaged':
+        throw new DiskDamageError(`Cannot compact table ${result.table}: ${result.message}`);
       case 'corrupt':
         throw new CorruptionError(`Cannot compact table ${result.table}: ${result.message}`);
       case 'failed':

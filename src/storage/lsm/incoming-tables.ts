@@ -4,7 +4,7 @@
  */
 import { assert, at, defined } from '../../lib/assert.ts';
 import { concatBytes } from '../../lib/bytes.ts';
-import { CorruptionError } from '../../lib/errors.ts';
+import { DiskDamageError } from '../../lib/errors.ts';
 import {
   type Checkpoint,
   type IncomingCheckpoint,
@@ -92,7 +92,7 @@ export class IncomingTables implements IncomingCheckpoint {
       const step = this.#steps.next();
       if (step.done === true) this.#verdict = step.value;
     } catch (error) {
-      if (!(error instanceof CorruptionError)) throw error;
+      if (!(error instanceof DiskDamageError)) throw error;
       this.#verdict = { kind: 'damaged', why: error.message };
     }
     return this.#verdict;
@@ -100,6 +100,10 @@ export class IncomingTables implements IncomingCheckpoint {
 
   get meta(): SnapshotFields {
     return defined(this.#checkpoint, 'a verified checkpoint').meta;
+  }
+
+  get state(): readonly string[] {
+    return defined(this.#checkpoint, 'a verified checkpoint').state;
   }
 
   /** The parts to install. From now on the tree owns the files. May be called again, to retry an installation. */

@@ -12,7 +12,7 @@
 import { assert, at } from '../../lib/assert.ts';
 import { textOf, utf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
-import { CorruptionError, StorageError } from '../../lib/errors.ts';
+import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { laterFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord, hex32 } from '../record.ts';
@@ -217,7 +217,7 @@ export function findManifest({ fs, directory }: ManifestOptions): Found | undefi
     durable = Math.max(durable, record.synced);
     end += record.bytes;
   }
-  if (end < durable) throw corrupt(path, `it ends at ${end}, expected ${durable} bytes at least`);
+  if (end < durable) throw damaged(path, `it ends at ${end}, expected ${durable} bytes at least`);
   // Only a mark may follow the durable part.
   const isClean = end === bytes.length && end - durable <= RECORD_HEADER_BYTES;
   return { number: current.number, state, end, durable, baseBytes: current.durable, isClean };
@@ -243,8 +243,8 @@ function readCurrent(
   const parts = /^((MANIFEST-\d{6,}) (\d+)) ([0-9a-f]{8})\n$/.exec(line);
   const text = parts?.[1] ?? '';
   const sum = hex32(crc32(utf8(text)));
-  if (parts === null) throw corrupt(path, 'it does not name a manifest');
-  if (sum !== parts[4]) throw corrupt(path, `checksum is ${sum}, expected ${at(parts, 4)}`);
+  if (parts === null) throw damaged(path, 'it does not name a manifest');
+  if (sum !== parts[4]) throw damaged(path, `checksum is ${sum}, expected ${at(parts, 4)}`);
   return { number: Number(at(parts, 2).slice('MANIFEST-'.length)), durable: Number(parts[3]) };
 }
 
@@ -255,9 +255,9 @@ function checkTorn(
   bad: { readonly number: number; readonly end: number; readonly durable: number; readonly why: string },
 ): void {
   const where = `damaged at offset ${bad.end}: ${bad.why}`;
-  if (bad.end < bad.durable) throw corrupt(path, where);
+  if (bad.end < bad.durable) throw damaged(path, where);
   const verdict = judgeTail(bytes, bad.number, bad.end);
-  if (verdict !== 'torn') throw corrupt(path, `${where}; ${verdict.why}`);
+  if (verdict !== 'torn') throw damaged(path, `${where}; ${verdict.why}`);
 }
 
 function apply(path: string, offset: number, state: TreeState, payload: Uint8Array): TreeState {
@@ -272,4 +272,8 @@ function apply(path: string, offset: number, state: TreeState, payload: Uint8Arr
 
 function corrupt(path: string, why: string): CorruptionError {
   return new CorruptionError(`Cannot open manifest "${path}": ${why}`);
+}
+
+function damaged(path: string, why: string): DiskDamageError {
+  return new DiskDamageError(`Cannot open manifest "${path}": ${why}`);
 }

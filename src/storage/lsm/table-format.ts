@@ -152,7 +152,7 @@ export interface CompactionJob {
 export type CompactionResult =
   | { readonly kind: 'done'; readonly outputs: readonly TableMeta[] }
   /** A table is damaged: `message` names file and offset. */
-  | { readonly kind: 'corrupt'; readonly table: number; readonly message: string }
+  | { readonly kind: 'damaged' | 'corrupt'; readonly table: number; readonly message: string }
   /** The disk failed. After a `shortage` the job may be retried. */
   | { readonly kind: 'failed'; readonly shortage: Shortage | undefined; readonly message: string };
 

@@ -4,7 +4,7 @@ import { equalBytes, readUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File } from '../fs.ts';
 import { hex32 } from '../record.ts';
-import { type BlockHandle, blockChecksum, damaged } from './block.ts';
+import { type BlockHandle, blockChecksum, damaged, inconsistent } from './block.ts';
 import type { Properties } from './table-format.ts';
 import { FOOTER_BYTES, TABLE_FORMAT, TABLE_MAGIC } from './table-writer.ts';
 
@@ -39,7 +39,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
   const propertiesAt = readUint64(view, 16);
   const isOrdered = filterAt < indexAt && indexAt < propertiesAt && propertiesAt < footerAt;
   if (!isOrdered || readUint64(view, 24) !== size)
-    throw damaged(path, footerAt, 'its parts are out of bounds');
+    throw inconsistent(path, footerAt, 'its parts are out of bounds');
   return { filterAt, indexAt, propertiesAt, footerAt };
 }
 
@@ -52,10 +52,10 @@ export function checkHandles(
 ): void {
   let expected = 0;
   for (const { offset, bytes } of handles) {
-    if (offset !== expected) throw damaged(path, indexAt, 'its blocks do not follow each other');
+    if (offset !== expected) throw inconsistent(path, indexAt, 'its blocks do not follow each other');
     expected += bytes;
   }
-  if (expected !== end) throw damaged(path, indexAt, 'its blocks do not reach the filter');
+  if (expected !== end) throw inconsistent(path, indexAt, 'its blocks do not reach the filter');
 }
 
 /** Throws {@link CorruptionError} for a valid file that is not the one in the manifest. */
@@ -76,6 +76,6 @@ export function compareProperties(
   ] as const) {
     if (found[name] === expected[name]) continue;
     const reason = `${name} is ${JSON.stringify(found[name])}, expected ${JSON.stringify(expected[name])}`;
-    throw damaged(path, offset, reason);
+    throw inconsistent(path, offset, reason);
   }
 }

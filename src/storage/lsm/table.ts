@@ -10,7 +10,15 @@ import { hex32 } from '../record.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 import { type BlockCache, CacheSlots } from './block-cache.ts';
-import { BLOCK_KINDS, Block, type BlockHandle, type BlockKind, damaged, openBlock } from './block.ts';
+import {
+  BLOCK_KINDS,
+  Block,
+  type BlockHandle,
+  type BlockKind,
+  damaged,
+  inconsistent,
+  openBlock,
+} from './block.ts';
 import { isFilter, mayContain } from './bloom.ts';
 import type { Run, TableMeta } from './table-format.ts';
 import { PROPERTIES, TableTally, tablePath } from './table-format.ts';
@@ -158,9 +166,9 @@ export class Table {
     for (const { raw, block, offset } of this.#blocks(file, index)) {
       checksum = crc32(raw, 0, raw.length, checksum);
       for (const version of block.versions()) {
-        if (!tally.add(version)) throw damaged(this.#path, offset, 'its versions are out of order');
+        if (!tally.add(version)) throw inconsistent(this.#path, offset, 'its versions are out of order');
         if (!mayContain(filter, version.key))
-          throw damaged(this.#path, offset, 'one of its keys is not in its Bloom filter');
+          throw inconsistent(this.#path, offset, 'one of its keys is not in its Bloom filter');
       }
       if (offset < stepEnd) continue;
       stepEnd = offset + STEP_BYTES;
@@ -250,9 +258,9 @@ export class Table {
       return openBlock(raw.subarray(start - filterAt, end - filterAt), kind, path, start);
     }
     const filter = part(BLOCK_KINDS.filter, filterAt, indexAt);
-    if (!isFilter(filter)) throw damaged(path, filterAt, 'it is not a filter');
+    if (!isFilter(filter)) throw inconsistent(path, filterAt, 'it is not a filter');
     const properties = PROPERTIES.decodeIfValid(part(BLOCK_KINDS.properties, propertiesAt, footerAt));
-    if (properties === undefined) throw damaged(path, propertiesAt, 'its properties are out of bounds');
+    if (properties === undefined) throw inconsistent(path, propertiesAt, 'its properties are out of bounds');
     const block = new Block(part(BLOCK_KINDS.index, indexAt, propertiesAt), path, indexAt);
     const index = new TableIndex(block, properties);
     checkHandles(index.handles, filterAt, path, indexAt);

@@ -4,7 +4,7 @@
  * checksums.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
-import { CorruptionError } from '../../lib/errors.ts';
+import { DiskDamageError } from '../../lib/errors.ts';
 import type { SnapshotSource } from '../checkpoint.ts';
 import type { File } from '../fs.ts';
 import { hex32 } from '../record.ts';
@@ -85,7 +85,7 @@ export class TablesSource implements SnapshotSource {
     const bytes = readSlice(part, file, slice);
     const sum = crc32(bytes, 0, bytes.length, at(part.sums, slice));
     if (sum !== at(part.sums, slice + 1))
-      throw corrupt(
+      throw damaged(
         part,
         `the bytes from ${slice * SNAPSHOT_SLICE_BYTES} on have changed since they were verified`,
       );
@@ -125,7 +125,7 @@ export class TablesSource implements SnapshotSource {
     }
     const sum = at(sums, slices);
     if (sum !== part.file.crc32)
-      throw corrupt(part, `checksum of the file is ${hex32(sum)}, expected ${hex32(part.file.crc32)}`);
+      throw damaged(part, `checksum of the file is ${hex32(sum)}, expected ${hex32(part.file.crc32)}`);
     for (const next of sums.slice(1)) part.sums.push(next);
     if (memory !== undefined) this.#held = { part, bytes: memory };
   }
@@ -135,10 +135,10 @@ function readSlice(part: StreamedFile, file: File, slice: number, into?: Uint8Ar
   const start = slice * SNAPSHOT_SLICE_BYTES;
   const length = Math.min(SNAPSHOT_SLICE_BYTES, part.file.bytes - start);
   const bytes = file.read(start, length, into?.subarray(0, length));
-  if (bytes.length < length) throw corrupt(part, `it ends at ${start + bytes.length}`);
+  if (bytes.length < length) throw damaged(part, `it ends at ${start + bytes.length}`);
   return bytes;
 }
 
-function corrupt(part: StreamedFile, why: string): CorruptionError {
-  return new CorruptionError(`Cannot send "${part.path}": ${why}`);
+function damaged(part: StreamedFile, why: string): DiskDamageError {
+  return new DiskDamageError(`Cannot send "${part.path}": ${why}`);
 }
