@@ -3,11 +3,12 @@
  * way. It is private to this store. The client begins with the name of its cluster, and a node of another cluster rejects the call.
  */
 import { isErrorCode } from '../lib/errors.ts';
-import { type HeaderField, encodeFields } from '../lib/hpack.ts';
+import type { HeaderField } from '../lib/hpack.ts';
 import { type Layout, natural, orOneOf, text, via } from '../lib/layout.ts';
 import { type ProtobufListCodec, protobufListOf } from '../lib/protobuf-form.ts';
 import { isObject, parseJson } from '../lib/shape.ts';
 import { type ClientItem, type NodeItem, answer, clientItem, eventItem } from './client-messages.ts';
+import { headOf } from './grpc-call.ts';
 import { PREFIX_BYTES, endFields, endIn, setPrefix } from './grpc-frames.ts';
 import { type ErrorReply, LIMITS, type Reply, failed } from './protocol.ts';
 
@@ -73,15 +74,7 @@ function framed<T>(codec: ProtobufListCodec<T>, items: readonly T[]): readonly U
 
 /** The header fields with which a client calls. @param cluster undefined: a node of any cluster may answer */
 export function callFields(cluster: string | undefined): Uint8Array {
-  const fields: HeaderField[] = [
-    { name: ':method', value: 'POST' },
-    { name: ':scheme', value: 'http' },
-    { name: ':path', value: TALK },
-    { name: 'te', value: 'trailers' },
-    { name: 'content-type', value: 'application/grpc' },
-  ];
-  if (cluster !== undefined) fields.push({ name: CLUSTER, value: nameText(cluster) });
-  return encodeFields(fields);
+  return headOf(TALK, cluster === undefined ? [] : [{ name: CLUSTER, value: nameText(cluster) }]);
 }
 
 /** Whether a client may call a node of `cluster`. @param valueOf the value of a header field of its call, if there is one */

@@ -26,7 +26,7 @@ export function headOf(path: string, more: readonly HeaderField[] = []): Uint8Ar
     { name: ':method', value: 'POST' },
     { name: ':scheme', value: 'http' },
     { name: ':path', value: path },
-    // Servers in Go refuse requests without it, and accept any text.
+    // Servers in Go and nghttp2 refuse requests without it, and accept any name.
     { name: ':authority', value: 'store' },
     { name: 'te', value: 'trailers' },
     { name: 'content-type', value: 'application/grpc' },

@@ -7,6 +7,7 @@ import type { Duplex } from 'node:stream';
 import { OxideError } from '../lib/errors.ts';
 import { type HeaderField, encodeFields } from '../lib/hpack.ts';
 import type { NodeId } from '../raft/entry.ts';
+import { headOf } from './grpc-call.ts';
 import { MessageSplitter, endFields } from './grpc-frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from './http2.ts';
 import { decodeBatch, encodeBatch } from './peer-messages.ts';
@@ -29,13 +30,6 @@ const SILENCES_MAX = 10;
 const PATH = '/oxide_kv.Peers/Talk';
 const GREETING = 'oxide-kv-peer';
 const TYPE: HeaderField = { name: 'content-type', value: 'application/grpc' };
-const REQUEST: readonly HeaderField[] = [
-  { name: ':method', value: 'POST' },
-  { name: ':scheme', value: 'http' },
-  { name: ':path', value: PATH },
-  { name: 'te', value: 'trailers' },
-  TYPE,
-];
 const ANSWER: readonly HeaderField[] = [{ name: ':status', value: '200' }, TYPE];
 const OK = encodeFields(endFields(0));
 /** `INVALID_ARGUMENT` */
@@ -94,7 +88,7 @@ export class PeerCall {
   greet({ protocol, id, run, version }: Greeting): void {
     const greeting = { name: GREETING, value: `${protocol} ${id} ${run} ${version}` };
     if (this.#role === 'server') this.#stream?.head(encodeFields([...ANSWER, greeting]));
-    else this.#stream = this.#http2.request(encodeFields([...REQUEST, greeting]), this.#input);
+    else this.#stream = this.#http2.request(headOf(PATH, [greeting]), this.#input);
     this.#http2.flush();
   }
 

@@ -73,3 +73,8 @@ test.each(['test', 'Zürich\n', '\ud800', ''])('a client of cluster %j is at hom
   expect([acceptsCluster(cluster, valueIn), acceptsCluster('other', valueIn)]).toEqual([true, false]);
   expect(acceptsCluster(cluster, () => undefined)).toBe(true);
 });
+
+test('a call has all pseudo-header fields that HTTP/2 servers require', () => {
+  const names = new FieldReader().read(callFields('a')).map(({ name }) => name);
+  expect(names.slice(0, 4)).toEqual([':method', ':scheme', ':path', ':authority']);
+});
