@@ -3,7 +3,7 @@
  * end proves that it has the secret, and no third party can read, change or replay their messages. Every connection has keys of its own,
  * so a secret that is stolen later cannot decrypt recorded traffic (forward secrecy).
  */
-import { createHash } from 'node:crypto';
+import { constants, createHash } from 'node:crypto';
 import { type Socket, connect } from 'node:net';
 import { type SecureContext, TLSSocket, connect as connectSafely, createSecureContext } from 'node:tls';
 import { assert } from '../lib/assert.ts';
@@ -13,7 +13,13 @@ import type { Address } from './address.ts';
 /** A shorter secret might be guessed: an attacker that poses as a node can test keys offline against the answer of the other end. */
 export const SECRET_BYTES_MIN = 32;
 
-const TLS = { ciphers: 'ECDHE-PSK-CHACHA20-POLY1305', minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' } as const;
+/** Session tickets are off: a resumed session skips the key exchange, and the key of the tickets would decrypt it later. */
+const TLS = {
+  secureOptions: constants.SSL_OP_NO_TICKET,
+  ciphers: 'ECDHE-PSK-CHACHA20-POLY1305',
+  minVersion: 'TLSv1.2',
+  maxVersion: 'TLSv1.2',
+} as const;
 
 export class Secret {
   readonly #key: Uint8Array;

@@ -1,8 +1,11 @@
 /** Nodes under a secret: they talk as others do, and nobody without it gets anywhere. */
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { type Socket, connect, createServer } from 'node:net';
+import { connect as connectSecurely } from 'node:tls';
 import { afterEach, describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
+import { Secret } from '../../src/net/secret.ts';
 import { describeTransport, eventually, numberOf, numbered } from '../conformance/transport.ts';
 import { often } from '../support/often.ts';
 import { freePorts } from '../support/ports.ts';
@@ -126,4 +129,25 @@ describe('a secret', () => {
     expect(callee.connected).toEqual([2]);
     await recorded(callee, port);
   });
+});
+
+test('a node issues no session ticket, even to a peer that asks for one', async () => {
+  const port = await freePorts(1);
+  const secret = new Secret(SECRET);
+  const server = createServer((socket) => secret.guard(socket, () => undefined).on('error', () => undefined));
+  await once(server.listen(port, HOST), 'listening');
+  const psk = createHash('sha256').update(SECRET).digest();
+  const peer = connectSecurely({
+    host: HOST,
+    port,
+    ciphers: 'ECDHE-PSK-CHACHA20-POLY1305',
+    maxVersion: 'TLSv1.2',
+    pskCallback: () => ({ psk, identity: 'oxide-kv' }),
+    checkServerIdentity: () => undefined,
+  });
+  await once(peer, 'secureConnect');
+  const ticket = peer.getTLSTicket();
+  peer.destroy();
+  server.close();
+  expect(ticket).toBeUndefined();
 });
