@@ -1,9 +1,8 @@
 /** Reserves the client ports of a cluster: consecutive ones, or any. */
-import { type Server, createServer } from 'node:net';
 import { OxideError } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
 import { type Address, ListenError, addressOf, addressText } from '../net/address.ts';
-import { listenOn } from '../net/listen.ts';
+import { type Reservation, reservePort } from '../net/listen.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { ClientPortOptions } from './api.ts';
 
@@ -29,13 +28,13 @@ export interface ClientPort extends Address {
 type Chosen = ClientPortOptions &
   Required<Omit<ClientPortOptions, 'connectionsPerAddress' | 'tls' | 'probes'>>;
 
-/** The client ports of one cluster. Each is reserved, by listening on it, until its server starts, so that no other cluster takes it. */
+/** The client ports of one cluster. Each is reserved until its server starts, so that no other cluster takes it. */
 export class ClientPorts {
   /** Why the ports are not those requested; empty if they are. */
   readonly note: string;
   readonly #options: Chosen;
   readonly #ports: Map<number, ClientPort> = new Map();
-  readonly #held: Map<number, Server> = new Map();
+  readonly #held: Map<number, Reservation> = new Map();
 
   private constructor(options: Chosen, note: string) {
     this.#options = options;
@@ -79,7 +78,7 @@ export class ClientPorts {
 
   /** Frees a port, so that its server can listen on it. */
   release(id: number): void {
-    this.#held.get(id)?.close();
+    this.#held.get(id)?.release();
     this.#held.delete(id);
   }
 
@@ -95,16 +94,15 @@ export class ClientPorts {
 
   async #hold(id: number, wanted: number): Promise<ListenError | undefined> {
     const { host, forward, connectionsPerAddress, tls } = this.#options;
-    const server = createServer((socket) => socket.destroy());
-    let port: number;
+    let reservation: Reservation;
     try {
-      // Exclusive: in a process of node:cluster the parent would listen in our place, and share the port.
-      port = await listenOn(server, { host, port: wanted }, { exclusive: true });
+      reservation = await reservePort({ host, port: wanted });
     } catch (error) {
       if (error instanceof ListenError) return error;
       throw error;
     }
-    this.#held.set(id, server.unref());
+    this.#held.set(id, reservation);
+    const { port } = reservation;
     const client = addressText({ host, port });
     const settings = { host, port, forward, patienceMs: HANDOVER_MS_MAX, client };
     const first = addressOf(this.#options.probes ?? '');

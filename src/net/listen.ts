@@ -1,5 +1,8 @@
 /** Opens listening ports: for peers, clients and probes. */
-import type { ListenOptions, Server } from 'node:net';
+import { createSocket } from 'node:dgram';
+import { lookup } from 'node:dns/promises';
+import { once } from 'node:events';
+import { type ListenOptions, type Server, connect, createServer } from 'node:net';
 import { type Address, ListenError } from './address.ts';
 
 /**
@@ -31,4 +34,51 @@ export async function listenOn(
   server.on('error', () => undefined);
   const bound = server.address();
   return typeof bound === 'object' && bound !== null ? bound.port : port;
+}
+
+/** A port that is kept for a server that starts later. It does not keep the process alive. */
+export interface Reservation {
+  readonly port: number;
+  release(): void;
+}
+
+/**
+ * Reserves a port against other clusters, also those of other processes.
+ *
+ * Scripts wait until a port accepts a connection and then expect it to serve, so the reservation must not listen on a port that
+ * they know. It binds the UDP port of the same number instead. For port 0 it listens, since nobody knows the system's choice yet.
+ *
+ * @throws ListenError when the port is taken or reserved, or the system refuses it
+ */
+export async function reservePort(address: Address): Promise<Reservation> {
+  // Exclusive: in a process of node:cluster the parent would bind in our place, and share the port.
+  if (address.port === 0) {
+    const server = createServer((socket) => socket.destroy()).unref();
+    return { port: await listenOn(server, address, { exclusive: true }), release: () => void server.close() };
+  }
+  const { port } = address;
+  let release: (() => void) | undefined;
+  try {
+    const { address: ip, family } = await lookup(address.host);
+    const token = createSocket(family === 6 ? 'udp6' : 'udp4').unref();
+    release = () => void token.close();
+    await once(token.bind({ address: ip, port, exclusive: true }), 'listening');
+    await checkBindable(ip, port);
+    return { port, release };
+  } catch (error) {
+    release?.();
+    throw new ListenError(address, error);
+  }
+}
+
+/** Node.js binds a TCP port without listening only for an outgoing connection, so this connects the port to itself. */
+async function checkBindable(ip: string, port: number): Promise<void> {
+  const socket = connect({ host: ip, port, localAddress: ip, localPort: port });
+  try {
+    await once(socket, 'connect');
+    await once(socket.resetAndDestroy(), 'close');
+  } catch (error) {
+    // Some systems refuse such a connection, but only after the port was bound.
+    if (error instanceof Error && 'syscall' in error && error.syscall === 'bind') throw error;
+  }
 }

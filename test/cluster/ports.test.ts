@@ -1,5 +1,6 @@
 /** Ports for the servers of clusters that start at the same moment. */
-import { connect } from 'node:net';
+import { once } from 'node:events';
+import { connect, createServer } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { ClientPorts } from '../../src/cluster/ports.ts';
 import { freePorts } from '../support/ports.ts';
@@ -48,3 +49,20 @@ test('ClientPorts.add() gives a later node the port of its id, or any if that is
   expect(await ports.add(3)).toMatch(/the port is taken; its clients connect to another port/);
   expect(ports.of(3)?.port).not.toBe(other.of(1)?.port);
 });
+
+test.each(['127.0.0.1', '0.0.0.0', 'localhost'])(
+  'a reserved port on %s accepts no connection before its server does, and a port in use cannot be reserved',
+  async (host) => {
+    const any = await reserve({ host }, 1);
+    const port = any.of(1)?.port ?? 0;
+    any.close();
+    const ports = await reserve({ host, basePort: port, strict: true }, 1);
+    await expect(once(connect(port, host), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+    await expect(reserve({ host, basePort: port, strict: true }, 1)).rejects.toThrow(/is taken/);
+    ports.release(1);
+    const server = createServer().listen(port, host);
+    onTestFinished(() => void server.close());
+    await once(server, 'listening');
+    await expect(reserve({ host, basePort: port, strict: true }, 1)).rejects.toThrow(/is taken/);
+  },
+);
