@@ -1,13 +1,14 @@
 /** Detects the protocol of a client by its first bytes: JSON lines, HTTP/1.1, HTTP/2, or TLS around any of them. */
 import type { Socket } from 'node:net';
 import { unreachable } from '../lib/assert.ts';
-import { failed } from '../net/protocol.ts';
-import { type Connection, type ConnectionHost, TLS_ALONE, mustSpeakTls } from './connection.ts';
+import type { Connection, ConnectionHost } from './connection.ts';
 import { Context } from './etcd/context.ts';
 import { Http1Connection } from './http1-connection.ts';
 import { Http2ClientConnection } from './http2-connection.ts';
 import { JsonConnection } from './json-connection.ts';
+import { PlainTextRefusal } from './plain-text-refusal.ts';
 import { SecureConnection } from './secure-connection.ts';
+import { FairSocket } from './turns.ts';
 
 type Protocol = 'json' | 'http1' | 'http2' | 'tls';
 
@@ -61,7 +62,7 @@ export class AnyConnection implements Connection {
   check(): void {
     if (this.#inner !== undefined) return this.#inner.check();
     const { idleMs, lineMs } = this.#host.limits;
-    const patienceMs = this.#head.length === 0 ? idleMs : lineMs;
+    const patienceMs = this.#head.length === 0 && !this.#needsTls ? idleMs : lineMs;
     if (this.#host.nowMs() - this.#sinceMs > patienceMs) this.finish();
   }
 
@@ -76,6 +77,11 @@ export class AnyConnection implements Connection {
   /** Closes the connection, unless it speaks HTTP/1.1: there a store for tests takes its commands. */
   hangUp(): void {
     if (!(this.#inner instanceof Http1Connection)) this.destroy();
+  }
+
+  /** Whether the port requires a TLS handshake that has not happened yet. */
+  get #needsTls(): boolean {
+    return this.#host.handshaker !== undefined && !('encrypted' in this.#socket);
   }
 
   #read(): void {
@@ -102,17 +108,16 @@ export class AnyConnection implements Connection {
   }
 
   #connectionIn(protocol: Protocol): Connection {
-    const [socket, host] = [this.#socket, this.#host];
-    const context = new Context(host.service, host.forward, socket, host.figures);
+    const host = this.#host;
+    if (protocol === 'tls' && this.#needsTls)
+      return new SecureConnection(this.#socket, host, (inside) => new AnyConnection(inside, host));
+    const socket = new FairSocket(this.#socket, host.scheduler);
+    if (protocol !== 'tls' && this.#needsTls) return new PlainTextRefusal(socket, host, protocol);
+    const context = new Context(host.service, host.forward, this.#socket, host.figures);
     switch (protocol) {
       case 'tls':
-        if (host.handshaker === undefined) return new JsonConnection(socket, host);
-        return new SecureConnection(socket, host, (inside) => new AnyConnection(inside, host));
-      case 'json': {
-        const connection = new JsonConnection(socket, host);
-        if (mustSpeakTls(socket, host)) connection.refuse(failed('bad_request', TLS_ALONE));
-        return connection;
-      }
+      case 'json':
+        return new JsonConnection(socket, host);
       case 'http1':
         return new Http1Connection(socket, host, context);
       case 'http2':

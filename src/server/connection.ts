@@ -1,8 +1,8 @@
 /** The interface between the server and its connections, whatever their protocol, and the limits for all of them. */
-import type { Socket } from 'node:net';
 import type { Handshaker } from './secure-connection.ts';
 import { type ErrorReply, LIMITS, type NodeService, type Request, failed } from '../net/protocol.ts';
 import type { ServerFigures } from './figures.ts';
+import type { TurnScheduler } from './turns.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 
 /** Limits for untrusted clients. Times are in milliseconds, on a clock that stops while the thread is paused. */
@@ -56,13 +56,10 @@ export interface ConnectionHost {
   readonly handshaker: Handshaker | undefined;
   readonly limits: ServerLimits;
   readonly budget: MemoryBudget;
+  readonly scheduler: TurnScheduler;
   /** The server's clock in milliseconds; see {@link ServerLimits}. */
   readonly nowMs: () => number;
 }
-
-/** The error for a client that uses plain text on a port for TLS. */
-export const TLS_ALONE =
-  'This port requires TLS: use https://, or give the client the certificate authority of the store';
 
 /** The requests of all clients together have reached the memory limit. */
 export const CROWDED: ErrorReply = failed(
@@ -73,11 +70,6 @@ export const CROWDED: ErrorReply = failed(
 /** Whether a request is served even under overload, so that operators can see why the node rejects others. */
 export function isAboutNode({ kind }: Request): boolean {
   return kind === 'status' || kind === 'ready';
-}
-
-/** Whether a client speaks plain text where it must not. */
-export function mustSpeakTls(socket: Socket, { handshaker }: Pick<ConnectionHost, 'handshaker'>): boolean {
-  return handshaker !== undefined && !('encrypted' in socket);
 }
 
 /** One client connection, in one protocol. It reads its socket itself, and checks its timeouts when the server calls `check`. */

@@ -1,15 +1,15 @@
 /** A client that speaks HTTP/1.1, such as curl or a client of etcd's JSON gateway. Node.js parses the requests. */
 import { type IncomingMessage, type ServerResponse, createServer } from 'node:http';
-import type { Socket } from 'node:net';
 import { Deque } from '../lib/deque.ts';
 import { FIELDS_BYTES_MAX } from '../lib/hpack.ts';
-import { type Connection, type ConnectionHost, mustSpeakTls } from './connection.ts';
+import type { Connection, ConnectionHost } from './connection.ts';
 import { type Client, overloadIn } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
 import { UNFINISHED } from './etcd/errors.ts';
 import { type HttpAnswer, type HttpListener, refuseHttp, serveHttp } from './etcd/gateway.ts';
 import { Gates } from './gate.ts';
 import { Pace } from './pace.ts';
+import type { FairSocket } from './turns.ts';
 
 /** A long answer leaves in pieces, between which the node does other work. */
 const PIECE_BYTES = 262_144;
@@ -26,10 +26,11 @@ interface Exchange {
 
 /** See {@link Connection}. */
 export class Http1Connection implements Connection {
-  readonly #socket: Socket;
+  readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
   readonly #client: Client;
   readonly #pace: Pace;
+  readonly #route: typeof serveHttp;
   /** Requests without a whole answer. Each waits for the end of those before it, and so sees what they have done (RFC 9112, §9.3.2). */
   readonly #exchanges: Deque<Exchange> = new Deque(Infinity);
   /** The newest, the only one that may be incomplete. */
@@ -42,15 +43,21 @@ export class Http1Connection implements Connection {
   #headBegunAtMs: number | undefined;
   #isFinishing = false;
 
-  /** @param socket whose first bytes are still to be read */
-  constructor(socket: Socket, host: ConnectionHost, context: Context) {
+  /** @param socket whose first bytes are still to be read @param route serves each request */
+  constructor(
+    socket: FairSocket,
+    host: ConnectionHost,
+    context: Context,
+    route: typeof serveHttp = serveHttp,
+  ) {
+    this.#route = route;
     this.#socket = socket;
     this.#host = host;
     this.#pace = new Pace(socket, host);
     this.#checkedAtMs = host.nowMs();
     const gates = new Gates(host.limits, () => socket.writableLength, host.budget);
     const nowMs = (): number => host.nowMs() - this.#pausedMs;
-    this.#client = { context, gates, nowMs, mustSpeakTls: mustSpeakTls(socket, host) };
+    this.#client = { context, gates, nowMs, runInTurn: (task) => socket.runInTurn(task) };
     socket.on('drain', () => gates.look());
     socket.once('close', () => {
       gates.close();
@@ -70,7 +77,7 @@ export class Http1Connection implements Connection {
 
   check(): void {
     const { limits, nowMs } = this.#host;
-    if (this.#socket.isPaused()) this.#pausedMs += nowMs() - this.#checkedAtMs;
+    if (this.#socket.isBlocked) this.#pausedMs += nowMs() - this.#checkedAtMs;
     this.#checkedAtMs = nowMs();
     this.#client.gates.look();
     this.#endIfLate();
@@ -79,7 +86,7 @@ export class Http1Connection implements Connection {
     this.#headBegunAtMs = isHeadBegun ? (this.#headBegunAtMs ?? nowMs()) : undefined;
     const isLate = nowMs() - (this.#headBegunAtMs ?? Infinity) > limits.lineMs;
     // Behind an endless answer so many others may wait that Node.js reads no further, and does not see the client go.
-    const isDeaf = pace === 'silent' && this.#socket.isPaused();
+    const isDeaf = pace === 'silent' && this.#socket.isBlocked;
     if (pace === 'stalled' || isLate || isDeaf) this.destroy();
     else if (pace === 'silent' && this.#exchanges.length === 0) this.finish();
   }
@@ -109,9 +116,10 @@ export class Http1Connection implements Connection {
     const listener =
       heldBytes === undefined
         ? refuseHttp(answer, overloadIn(gates))
-        : serveHttp({ method, path, origin: headers.origin }, answer, this.#client);
+        : this.#route({ method, path, origin: headers.origin }, answer, this.#client);
     this.#newest = { listener, answer, response, heldBytes: heldBytes ?? 0 };
     this.#exchanges.push(this.#newest);
+    this.#limitPipeline();
     if (this.#exchanges.length === 1) listener.begin();
     request.on('data', (chunk: Buffer) => listener.data(chunk));
     request.on('end', () => listener.end());
@@ -123,7 +131,13 @@ export class Http1Connection implements Connection {
       this.#restBytes = this.#socket.bytesRead;
       this.#exchanges.peek()?.listener.begin();
       if (this.#isFinishing) this.finish();
+      this.#limitPipeline();
     });
+  }
+
+  /** Reads no further requests while too many wait for their answers. */
+  #limitPipeline(): void {
+    this.#socket.holdInput(this.#exchanges.length > this.#host.limits.inFlightMax);
   }
 
   /** The oldest exchange is over: frees its memory. */
@@ -135,7 +149,7 @@ export class Http1Connection implements Connection {
 }
 
 /** An HTTP/1.1 response. A short one is sent in one piece, with `Content-Length`. */
-export class Http1Answer implements HttpAnswer {
+class Http1Answer implements HttpAnswer {
   readonly #response: ServerResponse;
   #pieces: Uint8Array[] = [];
   #isWriting = false;

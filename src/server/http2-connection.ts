@@ -1,9 +1,9 @@
 /** A client that speaks HTTP/2: gRPC, or the JSON gateway. */
-import type { Socket } from 'node:net';
 import { type HeaderField, encodeFields } from '../lib/hpack.ts';
+import { Http2Code } from '../lib/http2-rules.ts';
 import { TALK } from '../net/client-call.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../net/http2.ts';
-import { type Connection, type ConnectionHost, mustSpeakTls } from './connection.ts';
+import type { Connection, ConnectionHost } from './connection.ts';
 import type { Client } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
 import { type HttpAnswer, type HttpListener, serveHttp } from './etcd/gateway.ts';
@@ -12,12 +12,18 @@ import { GrpcCall, whenSent } from './etcd/grpc.ts';
 import { Gates } from './gate.ts';
 import { Pace } from './pace.ts';
 import { TalkCall } from './talk-call.ts';
+import type { FairSocket } from './turns.ts';
 
 /** How long calls that require a leader go on without one: three of etcd's election timeouts. */
 const LEADERLESS_MS = 3000;
+/** The memory that an open stream and its call take, besides the request and the response. */
+const STREAM_BYTES = 2048;
+/** Further streams may fill only half of the budget, so that a few connections cannot shut out all others with idle streams. */
+const FAIR_STREAM_COUNT = 100;
+const REFUSED: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
 
 export class Http2ClientConnection implements Connection {
-  readonly #socket: Socket;
+  readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
   readonly #client: Client;
   readonly #http2: Http2Connection;
@@ -33,13 +39,13 @@ export class Http2ClientConnection implements Connection {
   #finishedAtMs: number | undefined;
 
   /** @param socket whose first bytes are still to be read */
-  constructor(socket: Socket, host: ConnectionHost, context: Context) {
+  constructor(socket: FairSocket, host: ConnectionHost, context: Context) {
     this.#socket = socket;
     this.#host = host;
     this.#pace = new Pace(socket, host);
     this.#leaderSeenAtMs = host.nowMs();
     const gates = new Gates(host.limits, () => this.#http2.unsentBytes, host.budget);
-    this.#client = { context, gates, nowMs: host.nowMs, mustSpeakTls: mustSpeakTls(socket, host) };
+    this.#client = { context, gates, nowMs: host.nowMs, runInTurn: (task) => socket.runInTurn(task) };
     socket.on('drain', () => gates.look());
     socket.once('close', () => gates.close());
     this.#http2 = new Http2Connection(socket, {
@@ -88,26 +94,36 @@ export class Http2ClientConnection implements Connection {
   }
 
   #open(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
+    const { gates } = this.#client;
+    const isGreedy = this.#openCount >= FAIR_STREAM_COUNT && gates.budget.isHalfFull;
+    const bytes = fields.reduce((sum, { value }) => sum + value.length, STREAM_BYTES);
+    const heldBytes = isGreedy ? undefined : gates.hold(bytes);
+    if (heldBytes === undefined) {
+      // An error response could wait for the client's flow-control window, and would keep the stream open.
+      stream.reset(Http2Code.refused);
+      return REFUSED;
+    }
     const valueOf = (wanted: string): string | undefined => fields.find(({ name }) => name === wanted)?.value;
     const origin = valueOf('origin');
     // The gateway rejects requests from web pages, whatever content type they claim.
     const isGrpc = origin === undefined && valueOf('content-type')?.startsWith('application/grpc') === true;
-    if (isGrpc && valueOf(':path') === TALK) return this.#openTalk(stream, valueOf);
-    if (isGrpc) return this.#listen(this.#calls, new GrpcCall(stream, valueOf, this.#client));
+    if (isGrpc && valueOf(':path') === TALK)
+      return this.#listen(this.#calls, this.#openTalk(stream, valueOf), heldBytes);
+    if (isGrpc) return this.#listen(this.#calls, new GrpcCall(stream, valueOf, this.#client), heldBytes);
     const request = { method: valueOf(':method') ?? '', path: valueOf(':path') ?? '', origin };
     const answer = new Http2Answer(stream, request.method === 'HEAD');
     const listener = serveHttp(request, answer, this.#client);
     listener.begin();
-    return this.#listen(this.#requests, listener);
+    return this.#listen(this.#requests, listener, heldBytes);
   }
 
-  #openTalk(stream: Http2Stream, valueOf: (name: string) => string | undefined): StreamListener {
+  #openTalk(stream: Http2Stream, valueOf: (name: string) => string | undefined): TalkCall {
     const isSecond = Array.from(this.#calls).some((call) => call instanceof TalkCall);
-    return this.#listen(this.#calls, new TalkCall(stream, valueOf, this.#client, isSecond));
+    return new TalkCall(stream, valueOf, this.#client, isSecond);
   }
 
-  /** Keeps a listener in its set until its stream is closed. */
-  #listen<L extends StreamListener>(all: Set<L>, listener: L): StreamListener {
+  /** Keeps a listener in its set, and its memory reserved, until its stream is closed. */
+  #listen<L extends StreamListener>(all: Set<L>, listener: L, heldBytes: number): StreamListener {
     all.add(listener);
     this.#openCount += 1;
     return {
@@ -116,6 +132,7 @@ export class Http2ClientConnection implements Connection {
       close: () => {
         all.delete(listener);
         this.#openCount -= 1;
+        this.#client.gates.release(heldBytes);
         listener.close();
       },
     };

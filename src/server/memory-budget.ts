@@ -23,6 +23,11 @@ export class MemoryBudget {
     return this.#requestBytes + this.#answerBytes >= 0.75 * this.#bytesMax;
   }
 
+  /** Whether requests take half of the budget. */
+  get isHalfFull(): boolean {
+    return this.#requestBytes >= 0.5 * this.#bytesMax;
+  }
+
   /** Keeps a part of a request until {@link release}. @returns false when the budget is exhausted, and the request must be rejected */
   hold(bytes: number): boolean {
     if (this.#requestBytes + this.#answerBytes + bytes > this.#bytesMax) return false;

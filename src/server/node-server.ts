@@ -10,11 +10,11 @@ import type { Certificates } from '../net/tls.ts';
 import { AnyConnection } from './any-connection.ts';
 import { type Connection, type ConnectionHost, SERVER_LIMITS, type ServerLimits } from './connection.ts';
 import { ServerFigures } from './figures.ts';
-import { Context } from './etcd/context.ts';
 import { JsonConnection } from './json-connection.ts';
 import { MemoryBudget } from './memory-budget.ts';
 import { ProbePort } from './probes.ts';
 import { Handshaker } from './secure-connection.ts';
+import { TurnScheduler } from './turns.ts';
 
 export interface ServerSettings {
   readonly host: string;
@@ -70,10 +70,8 @@ export class NodeServer {
     const port = await patiently(patienceMs, () => listenOn(listener, options, { backlog: BACKLOG }));
     const server = new NodeServer(listener, port, options, handshaker);
     if (probes === undefined) return server;
-    const { service, forward, figures } = server.#host;
-    const context = new Context(service, forward, {}, figures);
     try {
-      server.#probes = await patiently(patienceMs, () => ProbePort.listen(probes, context));
+      server.#probes = await patiently(patienceMs, () => ProbePort.listen(probes, server.#host));
       return server;
     } catch (error) {
       await server.close();
@@ -100,6 +98,7 @@ export class NodeServer {
       handshaker,
       limits,
       budget: new MemoryBudget(limits),
+      scheduler: new TurnScheduler(),
       nowMs: () => this.#nowMs,
     };
     server.on('connection', (socket) => this.#accept(socket));
@@ -185,6 +184,7 @@ export class NodeServer {
     this.#host.budget.countAnswers(Array.from(this.#connections.keys(), ({ unsentBytes }) => unsentBytes));
     for (const connection of this.#connections.keys()) connection.check();
     for (const connection of this.#refused) connection.check();
+    this.#probes?.check();
   }
 }
 

@@ -2,44 +2,69 @@
  * The port for probes: health, readiness and metrics by plain HTTP, without access to the data. A kubelet, a load balancer or
  * Prometheus needs no certificate there, even if clients do.
  */
-import { type Server, createServer } from 'node:http';
+import { type Server, type Socket, createServer } from 'node:net';
 import type { Address } from '../net/address.ts';
 import { listenOn } from '../net/listen.ts';
-import type { Context } from './etcd/context.ts';
+import type { ConnectionHost } from './connection.ts';
+import { Context } from './etcd/context.ts';
 import { serveProbe } from './etcd/gateway.ts';
-import { Http1Answer } from './http1-connection.ts';
+import { Http1Connection } from './http1-connection.ts';
+import { MemoryBudget } from './memory-budget.ts';
+import { FairSocket } from './turns.ts';
 
-/** Probes are few. */
+/** Beyond this number the oldest connection is closed, so that silent connections cannot keep a probe out. */
 const CONNECTIONS_MAX = 64;
-const REQUEST_MS_MAX = 10_000;
+/** The port has a budget of its own: strangers cannot take the memory of clients, and probes are answered under overload. */
+const LIMITS = { inFlightMax: 1, readBufferBytesMax: 524_288, clientsBytesMax: 67_108_864 };
 
 export class ProbePort {
   readonly port: number;
   readonly #server: Server;
+  readonly #host: ConnectionHost;
+  /** The oldest comes first. */
+  readonly #connections: Set<Http1Connection> = new Set();
 
-  private constructor(server: Server, port: number) {
+  private constructor(server: Server, port: number, host: ConnectionHost) {
+    const limits = { ...host.limits, ...LIMITS };
     this.#server = server;
     this.port = port;
+    this.#host = { ...host, limits, budget: new MemoryBudget(limits) };
+    server.on('connection', (socket) => this.#accept(socket));
   }
 
   /** Opens the port. @throws ListenError when the system refuses it */
-  static async listen(address: Address, context: Context): Promise<ProbePort> {
-    const times = { headersTimeout: REQUEST_MS_MAX, requestTimeout: REQUEST_MS_MAX };
-    const server = createServer(times, (request, response) => {
-      const { method = '', url: path = '', headers } = request;
-      // A caller may reset its connection.
-      for (const side of [request, response]) side.on('error', () => undefined);
-      serveProbe({ method, path, origin: headers.origin }, new Http1Answer(response), context);
-      request.resume();
-    });
-    server.maxConnections = CONNECTIONS_MAX;
-    return new ProbePort(server, await listenOn(server, address));
+  static async listen(address: Address, host: ConnectionHost): Promise<ProbePort> {
+    const server = createServer({ allowHalfOpen: true, noDelay: true });
+    return new ProbePort(server, await listenOn(server, address), host);
+  }
+
+  /** Closes connections that are too slow, or idle for too long. To be called periodically. */
+  check(): void {
+    for (const connection of this.#connections) connection.check();
   }
 
   /** Closes the port and its connections. */
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
-    this.#server.closeAllConnections();
+    for (const connection of this.#connections) connection.destroy();
     await closed;
+  }
+
+  #accept(socket: Socket): void {
+    const [oldest] = this.#connections;
+    if (oldest !== undefined && this.#connections.size >= CONNECTIONS_MAX) {
+      this.#connections.delete(oldest);
+      oldest.destroy();
+    }
+    const { service, forward, figures, scheduler } = this.#host;
+    const context = new Context(service, forward, {}, figures);
+    const connection = new Http1Connection(
+      new FairSocket(socket, scheduler),
+      this.#host,
+      context,
+      serveProbe,
+    );
+    this.#connections.add(connection);
+    socket.once('close', () => this.#connections.delete(connection));
   }
 }

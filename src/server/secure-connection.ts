@@ -59,8 +59,9 @@ export class SecureConnection implements Connection {
     this.#socket = socket;
     this.#host = host;
     this.#begunAtMs = host.nowMs();
-    host.handshaker?.begin(socket, (inside) => {
-      this.#inside = speak(inside);
+    // A handshake costs a signature, and many clients may begin theirs at once.
+    host.scheduler.run(() => {
+      if (!socket.destroyed) host.handshaker?.begin(socket, (inside) => (this.#inside = speak(inside)));
     });
   }
 

@@ -21,7 +21,7 @@ import type { Http2Stream, StreamListener } from '../net/http2.ts';
 import { type ErrorReply, failed } from '../net/protocol.ts';
 import { Arrival } from './arrival.ts';
 import { ClientTalk } from './client-talk.ts';
-import { CROWDED, TLS_ALONE, isAboutNode } from './connection.ts';
+import { CROWDED, isAboutNode } from './connection.ts';
 import type { Client } from './etcd/call.ts';
 import { documentOf } from './json-replies.ts';
 
@@ -29,6 +29,8 @@ import { documentOf } from './json-replies.ts';
 const UNREAD_BYTES_MAX = 1_048_576;
 /** Expected size of the first replies. */
 const REPLY_BYTES = 1_048_576;
+/** The items that are taken before other connections get their turn. One message can hold many thousands. */
+const ITEMS_PER_STEP = 64;
 const HEAD = encodeFields([
   { name: ':status', value: '200' },
   { name: 'content-type', value: 'application/grpc' },
@@ -56,6 +58,8 @@ export class TalkCall implements StreamListener {
   /** Of the next reply: as long as the last ones, or half of what was expected of those. */
   #expectedBytes = REPLY_BYTES;
   #isDue = false;
+  /** How many more items may be taken before the call waits for its next turn. */
+  #stepItemsLeft = ITEMS_PER_STEP;
   /** `ended`: the client sends nothing more. `stopping`: the node takes no further requests. */
   #state: 'open' | 'ended' | 'stopping' | 'over' = 'open';
 
@@ -78,8 +82,7 @@ export class TalkCall implements StreamListener {
     stream.head(HEAD);
     stream.onDrained = () => this.#goOn();
     const { cluster } = service.facts;
-    if (client.mustSpeakTls) this.#refuse(failed('bad_request', TLS_ALONE));
-    else if (isSecond) this.#refuse(SECOND);
+    if (isSecond) this.#refuse(SECOND);
     else if (!acceptsCluster(cluster, valueOf))
       this.#refuse(failed('other_cluster', `This node belongs to cluster ${shown(cluster)}`));
   }
@@ -141,11 +144,13 @@ export class TalkCall implements StreamListener {
 
   /** Takes the client's items while the limits allow. */
   #work(): void {
-    while (this.#hasRoom) {
+    while (this.#stepItemsLeft > 0 && this.#hasRoom) {
       const item = this.#items[this.#takenCount];
       if (item !== undefined) {
         this.#takenCount += 1;
         this.#take(item);
+        this.#stepItemsLeft -= 1;
+        if (this.#stepItemsLeft === 0) queueMicrotask(() => this.#client.runInTurn(() => this.#beginStep()));
         continue;
       }
       const next = this.#waiting.shift();
@@ -220,6 +225,11 @@ export class TalkCall implements StreamListener {
       bytes += message.length;
     }
     return bytes;
+  }
+
+  #beginStep(): void {
+    this.#stepItemsLeft = ITEMS_PER_STEP;
+    this.#goOn();
   }
 
   /** The client has read something, or was answered. */

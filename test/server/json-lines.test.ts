@@ -10,6 +10,7 @@ import { JsonConnection } from '../../src/server/json-connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { ServerFigures } from '../../src/server/figures.ts';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
+import { TurnScheduler } from '../../src/server/turns.ts';
 import { FakeService } from './fake-service.ts';
 import { ask, open, untilClosed } from './wire.ts';
 import { operationIn } from '../../src/net/request-kinds.ts';
@@ -331,6 +332,7 @@ test('json lines: a long reply leaves the thread to others between its pieces, h
     figures: new ServerFigures(),
     forward: false,
     handshaker: undefined,
+    scheduler: new TurnScheduler(),
     limits: SERVER_LIMITS,
     budget: new MemoryBudget(SERVER_LIMITS),
     nowMs: () => 0,

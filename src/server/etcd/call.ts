@@ -16,8 +16,8 @@ export interface CallOutput extends Output<unknown> {
 export interface Client {
   readonly context: Context;
   readonly gates: Gates;
-  /** It uses plain text on a port for TLS: all its requests are rejected. */
-  readonly mustSpeakTls: boolean;
+  /** See `FairSocket.runInTurn`. */
+  readonly runInTurn: (task: () => void) => void;
   /** See {@link ConnectionHost.nowMs}. */
   readonly nowMs: () => number;
 }

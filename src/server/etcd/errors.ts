@@ -4,7 +4,6 @@ import { OxideError } from '../../lib/errors.ts';
 import { CODES, EtcdError } from '../../net/etcd-errors.ts';
 import type { ErrorReply } from '../../net/protocol.ts';
 import { NO_LEADER as NOBODY_LEADS, TIMED_OUT } from '../../net/request-kinds.ts';
-import { TLS_ALONE } from '../connection.ts';
 
 /** How a call ended; `canceled`: the client has hung up. */
 export type CallOutcome = 'ok' | 'canceled' | keyof typeof CODES;
@@ -17,7 +16,6 @@ export const CALL_OUTCOMES: readonly CallOutcome[] = [
 ];
 
 /** For plain-text requests on a TLS port. */
-export const NOT_TLS: EtcdError = new EtcdError('failedPrecondition', TLS_ALONE);
 /** A key may not be empty. */
 export const NO_KEY: EtcdError = new EtcdError('invalidArgument', 'etcdserver: key is not provided');
 /** For a call that requires a leader while there is none. */

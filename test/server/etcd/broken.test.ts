@@ -85,7 +85,7 @@ class Counter implements CallOutput {
 
 function newClient(): Client {
   const context = new Context(new StoreService(), true);
-  return { context, gates: new Gates(SERVER_LIMITS, () => 0), nowMs: () => 0, mustSpeakTls: false };
+  return { context, gates: new Gates(SERVER_LIMITS, () => 0), nowMs: () => 0, runInTurn: (task) => task() };
 }
 
 test('every method answers every request', () => {

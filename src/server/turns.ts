@@ -1,0 +1,171 @@
+/**
+ * Shares the time of the node's thread among its clients. One read from a socket can hold thousands of requests, and while they
+ * are served the node sends no heartbeat. So input reaches the protocols in small slices, the connections take turns, and all
+ * of them together get a limited time in each turn of the event loop.
+ */
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import { Deque } from '../lib/deque.ts';
+
+/** The time for all clients in one turn of the event loop. It is far below the election timeout. */
+const TURN_MS = 10;
+/** The input that a connection may process before the next connection is served. */
+const SLICE_BYTES = 4096;
+const NOTHING = Buffer.alloc(0);
+
+type Task = () => void;
+type Written = (error?: Error | null) => void;
+
+/** Runs the tasks of all connections of a server in the order of their arrival, for a limited time in each turn. */
+export class TurnScheduler {
+  readonly #nowMs: () => number;
+  /** Holds at most one task for each connection. */
+  readonly #waiting: Deque<Task> = new Deque(Infinity);
+  /** Undefined until the first task of a turn runs. */
+  #turnEndsAtMs: number | undefined;
+
+  constructor(nowMs: () => number = () => performance.now()) {
+    this.#nowMs = nowMs;
+  }
+
+  /** Runs a task at once if the turn has time left and no other task waits, and otherwise after those that wait. */
+  run(task: Task): void {
+    if (this.#waiting.length === 0 && this.#hasTime()) task();
+    else this.#waiting.push(task);
+  }
+
+  #hasTime(): boolean {
+    const nowMs = this.#nowMs();
+    if (this.#turnEndsAtMs !== undefined) return nowMs < this.#turnEndsAtMs;
+    this.#turnEndsAtMs = nowMs + TURN_MS;
+    setImmediate(this.#beginTurn);
+    return true;
+  }
+
+  readonly #beginTurn = (): void => {
+    this.#turnEndsAtMs = undefined;
+    this.#runNext();
+  };
+
+  readonly #runNext = (): void => {
+    if (this.#waiting.length === 0 || !this.#hasTime()) return;
+    this.#waiting.shift()?.();
+    // The clock is read again only after the microtasks and ticks of this task, which may do most of its work.
+    queueMicrotask(() => process.nextTick(this.#runNext));
+  };
+}
+
+/** A client's socket, whose input arrives one slice at a time, when the scheduler allows it. Output passes through. */
+export class FairSocket extends Duplex {
+  /** The bytes that were handed to the protocol. */
+  bytesRead = 0;
+  readonly #socket: Socket;
+  readonly #scheduler: TurnScheduler;
+  /** Work for input that was already handed over. No further input is handed over until this work is done. */
+  readonly #tasks: Deque<Task> = new Deque(Infinity);
+  /** The rest of the last read. The socket is paused while there is one. */
+  #input: Buffer = NOTHING;
+  #hasInputEnded = false;
+  #wantsInput = false;
+  #isHeld = false;
+  #isScheduled = false;
+
+  constructor(socket: Socket, scheduler: TurnScheduler) {
+    // Without a read buffer, slices cannot pile up while the protocol is paused and then arrive all at once.
+    super({ readableHighWaterMark: 0, decodeStrings: false });
+    this.#socket = socket;
+    this.#scheduler = scheduler;
+    socket.on('data', (chunk: Buffer) => {
+      this.#input = chunk;
+      this.#schedule();
+      if (this.#input.length > 0) socket.pause();
+    });
+    socket.on('end', () => {
+      this.#hasInputEnded = true;
+      this.#schedule();
+    });
+    socket.on('close', () => this.destroy());
+    // A client may reset its connection. The 'close' event follows every error.
+    for (const stream of [socket, this]) stream.on('error', () => undefined);
+  }
+
+  /** As for a socket, this includes the bytes that still wait to be sent. */
+  get bytesWritten(): number {
+    return this.#socket.bytesWritten - this.#socket.writableLength + this.writableLength;
+  }
+
+  /** Whether the server has stopped reading, so that the client is not to blame for missing input. */
+  get isBlocked(): boolean {
+    return this.#isHeld || this.isPaused();
+  }
+
+  /** Stops or continues the input. This is independent of `pause` and `resume`, which the HTTP parser of Node.js calls itself. */
+  holdInput(isHeld: boolean): void {
+    this.#isHeld = isHeld;
+    this.#schedule();
+  }
+
+  /** Runs work that is expensive for the size of its request in this connection's turn. It is dropped if the connection closes. */
+  runInTurn(task: Task): void {
+    this.#tasks.push(task);
+    this.#schedule();
+  }
+
+  override _read(): void {
+    this.#wantsInput = true;
+    this.#schedule();
+  }
+
+  override _write(chunk: Uint8Array | string, encoding: BufferEncoding, done: Written): void {
+    this.#socket.write(chunk, encoding, done);
+  }
+
+  override _writev(parts: { chunk: Uint8Array | string; encoding: BufferEncoding }[], done: Written): void {
+    this.#socket.cork();
+    for (const [i, { chunk, encoding }] of parts.entries())
+      this.#socket.write(chunk, encoding, i === parts.length - 1 ? done : undefined);
+    this.#socket.uncork();
+  }
+
+  override _final(done: Written): void {
+    this.#socket.end(done);
+  }
+
+  override _destroy(error: Error | null, done: Written): void {
+    this.#socket.destroy();
+    done(error);
+  }
+
+  get #hasWork(): boolean {
+    if (this.destroyed) return false;
+    if (this.#tasks.length > 0) return true;
+    return this.#wantsInput && !this.#isHeld && (this.#input.length > 0 || this.#hasInputEnded);
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || !this.#hasWork) return;
+    this.#isScheduled = true;
+    this.#scheduler.run(this.#step);
+  }
+
+  readonly #step = (): void => {
+    if (this.#hasWork) (this.#tasks.shift() ?? this.#pushSlice)();
+    // The next step waits for the microtasks of this one, so that the scheduler counts their time, too.
+    if (this.#hasWork) queueMicrotask(this.#scheduleNext);
+    else this.#isScheduled = false;
+  };
+
+  readonly #scheduleNext = (): void => this.#scheduler.run(this.#step);
+
+  readonly #pushSlice = (): void => {
+    const input = this.#input;
+    this.#wantsInput = false;
+    if (input.length === 0) return void this.push(null);
+    const isLast = input.length <= SLICE_BYTES;
+    const slice = isLast ? input : input.subarray(0, SLICE_BYTES);
+    this.#input = isLast ? NOTHING : input.subarray(SLICE_BYTES);
+    this.bytesRead += slice.length;
+    this.push(slice);
+    if (isLast) this.#socket.resume();
+  };
+}

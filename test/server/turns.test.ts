@@ -1,0 +1,206 @@
+/** No client can keep the thread of a node for itself, whatever its protocol and port. */
+import { once } from 'node:events';
+import { type Socket, connect } from 'node:net';
+import { connect as connectSecurely } from 'node:tls';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { utf8 } from '../../src/lib/bytes.ts';
+import { Flag, Frame } from '../../src/lib/http2-rules.ts';
+import { callFields, encodeClientItems } from '../../src/net/client-call.ts';
+import { headOf } from '../../src/net/grpc-call.ts';
+import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';
+import { TurnScheduler } from '../../src/server/turns.ts';
+import { AUTHORITY, NODE } from '../support/certificates.ts';
+import { PREFACE, fieldsOf, frame, framesIn, head, settings } from '../support/http2-frames.ts';
+import { FakeService } from './fake-service.ts';
+import { ask, open, untilClosed } from './wire.ts';
+
+const HOST = '127.0.0.1';
+const COUNT = 1500;
+
+async function serve(more: Partial<ServerSettings>): Promise<NodeServer> {
+  const probes = { host: HOST, port: 0 };
+  const service = new FakeService();
+  const server = await NodeServer.listen({ host: HOST, port: 0, service, forward: true, probes, ...more });
+  onTestFinished(() => server.close());
+  return server;
+}
+
+/** Sends `input`. @returns a function that gives everything received so far */
+function send(socket: Socket, input: string | Buffer): () => Buffer {
+  const chunks: Buffer[] = [];
+  onTestFinished(() => void socket.destroy());
+  socket.on('error', () => undefined).on('data', (chunk: Buffer) => chunks.push(chunk));
+  socket.write(input);
+  return () => Buffer.concat(chunks);
+}
+
+function buildHttp2(frames: readonly Buffer[], windowBytes = 65_535): Buffer {
+  return Buffer.concat([PREFACE, settings([4, windowBytes]), ...frames]);
+}
+
+function buildGets(path: string, count: number): Buffer[] {
+  const fields = [
+    { name: ':method', value: 'GET' },
+    { name: ':scheme', value: 'http' },
+    { name: ':path', value: path },
+  ];
+  return Array.from({ length: count }, (_, i) => head(2 * i + 1, Flag.endStream, fields));
+}
+
+function buildCall(fields: Uint8Array, body: Buffer): Buffer {
+  const frames = [frame(Frame.headers, Flag.endHeaders, 1, fields)];
+  for (let start = 0; start < body.length; start += 4096)
+    frames.push(frame(Frame.data, 0, 1, body.subarray(start, start + 4096)));
+  return buildHttp2(frames, 2 ** 30);
+}
+
+/** Lets every request cost a millisecond on a fake clock. @returns the requests of each turn of the event loop */
+function countRequestsPerTurn(service: FakeService): readonly number[] {
+  const counts: number[] = [];
+  let nowMs = 0;
+  let isNewTurn = true;
+  const submit = service.submit.bind(service);
+  const watch = service.watch.bind(service);
+  vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+  onTestFinished(() => void vi.restoreAllMocks());
+  const count = (): void => {
+    nowMs += 1;
+    if (isNewTurn) setImmediate(() => (isNewTurn = true));
+    counts.push(isNewTurn ? 1 : (counts.pop() ?? 0) + 1);
+    isNewTurn = false;
+  };
+  vi.spyOn(service, 'submit').mockImplementation((...request) => {
+    count();
+    submit(...request);
+  });
+  vi.spyOn(service, 'watch').mockImplementation((...request) => {
+    count();
+    return watch(...request);
+  });
+  return counts;
+}
+
+const LIVEZ = 'GET /livez HTTP/1.1\r\n\r\n'.repeat(COUNT);
+const ITEMS = Array.from(
+  { length: COUNT },
+  (_, id) => ({ kind: 'request', id, request: { kind: 'ready' }, timeoutMs: 1000 }) as const,
+);
+const WATCHES = '{"create_request":{"key":"YQ=="}}\n'.repeat(COUNT);
+const WATCHING = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCHES.length}\r\n\r\n${WATCHES}`;
+
+describe.each(['plain text', 'TLS'])('a burst in %s is spread over many turns', (transport) => {
+  test.each([
+    ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(COUNT), 'clients'],
+    ['pipelined HTTP/1.1', LIVEZ, 'clients'],
+    ['pipelined HTTP/1.1 on the probe port', LIVEZ, 'probes'],
+    ['HTTP/2 streams', buildHttp2(buildGets('/livez', COUNT)), 'clients'],
+    [
+      'one message of a Talk call',
+      buildCall(callFields(undefined), Buffer.concat(encodeClientItems(ITEMS))),
+      'clients',
+    ],
+    ['messages of one gateway stream', WATCHING, 'clients'],
+    [
+      'a gateway stream behind other requests',
+      `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCHING}`,
+      'clients',
+    ],
+  ])('%s', async (_, input, target) => {
+    const service = new FakeService();
+    const server = await serve({ service, ...(transport === 'TLS' && { tls: NODE }) });
+    const counts = countRequestsPerTurn(service);
+    const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
+    const isSecure = transport === 'TLS' && target === 'clients';
+    send(isSecure ? connectSecurely({ host: HOST, port, ca: AUTHORITY }) : connect(port, HOST), input);
+    await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(COUNT);
+    expect(Math.max(...counts)).toBeLessThan(COUNT / 3);
+  });
+});
+
+test('the time of a turn is for all connections together, and includes the work that their tasks defer', async () => {
+  let nowMs = 0;
+  const scheduler = new TurnScheduler(() => nowMs);
+  const order: number[] = [];
+  scheduler.run(() => (nowMs += 10));
+  for (let i = 0; i < 7; i++)
+    scheduler.run(() => {
+      order.push(i);
+      queueMicrotask(() => (nowMs += 4));
+    });
+  for (const count of [0, 3, 6, 7]) {
+    expect(order).toEqual([0, 1, 2, 3, 4, 5, 6].slice(0, count));
+    await new Promise((resolve) => void setImmediate(resolve));
+  }
+});
+
+test('silent connections keep no probe out', async () => {
+  const port = (await serve({})).probePort ?? 0;
+  const first = await open(port);
+  for (let i = 0; i < 70; i++) await open(port);
+  await first.closed;
+  expect(await (await fetch(`http://${HOST}:${port}/livez`)).text()).toBe('ok\n');
+});
+
+test('errors do not repeat long input', async () => {
+  const { port } = await serve({});
+  const long = 'x'.repeat(8000);
+  const received = send(connect(port, HOST), buildCall(headOf(`/${long}`), Buffer.alloc(0)));
+  const findMessage = (): string | undefined =>
+    fieldsOf(framesIn(received())).find(({ name }) => name === 'grpc-message')?.value;
+  await expect.poll(findMessage).toMatch(/^unknown method \/x{1,200}$/);
+  for (const line of [
+    `"${long}"`,
+    `{"${long}":{}}`,
+    `{"Get":{"${long}":1}}`,
+    `{"Get":{"key":"a","encoding":"${long}"}}`,
+    `{"${long}":1,"${long}":1}`,
+  ])
+    expect((await ask(port, `${line}\n`))[0]).toMatch(/^(?=.*"error").{1,600}$/);
+  for (const body of [`{"limit":"${long}"}`, `{"sort_order":"${long}"}`, `{"key":"!${long}"}`]) {
+    const answer = await fetch(`http://${HOST}:${port}/v3/kv/range`, { method: 'POST', body: utf8(body) });
+    expect(await answer.text()).toMatch(/^\{"error".{1,600}$/);
+  }
+});
+
+test('open streams take memory from the budget until they close, and leave room for other clients', async () => {
+  const server = await serve({ limits: { clientsBytesMax: 2_000_000 } });
+  const watch = headOf('/etcdserverpb.Watch/Watch');
+  const streams = Array.from({ length: 1000 }, (_, i) =>
+    frame(Frame.headers, Flag.endHeaders, 2 * i + 1, watch),
+  );
+  for (let round = 0; round < 3; round++) {
+    const socket = connect(server.port, HOST);
+    const received = send(socket, buildHttp2([...streams, frame(Frame.ping, 0, 0, Buffer.alloc(8))]));
+    await expect.poll(() => framesIn(received()).some(({ type }) => type === Frame.ping)).toBe(true);
+    const refusedCount = framesIn(received()).filter(({ type }) => type === Frame.resetStream).length;
+    expect(refusedCount).toBeGreaterThan(500);
+    expect(refusedCount).toBeLessThan(700);
+    expect(await ask(server.port, '{"Set":{"key":"a","value":"1"}}\n')).toEqual([
+      expect.stringContaining('"ok"'),
+    ]);
+    socket.destroy();
+    await expect.poll(() => server.connections).toBe(0);
+  }
+});
+
+test.each([
+  ['JSON lines', '"Status"\n'.repeat(COUNT)],
+  ['HTTP/1.1', LIVEZ],
+  ['HTTP/2 with a window of 0', buildHttp2(buildGets('/', COUNT), 0)],
+  ['HTTP/2 without a request', buildHttp2(Array.from({ length: COUNT }, () => settings()))],
+  ['HTTP/2 that stops after its preface', PREFACE],
+  ['silence', ''],
+])('%s at a port for TLS gets one short reply and is closed, even if the client stays', async (_, input) => {
+  const service = new FakeService();
+  const server = await serve({
+    service,
+    tls: { ...NODE, ca: AUTHORITY },
+    limits: { lineMs: 100, lingerMs: 100 },
+  });
+  expect((await untilClosed(server.port, input)).length).toBeLessThan(500);
+  const socket = connect({ port: server.port, host: HOST, allowHalfOpen: true });
+  send(socket, input);
+  await once(socket, 'end');
+  await expect.poll(() => server.connections).toBe(0);
+  expect(service.requests).toEqual([]);
+});
