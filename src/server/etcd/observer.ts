@@ -17,7 +17,8 @@ const UNREAD_BYTES_MAX = 1_048_576;
 
 /** The leader of an election is the candidate whose key was created first. */
 export function leaderOf(name: string): RangeQuery {
-  return { ...rowsIn(keysWith(`${name}/`)), sortTarget: 'createRevision', limit: 1 };
+  // Without an explicit order, a query sorts only the first keys of its range, as in etcd.
+  return { ...rowsIn(keysWith(`${name}/`)), sortTarget: 'createRevision', sortOrder: 'ascending', limit: 1 };
 }
 
 /** One call of `Observe`. */
