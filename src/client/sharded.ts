@@ -33,6 +33,8 @@ import { checkWatch } from './watch.ts';
 
 /** How often each client sweeps the locks and records of dead clients. */
 const SWEEP_MS = 300_000;
+/** How often a client with a watch looks for committed transactions that their clients have not finished. */
+const SETTLE_MS = 1000;
 const CLOSE_MS_MAX = 1000;
 /** The text in the first braces of a key decides its shard. */
 const TAG = /^[^{]*\{([^}]+)\}/;
@@ -67,6 +69,12 @@ class Shards {
   readonly #hosts: Map<number, TransactionHost> = new Map();
   /** Shared by all calls that wait for it. */
   #look: Promise<ReadonlyMap<number, StoreClient | OxideError>> | undefined;
+  /** The number of watches that wait for their next change. */
+  #waitingWatches = 0;
+  /** Whether the timer of {@link settleWhile} is running. */
+  #isSettleDue = false;
+  /** The shards on which the last {@link TwoPhaseCommit.settle} has not returned yet. */
+  readonly #settling: Set<number> = new Set();
 
   constructor(clients: readonly StoreClient[]) {
     this.clients = clients;
@@ -114,6 +122,34 @@ class Shards {
     const found = defined((await this.#lookAtAll()).get(shard), 'shard');
     if (found instanceof StoreClient) return found;
     throw found;
+  }
+
+  /**
+   * Finishes committed transactions at intervals, as long as a watch waits for `next`. If a client dies after its decision, its writes
+   * stay in their locks until another client applies them, and a watch would not see them. All watches share one timer.
+   */
+  settleWhile<T>(next: Promise<T>): Promise<T> {
+    this.#waitingWatches += 1;
+    if (!this.#isSettleDue) this.#settleLater();
+    return next.finally(() => (this.#waitingWatches -= 1));
+  }
+
+  #settleLater(): void {
+    this.#isSettleDue = true;
+    const settle = (): void => {
+      stop();
+      this.#isSettleDue = false;
+      for (const [shard, host] of this.#hosts) if (host instanceof StoreClient) void this.#settle(shard);
+      if (this.#waitingWatches > 0) this.#settleLater();
+    };
+    const stop = this.clock.every(SETTLE_MS, settle, false);
+  }
+
+  async #settle(shard: number): Promise<void> {
+    if (this.#settling.has(shard)) return;
+    this.#settling.add(shard);
+    await this.protocol.settle(shard, forUsers(keysWith(''))).catch(unlessExpected);
+    this.#settling.delete(shard);
   }
 
   /** The client of a shard that has answered. */
@@ -270,10 +306,12 @@ class ShardedKeys implements FencedClient {
         );
       return among.map((shard) => this.#shards.storeOf(shard).watch(start, options)[Symbol.asyncIterator]());
     };
-    return untilAborted(
-      options,
-      asTheyCome(begin(), ({ key }) => key[0] !== 0),
-    );
+    const changes = asTheyCome(begin(), ({ key }) => key[0] !== 0);
+    const settled: AsyncIterableIterator<Change> = {
+      ...changes,
+      next: () => this.#shards.settleWhile(changes.next()),
+    };
+    return untilAborted(options, settled);
   }
 }
 

@@ -4,6 +4,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { sharded } from '../../src/client/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
+import { OxideError } from '../../src/lib/errors.ts';
 import { sharedCluster, storeClient } from './support.ts';
 
 const CLUSTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
@@ -146,6 +147,42 @@ describe('sharded()', () => {
     controller.abort(new Error('shutting down'));
     await expect(next).rejects.toThrow('shutting down');
   });
+
+  test.each([
+    { does: 'sets', begins: 'before' },
+    { does: 'deletes', begins: 'before' },
+    { does: 'sets', begins: 'after' },
+  ])(
+    'watches all of a commit that $does keys and whose client dies, from $begins it',
+    async ({ does, begins }) => {
+      const { store, clients } = await opened();
+      for (const key of KEYS) await store.set(key, 'old');
+      let isDead = false;
+      for (const client of clients) {
+        const operate = client.operate.bind(client);
+        client.operate = async (operation) => {
+          if (isDead) throw new OxideError('closed', 'The client has died');
+          const result = await operate(operation);
+          const steps = operation.kind === 'txn' ? operation.success : [];
+          isDead ||= steps.some((step) => step.kind === 'put' && step.value.endsWith(' committed'));
+          return result;
+        };
+      }
+      const early = begins === 'before' ? store.watch('key/') : undefined;
+      await store.scan('key/');
+      await sharded(clients).transaction((tx) => {
+        for (const key of KEYS)
+          if (does === 'sets') tx.set(key, 'new');
+          else tx.delete(key);
+      });
+      expect(isDead).toBe(true);
+      const changed: string[] = [];
+      for await (const { key, value } of early ?? store.watch('key/', { after: 0 })) {
+        if (String(value) !== 'old' && changed.push(String(key)) === KEYS.length) break;
+      }
+      expect(changed.toSorted()).toEqual(KEYS.toSorted());
+    },
+  );
 
   test('locks, and refuses what is written through a lock that is lost, on every shard', async () => {
     const { store, clients } = await opened();
