@@ -459,3 +459,21 @@ describe('a watch', () => {
     expect(client.answers).toHaveLength(3);
   });
 });
+
+test.each([
+  { start: -1, compacted: 0, heard: ['a@3'], cancelledAt: undefined },
+  { start: -2, compacted: 0, heard: [], cancelledAt: -1 },
+  { start: -1, compacted: 1, heard: [], cancelledAt: 1 },
+  { start: 0, compacted: 2, heard: ['a@3'], cancelledAt: undefined },
+  { start: 1, compacted: 0, heard: ['a@2', 'a@3'], cancelledAt: undefined },
+])('a watch from $start after a compaction at $compacted is answered as by etcd', (row) => {
+  const store = new Store();
+  store.put('a');
+  if (row.compacted > 0) store.apply({ kind: 'compact', revision: row.compacted });
+  const client = new Client(store);
+  client.create({ key: 'a', start_revision: row.start });
+  store.put('a');
+  store.run();
+  expect(client.heard(0)).toEqual(row.heard);
+  expect(client.answers.find(({ canceled }) => canceled)?.compact_revision).toBe(row.cancelledAt);
+});
