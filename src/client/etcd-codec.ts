@@ -104,6 +104,7 @@ export function writeCall(operation: Operation): Call<Answer> {
         doneWith({ kind: 'leaseRevoke', revision: revisionOf(header), id: operation.id }),
       );
     case 'compact':
+    case 'compactAtZero':
     case 'leaseKeepAlive':
     case 'leaseClock':
       return refuse(operation.kind);

@@ -20,6 +20,7 @@ const CHANGES_A_PIECE = 1024;
 export interface StoreCounters {
   readonly revision: number;
   readonly compactedRevision: number;
+  readonly isCompactedAtZero?: boolean | undefined;
   readonly count: number;
   readonly bytes: number;
   readonly historyBytes: number;
@@ -42,6 +43,8 @@ export class Store {
   revision: number = FIRST_REVISION;
   /** The lowest revision that can be read; 0 while nothing was compacted. */
   compactedRevision: number = 0;
+  /** Whether a compaction at revision 0 has succeeded, which {@link compactedRevision} cannot show. */
+  isCompactedAtZero: boolean = false;
   /** Number of keys that exist. */
   count: number = 0;
   /** Bytes of the keys that exist and of their values. */
@@ -73,8 +76,8 @@ export class Store {
 
   get counters(): StoreCounters {
     assert(this.#changes.length === 0, 'No write is being made');
-    const { revision, compactedRevision, count, bytes, historyBytes, hash } = this;
-    return { revision, compactedRevision, count, bytes, historyBytes, hash: hash.hex() };
+    const { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash } = this;
+    return { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash: hash.hex() };
   }
 
   /** The current version of a key; undefined when the key does not exist. */
@@ -169,6 +172,7 @@ export class Store {
     assert(this.#changes.length === 0, 'No write is being made');
     this.revision = counters.revision;
     this.compactedRevision = counters.compactedRevision;
+    this.isCompactedAtZero = counters.isCompactedAtZero === true;
     this.count = counters.count;
     this.bytes = counters.bytes;
     this.historyBytes = counters.historyBytes;

@@ -146,6 +146,17 @@ describe('StateMachine', () => {
     expect(hashes.size).toBe(lines.length);
   });
 
+  it('compacts at revision 0 only once, also over a restore, and replays the older form as before', () => {
+    const engine = new ModelEngine();
+    const machine = new StateMachine(engine);
+    for (let i = 0; i < 2; i++) expect(apply(machine, { kind: 'compact', revision: 0 }).kind).toBe('compact');
+    expect(apply(machine, { kind: 'compactAtZero' }).kind).toBe('compactAtZero');
+    const copy = restored(machine, engine);
+    for (const each of [machine, copy])
+      expect(apply(each, { kind: 'compactAtZero' })).toMatchObject({ reason: 'compacted' });
+    expect(apply(copy, { kind: 'compact', revision: 1 }).kind).toBe('compact');
+  });
+
   it('remembers the answer of an operation, refusals too, over a restore', () => {
     const engine = new ModelEngine();
     let machine = new StateMachine(engine);

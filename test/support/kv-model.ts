@@ -50,6 +50,7 @@ export class KvModel {
   readonly leases = new Map<bigint, ModelLease>();
   readonly ledger: LedgerEvent[] = [];
   compactedRevision = 0;
+  #isCompactedAtZero = false;
   /** Of the entry that is applied. */
   #index = 0;
   #clockMs = 0;
@@ -119,6 +120,10 @@ export class KvModel {
         this.#checkAll(steps);
         return this.#run(steps);
       }
+      case 'compactAtZero':
+        if (this.#isCompactedAtZero || this.compactedRevision > 0) throw new Refused('compacted');
+        this.#isCompactedAtZero = true;
+        break;
       case 'compact':
         if (operation.revision > this.revision) throw new Refused('futureRevision');
         if (operation.revision === 0 && this.compactedRevision === 0) break;

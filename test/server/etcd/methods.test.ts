@@ -421,3 +421,12 @@ describe('calls', () => {
     expect(await client.call('/etcdserverpb.KV/Put', { key: b('a') })).toMatchObject({ code, message });
   });
 });
+
+test('the lowest revisions are compacted once each, as in etcd', async () => {
+  const outcomes: boolean[] = [];
+  for (const revision of [-1, 0, 0, -1, 1, 1, 0]) {
+    const request = { method: 'POST', body: JSON.stringify({ revision }) };
+    outcomes.push((await fetch(`http://127.0.0.1:${server.port}/v3/kv/compaction`, request)).ok);
+  }
+  expect(outcomes).toEqual([false, true, false, false, true, false, false]);
+});
