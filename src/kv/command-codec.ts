@@ -12,7 +12,7 @@
  */
 import { assert } from '../lib/assert.ts';
 import type { BinaryReader } from '../lib/binary.ts';
-import { writeUint64 } from '../lib/bytes.ts';
+import { uint32At, writeUint64 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../lib/errors.ts';
 import { type BinaryForm, binaryFormOf } from '../lib/binary-form.ts';
 import { type Codec, type Layout, checked, codecOfForm, integer, objectOf, possible } from '../lib/layout.ts';
@@ -121,6 +121,12 @@ export function tagCommand(bytes: Uint8Array, tag: CommandSession): void {
 /** Whether an encoded command has a session. */
 export function hasSession(bytes: Uint8Array): boolean {
   return !opensSession(bytes) && ((bytes[1] ?? 0) & FLAG_SESSION) !== 0;
+}
+
+/** Reads the session id from bytes that need not be a valid command. @returns undefined if they have no session */
+export function readSessionId(bytes: Uint8Array): number | undefined {
+  if (!hasSession(bytes) || bytes.length < HEAD_BYTES + SESSION_BYTES) return undefined;
+  return uint32At(bytes, HEAD_BYTES) + uint32At(bytes, HEAD_BYTES + 4) * 2 ** 32;
 }
 
 /** Whether {@link addSession} takes these bytes, which need not be a valid command. */

@@ -20,7 +20,7 @@ export type Command =
       readonly session: CommandSession | undefined;
     }
   /**
-   * Opens a session. The leader chooses an id that is unique across stores, since a client may outlive the store of its session; by
+   * Opens a session. The leader draws a random id, so that no other client can guess it, and no later store uses it again; by
    * default the id is the index of the entry. If the table is full, the least recently used session is evicted.
    */
   | { readonly kind: 'openSession'; readonly id: number | undefined };

@@ -11,7 +11,7 @@ export type RandomPlace = readonly [number, number, number, number];
 export type Delays = Pick<Random, 'ratio'>;
 
 /**
- * Randomness for ids, which must never repeat: of a node's runs, of requests and of sessions. It does not depend on a user's
+ * Randomness for ids, which must never repeat: of a node's runs and of requests. It does not depend on a user's
  * seed, except in virtual time: there it depends on the seed of the simulation and on how often the node has started.
  */
 export type Ids = Pick<Random, 'uint32' | 'next32'>;

@@ -1,6 +1,19 @@
 /** The half of a session that numbers its writes (thesis §6.3), at a client or at a node, and tracks which have ended. */
 import { assert } from '../lib/assert.ts';
+import type { Random } from '../lib/random.ts';
 import type { CommandSession } from '../kv/command.ts';
+
+/** Ids from this one up belong to the sessions of nodes (node/own-session.ts), and lower ids to the sessions of clients. */
+export const NODE_SESSION_ID_MIN: number = 2 ** 52;
+
+/**
+ * Draws the id of a new session, with 52 random bits. Whoever knows an id can write in that session, and the store would then
+ * mistake the owner's next writes for retries: it would acknowledge them without applying them.
+ */
+export function drawSessionId(random: Pick<Random, 'uint32'>, owner: 'client' | 'node'): number {
+  const bits = (random.uint32() >>> 12) * 2 ** 32 + random.uint32();
+  return owner === 'node' ? NODE_SESSION_ID_MIN + bits : Math.max(1, bits);
+}
 
 /** Writes between the oldest unanswered one and the newest: far fewer than the store remembers for a session. */
 const WINDOW = 1024;

@@ -17,6 +17,8 @@ export interface NodeEnv {
   /** Draws election timeouts. */
   readonly random: Delays;
   readonly ids: Ids;
+  /** Draws session ids, which clients must not be able to predict. Only a run that is to be replayed may derive them from a seed. */
+  readonly secrets: Pick<Ids, 'uint32'>;
   /** The monotonic clock. The node reads it again within a turn, because a slow disk may have blocked the thread. */
   readonly nowMs: () => number;
   /** Requests another turn soon. May be called at any time, also within a turn. */

@@ -2,21 +2,44 @@
  * The session (thesis §6.3) that a node uses for the writes of clients that have none. It lets the node retry writes that were in
  * flight when a leader crashed: the store applies each write only once.
  */
-import { addSession } from '../kv/command-codec.ts';
+import { addSession, decodeCommand, encodeCommand, readSessionId } from '../kv/command-codec.ts';
 import { defined } from '../lib/assert.ts';
 import { Deque } from '../lib/deque.ts';
 import {
   type ErrorReply,
   type Reply,
+  type Request,
   type SubmitOptions,
   type WriteRequest,
   failed,
 } from '../net/protocol.ts';
-import { OPEN_SESSION, TIMED_OUT } from '../net/request-kinds.ts';
-import { Session } from '../net/session.ts';
+import { TIMED_OUT } from '../net/request-kinds.ts';
+import { NODE_SESSION_ID_MIN, Session } from '../net/session.ts';
 
 /** Limit of the writes that wait for the session, or for room in it; further ones are rejected with `overloaded`. */
 const WAITING_MAX = 65_536;
+
+/** The reply to a client that writes in the session of a node. */
+export const RESERVED_SESSION: ErrorReply = failed(
+  'session_expired',
+  'This session id is reserved for nodes: open a session, and use its id',
+);
+
+const OPEN_NODE_SESSION: WriteRequest = {
+  kind: 'write',
+  command: encodeCommand({ kind: 'openSession', id: NODE_SESSION_ID_MIN }),
+};
+
+/** Whether a command opens the session of a node. Its id is only a marker, which the leader replaces. */
+export function opensNodeSession(bytes: Uint8Array): boolean {
+  const command = decodeCommand(bytes);
+  return command.kind === 'openSession' && command.id === NODE_SESSION_ID_MIN;
+}
+
+/** Whether a request is a write in the session of a node. Only nodes may send such a request. */
+export function usesNodeSession(request: Request): boolean {
+  return request.kind === 'write' && (readSessionId(request.command) ?? 0) >= NODE_SESSION_ID_MIN;
+}
 
 interface Write {
   readonly request: WriteRequest;
@@ -81,7 +104,7 @@ export class OwnSession {
   #open(): undefined {
     if (this.#isOpening) return;
     this.#isOpening = true;
-    this.#submit(OPEN_SESSION, { forward: true }, (reply) => {
+    this.#submit(OPEN_NODE_SESSION, { forward: true }, (reply) => {
       this.#isOpening = false;
       if (reply.kind === 'session') this.#session = new Session(reply.id);
       // If the session was opened and the reply lost, no harm is done: no write was sent in it.

@@ -140,6 +140,7 @@ export class SimNode {
       },
       random,
       ids: random,
+      secrets: new Random(`${plan.seed}/${plan.id}/${life}/secrets`),
       // A slow sync blocks the thread in the middle of a turn.
       nowMs: () => this.#clock.nowMs + this.#clock.stalledMs + this.#clock.clockRate * this.disk.busyMs,
       wake: () => {

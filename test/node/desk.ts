@@ -1,4 +1,5 @@
 /** Requests of a node, and whoever asks them; the core is one that only takes notes. */
+import { Random } from '../../src/lib/random.ts';
 import { expect } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { LeaderHint, LeaderRequest, Reply, Request } from '../../src/net/protocol.ts';
@@ -60,6 +61,7 @@ export class Desk {
       },
       timeoutMs,
       firstId: FIRST_ID,
+      secrets: new Random(1),
       readMode: 'lease',
       hasData: canRead,
       canRead: () => canRead,

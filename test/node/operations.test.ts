@@ -1,5 +1,5 @@
 /** Operations and queries on their way through nodes, and what a leader proposes by itself. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { keyOnly } from '../../src/lib/key-range.ts';
 import {
@@ -10,7 +10,9 @@ import {
   type QueryResult,
   putOf,
 } from '../../src/kv/operation.ts';
-import type { Reply } from '../../src/net/protocol.ts';
+import { encodeCommand } from '../../src/kv/command-codec.ts';
+import { SessionTable } from '../../src/kv/sessions.ts';
+import type { Reply, Request } from '../../src/net/protocol.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
@@ -112,6 +114,40 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const answer = network.ask(leader, request);
     expect(network.ask(leader, request)).toEqual(answer);
     expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 1 }] });
+  });
+
+  test('cannot use the session of a node, even with its id, at any node', () => {
+    const { network, leader, follower } = led({ storage });
+    const write = (id: number, request: Request): Reply | undefined => {
+      let reply: Reply | undefined;
+      network.host(id).running.submit(request, { forward: true, repeat: true }, (given) => (reply = given));
+      network.run(network.nowMs + 1000);
+      return reply;
+    };
+    const opened = vi.spyOn(SessionTable.prototype, 'open');
+    onTestFinished(() => opened.mockRestore());
+    for (const id of [leader, follower]) write(id, writeOf(put('a', '1')));
+    const ids = new Set(opened.mock.calls.flat());
+    expect(ids.size).toBe(2);
+    for (const id of ids) {
+      const request = writeOf(put('b', '1'), { id, seq: 2, ackedBelow: 0 });
+      for (const node of [leader, follower])
+        expect(write(node, request)).toMatchObject({ code: 'session_expired' });
+    }
+    for (const id of [leader, follower]) write(id, writeOf(put('a', '2')));
+    expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 4 }] });
+  });
+
+  test('get sessions whose ids are far apart, whichever id they ask for', () => {
+    const { network, leader, follower } = led({ storage });
+    const ids: number[] = [];
+    for (let i = 0; i < 20; i++) {
+      const command = encodeCommand({ kind: 'openSession', id: ids.at(-1) });
+      const reply = network.ask(i % 2 === 0 ? leader : follower, { kind: 'write', command });
+      if (reply.kind !== 'session') throw new Error('A session was expected');
+      for (const id of ids) expect(Math.abs(reply.id - id)).toBeGreaterThan(2 ** 32);
+      ids.push(reply.id);
+    }
   });
 
   test('of a session that another store opened are refused: their client has outlived it', () => {

@@ -65,6 +65,7 @@ export class Solo {
         },
         random,
         ids: random,
+        secrets: random,
         wake: () => {
           this.isAwake = true;
         },
