@@ -1,5 +1,6 @@
 /** Asynchronous iterators: merges several into one, and cancels one that is waiting. */
 import { at } from '../lib/assert.ts';
+import { rethrow } from './rethrow.ts';
 
 /** Merges sources that are each sorted by `keyOf`, and keeps that order. */
 export async function* inOrder<T>(
@@ -64,12 +65,12 @@ async function* together<T>(
     };
     next.then(arrive, arrive);
   };
-  const sources = await begun;
+  const sources = await begun.catch(rethrow);
   for (const source of sources) pull(source);
   for (let open = sources.length; open > 0;) {
     if (arrived.length === 0) await new Promise<void>((resolve) => (wake = resolve));
     const { next, from } = at(arrived.splice(0, 1), 0);
-    const result = await next;
+    const result = await next.catch(rethrow);
     if (result.done === true) open -= 1;
     else {
       if (isWanted(result.value)) yield result.value;

@@ -24,6 +24,7 @@ import { casFrom, latin1Of, putFrom } from './data.ts';
 import { Locks } from './lock.ts';
 import { asTheyCome, inOrder } from './merge.ts';
 import { SHARDS_TAKE, fitsShards, forUsers } from './own-keys.ts';
+import { rethrow } from './rethrow.ts';
 import { PagedScan, type StoreScan, rowsOf, scanned } from './scan.ts';
 import { shardsAmong } from './shard-marks.ts';
 import { StoreClient } from './store-client.ts';
@@ -106,7 +107,7 @@ class Shards {
       return found;
     };
     this.#look ??= look().finally(() => (this.#look = undefined));
-    return this.#look;
+    return this.#look.catch(rethrow);
   }
 
   /** Stands for a shard that does not answer. Another cluster may come up in its place, so all are looked at again. */
@@ -120,8 +121,7 @@ class Shards {
   /** @throws OxideError why the shard does not answer */
   async #reach(shard: number): Promise<StoreClient> {
     const found = defined((await this.#lookAtAll()).get(shard), 'shard');
-    if (found instanceof StoreClient) return found;
-    throw found;
+    return found instanceof StoreClient ? found : rethrow(found);
   }
 
   /**

@@ -1,0 +1,66 @@
+/** The stack of every error of a client names the line of the program that waits for it. */
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { Cluster, type ClusterClient, connect, sharded } from '../../src/index.ts';
+
+type Call = (client: ClusterClient) => Promise<unknown>;
+
+const { signal } = new AbortController();
+
+const loop = (open: (client: ClusterClient) => AsyncIterable<unknown>): Call =>
+  async function waitingLine(client) {
+    for await (const item of open(client)) void item;
+  };
+const call = (begin: (client: ClusterClient) => PromiseLike<unknown>): Call =>
+  async function waitingLine(client) {
+    await begin(client);
+  };
+
+const CALLS: Readonly<Record<string, Call>> = {
+  get: call((client) => client.get('a')),
+  set: call((client) => client.set('a', '1')),
+  cas: call((client) => client.cas('a', '1', '2')),
+  clear: call((client) => client.clear('a')),
+  increment: call((client) => client.increment('a')),
+  transaction: call((client) => client.transaction((tx) => tx.get('a'))),
+  'transaction that only writes': call((client) => client.transaction((tx) => tx.set('b', '1'))),
+  scan: call((client) => client.scan('a')),
+  'loop over scan': loop((client) => client.scan('a')),
+  watch: loop((client) => client.watch('a')),
+  'watch of the present keys': loop((client) => client.watch('a', { after: 0 })),
+  'watch with a signal': loop((client) => client.watch('a', { signal })),
+  'watch with a wrong option': loop((client) => client.watch('a', { after: -1 })),
+};
+
+describe.each([
+  ['one cluster', 1, true],
+  ['shards', 2, true],
+  ['shards that were never reached', 2, false],
+])('a client of %s', (_, count, isOpened) => {
+  let client: ClusterClient;
+
+  beforeAll(async () => {
+    const clusters = await Promise.all(
+      Array.from({ length: count }, () => Cluster.start({ nodes: 1, clientPorts: true })),
+    );
+    const endpoint = clusters.map((cluster) => cluster.node(1).client).join('+');
+    const stop = (): Promise<unknown> => Promise.all(clusters.map((cluster) => cluster.stop()));
+    // This client waits as long as the clusters need to start.
+    await (await connect(endpoint)).close();
+    client = isOpened
+      ? await connect(endpoint, { timeoutMs: 1000 })
+      : sharded(await Promise.all(endpoint.split('+').map((each) => connect(each, { timeoutMs: 1000 }))));
+    await stop();
+  });
+
+  afterAll(() => client.close());
+
+  test('names the caller of each method when the store is down', async () => {
+    const stacks = await Promise.all(
+      Object.entries(CALLS).map(async ([name, run]) => {
+        const error = await run(client).catch((thrown: unknown) => thrown);
+        return { name, stack: error instanceof Error ? (error.stack ?? '') : 'no error' };
+      }),
+    );
+    expect(stacks.filter(({ stack }) => !stack.includes('waitingLine'))).toEqual([]);
+  });
+});
