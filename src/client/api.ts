@@ -120,6 +120,7 @@ export interface ClusterClient {
   /**
    * Runs `run` while holding the lock `name`, which is a key of the store. Waits while the lock is taken, and while the store is
    * unreachable. The lock is released when `run` ends. If the process dies, the lock expires `ttlMs` after its last renewal.
+   * `run` must await all its work: if code that it started uses a client after the release, the process gets a warning.
    *
    * @throws OxideError `bad_request` when `run` requests the same lock again: locks are not reentrant
    */

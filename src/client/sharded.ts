@@ -21,7 +21,7 @@ import { type NoOptions, checkFunction, checkNoOptions } from '../lib/options.ts
 import { untilAborted } from './abort.ts';
 import { type Clock, settledIn } from './clock.ts';
 import { casFrom, latin1Of, putFrom } from './data.ts';
-import { Locks } from './lock.ts';
+import { Locks, warnIfLockEnded } from './lock.ts';
 import { asTheyCome, inOrder } from './merge.ts';
 import { SHARDS_TAKE, fitsShards, forUsers } from './own-keys.ts';
 import { rethrow } from './rethrow.ts';
@@ -243,6 +243,7 @@ class ShardedKeys implements FencedClient {
   }
 
   async #transact<T>(run: (tx: Attempt) => T | Promise<T>): Promise<Committed<T>> {
+    warnIfLockEnded();
     const fence = this.#fence;
     const { protocol } = await this.#shards.open();
     return protocol.transact(async (tx) => {
@@ -254,6 +255,7 @@ class ShardedKeys implements FencedClient {
   }
 
   async clear(prefix: Data, options?: NoOptions): Promise<number> {
+    warnIfLockEnded();
     checkNoOptions('clear()', options);
     const range = forUsers(keysWith(latin1Of(prefix, 'prefix')));
     if (this.#fence !== undefined)
@@ -269,6 +271,7 @@ class ShardedKeys implements FencedClient {
   }
 
   scan(prefix: Data, options: ScanOptions = {}): Scan {
+    warnIfLockEnded();
     const given = scanned(prefix, options);
     const scans = (): ReturnType<ShardedKeys['scans']> => this.scans(given().range, given().limit);
     return new PagedScan(async function* merged() {

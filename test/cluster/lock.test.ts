@@ -2,7 +2,9 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { pause } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/time-travel/virtual-cluster.ts';
-import { Cluster, type ClusterClient, type FencedClient } from '../../src/index.ts';
+import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
+import { at } from '../../src/lib/assert.ts';
+import { warningsOf } from '../harness/failure.ts';
 import { linksTo } from '../support/links.ts';
 import { onOneThread } from '../support/one-thread.ts';
 import { codeOf, say, sleep } from './support.ts';
@@ -203,3 +205,74 @@ test('servers that take turns to lead go on after a long time without a store', 
   expect(await time.runFor(60_000, () => leads.length === 2)).toBe(true);
   expect(failures).toEqual([]);
 });
+
+describe.each([
+  ['one cluster', 1],
+  ['shards', 2],
+])('work that outlives its lock, over %s', (_, count) => {
+  const open = async (): Promise<ClusterClient> => {
+    const clusters = await Promise.all(Array.from({ length: count }, () => Cluster.start({ nodes: 1 })));
+    const clients = clusters.map((each) => each.client());
+    const client = count === 1 ? at(clients, 0) : sharded(clients);
+    onTestFinished(async () => {
+      await client.close();
+      await Promise.all(clusters.map((each) => each.stop()));
+    });
+    return client;
+  };
+
+  test('causes a warning, whichever method it calls', async () => {
+    const client = await open();
+    const calls: Readonly<Record<string, () => PromiseLike<unknown>>> = {
+      get: () => client.get('a'),
+      set: () => client.set('a', '1'),
+      cas: () => client.cas('a', '1', '2'),
+      increment: () => client.increment('a'),
+      transaction: () => client.transaction((tx) => tx.set('a', '1')),
+      scan: () => client.scan('a'),
+      delete: () => client.delete('a'),
+      clear: () => client.clear('a'),
+    };
+    for (const [name, call] of Object.entries(calls)) {
+      const warnings = await warningsOf(() => runLate(client, name, call));
+      expect(warnings).toMatch(new RegExp(`^The lock .?${name}.? was released.*must await all its calls$`));
+    }
+  });
+
+  test('is told by the fenced client why its write is rejected', async () => {
+    const client = await open();
+    await expect(runLate(client, 'late', (store) => store.set('a', '1'))).rejects.toThrow(
+      'it was released when its function ended',
+    );
+  });
+
+  test('causes no warning if it takes the lock again, and neither does work that is awaited', async () => {
+    const client = await open();
+    const warnings = await warningsOf(async () => {
+      await runLate(client, 'job', () => client.lock('job', () => client.increment('n')));
+      await client.lock('outer', async () => {
+        await client.lock('inner', () =>
+          client.transaction((tx) => ['a', 'b', 'c', 'd'].map((key) => tx.set(key, '1'))),
+        );
+        await client.get('a');
+      });
+      await client.get('a');
+    });
+    expect(warnings).toBe('');
+  });
+});
+
+/** Starts work in the function of a lock, and lets it continue after the lock is released. */
+async function runLate(
+  client: ClusterClient,
+  name: string,
+  work: (store: FencedClient) => PromiseLike<unknown>,
+): Promise<unknown> {
+  let resume: (() => void) | undefined;
+  const released = new Promise<void>((resolve) => (resume = resolve));
+  const { late } = await client.lock(name, (_signal, _token, store) => ({
+    late: released.then(() => work(store)),
+  }));
+  resume?.();
+  return late;
+}
