@@ -177,7 +177,15 @@ function replaceEverything(realm: object): void {
   replaceAll(process.getBuiltinModule?.('node:os'), { uptime });
   replaceAll(process.getBuiltinModule?.('node:http').ServerResponse.prototype, { writeHead });
   replaceProperty(process, 'pid', ({ pid }) => pid);
+  const warnings = new Set<string>();
   replaceAll(process, {
+    // Every run would repeat the warnings of the one before.
+    emitWarning: (_, args, real) => {
+      const text = messageOf(args[0]);
+      // Node.js prints a warning with the console, which would be the simulated one.
+      if (!warnings.has(text)) CALLER.exit(() => real(...args));
+      warnings.add(text);
+    },
     hrtime,
     uptime,
     exit: (env, [code]) => env.exit(Number(code ?? process.exitCode ?? 0)),

@@ -1,4 +1,5 @@
 /** The timers of Node.js for simulated processes. */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { isAbortSignal, valueAt } from '../lib/shape.ts';
 import type { ProcessEnvironment, StandIns } from './stand-ins.ts';
 
@@ -22,7 +23,9 @@ export class Timer {
   /** @param ms 0 only for `setImmediate` */
   constructor(env: ProcessEnvironment, ms: number, run: (this: Timer) => void, repeats = false) {
     this.#env = env;
-    this.#arm = () => env.timer(ms, () => run.call(this), repeats);
+    // As in Node.js, the callback has the asynchronous context of the code that set the timer.
+    const callback = AsyncLocalStorage.bind(() => run.call(this));
+    this.#arm = () => env.timer(ms, callback, repeats);
     this.#disarm = this.#arm();
   }
 

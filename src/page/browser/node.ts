@@ -41,6 +41,11 @@ export class AsyncLocalStorage<T> {
   #store: T | undefined;
   #turn = -1;
 
+  /** A later turn has no context to restore. */
+  static bind<F>(run: F): F {
+    return run;
+  }
+
   getStore(): T | undefined {
     return this.#turn === turn ? this.#store : undefined;
   }
