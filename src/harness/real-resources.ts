@@ -2,13 +2,16 @@
 import { AsyncResource, createHook, executionAsyncId } from 'node:async_hooks';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
+import { valueAt } from '../lib/shape.ts';
 import { CALLER } from './globals.ts';
 import { Modules } from './modules.ts';
 
 /** Resources that stay within the process. */
 const INNER = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;
-/** Work that ends soon, with the same result each time: virtual time waits for it. */
-const WORK = /REQ|JOB|^ZLIB|^FILEHANDLE|^Immediate/;
+/** Work that ends by itself, with the same result each time. Native addons, such as bcrypt, call theirs a `…Worker`. */
+const WORK = /REQ|JOB|^FILEHANDLE|^Immediate|Worker$/;
+/** Resources that may compute for a long time before they respond. */
+const SLOW = /^(?:FSREQ|PROCESS|WORKER)|Worker$/;
 const NAMES: readonly (readonly [type: RegExp, what: string])[] = [
   [/^(?:FS|FILE|DIR|STAT)/, 'a file'],
   [/^(?:TCP|TLS|UDP|PIPE|HTTP|GETADDR|GETNAME|QUERY)/, 'a socket'],
@@ -19,8 +22,15 @@ const NAMES: readonly (readonly [type: RegExp, what: string])[] = [
 const PLACES_MAX = 5;
 /** Stack frames that are searched for a line of the user. */
 const FRAMES_MAX = 30;
-/** How long, in real time, virtual time waits for a resource. */
+/** How long, in real time, virtual time waits for a resource that may never respond, and for one that is {@link SLOW}. */
 const WAIT_MS_MAX = 1000;
+const SLOW_WAIT_MS_MAX = 60_000;
+
+interface Resource {
+  readonly type: string;
+  /** The reference is weak, because some resources end only when they are collected. */
+  readonly handle: WeakRef<object>;
+}
 
 /** The state of simulated code. */
 interface Code {
@@ -42,8 +52,7 @@ export class RealResources {
   /** Whether it has waited in vain for a process to load. */
   #isInVain = false;
   /** Work in progress, and open resources. */
-  readonly #work: Set<number> = new Set();
-  readonly #others: Map<number, object> = new Map();
+  readonly #open: Map<number, Resource> = new Map();
   /** By resource: the line of the user's code that opened it. */
   readonly #lines: Map<number, string> = new Map();
   readonly #hook: ReturnType<typeof createHook> = createHook({
@@ -58,15 +67,17 @@ export class RealResources {
       if (line !== undefined) this.#lines.set(id, line);
       if (INNER.test(type)) return;
       this.hasSeen = true;
-      if (WORK.test(type)) this.#work.add(id);
-      else this.#others.set(id, resource);
+      this.#open.set(id, { type, handle: new WeakRef(resource) });
       const [, what] = NAMES.find(([of]) => of.test(type)) ?? [];
       // Unnamed work, such as a hash, always has the same result.
       if (what === undefined || this.places.size >= PLACES_MAX) return;
       if (line !== undefined) this.places.add(`${what} ${line}`);
       else if (this.places.size === 0) this.places.add(what);
     },
-    after: (id) => this.#ended(id),
+    after: (id) => {
+      // A compression calls back once for each chunk.
+      if (this.#open.get(id)?.type !== 'ZLIB') this.#ended(id);
+    },
     destroy: (id) => this.#ended(id),
   });
 
@@ -76,20 +87,31 @@ export class RealResources {
 
   /** Whether virtual time has to wait: for work, and for open resources if simulated code waits for nothing else. */
   isAwaited(code: Code): boolean {
-    if (this.#work.size > 0 || (!this.#isInVain && code.isLoading)) return true;
-    return this.#others.size > 0 && code.isIdle && [...this.#others.values()].some(holdsProcess);
+    return this.#getPatienceMs(code) > 0;
   }
 
+  /** Waits in real time until nothing is awaited. It gives up only on resources that may never respond. */
   async rest(code: Code): Promise<void> {
-    const untilMs = performance.now() + WAIT_MS_MAX;
-    while (!code.isStopped && this.isAwaited(code)) {
+    let [patienceMs, sinceMs] = [0, 0];
+    while (!code.isStopped) {
+      const presentMs = this.#getPatienceMs(code);
+      if (presentMs === 0) return;
+      // The time spent on slow work does not count against the resource that comes next.
+      if (presentMs !== patienceMs) [patienceMs, sinceMs] = [presentMs, performance.now()];
       this.hasSeen = true;
-      if (performance.now() > untilMs && !this.modules.areLoading) {
+      if (performance.now() - sinceMs > patienceMs && !this.modules.areLoading) {
         this.#isInVain = code.isLoading;
-        return this.#forget();
+        for (const [id, { type }] of this.#open) if (type !== 'ZLIB') this.#open.delete(id);
+        return;
       }
       await new Promise((resolve) => void setTimeout(resolve, 1));
     }
+  }
+
+  #getPatienceMs(code: Code): number {
+    let ms = !this.#isInVain && code.isLoading ? WAIT_MS_MAX : 0;
+    for (const resource of this.#open.values()) ms = Math.max(ms, getPatienceMs(resource, code));
+    return ms;
   }
 
   /** Forgets all places. @returns whether there was any resource */
@@ -106,19 +128,33 @@ export class RealResources {
     createHook({ init: () => undefined })
       .enable()
       .disable();
-    this.#forget();
+    this.#open.clear();
   }
 
   #ended(id: number): void {
-    this.#work.delete(id);
-    this.#others.delete(id);
+    this.#open.delete(id);
     this.#lines.delete(id);
   }
+}
 
-  #forget(): void {
-    this.#work.clear();
-    this.#others.clear();
-  }
+/** How long virtual time waits for a resource, in real time. 0 means that it does not wait in the present state of the code. */
+function getPatienceMs({ type, handle }: Resource, code: Code): number {
+  const resource = handle.deref();
+  if (resource === undefined) return 0;
+  if (type === 'ZLIB') return isCompressing(resource) ? Infinity : 0;
+  // A job of node:crypto that has a callback is certain to call it. Synchronous jobs have none.
+  if (typeof Reflect.get(resource, 'ondone') === 'function') return Infinity;
+  if (!WORK.test(type) && !(code.isIdle && holdsProcess(resource))) return 0;
+  return SLOW.test(type) ? SLOW_WAIT_MS_MAX : WAIT_MS_MAX;
+}
+
+/** Whether a handle of node:zlib has a chunk in the thread pool. It keeps the chunk after an error, which destroys its stream. */
+function isCompressing(handle: object): boolean {
+  const owner = Object.getOwnPropertySymbols(handle).find(
+    ({ description }) => description === 'owner_symbol',
+  );
+  if (owner === undefined || valueAt(Reflect.get(handle, owner), 'destroyed') !== false) return false;
+  return ArrayBuffer.isView(Reflect.get(handle, 'buffer'));
 }
 
 /** Whether it keeps the process running: not after `unref()`. */
