@@ -1,4 +1,4 @@
-/** The events of a run, for its report: requests of processes with their answers, their output, and the faults. */
+/** The events of a run, as its processes see them: requests of processes with their answers, their output, and the faults. */
 import { describeCommand } from '../kv/describe.ts';
 import type { Operation, OperationResult, Query, QueryResult, TxnStep } from '../kv/operation.ts';
 import { unreachable } from '../lib/assert.ts';
@@ -30,10 +30,6 @@ export interface LoggedEvent {
 
 /** Then the older half is dropped. */
 const ENTRIES_MAX = 50_000;
-const LINES_SHOWN = 40;
-const TEXT_COLUMN = 23;
-/** The longest loop, in lines, whose repetitions are left out. */
-const LOOP_LINES_MAX = 4;
 const VALUE_CHARS_MAX = 60;
 /** Stands for a step without an answer. */
 export const TIMER = 'a timer';
@@ -83,34 +79,6 @@ export class EventLog {
   get shape(): string {
     this.#addToHashes();
     return this.#shape.hex();
-  }
-
-  /** The last lines, oldest first, without repetitions. */
-  get lines(): readonly string[] {
-    const recent = new Map<string, readonly string[]>();
-    const lines: string[] = [];
-    let again = 0;
-    for (const { atMs, who, what } of this.#entries) {
-      const text = textOf(what);
-      if (text === '') continue;
-      // After a fault a repetition may matter.
-      if (who === 'fault') recent.clear();
-      const last = recent.get(who) ?? [];
-      recent.set(who, [...last.slice(1 - LOOP_LINES_MAX), text]);
-      if (last.includes(text)) {
-        again += 1;
-        continue;
-      }
-      if (again > 0) lines.push(`${' '.repeat(14)}…  ${again} more like these`);
-      again = 0;
-      const said = text
-        .split('\n')
-        .map(sanitize)
-        .join(`\n${' '.repeat(TEXT_COLUMN)}`);
-      lines.push(`  ${(atMs / 1000).toFixed(3).padStart(8)} s  ${who.padEnd(8)} ${said}`);
-    }
-    const hidden = lines.length - LINES_SHOWN;
-    return hidden <= 0 ? lines : [`  … ${hidden} lines before`, ...lines.slice(-LINES_SHOWN)];
   }
 
   /**

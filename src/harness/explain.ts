@@ -2,14 +2,10 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { performance } from 'node:perf_hooks';
 import { types } from 'node:util';
 import { messageOf } from '../lib/errors.ts';
 import { isOfUser } from './real-resources.ts';
 import type { RunResult } from './run.ts';
-
-/** Real time for that search. */
-const SEARCH_MS_MAX = 1000;
 
 interface Repetition {
   /** Runs it again, with only the named faults. `isLogged`: see `RunChoice`. */
@@ -29,10 +25,10 @@ export async function explained(
   const second = await again(undefined, isSimple);
   if (second.log.shape !== failed.log.shape)
     return extended(failed.error, unlike(seed, failed, second, places));
-  const shown = isSimple ? second : await again(await fewestFaults(failed, again), true);
+  const shown = isSimple ? second : await again(await minimizeFaults(failed, again), true);
   // The failure may depend on global state of the first runs.
   if (!shown.isFailed) return extended(failed.error, unlike(seed, failed, shown, places));
-  const { error, atMs, log, faults, text } = shown;
+  const { error, atMs, story, faults, text } = shown;
   const seconds = (atMs / 1000).toFixed(3);
   const ofAll = faults.length === failed.faults.length ? '' : ` of its ${failed.faults.length}`;
   const cause =
@@ -44,7 +40,7 @@ export async function explained(
     error,
     `Seed ${seed} fails after ${seconds} s of virtual time, ${cause}:
 
-${log.lines.join('\n')}
+${story.lines.join('\n')}
 
 ${real}Again, only this one:  OXIDE_SEED=${seed}
 Watch the store:       npx oxide-kv replay ${save(`seed-${seed}-${failed.log.hash.slice(0, 4)}.okv`, await text())}
@@ -52,18 +48,21 @@ Watch the store:       npx oxide-kv replay ${save(`seed-${seed}-${failed.log.has
   );
 }
 
-async function fewestFaults(failed: RunResult, again: Repetition['again']): Promise<ReadonlySet<string>> {
-  const untilMs = performance.now() + SEARCH_MS_MAX;
-  let needed: ReadonlySet<string> = new Set(failed.faults);
-  // Perhaps it needs none. Otherwise the last ones go first: most began after the damage was done.
-  for (const fault of [undefined, ...failed.faults.toReversed()]) {
-    if (performance.now() > untilMs) break;
-    const fewer = new Set(fault === undefined ? [] : [...needed].filter((each) => each !== fault));
-    const tried = await again(fewer);
-    if (tried.isFailed && originOf(tried.error) === originOf(failed.error)) needed = fewer;
-    if (needed.size === 0) break;
+/**
+ * Removes faults for as long as the run fails with the same error: first all, then halves, and at last single ones (Zeller and
+ * Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). It has no time limit, so every machine gives the same report.
+ */
+async function minimizeFaults(failed: RunResult, again: Repetition['again']): Promise<ReadonlySet<string>> {
+  let needed = failed.faults;
+  for (let size = needed.length; size > 0; size = Math.min(Math.floor(size / 2), needed.length)) {
+    // The last faults go first, because most of them began after the damage was done.
+    for (let end = needed.length; end > 0; end -= size) {
+      const fewer = [...needed.slice(0, Math.max(0, end - size)), ...needed.slice(end)];
+      const tried = await again(new Set(fewer));
+      if (tried.isFailed && originOf(tried.error) === originOf(failed.error)) needed = fewer;
+    }
   }
-  return needed;
+  return new Set(needed);
 }
 
 /** Identifies an error by the line that threw it: its message may have other numbers in another run. */

@@ -59,6 +59,8 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   /** How often its own code has resumed, after a timer or an answer. */
   steps = 0;
   lastStepMs = 0;
+  /** Whether it has waited for more than responses: a timer of its own code has fired, or a watch has had an event. */
+  hasWaited = false;
   /** Timers of its own code, as opposed to those of its clients. */
   timerCount = 0;
   #isFrozen = false;
@@ -149,6 +151,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   deliver(run: () => void, request?: Request, reply?: Reply): void {
     const isStep = request !== undefined;
     if (request !== undefined && reply !== undefined) this.#observer.answered(request, reply);
+    if (!isStep) this.hasWaited = true;
     const answeredMs = this.store.time.nowMs();
     this.#readCount = 0;
     this.#resume(
@@ -214,7 +217,10 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
       if (!isOn) return;
       if (repeats) arm();
       else if (stop() && isStep) this.timerCount -= 1;
-      if (isStep) this.#observer.happened({ kind: 'step' });
+      if (isStep) {
+        this.hasWaited = true;
+        this.#observer.happened({ kind: 'step' });
+      }
       run();
     };
     const arm = (): void =>

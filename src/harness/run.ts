@@ -11,6 +11,7 @@ import { clientOf } from './simulated-client.ts';
 import { type ProcessEvent, type EventLog, textOf } from './event-log.ts';
 import { serviceOn } from './service.ts';
 import { SimulatedStore } from './simulated-store.ts';
+import { Story, getStoreOrder } from './story.ts';
 
 export type Body = (simulation: Simulation) => unknown;
 
@@ -27,6 +28,8 @@ export interface RunChoice {
   readonly mark?: Mark;
   /** Gets all events. */
   readonly log: EventLog;
+  /** Gets the events for the report, which the caller may need even if the run is aborted. */
+  readonly story?: Story;
   /** Virtual time waits for the real work that it tracks. */
   readonly resources?: RealResources | undefined;
   /** Whether the recording of the store contains the events, too. */
@@ -40,6 +43,7 @@ export interface RunResult {
   readonly atMs: number;
   /** Its hash is equal for equal runs. */
   readonly log: EventLog;
+  readonly story: Story;
   /** Names of the faults that have happened. */
   readonly faults: readonly string[];
   /** Whether it ended before a fault did. */
@@ -49,6 +53,8 @@ export interface RunResult {
   /** Whether the test or a process could see how many nodes the store has. */
   readonly hasShownNodes: boolean;
   readonly processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[];
+  /** The names of the processes that the test has started, but has not given the time to work. */
+  readonly abandoned: readonly string[];
   /** The text of the store's run, for `oxide-kv replay`. */
   readonly text: () => Promise<string>;
 }
@@ -75,6 +81,7 @@ class Run {
   readonly #store: SimulatedStore;
   readonly #faults: Faults;
   readonly #log: EventLog;
+  readonly #story: Story;
   readonly #locks: Locks = new Locks();
   /** The process of the body. */
   readonly #test: SimProcess;
@@ -84,6 +91,7 @@ class Run {
   constructor(choice: RunChoice) {
     this.#choice = choice;
     this.#log = choice.log;
+    this.#story = choice.story ?? new Story();
     this.#store = new SimulatedStore(choice.seed, choice.nodes);
     this.#faults = new Faults(choice.faults, this.#store, {
       log: (text) => this.#record('fault', { kind: 'text', text }),
@@ -123,13 +131,31 @@ class Run {
       ...ending,
       atMs: time.nowMs(),
       log: this.#log,
+      story: this.#story,
       faults: this.#faults.done,
       isCutShort: this.#faults.isOn,
       takeovers: this.#locks.takeovers,
       hasShownNodes: store.clusters.some(({ hasShownNodes }) => hasShownNodes),
       processes: this.#supervised,
+      abandoned: this.#findAbandoned(),
       text: () => store.text,
     };
+  }
+
+  /**
+   * A test may end while its servers run. But a process is abandoned if it has never resumed, or if the test has waited for nothing but
+   * the responses to its own requests.
+   */
+  #findAbandoned(): readonly string[] {
+    const test = this.#test;
+    const hasTestWaited =
+      test.hasWaited ||
+      test.lastStepMs < this.#store.time.nowMs() ||
+      this.#supervised.some(({ isDone }) => isDone);
+    return this.#supervised
+      .filter(({ isDone, life, process }) => !isDone && life === 1 && process.stoppedMs === undefined)
+      .filter(({ process }) => !hasTestWaited || (process.steps === 0 && !process.hasWaited))
+      .map(({ name }) => name);
   }
 
   /** Stops all simulated code. */
@@ -176,8 +202,12 @@ class Run {
     const { mark } = this.#choice;
     const process: SimProcess = new SimProcess(name, { life, mark }, this.#store, {
       ...own,
-      answered: (request, reply) =>
-        this.#locks.answered({ holder: process, atMs: this.#store.time.nowMs() }, request, reply),
+      answered: (request, reply) => {
+        this.#locks.answered({ holder: process, atMs: this.#store.time.nowMs() }, request, reply);
+        // The revisions of different clusters cannot be compared.
+        const order = this.#store.clusters.length === 1 ? getStoreOrder(request, reply) : undefined;
+        this.#report(name, { kind: 'step', request, reply }, order);
+      },
       happened: (what) => this.#record(name, what),
       failed: (error) => {
         const text = `ends with an error: ${messageOf(error)}`;
@@ -190,6 +220,12 @@ class Run {
 
   #record(who: string, what: ProcessEvent): void {
     this.#log.add(this.#store.time.nowMs(), who, what);
+    if (what.kind === 'text') this.#report(who, what);
+  }
+
+  /** Adds an event to the report. A request belongs there when the store responds, even if its process is paused or dead. */
+  #report(who: string, what: ProcessEvent, order?: number): void {
+    this.#story.add({ atMs: this.#store.time.nowMs(), who, what, order });
     const text = this.#choice.isLogged === true ? textOf(what) : '';
     if (text !== '') this.#store.act({ kind: 'command', text: `${who}: ${text}` });
   }

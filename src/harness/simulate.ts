@@ -12,7 +12,8 @@ import { newMark } from './ids.ts';
 import { RealResources } from './real-resources.ts';
 import { type Body, NODES, NODES_UNHARMED, type RunResult, play } from './run.ts';
 import { EventLog } from './event-log.ts';
-import { untried } from './untried.ts';
+import { Story } from './story.ts';
+import { describeAbandoned, untried } from './untried.ts';
 
 const RULES: OptionShapes<SimulateOptions> = {
   seeds: natural(1),
@@ -73,6 +74,8 @@ class Search {
   readonly #stop: AbortController = new AbortController();
   readonly #forward = (): void => this.#stop.abort(this.#options.signal?.reason);
   #timer: NodeJS.Timeout | undefined;
+  /** The real time at which the verdict is due; undefined if the number of runs is given. */
+  #deadlineMs: number | undefined;
   /** A run without faults that passed. */
   #faultless: RunResult | undefined;
   /** The faults of seeds 2 and up: none, and then each single fault of a process. Empty until a run without faults has passed. */
@@ -85,7 +88,7 @@ class Search {
   #virtualMs = 0;
   readonly #hash: RunHash = new RunHash();
   /** The events of the present run. */
-  #log = new EventLog();
+  #story = new Story();
   /** Only while runs need it, since it makes them slow. */
   #resources: RealResources | undefined = new RealResources();
 
@@ -100,7 +103,8 @@ class Search {
   async runInTime(timeoutMs: number): Promise<SimulationReport> {
     const beganMs = performance.now();
     const isTimeLeft = (): boolean => performance.now() < beganMs + SPARE_MS;
-    this.#timer = setTimeout(() => this.#stop.abort(OUT_OF_TIME), VERDICT * timeoutMs);
+    this.#deadlineMs = beganMs + VERDICT * timeoutMs;
+    this.#startTimer();
     try {
       await this.#run((seed) => this.#isPlanned(seed) || (seed <= RUNS && isTimeLeft()));
     } catch (error) {
@@ -115,10 +119,16 @@ class Search {
           tried,
           places,
           isLoading,
-          lines: this.#log.lines,
+          lines: this.#story.lines,
         });
     }
     return this.#report;
+  }
+
+  #startTimer(): void {
+    if (this.#deadlineMs === undefined) return;
+    const leftMs = Math.max(0, this.#deadlineMs - performance.now());
+    this.#timer = setTimeout(() => this.#stop.abort(OUT_OF_TIME), leftMs);
   }
 
   /** Runs these seeds, however long it takes. */
@@ -167,6 +177,7 @@ class Search {
         if (calm.log.hash !== before.log.hash) process.emitWarning(changing(before, calm));
         this.#lookAgain();
         if (places.size > 0) process.emitWarning(`A simulation uses something real:\n${listed(places)}`);
+        if (calm.abandoned.length > 0) process.emitWarning(describeAbandoned(calm.abandoned));
         return calm;
       }
       if (left === 0) throw new Error(unlike(1, before, calm, places));
@@ -195,12 +206,25 @@ class Search {
     if (!result.isFailed) return this.#isShortened(seed, result) ? this.#try(seed) : result;
     // A failure is explained even beyond the time limit.
     clearTimeout(this.#timer);
+    if (await this.#hasMissedResources(seed)) {
+      this.#startTimer();
+      return this.#try(seed);
+    }
     throw await explained(seed, result, {
       again: (only, isLogged) => this.#play(seed, only, isLogged),
       places: this.#resources?.places ?? new Set(),
       // The same run has passed without it.
       isSimple: this.#singleOf(seed) !== undefined,
     });
+  }
+
+  /** Whether a run failed while real work was not tracked, although it does some: code may do so only after a fault. */
+  async #hasMissedResources(seed: number): Promise<boolean> {
+    if (this.#resources !== undefined) return false;
+    this.#resources = new RealResources();
+    await this.#play(seed);
+    this.#lookAgain();
+    return this.#resources !== undefined;
   }
 
   /** A process that is paused until the test ends does nothing late, so its pause is shortened. */
@@ -228,8 +252,7 @@ class Search {
     // A single fault needs the run in which its place was found.
     const runSeed = faults.kind === 'seed' ? seed : 1;
     const { nodes = seed === 1 || harmsNodes(faults) ? NODES : this.#nodes } = this.#options;
-    const log = new EventLog();
-    this.#log = log;
+    this.#story = new Story();
     return play(
       {
         seed: runSeed,
@@ -237,7 +260,8 @@ class Search {
         nodes,
         faults,
         limitMs,
-        log,
+        log: new EventLog(),
+        story: this.#story,
         signal,
         resources: this.#resources,
         isLogged,

@@ -1,4 +1,4 @@
-/** The verdict that a simulation had too little time. It is the only one that depends on the speed of the machine. */
+/** Reports what a simulation has not tried. The verdict that it had too little time is the only one that depends on the machine. */
 import { OxideError } from '../lib/errors.ts';
 
 /** How far a simulation came. */
@@ -35,4 +35,9 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) it may take up to that long. R
         : `A run does not end in time: its test still waits after ${spent}. Does it wait for a server that never returns? If not, give the test ${seconds} s.`;
   const log = places === undefined && lines.length > 0 ? `So far:\n\n${lines.join('\n')}\n\n` : '';
   return new OxideError('untried', `${why}\n\n${log}${advice}\n`);
+}
+
+/** The warning that a test has passed without waiting for these processes. */
+export function describeAbandoned(names: readonly string[]): string {
+  return `A simulation passes, but its test ends before ${names.join(' and ')} could finish anything, so that code was not tested. Wait for a process with "await spawn(…).done", or let a server run with "await sleep(…)"`;
 }
