@@ -1,5 +1,5 @@
 /** `oxide-kv node --secret`, and `oxide-kv proto`. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
@@ -27,7 +27,7 @@ beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'oxide-kv-secret-'));
   await writeFile(fileOf('secret'), new Uint8Array(32).fill(1));
   await writeFile(fileOf('other'), new Uint8Array(32).fill(2));
-  await writeFile(fileOf('short'), new Uint8Array(31).fill(3));
+  await writeFile(fileOf('short'), new Uint8Array(31).fill(3), { mode: 0o600 });
 });
 
 afterAll(() => rm(directory, { recursive: true, force: true }));
@@ -40,7 +40,7 @@ describe('node --secret', () => {
     const { code, err } = await runHere(['node', '--addr', '127.0.0.1:8001', '--secret', fileOf(name)]);
     expect(code).toBe(64);
     expect(err).toMatch(message);
-    expect(err).toContain(`head -c 32 /dev/urandom > ${fileOf(name)}`);
+    expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${fileOf(name)})`);
   });
 
   test('opens the port for nodes, and leaves that for clients on this machine', () => {
@@ -86,6 +86,28 @@ describe('node --secret', () => {
     } finally {
       await Promise.all(nodes.map((each) => each.stop('SIGKILL')));
     }
+  });
+});
+
+describe('a secret or private key', () => {
+  // Each command ends at once, because the file is neither a secret nor a key.
+  test.each([
+    ['node --addr 127.0.0.1:8001 --secret FILE', {}],
+    ['node --addr 127.0.0.1:8001 --cert FILE --key FILE', {}],
+    ['serve --cert FILE --key FILE', {}],
+    ['get k --cert FILE --key FILE', {}],
+    ['status --cert FILE', { OXIDE_KV_KEY: 'FILE' }],
+  ])('causes one warning if other users can access it: %s', async (line, variables) => {
+    const path = fileOf('private');
+    const argv = line.split(' ').map((word) => (word === 'FILE' ? path : word));
+    const env = Object.fromEntries(Object.keys(variables).map((name) => [name, path]));
+    await writeFile(path, 'x');
+    const counts = [];
+    for (const mode of [0o644, 0o640, 0o604, 0o602, 0o600, 0o400, 0o700]) {
+      await chmod(path, mode);
+      counts.push((await runHere(argv, { env })).err.split(`chmod 600 ${path}`).length - 1);
+    }
+    expect(counts).toEqual([1, 1, 1, 1, 0, 0, 0]);
   });
 });
 

@@ -31,7 +31,7 @@ beforeAll(async () => {
     'client.key': ELSEWHERE.key,
     'other.key': EXPIRED.key,
   };
-  for (const [name, text] of Object.entries(files)) writeFileSync(file(name), text);
+  for (const [name, text] of Object.entries(files)) writeFileSync(file(name), text, { mode: 0o600 });
   const tls = ['--cert', file('node.pem'), '--key', file('node.key'), '--client-ca', file('ca.pem')];
   store = new Cli(['serve', '-n', '1', '--client-port', '0', '--data', file('data'), ...tls]);
   const [, found = ''] = await store.printed(/ -e (\S+) --ca CA --cert CERT --key KEY\n.* --cacert CA /);
