@@ -22,6 +22,8 @@ import { bytesText, counted } from './units.ts';
 const NODES_DEFAULT = 3;
 const HAD_USERS =
   'Warning: the backup is from an etcd with authentication, but this store has no users or roles. To require client certificates, use --client-ca';
+const LACKS_CHECKSUM =
+  'Warning: the file has no checksum, so damage to its values cannot be detected. The database of an etcd that was killed may also lack its last writes';
 /** The length of a slice of work, between which signals are handled. */
 const SLICE_MS = 50;
 /** The tolerated difference between the clocks of two machines. */
@@ -115,6 +117,7 @@ export async function restore(args: Args, context: Context): Promise<number> {
     if (args.has('json')) context.out.json({ ok: true, data: directory, cluster, nodes, engine, ...found });
     else report(context, { directory, cluster, nodes, engine, ...found });
     if (found.hadUsers) context.err.line(HAD_USERS);
+    if (found.lacksChecksum) context.err.line(LACKS_CHECKSUM);
     return EXIT.ok;
   } catch (error) {
     if (signal.isStopped) return EXIT.interrupted;

@@ -100,6 +100,8 @@ export interface PortableSnapshot {
   readonly leases: ReadonlyMap<bigint, PortableLease>;
   /** The file is from an etcd with authentication enabled. This store has no users or roles. */
   readonly hadUsers?: true;
+  /** The file is the database of an etcd, so only its structure could be checked. */
+  readonly lacksChecksum?: true;
   /** Reads a key. @throws CorruptionError when the file has changed since */
   versionAt(position: KeyPosition): Version;
 }

@@ -3,6 +3,7 @@
  * log before it. So they agree as if a leader had sent it to them, and elect a leader that continues from there.
  */
 import { assert } from '../lib/assert.ts';
+import { given } from '../lib/options.ts';
 import { RowSetHash } from '../kv/row-hash.ts';
 import { countersLine, leaseLines } from '../kv/state-lines.ts';
 import { StateMachine } from '../kv/state-machine.ts';
@@ -16,26 +17,34 @@ import { openStore } from '../storage/open-store.ts';
 import type { SnapshotFields } from '../storage/snapshot-file.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 import { type KeyPosition, type PortableSnapshot, type Readable, verifyPortable } from './portable.ts';
-import { verifyEtcdBackup } from './etcd-backup.ts';
+import { rejectArchive, verifyEtcdBackup } from './etcd-backup.ts';
 import type { ReadProgress } from './report.ts';
 
 /** The term of the checkpoint, lower than that of any election. */
 const TERM = 1;
 const KEYS_A_STEP = 500;
 
-/** Normally more than the old store has written after the snapshot. Used only if the clock is wrong. */
+/** The time from which the revisions of restored stores count: 2025-01-01T00:00:00Z. */
+const REVISION_EPOCH_MS = 1_735_689_600_000;
+/** No store sustains 100,000 writes a second. At this rate the revisions reach 10^14 in the year 2056. */
+const REVISIONS_PER_MS = 100;
+/** Normally more than the old store has written after the snapshot. */
 const REVISIONS_SKIPPED = 1_000_000_000;
 
 /**
- * The first revision of a restored store: the time of the restore in microseconds since 1970. No store writes that fast, so
- * this is above all earlier revisions, including those of earlier restores. Hence fencing tokens of locks keep increasing, and a watch that
- * resumes from a revision of the old store is refused.
+ * Chooses the first revision of a restored store from the time of the restore. The result grows faster than a store writes, so it
+ * is above all earlier revisions, including those of earlier restores. Hence fencing tokens of locks keep increasing, and a watch that
+ * resumes from a revision of the old store is refused. It has at most 14 digits, because clients in Lua round longer numbers.
  *
  * @param saved the revision of the snapshot
  * @param epochMs the time of the restore
  */
 export function revisionOfRestore(saved: number, epochMs: number): number {
-  return Math.max(epochMs * 1000, saved + REVISIONS_SKIPPED);
+  const elapsedMs = Math.max(0, epochMs - REVISION_EPOCH_MS);
+  const byClock = elapsedMs * REVISIONS_PER_MS;
+  // A snapshot is ahead of the clock if the clock is wrong, or if an etcd's revision was raised. The time is still added, so that
+  // a later restore of the same file begins at a higher revision.
+  return byClock > saved ? byClock : saved + REVISIONS_SKIPPED + elapsedMs;
 }
 
 /** A node of the new cluster. */
@@ -75,13 +84,17 @@ export class SnapshotToRestore {
   /** Must be called first. @throws CorruptionError for a damaged file, StorageError for a later format */
   *verify(): Generator<
     ReadProgress,
-    Pick<PortableSnapshot, 'revision' | 'hadUsers'> & { readonly keys: number; readonly leases: number }
+    Pick<PortableSnapshot, 'revision' | 'hadUsers' | 'lacksChecksum'> & {
+      readonly keys: number;
+      readonly leases: number;
+    }
   > {
+    rejectArchive(this.#file, this.#path);
     const verify = isBoltFile(this.#file) ? verifyEtcdBackup : verifyPortable;
     const snapshot = yield* verify(this.#file, this.#path);
     this.#snapshot = snapshot;
-    const { revision, keys, leases, hadUsers } = snapshot;
-    return { revision, keys: keys.length, leases: leases.size, ...(hadUsers && { hadUsers }) };
+    const { revision, keys, leases, hadUsers, lacksChecksum } = snapshot;
+    return { revision, keys: keys.length, leases: leases.size, ...given({ hadUsers, lacksChecksum }) };
   }
 
   /** Creates the data directory of a node. After a failure it is incomplete. */

@@ -100,6 +100,8 @@ export function versionOfRow({ key, value }: EtcdRow): Version {
   const row = KEY_VALUE.decode(value);
   if ((row.version === 0) !== isTombstone)
     refuse(`Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`);
+  if (!isTombstone && row.revision !== revision)
+    refuse(`Cannot read row ${revision}: its value has the revision ${row.revision}`);
   return { ...row, revision, sub };
 }
 

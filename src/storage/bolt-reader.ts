@@ -66,17 +66,35 @@ export class BoltReader {
     return this.#meta.pageCount * this.#meta.pageBytes;
   }
 
+  hasBucket(bucket: string): boolean {
+    return this.#findBucket(bucket) !== undefined;
+  }
+
   /** The rows of a bucket, in the order of their keys; none if there is no such bucket. */
   *rows(bucket: string): IterableIterator<PlacedRow> {
+    const found = this.#findBucket(bucket);
+    if (found === undefined) return;
+    const { value, offset } = found;
+    if (value.length < HEAD_BYTES) throw this.#damaged(offset, 'a bucket is cut off');
+    const root = readUint64(viewOf(value), 0);
+    // A small bucket is stored inline, as a page in the value.
+    const inline = { bytes: value.subarray(HEAD_BYTES), offset: offset + HEAD_BYTES };
+    yield* this.#walkInOrder(root === 0 ? inline : this.#page(root));
+  }
+
+  #findBucket(bucket: string): PlacedRow | undefined {
     const name = utf8(bucket);
     this.#pagesLeft = this.#meta.pageCount;
-    for (const { key, value, offset } of this.#walk(this.#page(this.#meta.root), 0)) {
-      if (!equalBytes(key, name)) continue;
-      if (value.length < HEAD_BYTES) throw this.#damaged(offset, 'a bucket is cut off');
-      const root = readUint64(viewOf(value), 0);
-      // A small bucket is stored inline, as a page in the value.
-      const inline = { bytes: value.subarray(HEAD_BYTES), offset: offset + HEAD_BYTES };
-      yield* this.#walk(root === 0 ? inline : this.#page(root), 0);
+    return [...this.#walkInOrder(this.#page(this.#meta.root))].find(({ key }) => equalBytes(key, name));
+  }
+
+  *#walkInOrder(root: Page): IterableIterator<PlacedRow> {
+    let previous: Uint8Array | undefined;
+    for (const row of this.#walk(root, 0)) {
+      if (previous !== undefined && Buffer.compare(previous, row.key) >= 0)
+        throw this.#damaged(row.offset, 'the rows are out of order');
+      previous = row.key;
+      yield row;
     }
   }
 
@@ -86,9 +104,10 @@ export class BoltReader {
     const flags = view.getUint16(8, true);
     const count = view.getUint16(10, true);
     const isBranch = flags === FLAGS.branch;
-    const isPossible = isBranch ? depth < DEPTH_MAX : flags === FLAGS.leaf;
+    const isPossible = isBranch ? depth < DEPTH_MAX && count > 0 : flags === FLAGS.leaf;
     if (!isPossible || HEAD_BYTES + count * ELEMENT_BYTES > bytes.length)
       throw this.#damaged(offset, 'this is not a valid branch or leaf page');
+    let end = HEAD_BYTES + count * ELEMENT_BYTES;
     for (let at = HEAD_BYTES; at < HEAD_BYTES + count * ELEMENT_BYTES; at += ELEMENT_BYTES) {
       if (isBranch) {
         yield* this.#walk(this.#page(readUint64(view, at + 8)), depth + 1);
@@ -96,7 +115,8 @@ export class BoltReader {
       }
       const keyAt = at + view.getUint32(at + 4, true);
       const valueAt = keyAt + view.getUint32(at + 8, true);
-      const end = valueAt + view.getUint32(at + 12, true);
+      if (keyAt !== end) throw this.#damaged(offset + at, 'a row does not follow the one before it');
+      end = valueAt + view.getUint32(at + 12, true);
       if (end > bytes.length) throw this.#damaged(offset + at, 'a row is longer than its page');
       yield {
         key: bytes.subarray(keyAt, valueAt),
@@ -117,6 +137,8 @@ export class BoltReader {
       );
     const head = this.#read(offset, HEAD_BYTES);
     const pages = 1 + viewOf(head).getUint32(12, true);
+    this.#pagesLeft -= pages - 1;
+    if (readUint64(viewOf(head), 0) !== page) throw this.#damaged(offset, 'a page has the number of another');
     if (page + pages > pageCount) throw this.#damaged(offset, 'a page is longer than the file');
     return { bytes: this.#read(offset, pages * pageBytes), offset };
   }
@@ -132,7 +154,7 @@ export class BoltReader {
       }
     if (newest === undefined) throw this.#damaged(0, 'it is not an etcd database');
     if (newest.pageCount * newest.pageBytes > this.#file.size())
-      throw this.#damaged(this.#file.size(), 'the rest is missing');
+      throw this.#damaged(this.#file.size(), 'the rest is missing: the file was truncated');
     return newest;
   }
 
@@ -153,7 +175,7 @@ export class BoltReader {
 
   #read(offset: number, length: number): Uint8Array {
     const bytes = this.#file.read(offset, length);
-    if (bytes.length < length) throw this.#damaged(offset, 'the rest is missing');
+    if (bytes.length < length) throw this.#damaged(offset, 'the rest is missing: the file was truncated');
     return bytes;
   }
 

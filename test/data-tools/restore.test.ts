@@ -1,8 +1,10 @@
 /** Portable snapshots: what is saved is restored by either engine, with revisions and leases; what is damaged is refused. */
 import { createHash } from 'node:crypto';
+import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
-import { StorageError } from '../../src/lib/errors.ts';
+import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
+import { Random } from '../../src/lib/random.ts';
 import { keyOnly } from '../../src/lib/key-range.ts';
 import { rowOfLease, rowOfVersion } from '../../src/kv/etcd-rows.ts';
 import type { KeyValue } from '../../src/kv/operation.ts';
@@ -22,6 +24,7 @@ import { writeOf } from '../../src/net/request-kinds.ts';
 
 const FILE = 'backup.snapshot';
 const NOON_MS = Date.UTC(2026, 6, 1, 12);
+const RESTORED = revisionOfRestore(9, NOON_MS);
 const EVERYTHING = { kind: 'page', range: { start: '', end: undefined }, revision: 0, limit: 100 } as const;
 
 function row(key: string, value: string, modRevision: number, more: Partial<KeyValue> = {}): KeyValue {
@@ -162,7 +165,7 @@ describe.each(['memory', 'lsm'] as const)('a portable snapshot restored with eng
     expect(readIdentity(fs, 'data')).toMatchObject({ cluster: 'new', nodeId: 1, engine });
     for (let life = 0; life < 2; life++) {
       const solo = start(fs, engine);
-      const revision = NOON_MS * 1000 + life;
+      const revision = RESTORED + life;
       expect(ask(solo, EVERYTHING)).toEqual({ kind: 'page', revision, rows: ROWS, more: false });
       expect(ask(solo, { kind: 'leases' })).toMatchObject({ ids: [-7n, 99n] });
       const lease = { grantedTtlSeconds: 60, remainingMs: expect.closeTo(41_500, -3), keys: ['pear'] };
@@ -205,12 +208,12 @@ describe.each(['memory', 'lsm'] as const)('a portable snapshot restored with eng
     const writer = new PortableWriter();
     const fs = diskWith(writer.header(1) + writer.rows([]) + writer.leases([]) + writer.end());
     restore(fs, engine);
-    expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ revision: NOON_MS * 1000, rows: [] });
+    expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ revision: RESTORED, rows: [] });
   });
 });
 
 test('a snapshot restored twice gives no revision twice, and a watch of one store is refused by the other', () => {
-  const [first, second] = [NOON_MS, NOON_MS + 1].map((epochMs) => {
+  const [first, second] = [NOON_MS, NOON_MS + 2].map((epochMs) => {
     const fs = diskWith(textOf(ROWS));
     restore(fs, 'memory', epochMs);
     return start(fs, 'memory');
@@ -219,7 +222,7 @@ test('a snapshot restored twice gives no revision twice, and a watch of one stor
   const { revision: before } = ask(second, EVERYTHING);
   for (let i = 0; i < 100; i++) write(first);
   const { revision: after } = ask(first, EVERYTHING);
-  expect(after).toBe(NOON_MS * 1000 + 100);
+  expect(after).toBe(RESTORED + 100);
   expect(before).toBeGreaterThan(after);
   write(second);
   expect(watch(second, after)).toMatchObject({ kind: 'refused', reason: 'compacted' });
@@ -242,7 +245,82 @@ test('a backup for etcd is refused when any byte was changed, or it was cut anyw
     );
     expect(() => verify(diskWith(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot re(?:ad|store)/);
   }
-  expect(() => verify(diskWith(bytes.subarray(0, -32)))).toThrow(/: it lacks the SHA-256 that/);
+  expect(() => verify(diskWith(bytes.subarray(0, -1)))).toThrow(/truncated or extended$/);
+});
+
+test('revisions keep growing and keep 14 digits, however often and from whichever backup a store is restored', () => {
+  const random = new Random('restores');
+  const backups = [1];
+  let newest = 1;
+  for (let nowMs = NOON_MS; nowMs < Date.UTC(2056, 0);) {
+    const first = revisionOfRestore(random.pick([newest, random.pick(backups)]), nowMs);
+    expect(first).toBeGreaterThan(newest);
+    expect(first).toBeLessThan(1e14);
+    const runsMs = random.pick([1, 1000, 3_600_000, 2 ** 31]);
+    newest = first + 90 * runsMs;
+    backups.push(first, newest);
+    nowMs += runsMs;
+  }
+});
+
+test('a backup that is ahead of the clock gives higher revisions at each restore', () => {
+  const first = revisionOfRestore(5e13, NOON_MS);
+  expect(first).toBeGreaterThan(5e13);
+  expect(revisionOfRestore(5e13, NOON_MS + 1000)).toBeGreaterThan(first);
+  expect(first).toBeLessThan(5.1e13);
+});
+
+describe('the database file of an etcd', () => {
+  const database = etcdBackupOf(ROWS.filter(({ lease }) => lease !== 99n)).subarray(0, -32);
+  const withRow = (changes: Partial<KeyValue>): Uint8Array =>
+    etcdBackupOf([row('k', '', 5, changes)]).subarray(0, -32);
+
+  test('is accepted without a checksum, also with unused pages at its end', () => {
+    for (const bytes of [database, concatBytes([database, new Uint8Array(8192)])])
+      expect(verify(diskWith(bytes))).toMatchObject({ revision: 9, keys: 3, lacksChecksum: true });
+  });
+
+  test.each([
+    [/compressed with gzip; unpack it first/, gzipSync(database)],
+    [/the file was truncated/, database.subarray(0, -4096)],
+    [/a key created at 6/, withRow({ createRevision: 6 })],
+    [/a key created at 0/, withRow({ createRevision: 0 })],
+    [/revision \d+ is out of range/, withRow({ modRevision: Number.MAX_SAFE_INTEGER })],
+    [/out of order/, withRow({ modRevision: 3, createRevision: 3 })],
+    [/its lease is missing/, withRow({ lease: 99n })],
+  ])('is refused with the reason %s', (reason, bytes) => {
+    expect(() => verify(diskWith(bytes))).toThrow(reason);
+  });
+
+  test.each(['memory', 'lsm'] as const)('may have longer keys than this store accepts: %s', (engine) => {
+    const key = 'k'.repeat(1_000_000);
+    const fs = diskWith(withRow({ key }));
+    restore(fs, engine);
+    expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ rows: [{ key: 'apple' }, { key }] });
+  });
+
+  test('with random changes is either refused as corrupt, or gives a store that starts', () => {
+    const random = new Random('mutations');
+    const used = [...database.keys()].filter((i) => database.subarray(i, i + 8).some((byte) => byte !== 0));
+    const outcomes = new Set<string>();
+    for (let i = 0; i < 600; i++) {
+      const bytes = new Uint8Array(database);
+      for (let n = random.int(1, 3); n > 0; n--)
+        bytes[random.pick(used)] = random.pick([0, 1, 0xff, random.int(0, 255)]);
+      const fs = diskWith(bytes);
+      try {
+        verify(fs);
+      } catch (error) {
+        expect(error).toBeInstanceOf(CorruptionError);
+        outcomes.add('refused');
+        continue;
+      }
+      const engine = random.pick(['memory', 'lsm'] as const);
+      restore(fs, engine);
+      outcomes.add(ask(start(fs, engine), EVERYTHING).kind);
+    }
+    expect(outcomes).toEqual(new Set(['refused', 'page']));
+  });
 });
 
 describe('a portable snapshot', () => {

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { Random } from '../../../src/lib/random.ts';
+import { runHere } from '../../cli/fake-context.ts';
 import { Cli } from '../../cli/processes.ts';
 import { freePorts } from '../../support/ports.ts';
 import { GrpcClient } from './grpc-client.ts';
@@ -92,6 +93,46 @@ test.skipIf(missing !== undefined).each(['memory', 'lsm'] as const)(
       expect(answer).toEqual(expected[i]);
     for (const each of [client, restored]) each.close();
     await Promise.all([etcd.stop('SIGKILL'), cluster.stop()]);
+    rmSync(folder, { recursive: true, force: true });
+  },
+);
+
+test.skipIf(missing !== undefined)(
+  'a store goes on from the database file of an etcd that is dead',
+  async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
+    const port = await freePorts(2);
+    const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
+    const urls = [
+      `--listen-client-urls=${url}`,
+      `--advertise-client-urls=${url}`,
+      `--listen-peer-urls=${peerUrl}`,
+    ];
+    const words = ['--data-dir', join(folder, 'etcd'), '--logger=zap', '--log-outputs=stdout', ...urls];
+    const etcd = new Cli(words, { program: 'etcd' });
+    await etcd.printed(/serving client traffic/, 10_000);
+    const before = new GrpcClient(port);
+    await write(before);
+    const { kvs } = fieldsOf(await ask(before, 'Range', EVERYTHING));
+    before.close();
+    await etcd.stop('SIGTERM');
+
+    const dataDir = join(folder, 'restored');
+    const { code, err } = await runHere([
+      'snapshot',
+      'restore',
+      join(folder, 'etcd/member/snap/db'),
+      '--data',
+      dataDir,
+    ]);
+    expect([code, err]).toEqual([0, expect.stringContaining('the file has no checksum')]);
+    const cluster = await Cluster.start({ nodes: 3, clientPorts: true, dataDir });
+    const after = new GrpcClient(Number(cluster.nodes[0]?.client?.split(':').at(-1)));
+    const found = fieldsOf(await ask(after, 'Range', EVERYTHING));
+    expect(found['kvs']).toEqual(kvs);
+    expect(Number(fieldsOf(found['header'])['revision'])).toBeLessThan(1e14);
+    after.close();
+    await cluster.stop();
     rmSync(folder, { recursive: true, force: true });
   },
 );
