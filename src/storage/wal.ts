@@ -267,10 +267,10 @@ export class Wal {
 
   /** Makes all records durable, and ends the file with the last: the next segment names its size. */
   #finishFile(): void {
-    const hasRoom = this.#fileBytes > this.#size;
-    if (hasRoom) orPostpone(() => this.#file.truncate(this.#size));
+    if (this.#fileBytes > this.#size) orPostpone(() => this.#file.truncate(this.#size));
     this.#fileBytes = this.#size;
-    if (hasRoom || this.isDirty) this.#syncFile();
+    // The sync is needed even without new records: the removal of a torn record may not be durable yet.
+    this.#syncFile();
   }
 
   #syncFile(): void {

@@ -105,6 +105,42 @@ describe('Wal, power cut at every call', () => {
     expect(cuts).toBeGreaterThan(12);
   });
 
+  test.each([1, 40, 110])(
+    'a record that a full disk tore after %i bytes does not come back before a new segment',
+    (bytes) => {
+      for (const before of [[], ['c']]) {
+        cutEverywhere(
+          twoBatches,
+          (fs, reached) => {
+            const { wal } = openWal(fs);
+            for (const text of before) put(wal, text);
+            wal.sync();
+            const { intercept } = fs;
+            const full = { kind: 'shortWrite', errno: 'ENOSPC', bytes } as const;
+            fs.intercept = (call) => intercept?.(call) ?? (call.kind === 'write' ? full : undefined);
+            try {
+              put(wal, 'x'.repeat(100));
+            } catch (error) {
+              if (!(error instanceof StorageError)) throw error;
+            }
+            fs.intercept = intercept;
+            reached('torn');
+            wal.roll();
+            put(wal, 'd');
+            wal.sync();
+            reached('synced');
+          },
+          (after, step) => {
+            // A power cut during the append itself may leave all of its record.
+            const whole = ['a', 'b', ...before, step === 'start' ? 'x'.repeat(100) : 'd'];
+            const found = recovered(after);
+            expect(found).toEqual(whole.slice(0, step === 'synced' ? Infinity : Math.max(2, found.length)));
+          },
+        );
+      }
+    },
+  );
+
   test('removeBefore() over several segments leaves no gap', () => {
     cutEverywhere(
       fiveSegments,
