@@ -8,9 +8,10 @@
  */
 import { DiskDamageError, messageOf } from '../lib/errors.ts';
 import { natural, optional, objectOf } from '../lib/shape.ts';
-import type { NodeId } from '../raft/entry.ts';
+import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { type Config, decodeConfig } from '../raft/membership.ts';
-import type { HardState, LostLog } from '../raft/messages.ts';
+import type { HardState, LogPosition, LostLog } from '../raft/messages.ts';
+import { RULES } from '../raft/rules.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { segmentNumbers } from '../storage/recovery.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
@@ -107,7 +108,7 @@ export function giveUpLog(options: LogOptions, begin: () => void): boolean {
   // This was done before a crash: the empty log that followed must not replace the files that were set aside.
   if (loss !== undefined && endOf(replay) === 0) return true;
   const hard = loss === undefined ? replay.hard : hardStateAfter(loss, replay.hard);
-  const index = Math.max(endOf(replay), loss?.lost.index ?? 0);
+  const index = Math.max(endOf(replay), findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base));
   const cutting = { segment: segmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
   const note = { lost: { index, term: hard.term }, vote: hard.vote };
   writeNote(fs, directory, { ...note, cutting });
@@ -148,13 +149,18 @@ function lossOf({ newest }: WalDamage, earlier: LossNote | undefined): LossNote 
   const records = decodeAll(newest);
   const last = records?.at(-1);
   if (records === undefined || last === undefined) return undefined;
-  let index: number | undefined;
+  let end: LogPosition = { index: Infinity, term: 0 };
   for (const record of records) {
-    if (record.kind === 'restart') index = record.keep ? index : record.base.index;
-    else if (record.entries !== undefined) index = record.after + record.entries.length;
+    if (record.kind === 'restart') end = record.keep ? end : record.base;
+    else if (record.entries !== undefined) end = record.entries.at(-1) ?? { index: record.after, term: 0 };
   }
   const { term, vote } = last.hard;
-  return { lost: { index: Math.max(index ?? Infinity, earlier?.lost.index ?? 0), term }, vote };
+  return { lost: { index: Math.max(end.index, findUnrestoredIndex(earlier, end)), term }, vote };
+}
+
+/** The end of an earlier loss; 0 if a log up to `last` has restored it. The note of a restored loss stays until the next start. */
+function findUnrestoredIndex(earlier: LossNote | undefined, last: LogPosition): LogIndex {
+  return earlier !== undefined && RULES.mustAbstain(earlier.lost, last) ? earlier.lost.index : 0;
 }
 
 /** The newest configuration in the log before the damage. */

@@ -89,7 +89,9 @@ export class LogStore {
   ): { readonly store: LogStore; readonly recovered: Recovered } {
     const { fs, directory, covered, duties } = options;
     const { replay, segmentLast } = replayAll(records, directory, duties.endAfterReplay);
-    const isBehind = behindCheckpoint(replay, covered.position, directory);
+    const isIncomplete =
+      loss !== undefined && RULES.mustAbstain(loss.lost, replay.entries.at(-1) ?? replay.base);
+    const isBehind = behindCheckpoint(replay, covered.position, { directory, isIncomplete });
     const hard = loss === undefined ? replay.hard : hardStateAfter(loss, replay.hard);
     const isNews = hard !== replay.hard;
     replay.hard = hard;
@@ -197,15 +199,27 @@ export function describeRecovery(recovered: Recovered, base: LogPosition): strin
   return notes.join('; ');
 }
 
-/** Drops the entries that the snapshot covers. @returns false when the log does not continue the snapshot, and restarts after it */
-function behindCheckpoint(replay: Replay, snapshot: LogPosition, directory: string): boolean {
+/**
+ * Drops the entries that the snapshot covers.
+ *
+ * @param log.isIncomplete whether records were lost, so that entries which they had replaced may be back
+ * @returns false when the log does not continue the snapshot, and restarts after it
+ */
+function behindCheckpoint(
+  replay: Replay,
+  snapshot: LogPosition,
+  log: { readonly directory: string; readonly isIncomplete: boolean },
+): boolean {
+  const { directory, isIncomplete } = log;
   if (replay.base.index > snapshot.index && replay.hard.term > 0) {
     throw new CorruptionError(
       `Cannot open "${directory}": the log begins after ${replay.base.index}, but the newest snapshot ends at ${snapshot.index}`,
     );
   }
   const own = replay.entries[snapshot.index - replay.base.index - 1];
-  const agrees = snapshot.index === replay.base.index || own?.term === snapshot.term;
+  // The term of the base is unknown if its segment was deleted. Then only a complete log is sure to continue the snapshot.
+  const isBaseTrusted = !isIncomplete || replay.base.term === snapshot.term;
+  const agrees = snapshot.index === replay.base.index ? isBaseTrusted : own?.term === snapshot.term;
   // After a crash between installing a peer's snapshot and writing the log, the log does not reach the snapshot.
   replay.entries = agrees ? replay.entries.slice(snapshot.index - replay.base.index) : [];
   replay.base = snapshot;

@@ -56,6 +56,14 @@ function reopen(fs: CrashFileSystem, mayLose = true): ReturnType<typeof LogStore
   return recovered;
 }
 
+/** Writes and syncs the entries `from` to `to` of a term. @param segmentBytesMax 1 begins a new segment */
+function append(store: LogStore, term: number, from: number, to: number, segmentBytesMax?: number): void {
+  const write = { after: from - 1, entries: setEntries(term, from, to) };
+  const hard = { term, vote: 0, commit: 0 };
+  store.write({ seq: to, mark: { accTerm: term, index: to }, hard, append: write }, segmentBytesMax);
+  store.sync();
+}
+
 describe('LogStore.open() of a damaged log', () => {
   test('keeps what is before the damage, the newest vote, and how far the log went', () => {
     const fs = fourEntries();
@@ -107,6 +115,42 @@ describe('LogStore.open() of a damaged log', () => {
     expect(reopen(fs).lost).toBeUndefined();
     expect(fs.exists('data/lost.json')).toBe(false);
   });
+
+  test('does not add a loss that was repaired to the next one', () => {
+    const fs = fourEntries();
+    damage(fs, 3);
+    const covered = { position: { index: 0, term: 0 } };
+    const { store, recovered } = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+    expect(recovered.lost).toEqual({ index: Infinity, term: 3 });
+    for (let index = 4; index <= 6; index++) append(store, 4, index, index);
+    store.close();
+    damage(fs, 2);
+    expect(reopen(fs).lost).toEqual({ index: 6, term: 4 });
+  });
+
+  test.each([1, 2, 3])(
+    'drops replaced entries of term %i that come back right after the snapshot',
+    (term) => {
+      const fs = newDisk();
+      const covered = { position: { index: 0, term: 0 } };
+      const { store } = LogStore.open({ ...OPTIONS, fs, covered });
+      append(store, term, 1, 2);
+      append(store, term, 3, 4, 1);
+      // The leader of term 4 replaces all of them. A snapshot covers its first two entries, and so the first segment.
+      append(store, 4, 1, 3);
+      append(store, 4, 4, 4);
+      covered.position = { index: 2, term: 4 };
+      store.compact(2);
+      store.close();
+      expect(fs.list('data/wal')).toEqual(['000002.wal']);
+      damage(fs, 2, 'data/wal/000002.wal');
+      for (let start = 0; start < 2; start++) {
+        const opened = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+        opened.store.close();
+        expect(opened.recovered).toMatchObject({ entries: [], lost: { index: 4, term: 4 } });
+      }
+    },
+  );
 
   test('loses nothing more in a power cut at any call', () => {
     for (let n = 1; ; n++) {
