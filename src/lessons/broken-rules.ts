@@ -108,10 +108,10 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     'A leader commits an entry of an earlier term because a majority holds it.',
     { mayCommitByCounting: () => true },
   ),
-  // etcd sendHeartbeat; etcd #13509, #16220.
+  // This store, when a flipped bit brought back entries that had been replaced. etcd #13509, #16220.
   broken(
     'commits-by-heartbeat',
-    'A heartbeat carries the full commit index to a follower whose log may still differ.',
+    'A follower commits whatever a heartbeat says, although its damaged log may differ from what it acknowledged.',
     { heartbeatCommit: (commit) => commit },
   ),
   // etcd #7331, oxide-kv (Rust) become_leader: no no-op, reads at the old commit index.
@@ -253,6 +253,12 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     'votes-with-half-a-log',
     'A node that lost the end of its log votes as if it had never acknowledged those entries.',
     { mustAbstain: () => false },
+  ),
+  // This store: the leader never probed below the match index, and so never repaired the follower.
+  broken(
+    'trusts-a-damaged-log',
+    'A leader assumes that all entries left in the damaged log of a follower match its own.',
+    { matchAfterLoss: (match, hint) => Math.min(match, hint.index) },
   ),
   // This store, when its README allowed to add a wiped node again under its old id.
   broken(

@@ -124,8 +124,8 @@ export class Follower implements RoleState {
     const { from, round, commit } = message;
     // Only the leader of the current term sends heartbeats. While it is alive, there is no reason to stand for election (§5.2).
     this.hear(from, round);
-    // The commit index in a heartbeat is at most the follower's match index, so both logs have the same entries up to there.
-    this.#commitTo(commit, commit);
+    // Only entries that an append of this leader has verified are committed: after them may be entries of an old leader.
+    this.#commitTo(core.rules.heartbeatCommit(commit, core.log.mark, core.term));
     if (round === 0) return;
     // An answer would wake the leader: it is sent only if this follower cannot quiesce.
     if (message.quiesce === true && this.#maySleep(commit)) return this.#sleep(round);
@@ -198,7 +198,7 @@ export class Follower implements RoleState {
     if (log.configIndex !== configIndex) this.#reportConfig(from, configIndex);
     // Step 5. The logs are known to agree only up to the last entry of this message: after it may be entries of an old leader.
     const verified = rules.verifiedIndex({ prevIndex: prev.index, entryCount: entries.length, ownLast });
-    this.#commitTo(message.commit, verified);
+    this.#commitTo(rules.followerCommit(message.commit, verified, log.last.index));
     // The leader counts this copy towards a majority, so the answer waits until the entries are durable.
     this.#acknowledge(from, Math.max(verified, log.base.index), round);
   }
@@ -287,10 +287,8 @@ export class Follower implements RoleState {
     }
   }
 
-  #commitTo(leaderCommit: LogIndex, verified: LogIndex): void {
-    const { log, rules } = this.#core;
-    const commit = rules.followerCommit(leaderCommit, verified, log.last.index);
-    // A heartbeat carries at most what this follower has acknowledged: only lost entries can leave the log shorter than that.
+  #commitTo(commit: LogIndex): void {
+    const { log } = this.#core;
     if (commit <= log.commit || commit > log.last.index) return;
     const { config, configIndex } = log;
     const isNews = configIndex > log.commit && configIndex <= commit;

@@ -100,8 +100,7 @@ export class LeaderRounds {
   }
 
   #send(progress: Progress, round: Round, quiesce: boolean): void {
-    const { log, rules } = this.#core;
-    const commit = rules.heartbeatCommit(log.commit, progress.match);
+    const commit = Math.min(this.#core.log.commit, progress.match);
     progress.commitSent = commit;
     if (quiesce) this.#core.send(progress.id, { kind: 'heartbeat', commit, round, quiesce });
     else this.#core.send(progress.id, { kind: 'heartbeat', commit, round });

@@ -119,12 +119,12 @@ export class Progress {
   }
 
   /**
-   * The follower has confirmed that it lost acknowledged entries after `index`. Entries committed with its help stay committed,
+   * The follower has confirmed that it lost acknowledged entries after `match`. Entries committed with its help stay committed,
    * because it abstains from elections until it has them again.
    */
-  forget(index: LogIndex): void {
+  forget(match: LogIndex): void {
     this.hasLost = false;
-    this.match = Math.min(this.match, index);
+    this.match = match;
   }
 
   /** Looks for the last common entry again, beginning with `next`. */

@@ -6,7 +6,7 @@
  */
 import type { EntryKind, LogIndex, NodeId, Term } from './entry.ts';
 import type { Config, Quorums } from './membership.ts';
-import type { LeaderRound, LogPosition, LostLog, Round } from './messages.ts';
+import type { LeaderRound, LogMark, LogPosition, LostLog, Round } from './messages.ts';
 import { isMajority, majority, quorumValue, voteResult } from './quorum.ts';
 
 export interface Rules {
@@ -101,14 +101,26 @@ export interface Rules {
   /** A follower's match index never decreases, in whatever order replies arrive (§5.3). */
   matchAfter(match: LogIndex, acknowledged: LogIndex): LogIndex;
 
+  /**
+   * The match index of a follower that reports lost entries. What is left of its log may end with entries of an earlier leader,
+   * which the lost ones had replaced. So it counts only if the leader has the same entry at `hint` (Log Matching, §5.3).
+   *
+   * @param ownTerm the term of the leader's entry at `hint.index`; undefined if it has none
+   */
+  matchAfterLoss(match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex;
+
   /** The last index that a majority has (§5.3). */
   replicatedIndex(quorums: Quorums, match: (voter: NodeId) => LogIndex): LogIndex;
 
   /** Only entries of the leader's own term are committed by counting copies, and older ones with them (§5.4.2, Figure 8). */
   mayCommitByCounting(entryTerm: Term, currentTerm: Term): boolean;
 
-  /** A heartbeat does not compare logs, so the commit index in it is at most the follower's match index. */
-  heartbeatCommit(commit: LogIndex, match: LogIndex): LogIndex;
+  /**
+   * A heartbeat does not compare logs, so it commits only entries that the follower itself knows to be those of the leader of
+   * `term`. The leader's match index is no proof: a disk that loses the record which replaced some entries shows the replaced
+   * entries again.
+   */
+  heartbeatCommit(leaderCommit: LogIndex, verified: LogMark, term: Term): LogIndex;
 
   /**
    * A read must see everything committed before it, so the read index is at least that of this term's no-op. Until the no-op is
@@ -251,9 +263,11 @@ export const RULES: Rules = {
   mayLeave: (neededSeq, persistedSeq) => neededSeq <= persistedSeq,
   ownMatch: (durable) => durable,
   matchAfter: (match, acknowledged) => Math.max(match, acknowledged),
+  matchAfterLoss: (match, hint, ownTerm) => (ownTerm === hint.term ? Math.min(match, hint.index) : 0),
   replicatedIndex: quorumValue,
   mayCommitByCounting: (entryTerm, currentTerm) => entryTerm === currentTerm,
-  heartbeatCommit: (commit, match) => Math.min(commit, match),
+  heartbeatCommit: (leaderCommit, { accTerm, index }, term) =>
+    accTerm === term ? Math.min(leaderCommit, index) : 0,
   readIndex: (commit, noop) => Math.max(commit, noop),
   readRound: (lastSent) => lastSent + 1,
   confirmedRound: quorumValue,

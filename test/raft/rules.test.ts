@@ -42,7 +42,7 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
   ['commits-old-terms-by-counting', { script: 'commit/figure-8', by: 'I6 leader completeness' }],
   [
     'commits-by-heartbeat',
-    { script: 'replication/heartbeat-commit-stops-at-match', by: 'I10 committed is immutable' },
+    { script: 'damage/replaced-entries-are-not-committed', by: 'I10 committed is immutable' },
   ],
   ['reads-before-its-no-op', { script: 'reads/read-waits-for-the-no-op', by: 'I25 linearizable read' }],
   ['trusts-an-older-probe', { script: 'reads/read-needs-a-probe-of-its-own', by: 'I25 linearizable read' }],
@@ -75,6 +75,7 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
     { script: 'persistence/restart-applies-nothing-uncommitted', by: 'I7 state machine safety' },
   ],
   ['forgets-its-vote', { script: 'persistence/vote-survives-a-crash', by: 'I2 one vote a term' }],
+  ['trusts-a-damaged-log', { script: 'damage/replaced-entries-are-replaced-again', by: 'expectation' }],
   ['votes-with-half-a-log', { script: 'damage/half-a-log-does-not-vote', by: 'I6 leader completeness' }],
   [
     'trusts-an-empty-disk',

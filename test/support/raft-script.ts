@@ -14,6 +14,7 @@
  *   run 500ms                  lets time pass and delivers at once
  *   damage 2 after=3 [blind]   the disk of a node that is down loses the log after 3; blind: and does not know how far it went
  *   damage 2 after=3 unnoticed and does not know that it lost anything
+ *   damage 2 after=3 reverted  and shows the entries after 3 again that it had when the script began
  *   wipe 2                     a removed node gets an empty disk, and waits to be added
  *   crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
  *   sync 2 held|auto           writes wait for `persist 2 [count]` / persist at once;  fail 2  the disk fails
@@ -25,7 +26,7 @@
  *   · `r readable` · `x`: it has an answer
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
-import type { NodeId } from '../../src/raft/entry.ts';
+import type { Entry, NodeId } from '../../src/raft/entry.ts';
 import type { Input } from '../../src/raft/messages.ts';
 import type { Rules } from '../../src/raft/rules.ts';
 import { type InitialDisk, type Packet, RaftNetwork } from './raft-network.ts';
@@ -96,6 +97,8 @@ class Cores implements Cast<Packet> {
   network: RaftNetwork | undefined;
   readonly #script: Script<Packet>;
   readonly #rules: Rules | undefined;
+  /** The log of each node when the script began. */
+  readonly #firstLogs: Map<NodeId, readonly Entry[]> = new Map();
 
   constructor(script: Script<Packet>, rules: Rules | undefined) {
     this.#script = script;
@@ -168,6 +171,7 @@ class Cores implements Cast<Packet> {
         if (packet === undefined || !hidden.has(packetWord(packet))) lines.push(line);
       },
     });
+    for (const node of this.#cores.nodes) this.#firstLogs.set(node.id, [...node.disk.log.entries]);
   }
 
   #step([node]: Words, input: Input): void {
@@ -178,7 +182,12 @@ class Cores implements Cast<Packet> {
     const node = this.#cores.node(id(args[0]));
     assert(node.raft === undefined, 'The node is running');
     const how = args.includes('blind') ? 'blind' : args.includes('unnoticed') ? 'unnoticed' : 'noticed';
-    node.disk.damage(Number(option(args, 'after')), how);
+    const after = Number(option(args, 'after'));
+    node.disk.damage(after, how);
+    if (!args.includes('reverted')) return;
+    const first = defined(this.#firstLogs.get(id(args[0])), 'the first log of the node');
+    node.disk.hard = { ...node.disk.hard, commit: Math.min(node.disk.hard.commit, after) };
+    for (const entry of first.slice(after)) node.disk.log.push(entry);
   }
 
   #isHeld(packet: Packet): boolean {

@@ -318,11 +318,12 @@ export class CoreChecker {
       const since = memory.config.since.get(id) ?? 0;
       const known = seen.matches.get(id);
       const before = known === undefined || known.since !== since ? 0 : known.match;
-      if (match < before)
+      const { disk } = at(this.#nodes, id - 1);
+      // The leader forgets the entries that a damaged follower reports as lost.
+      if (match < before && !disk.isDamaged)
         fail('I12 monotonic', `the match index of n${id} at n${node.id} went from ${before} to ${match}`);
       if (match === known?.match && since === known.since) continue;
       seen.matches.set(id, { match, since });
-      const { disk } = at(this.#nodes, id - 1);
       if (disk.hard.term > term || match <= disk.log.baseIndex || since < disk.since) continue;
       const ours = memory.hashAt(match);
       if (ours !== undefined && disk.log.hashAt(match) !== ours)
