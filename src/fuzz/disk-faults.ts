@@ -11,13 +11,13 @@ import type { NodeId } from '../raft/entry.ts';
 import type { CrashMode, DiskFault, Errno } from '../simulator/disk.ts';
 import type { Disturbances } from './disturbances.ts';
 import { drawDuration } from './draw.ts';
-import { type DiskState, HEALTHY_DISK } from '../simulator/host.ts';
+import { type DiskState, HEALTHY_DISK, type Observation } from '../simulator/host.ts';
 import type { Disturb, Target } from './nemesis.ts';
 
 /** A fault affects one of so many next calls. */
 const CALLS_AHEAD = 60;
 
-type Lasting = 'wipe' | 'bitRot' | 'lyingDisk';
+type Lasting = 'wipe' | 'bitRot' | 'logRot' | 'lyingDisk';
 type Passing =
   | ('cutInCall' | 'cutAfterSend' | 'ioError' | 'shortWrite' | 'dropPages')
   | ('fullDisk' | 'fullDisks' | 'noDescriptors' | 'slowDisk');
@@ -40,6 +40,8 @@ export class DiskFaults {
   readonly #target: Target;
   readonly #disturbances: Disturbances;
   #damageKind: 'gone' | 'rotten' | undefined;
+  /** Damaged nodes of which only the log is damaged. Once it is repaired they are whole again, and another fault may follow. */
+  readonly #repairable: Set<NodeId> = new Set();
   /** Nodes whose disks acknowledge syncs without writing, until their power is cut. */
   readonly #lying: Map<NodeId, Random> = new Map();
   /** Nodes that run partitioned after such a disk has lost power. */
@@ -55,6 +57,12 @@ export class DiskFaults {
   end(): void {
     for (const id of this.#forgetful) this.#target.scheduler.wipe(id, false);
     this.#forgetful.clear();
+  }
+
+  /** Notes that a node has taken a turn, in which it may have completed the repair of its log. */
+  observed(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
+    const isWhole = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
+    if (isWhole && this.#repairable.delete(id)) this.damaged.delete(id);
   }
 
   /** Cuts the power of a running node. A disk that did not sync loses its data now. */
@@ -79,6 +87,14 @@ export class DiskFaults {
         if (!this.#mayDamage(id, 'rotten')) return undefined;
         scheduler.crash(id);
         return `rot n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flip' })}`;
+      },
+      logRot: (id) => {
+        // A log may be damaged again while it is being repaired.
+        if (!scheduler.node(id).isUp || !(this.#repairable.has(id) || this.#mayDamage(id, 'rotten')))
+          return undefined;
+        this.#repairable.add(id);
+        scheduler.crash(id);
+        return `rot the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flipRecent' })}`;
       },
       /** Its syncs do nothing until the power is cut. */
       lyingDisk: (id, random) => {

@@ -42,6 +42,9 @@ export const FAULTS = [
   'transfer',
   'fullDisks',
   'noDescriptors',
+  'depose',
+  'logRot',
+  'rotTrap',
 ] as const;
 
 export type FaultKind = (typeof FAULTS)[number];
@@ -82,9 +85,10 @@ const EXCLUDED: Readonly<Record<NodeProfile, readonly FaultKind[]>> = {
   membership: ['wipe', 'lyingDisk', 'bitRot'],
   disk: ['members', 'replace'],
   lease: ['members', 'replace', 'wipe', 'lyingDisk', 'bitRot'],
+  damage: ['members', 'replace', 'wipe', 'lyingDisk'],
 };
 /** Faults that occur only in the profiles that list them below. */
-const SPECIAL: readonly FaultKind[] = ['fullDisks', 'noDescriptors'];
+const SPECIAL: readonly FaultKind[] = ['fullDisks', 'noDescriptors', 'depose', 'logRot', 'rotTrap'];
 /** Additional faults of a profile. */
 const FAVOURED: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
   disk: [
@@ -100,10 +104,12 @@ const FAVOURED: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
     'lyingDisk',
     'trap',
     'bitRot',
-    ...SPECIAL,
+    'fullDisks',
+    'noDescriptors',
   ],
   membership: ['members', 'members', 'members', 'replace', 'hunt', 'crash', 'partition', 'transfer', 'pause'],
   lease: ['pause', 'pause', 'drift', 'partition', 'clog', 'hunt', 'slowDisk', 'transfer'],
+  damage: ['depose', 'depose', 'depose', 'depose', 'rotTrap', 'rotTrap', 'logRot', 'logRot'],
 };
 /** Operations that clients would do in a run without faults; with faults it is at least about half of them. */
 const OPERATIONS_MIN = 100;
@@ -113,7 +119,8 @@ const SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 export function drawRun(profile: NodeProfile, seed: number, broken: string | undefined): RunPlan {
   const name = `${profile}/${seed}`;
   const random = new Random(`${name}/plan`);
-  const size = random.pick(SIZES);
+  // Only a minority of the logs may be damaged, and fewer than three nodes have none.
+  const size = Math.max(random.pick(SIZES), profile === 'damage' ? 3 : 1);
   const electionMs = random.pick([400, 700, 1400, 1400, 2500]);
   const heartbeatMs = Math.max(2, Math.floor(electionMs / random.pick([2, 3, 5, 5, 5])));
   const tuning = drawTuning(profile, random, { electionMs, heartbeatMs });
@@ -123,7 +130,8 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
     ...FAULTLESS,
   };
   const common = FAULTS.filter((kind) => !SPECIAL.includes(kind));
-  const kinds = common.filter((kind) => random.chance(0.5) && !EXCLUDED[profile].includes(kind));
+  const share = profile === 'damage' ? 0.15 : 0.5;
+  const kinds = common.filter((kind) => random.chance(share) && !EXCLUDED[profile].includes(kind));
   const spares = profile === 'membership' ? random.int(1, 4) : 0;
   const favoured = FAVOURED[profile] ?? [];
   const roughMs = Math.min(40_000, random.int(30, 80) * electionMs);
@@ -217,7 +225,7 @@ function drawStorage(profile: NodeProfile, name: string): Storage {
     levelFactor: random.pick([2, 4, 10]),
     openTablesMax: random.pick([2, 8, 1000]),
   };
-  const hasTree = (profile === 'full' || profile === 'disk') && random.chance(0.5);
+  const hasTree = profile !== 'membership' && profile !== 'lease' && random.chance(0.5);
   const reserveBytes = random.pick([500, 2000, 8000]);
   return {
     historyRevisions,

@@ -2,12 +2,15 @@
  * Injects the disturbances of a run at their planned times. Each has a random stream of its own, depends only on the state of the cluster
  * at that moment, and ends by itself. So any of them can be omitted without changing the randomness of others.
  */
+import { putOf } from '../kv/operation.ts';
 import { Random } from '../lib/random.ts';
 import type { Request } from '../net/protocol.ts';
+import { writeOf } from '../net/request-kinds.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { membersOf } from '../raft/membership.ts';
 import { drawRate } from '../simulator/clock.ts';
 import type { CrashMode } from '../simulator/disk.ts';
+import type { Observation } from '../simulator/host.ts';
 import { DiskFaults } from './disk-faults.ts';
 import { Disturbances } from './disturbances.ts';
 import { type FaultKind, type RunPlan, drawDuration } from './draw.ts';
@@ -21,6 +24,8 @@ const CHECK_EVERY = 0.5;
 const CHECKS_MAX = 24;
 const REQUEST_EVERY = 2;
 const REQUESTS_MAX = 4;
+/** The most writes that a leader gets while it is being deposed. */
+const DEPOSED_WRITES_MAX = 30;
 
 /** The cluster to disturb. */
 export interface Target {
@@ -39,8 +44,8 @@ export class Nemesis {
   readonly disks: DiskFaults;
   readonly disturbances: Disturbances;
   readonly #target: Target;
-  /** Each crashes the next node that truncates its log. */
-  readonly #traps: Random[] = [];
+  /** Each is called with the next node that truncates its log. */
+  readonly #traps: ((id: NodeId) => void)[] = [];
   readonly #disturb: Readonly<Record<FaultKind, Disturb>>;
 
   constructor(target: Target) {
@@ -67,10 +72,22 @@ export class Nemesis {
     this.disks.end();
   }
 
-  /** A node has taken a turn. `hasCut`: it truncated its log. */
-  observed(id: NodeId, hasCut: boolean): void {
-    const random = hasCut && !this.disturbances.isOver ? this.#traps.pop() : undefined;
-    if (random === undefined) return;
+  /** A node has taken a turn. */
+  observed(id: NodeId, seen: Observation): void {
+    this.disks.observed(id, seen);
+    if (seen.cutAfter !== undefined && !this.disturbances.isOver) this.#traps.pop()?.(id);
+  }
+
+  /** Damages the log of a node that has just replaced entries. If that record is lost, the replaced entries come back. */
+  #rotSoon(id: NodeId, random: Random): void {
+    const { plan, scheduler } = this.#target;
+    this.disturbances.later(random.ratio() * random.ratio() * plan.electionMs, () => {
+      const text = this.disks.disturb.logRot(id, random);
+      if (text !== undefined) scheduler.remark(text);
+    });
+  }
+
+  #crashSoon(id: NodeId, random: Random): void {
     this.disturbances.later(random.ratio() * random.ratio() * 20, () => {
       if (!this.#target.scheduler.node(id).isUp) return;
       if (random.chance(0.5)) this.#target.scheduler.crash(id);
@@ -85,7 +102,9 @@ export class Nemesis {
     return random.chance(0.4) && scheduler.leader !== 0 ? scheduler.leader : anyone;
   }
 
-  #ofLinks(): Readonly<Record<'partition' | 'flap' | 'noise' | 'clog' | 'reconnect' | 'hunt', Disturb>> {
+  #ofLinks(): Readonly<
+    Record<'partition' | 'flap' | 'noise' | 'clog' | 'reconnect' | 'hunt' | 'depose', Disturb>
+  > {
     const { plan, scheduler } = this.#target;
     const { network } = scheduler;
     const draw = (id: NodeId, random: Random) => {
@@ -133,7 +152,25 @@ export class Nemesis {
         this.#hunt(times, random);
         return `hunt ${times} leaders, one after the other`;
       },
+      depose: (_, random) => this.#depose(random),
     };
+  }
+
+  /** Isolates the leader and gives it writes, which the next leader will replace. */
+  #depose(random: Random): string | undefined {
+    const { plan, scheduler } = this.#target;
+    const { leader } = scheduler;
+    if (leader === 0) return undefined;
+    const durationMs = plan.electionMs * (1.5 + 2 * random.ratio());
+    const writes = random.int(1, DEPOSED_WRITES_MAX);
+    this.#cut(partition('isolate', plan.nodes, leader, random), durationMs);
+    for (let i = 0; i < writes; i++) {
+      const request = writeOf(putOf('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
+      this.disturbances.later((random.ratio() * plan.electionMs) / 4, () => {
+        if (scheduler.node(leader).isUp) scheduler.submit(leader, request);
+      });
+    }
+    return `isolate the leader n${leader} with ${writes} writes for ${Math.round(durationMs)} ms`;
   }
 
   /** Cuts links for a while. @param then called when they are repaired */
@@ -169,7 +206,9 @@ export class Nemesis {
       this.disturbances.later(electionMs * (0.5 + 2.5 * random.ratio()), () => this.#hunt(times - 1, random));
   }
 
-  #ofNodes(): Readonly<Record<'pause' | 'drift' | 'trap' | 'crash' | 'powerCut' | 'blackout', Disturb>> {
+  #ofNodes(): Readonly<
+    Record<'pause' | 'drift' | 'trap' | 'rotTrap' | 'crash' | 'powerCut' | 'blackout', Disturb>
+  > {
     const { plan, scheduler } = this.#target;
     return {
       pause: (id, random) => {
@@ -185,8 +224,12 @@ export class Nemesis {
         return `let the clock of n${id} go ${rate.toFixed(3)} times as fast`;
       },
       trap: (_, random) => {
-        for (let i = random.int(1, 3); i > 0; i--) this.#traps.push(random);
+        for (let i = random.int(1, 3); i > 0; i--) this.#traps.push((id) => this.#crashSoon(id, random));
         return 'crash whoever drops the end of its log';
+      },
+      rotTrap: (_, random) => {
+        this.#traps.push((id) => this.#rotSoon(id, random));
+        return 'rot the log of whoever drops its end';
       },
       crash: (id) => {
         if (!scheduler.node(id).isUp) return undefined;

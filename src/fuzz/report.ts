@@ -10,7 +10,7 @@ import type { RunHash } from '../simulator/run-hash.ts';
 import { InvariantViolation } from './violation.ts';
 
 /** The kinds of runs. `core` runs only Raft cores on modelled disks, `log` the same with the real log; the others run whole nodes. */
-export const PROFILES = ['core', 'log', 'full', 'membership', 'disk', 'lease'] as const;
+export const PROFILES = ['core', 'log', 'full', 'membership', 'disk', 'lease', 'damage'] as const;
 
 export type ProfileName = (typeof PROFILES)[number];
 /** The profiles that run whole nodes. */

@@ -28,7 +28,7 @@ import { type Answer, type SchedulerObserver, Scheduler } from '../simulator/sch
 import { TrafficMeter } from './service.ts';
 import { checkShortages } from './shortage.ts';
 import { Supervisor } from './supervisor.ts';
-import { tamper } from './tampering.ts';
+import { rotDeposedLeader, tamper } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';
 import { Workload, type WorkloadOptions } from './workload.ts';
 
@@ -135,6 +135,7 @@ export class Simulation implements SchedulerObserver {
         checkShortages(this);
         tamper(this);
       }
+      if (profile === 'damage') rotDeposedLeader(this);
       return workload.judge();
     });
   }
@@ -199,7 +200,7 @@ export class Simulation implements SchedulerObserver {
     if (this.#counts(node)) this.#judgeTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
     if (result.seen.storage === 'failed') this.supervisor.diskFailed(node);
-    this.nemesis.observed(node, result.seen.cutAfter !== undefined);
+    this.nemesis.observed(node, result.seen);
   }
 
   #judgeTurn(node: NodeId, result: Up): void {

@@ -1,7 +1,7 @@
 /**
  * Checks two disk faults that no checksum detects: an old copy of a data directory is restored, or a log loses its end. In a cluster
  * without other faults the result is certain: peers refuse the old copy, and lost entries are replicated again by the same leader, before
- * there is a second failure.
+ * there is a second failure. It also checks that a leader repairs a rotten log by itself, which later elections would hide.
  */
 import { assert, defined } from '../lib/assert.ts';
 import { Random } from '../lib/random.ts';
@@ -27,6 +27,40 @@ export function tamper(run: Simulation): void {
   const id = random.pick(followers);
   if (random.chance(0.5)) restoreOldCopy(run, id);
   else cutLog(run, id, random);
+}
+
+/** Deposes the leader, and damages its log after it has replaced its last entries. Throws the violation. */
+export function rotDeposedLeader(run: Simulation): void {
+  const { plan, scheduler, nemesis, supervisor } = run;
+  if (nemesis.disks.damaged.size > 0) return;
+  supervisor.hold();
+  const { id } = leaderOf(run).raft;
+  scheduler.remark(`depose n${id}, and then rot its log`);
+  const others = plan.nodes.filter((other) => other !== id);
+  for (const other of others) {
+    scheduler.network.cut(id, other);
+    scheduler.network.cut(other, id);
+    // A request wakes a quiescent node, which would not stand for election otherwise.
+    scheduler.submit(other, { kind: 'query', query: { kind: 'row', key: 'tampered' } });
+  }
+  for (let i = 0; i < 4 * WRITES; i++)
+    scheduler.submit(id, writeOf(putOf('tampered', `never committed ${i}`)));
+  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
+  if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
+    fail('I27 liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
+  scheduler.network.heal(plan.calm);
+  write(run);
+  awaitConvergence(run, `n${id} was deposed`);
+  scheduler.remark(nemesis.disks.disturb.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot');
+  scheduler.start(id);
+  // A node that does not know how far its log went abstains until the next term, but it must catch up all the same.
+  const { commit } = leaderOf(run).raft;
+  const hasCaughtUp = (): boolean => (scheduler.node(id).seen?.raft.applied ?? 0) >= commit;
+  if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp))
+    fail(
+      'I27 liveness',
+      `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`,
+    );
 }
 
 function restoreOldCopy(run: Simulation, id: NodeId): void {

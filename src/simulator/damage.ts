@@ -7,6 +7,9 @@ import { RECORD_HEADER_BYTES } from '../storage/record.ts';
 import { SEGMENT_HEADER_BYTES, decodeSegmentHeader, scanSegment, segmentNumber } from '../storage/segment.ts';
 import type { CrashFileSystem } from './disk.ts';
 
+/** How far from the end of the log a recent record may be. */
+const RECENT_BYTES: readonly number[] = [100, 400, 1500];
+
 /**
  * Flips one bit below `directory`, but not at the end of the log: where no record proves that the bytes were durable, damage looks like
  * a torn tail.
@@ -17,8 +20,22 @@ import type { CrashFileSystem } from './disk.ts';
 export function flipBit(fs: CrashFileSystem, directory: string, random: Random): string {
   const files = checkedFiles(fs, directory);
   if (files.length === 0) return 'found nothing to damage';
-  const { path, bytes, end } = random.pick(files);
-  const offset = random.int(0, end - 1);
+  const file = random.pick(files);
+  return flipBitAt(fs, file, random.int(0, file.end - 1), random);
+}
+
+/** Like {@link flipBit}, but in the newest records of the log, which may be in several segments. */
+export function flipRecentBit(fs: CrashFileSystem, directory: string, random: Random): string {
+  const segments = checkedFiles(fs, directory).filter(({ path }) => path.startsWith(`${directory}/wal/`));
+  const totalBytes = segments.reduce((sum, { end }) => sum + end, 0);
+  if (totalBytes === 0) return 'found nothing to damage';
+  let offset = totalBytes - random.int(1, Math.min(totalBytes, random.pick(RECENT_BYTES)));
+  let i = 0;
+  while (offset >= at(segments, i).end) offset -= at(segments, i++).end;
+  return flipBitAt(fs, at(segments, i), offset, random);
+}
+
+function flipBitAt(fs: CrashFileSystem, { path, bytes }: Target, offset: number, random: Random): string {
   const bit = random.int(0, 7);
   const damaged = bytes.slice();
   damaged[offset] = at(bytes, offset) ^ (1 << bit);

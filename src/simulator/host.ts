@@ -89,7 +89,7 @@ export type HostCall =
    * Damages the disk of a stopped node. `flip`: inverts one bit of durable data that a checksum covers; `cut`: truncates the log,
    * which no checksum can detect.
    */
-  | { readonly kind: 'damage'; readonly how: 'flip' | 'cut' }
+  | { readonly kind: 'damage'; readonly how: 'flip' | 'flipRecent' | 'cut' }
   /** Makes a copy of the disk. */
   | { readonly kind: 'copy' }
   /** Swaps the disk of a stopped node with the copy. */

@@ -1,7 +1,7 @@
 /** The disk of a simulated node. It survives crashes, and can be sent to another thread while the node is stopped. */
 import { defined, unreachable } from '../lib/assert.ts';
 import { Random, type RandomPlace } from '../lib/random.ts';
-import { cutLog, flipBit } from './damage.ts';
+import { cutLog, flipBit, flipRecentBit } from './damage.ts';
 import {
   type CallKind,
   CrashFileSystem,
@@ -114,7 +114,7 @@ export class SimDisk {
         return 'the disk is changed';
       case 'damage': {
         this.fs.intercept = undefined;
-        const harm = call.how === 'flip' ? flipBit : cutLog;
+        const harm = { flip: flipBit, flipRecent: flipRecentBit, cut: cutLog }[call.how];
         const what = harm(this.fs, DATA_DIRECTORY, this.#random);
         this.#replace(this.fs);
         return what;

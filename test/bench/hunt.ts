@@ -26,6 +26,8 @@ const OWN_PROFILES: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['looks-at-the-clock-once', ['lease']],
   ['flees-from-a-full-disk', ['disk']],
   ['cuts-only-in-memory', ['log']],
+  ['commits-by-heartbeat', ['damage']],
+  ['trusts-a-damaged-log', ['damage']],
   ['never-syncs', ['log']],
   ['forgets-the-directory', ['log']],
 ]);

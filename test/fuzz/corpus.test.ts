@@ -21,6 +21,7 @@ const SLOW: ReadonlySet<string> = new Set([
   'membership 1',
   'membership 118090028',
   'lease 1',
+  'damage 2',
   'full 711535',
   'disk 1609643112',
   'disk 7100853',

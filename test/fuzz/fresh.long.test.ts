@@ -17,6 +17,7 @@ test.each([
   ['disk', 2],
   ['membership', 2],
   ['lease', 2],
+  ['damage', 2],
 ] as const)(
   `finds nothing: profile %s, %i seeds from ${FRESH} on`,
   { timeout: 120_000 },
