@@ -135,7 +135,7 @@ describe('the room for all clients', () => {
   const PIECE = 'x'.repeat(16_000);
   const put = { key: 'YQ==' };
 
-  beforeEach(() => openServer({ clientsBytesMax: 390_000, lingerMs: 100 }));
+  beforeEach(() => openServer({ clientsBytesMax: 420_000, lingerMs: 100 }));
 
   /** Clients that have sent a part of their requests, one in each language in turn. */
   async function halfSent(count: number): Promise<readonly Wire[]> {
