@@ -87,7 +87,12 @@ export interface ClusterClient {
   getText(key: Data): Promise<string | undefined>;
   /** @returns whether the key existed */
   delete(key: Data): Promise<boolean>;
-  /** Deletes all keys with this prefix atomically; '' deletes every key. @returns the number of deleted keys */
+  /**
+   * Deletes all keys with this prefix; '' deletes every key. The deletion is atomic up to the limits of one request (200,000 keys,
+   * 64 MiB of keys, 1 GiB with their values). More than that is deleted in batches, in key order.
+   *
+   * @returns the number of deleted keys
+   */
   clear(prefix: Data): Promise<number>;
   /** Keys with this prefix in byte order: all of them, or a page. */
   scan(prefix: Data, options?: ScanOptions): Scan;

@@ -21,6 +21,7 @@ import { type NoOptions, checkFunction, checkNoOptions } from '../lib/options.ts
 import { untilAborted } from './abort.ts';
 import { type Clock, settledIn } from './clock.ts';
 import { casFrom, latin1Of, putFrom } from './data.ts';
+import { deleteInBatches } from './delete-range.ts';
 import { Locks, warnIfLockEnded } from './lock.ts';
 import { asTheyCome, inOrder } from './merge.ts';
 import { SHARDS_TAKE, fitsShards, forUsers } from './own-keys.ts';
@@ -263,10 +264,16 @@ class ShardedKeys implements FencedClient {
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
     this.#shards.protocol.demandApart(deletion);
     const shards = await this.#shards.open();
-    const cleared = shards.shardsOf(range).map(async (shard) => {
-      const result = await shards.protocol.write(shard, range, deletion);
-      return result.kind === 'deleteRange' ? result.deleted : 0;
-    });
+    const cleared = shards.shardsOf(range).map((shard) =>
+      deleteInBatches(
+        range,
+        (query) => shards.storeOf(shard).query(query),
+        async (batch) => {
+          const result = await shards.protocol.write(shard, batch, { ...deletion, range: batch });
+          return result.kind === 'deleteRange' ? result.deleted : 0;
+        },
+      ),
+    );
     return (await Promise.all(cleared)).reduce((sum, count) => sum + count, 0);
   }
 

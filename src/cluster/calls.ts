@@ -45,8 +45,5 @@ export async function resetCluster(
     await cluster.addNode({ learner: standing === 'learner', witness: standing === 'witness' });
   }
   // Not clear(), which keeps the keys by which a cluster is known as a shard.
-  await Promise.all([
-    cleaner.operate({ kind: 'deleteRange', range: EVERYTHING, prevKv: false }),
-    cleaner.endLeases(),
-  ]);
+  await Promise.all([cleaner.deleteRange(EVERYTHING, { keepsMark: false }), cleaner.endLeases()]);
 }

@@ -11,7 +11,7 @@ export const command: CliCommand = {
   name: 'del',
   positionals: ['[KEY]'],
   description: [
-    'Deletes KEY, or with --prefix all keys that begin with PREFIX, in one atomic step. Exit code 1 if there was none.',
+    'Deletes KEY, or with --prefix all keys that begin with PREFIX: in one atomic step, or in batches if they are more than 200,000 keys or 1 GiB. Exit code 1 if there was none.',
   ],
   options: {
     '--prefix PREFIX': 'Delete all keys that begin with PREFIX; "" deletes every key',

@@ -1,0 +1,40 @@
+/** Deletes ranges of any size. The store limits the keys that one request may change (kv/budget.ts). */
+import { PAGE_ROWS_MAX, type Query, type QueryResult } from '../kv/operation.ts';
+import { OxideError, hadNoEffect } from '../lib/errors.ts';
+import type { KeyRange } from '../lib/key-range.ts';
+import { refusal } from '../net/refusal.ts';
+
+/**
+ * Deletes a range atomically. If the store rejects that as too large, the keys are deleted page by page, in key order.
+ *
+ * @param deleteBatch deletes a range with one request, and returns the number of deleted keys
+ * @returns the number of deleted keys
+ * @throws OxideError `unknown` if a request fails after some keys were deleted
+ */
+export async function deleteInBatches(
+  range: KeyRange,
+  query: (query: Query) => Promise<QueryResult>,
+  deleteBatch: (batch: KeyRange) => Promise<number>,
+): Promise<number> {
+  try {
+    return await deleteBatch(range);
+  } catch (error) {
+    if (!(error instanceof OxideError) || error.code !== 'too_large') throw error;
+  }
+  let deleted = 0;
+  try {
+    for (let rest = range; ;) {
+      const page = await query({ kind: 'page', range: rest, revision: 0, limit: PAGE_ROWS_MAX });
+      if (page.kind !== 'page') throw refusal(page);
+      const last = page.rows.at(-1);
+      if (!page.more || last === undefined) return deleted + (await deleteBatch(rest));
+      const next = `${last.key}\0`;
+      deleted += await deleteBatch({ start: rest.start, end: next });
+      rest = { start: next, end: range.end };
+    }
+  } catch (error) {
+    if (deleted === 0 || !(error instanceof OxideError) || !hadNoEffect(error)) throw error;
+    const message = `Only the first ${deleted} keys were deleted; repeat the call for the others: ${error.message}`;
+    throw new OxideError('unknown', message, { cause: error });
+  }
+}
