@@ -3,8 +3,9 @@
  *
  *   size  field
  *   1     version and kind: the high half is the version of the format
- *   1     flags: bit 0 has a session, bit 1 has an expected value, bit 2 expects the key to be absent
+ *   1     flags: bit 0 has a session, bit 1 has an expected value, bit 2 expects the key to be absent, bit 3 has a budget
  *   24    session id, seq, ackedBelow
+ *   ~16   the budget (budget.ts), only with 0x15: a plain put touches one key and attaches it to no lease
  *   rest  0x11: a put or a compare-and-set without other options, as most operations are: key, expected value, value
  *         0x15: any other operation, see operation-codec.ts
  *
@@ -12,12 +13,22 @@
  */
 import { assert } from '../lib/assert.ts';
 import type { BinaryReader } from '../lib/binary.ts';
-import { uint32At, writeUint64 } from '../lib/bytes.ts';
+import { concatBytes, uint32At, writeUint64 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../lib/errors.ts';
 import { type BinaryForm, binaryFormOf } from '../lib/binary-form.ts';
-import { type Codec, type Layout, checked, codecOfForm, integer, objectOf, possible } from '../lib/layout.ts';
+import {
+  type Codec,
+  type Layout,
+  checked,
+  codecOfForm,
+  integer,
+  natural,
+  objectOf,
+  possible,
+} from '../lib/layout.ts';
+import { BUDGET, type Budget } from './budget.ts';
 import type { Command, CommandSession } from './command.ts';
-import { CODE_DELETE_RANGE, operation } from './operation-codec.ts';
+import { BUDGETED_CODES, CODE_DELETE_RANGE, operation } from './operation-codec.ts';
 import { type Put, casOf, isPlain, putOf } from './operation.ts';
 
 const CODE_PUT = 0x11;
@@ -26,6 +37,7 @@ const CODE_OPERATION = 0x15;
 const FLAG_SESSION = 1;
 const FLAG_EXPECTED = 2;
 const FLAG_ABSENT = 4;
+const FLAG_BUDGET = 8;
 const HEAD_BYTES = 2;
 const SESSION_BYTES = 24;
 
@@ -41,7 +53,14 @@ const sessionTag: Layout<CommandSession> = checked(
 const openedId: Layout<number | undefined> = possible(
   checked(integer, (id) => (id >= 1 ? undefined : 'session id out of range')),
 );
+const budgetLayout: Layout<Budget> = objectOf({
+  keysVisitedMax: natural(),
+  bytesVisitedMax: natural(),
+  keysChangedMax: natural(),
+  bytesChangedMax: natural(),
+});
 const forms = {
+  budget: binaryFormOf(budgetLayout),
   sessionTag: binaryFormOf(sessionTag),
   openedId: binaryFormOf(openedId),
   operation: binaryFormOf(operation),
@@ -60,8 +79,12 @@ const form: BinaryForm<Command> = {
     const expected = put?.onlyIf?.value;
     const condition = put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_ABSENT : FLAG_EXPECTED;
     writer.byte(put === undefined ? CODE_OPERATION : CODE_PUT);
-    writer.byte(condition + (session === undefined ? 0 : FLAG_SESSION));
+    const budget = put === undefined ? of.budget : undefined;
+    writer.byte(
+      condition + (session === undefined ? 0 : FLAG_SESSION) + (budget === undefined ? 0 : FLAG_BUDGET),
+    );
     if (session !== undefined) forms.sessionTag.write(writer, session);
+    if (budget !== undefined) forms.budget.write(writer, budget);
     if (put === undefined) return forms.operation.write(writer, it);
     writer.latin1(put.key);
     if (expected !== undefined) writer.latin1(expected);
@@ -71,15 +94,20 @@ const form: BinaryForm<Command> = {
     const code = reader.byte();
     if (code === CODE_OPEN_SESSION) return { kind: 'openSession', id: forms.openedId.read(reader) };
     if (code !== CODE_PUT && code !== CODE_OPERATION) throw reader.refused(`kind is 0x${code.toString(16)}`);
-    const flags = reader.flags(code === CODE_PUT ? FLAG_SESSION | FLAG_EXPECTED | FLAG_ABSENT : FLAG_SESSION);
+    const flags = reader.flags(
+      FLAG_SESSION | (code === CODE_PUT ? FLAG_EXPECTED | FLAG_ABSENT : FLAG_BUDGET),
+    );
     const session = (flags & FLAG_SESSION) === 0 ? undefined : forms.sessionTag.read(reader);
     if (code === CODE_PUT) return { kind: 'operation', operation: readPut(reader, flags), session };
+    const budget = (flags & FLAG_BUDGET) === 0 ? undefined : forms.budget.read(reader);
     const it = forms.operation.read(reader);
     if (it.kind === 'put' && isPlain(it)) throw reader.refused('a put is not in its shortest form');
-    return { kind: 'operation', operation: it, session };
+    if (budget === undefined) return { kind: 'operation', operation: it, session };
+    return { kind: 'operation', operation: it, session, budget };
   },
 };
 const COMMAND: Codec<Command> = codecOfForm('command', form);
+const ENCODED_BUDGET = codecOfForm('budget', forms.budget).encode(BUDGET);
 
 function readPut(reader: BinaryReader, flags: number): Put {
   const key = reader.latin1();
@@ -107,6 +135,22 @@ export function addSession(bytes: Uint8Array, tag: CommandSession): Uint8Array {
   tagged[1] = (bytes[1] ?? 0) | FLAG_SESSION;
   tagCommand(tagged, tag);
   return tagged;
+}
+
+/**
+ * Adds {@link BUDGET} to a valid command that has no budget, as the leader does before it appends the command to its log.
+ *
+ * @returns a copy, or the same bytes if no budget applies to the operation
+ */
+export function addBudget(bytes: Uint8Array): Uint8Array {
+  if (bytes[0] !== CODE_OPERATION) return bytes;
+  const flags = bytes[1] ?? 0;
+  assert((flags & FLAG_BUDGET) === 0, 'The command has a budget');
+  const start = HEAD_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
+  if (!BUDGETED_CODES.has(bytes[start] ?? 0)) return bytes;
+  const limited = concatBytes([bytes.subarray(0, start), ENCODED_BUDGET, bytes.subarray(start)]);
+  limited[1] = flags | FLAG_BUDGET;
+  return limited;
 }
 
 /** Fills in the session of a command that was encoded with one. */
@@ -139,7 +183,7 @@ export function opensSession(bytes: Uint8Array): boolean {
   return bytes[0] === CODE_OPEN_SESSION;
 }
 
-/** Whether an encoded command only deletes keys. */
+/** Whether an encoded command without a budget only deletes keys. */
 export function isDeletion(bytes: Uint8Array): boolean {
   const start = HEAD_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
   return bytes[0] === CODE_OPERATION && bytes[start] === CODE_DELETE_RANGE;

@@ -1,4 +1,5 @@
 /** The replicated commands. A command's bytes are the payload of a log entry; kv/command-codec.ts holds the binary form. */
+import type { Budget } from './budget.ts';
 import type { Operation, OperationResult } from './operation.ts';
 
 /**
@@ -18,6 +19,8 @@ export type Command =
       readonly kind: 'operation';
       readonly operation: Operation;
       readonly session: CommandSession | undefined;
+      /** Written by the leader, never by a client. Without it the operation is applied without a limit. */
+      readonly budget?: Budget;
     }
   /**
    * Opens a session. The leader draws a random id, so that no other client can guess it, and no later store uses it again; by

@@ -2,7 +2,7 @@
 import { unreachable } from '../lib/assert.ts';
 import type { Version } from '../storage/version-engine.ts';
 import { type Compare, type CompareResult, type Txn, type TxnStep } from './operation.ts';
-import type { Store } from './store.ts';
+import type { RangeSource } from './range.ts';
 
 /** The branch that a transaction takes, with those of its nested transactions. */
 export interface TxnPath {
@@ -12,7 +12,7 @@ export interface TxnPath {
 }
 
 /** Chooses all branches before any is executed, so that no write of the transaction affects a compare. */
-export function decide(store: Store, txn: Txn): TxnPath {
+export function decide(store: RangeSource, txn: Txn): TxnPath {
   const succeeded = txn.compares.every((compare) => holds(store, compare));
   const steps = succeeded ? txn.success : txn.failure;
   return {
@@ -22,7 +22,7 @@ export function decide(store: Store, txn: Txn): TxnPath {
   };
 }
 
-function holds(store: Store, compare: Compare): boolean {
+function holds(store: RangeSource, compare: Compare): boolean {
   let isEmpty = true;
   for (const version of store.scan(compare.range, store.readRevision)) {
     isEmpty = false;

@@ -16,6 +16,9 @@ import type { Store } from './store.ts';
 /** Largest overhead of a row in an answer. */
 export const ROW_BYTES = 64;
 
+/** What a range query reads from: the store, or a view of it for one operation. */
+export type RangeSource = Pick<Readonly<Store>, 'scan' | 'readRevision' | 'count'>;
+
 /** A version as clients see it. */
 export function keyValueOf(version: Version): KeyValue {
   return {
@@ -35,7 +38,7 @@ export function keyValueOf(version: Version): KeyValue {
  * @param bytesMax limit for the collected keys and values
  * @returns undefined when they exceed it
  */
-export function readRange(store: Store, query: RangeQuery, bytesMax: number): RangeResult | undefined {
+export function readRange(store: RangeSource, query: RangeQuery, bytesMax: number): RangeResult | undefined {
   const { range, limit, countOnly, keysOnly } = query;
   const revision = query.revision <= 0 ? store.readRevision : query.revision;
   const isWhole = range.start === '' && range.end === undefined && revision === store.readRevision;
@@ -53,12 +56,35 @@ export function readRange(store: Store, query: RangeQuery, bytesMax: number): Ra
     if (more) continue;
     bytes += ROW_BYTES + version.key.length + (keysOnly ? 0 : version.value.length);
     if (bytes > bytesMax) return undefined;
-    found.push(version);
+    // Values that are not returned do not count against the limit, so they must not stay in memory.
+    found.push(keysOnly && query.sortTarget !== 'value' ? { ...version, value: '' } : version);
   }
   const sorted = isSorted ? found : found.toSorted(orderOf(query));
   more ||= limit > 0 && sorted.length > limit;
   const rows = (limit > 0 ? sorted.slice(0, limit) : sorted).map(keysOnly ? withoutValue : keyValueOf);
   return { kind: 'range', revision: store.readRevision, rows, more, count: isWhole ? store.count : count };
+}
+
+/**
+ * Whether the values that a query sorts by fit into `bytesMax`. {@link readRange} does not count them if the query returns only keys.
+ *
+ * @param isAfterWrites earlier steps of a transaction write to the range, so any of its rows may be among those that are sorted
+ */
+export function canSortValues(
+  store: RangeSource,
+  query: RangeQuery,
+  bytesMax: number,
+  isAfterWrites = false,
+): boolean {
+  if (query.sortTarget !== 'value' || query.countOnly || !(query.keysOnly || isAfterWrites)) return true;
+  let rowsLeft = isAfterWrites ? Infinity : rowsToSort(query);
+  let bytes = 0;
+  for (const version of store.scan(query.range, query.revision <= 0 ? store.readRevision : query.revision)) {
+    if (!passes(version, query)) continue;
+    bytes += version.value.length;
+    if (bytes > bytesMax || --rowsLeft === 0) break;
+  }
+  return bytes <= bytesMax;
 }
 
 /**

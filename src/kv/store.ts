@@ -13,8 +13,9 @@ export const FIRST_REVISION = 1;
 /** Overhead that counts for each version in the history. */
 export const OLD_VERSION_BYTES = 256;
 
-/** Number of changes that take some milliseconds. */
-const CHANGES_A_PIECE = 1024;
+/** Reading or writing this many versions takes some milliseconds. A large version counts as several. */
+const VERSIONS_PER_PROGRESS = 1024;
+const BYTES_PER_VERSION = 4096;
 
 /** The state of a store besides the versions in its engine. */
 export interface StoreCounters {
@@ -53,11 +54,13 @@ export class Store {
   historyBytes: number = 0;
   /** Hash of all changes so far. */
   readonly hash: RowSetHash = new RowSetHash();
-  /** Called every few milliseconds during a write of many changes. */
+  /** Called every few milliseconds during an operation that reads or writes many versions. */
   onProgress: () => void = () => undefined;
   readonly #engine: VersionEngine;
   /** Changes since the last commit. */
   #changes: Version[] = [];
+  /** The versions that were read or written since the last commit or call of {@link onProgress}. */
+  #work = 0;
 
   /** @param engine owned by the store from now on: no other code may write to it or compact it */
   constructor(engine: VersionEngine) {
@@ -92,9 +95,9 @@ export class Store {
   }
 
   /** The keys that existed at `revision`, in key order. {@link VersionEngine} says how to end the iterator. */
-  scan(range: KeyRange, revision: number): IterableIterator<Version> {
+  scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
     const key = singleKeyOf(range);
-    if (key === undefined) return this.#engine.scan(range, revision);
+    if (key === undefined) return this.#engine.scan(range, revision, onSkip);
     const version = this.at(key, revision);
     return (version === undefined ? [] : [version]).values();
   }
@@ -131,6 +134,7 @@ export class Store {
       this.#replaced(previous);
     }
     this.#add(version);
+    this.noteWork(version);
   }
 
   /** Deletes a key. @param previous its current version, from {@link get} */
@@ -141,11 +145,21 @@ export class Store {
     this.#replaced(previous);
     const sub = this.#changes.length;
     this.#add({ key, revision: this.revision + 1, sub, created: 0, version: 0, lease: 0n, value: '' });
+    this.noteWork(previous);
+  }
+
+  /** Counts a version that was read or written, and calls {@link onProgress} when that is due. */
+  noteWork({ key, value }: Version): void {
+    this.#work += 1 + Math.floor((key.length + value.length) / BYTES_PER_VERSION);
+    if (this.#work < VERSIONS_PER_PROGRESS) return;
+    this.#work = 0;
+    this.onProgress();
   }
 
   /** Ends a write. @returns its changes, in order. Without any it uses no revision */
   commit(): readonly Version[] {
     const changes = this.#changes;
+    this.#work = 0;
     if (changes.length === 0) return changes;
     this.revision += 1;
     this.#changes = [];
@@ -191,6 +205,5 @@ export class Store {
     // Most writes make one change, and V8 reserves room for seventeen when an empty array is pushed to.
     if (this.#changes.length === 0) this.#changes = [version];
     else this.#changes.push(version);
-    if (this.#changes.length % CHANGES_A_PIECE === 0) this.onProgress();
   }
 }

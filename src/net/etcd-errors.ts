@@ -1,4 +1,5 @@
 /** Errors of etcd's API, for both ends: a code of gRPC, and a text that clients compare. */
+import { BUDGET_MESSAGES } from '../kv/budget.ts';
 import type { RefusalReason } from '../kv/operation.ts';
 
 /** The gRPC status codes in use, each with its HTTP status. */
@@ -44,4 +45,7 @@ export const REFUSALS: Readonly<Record<RefusalReason, EtcdError>> = {
   compacted: new EtcdError('outOfRange', 'etcdserver: mvcc: required revision has been compacted'),
   futureRevision: new EtcdError('outOfRange', 'etcdserver: mvcc: required revision is a future revision'),
   rangeTooLarge: new EtcdError('resourceExhausted', 'etcdserver: response is too large'),
+  tooManyVisits: new EtcdError('invalidArgument', `etcdserver: ${BUDGET_MESSAGES.tooManyVisits}`),
+  tooManyChanges: new EtcdError('invalidArgument', `etcdserver: ${BUDGET_MESSAGES.tooManyChanges}`),
+  leaseFull: new EtcdError('failedPrecondition', `etcdserver: ${BUDGET_MESSAGES.leaseFull}`),
 };

@@ -26,6 +26,8 @@ function excessOf(request: Request): string | undefined {
       if (tooLarge !== undefined) return tooLarge;
       const command = decodeCommand(request.command);
       if (command.kind === 'openSession') return undefined;
+      if (command.budget !== undefined)
+        throw new CorruptionError('Only a leader sets the budget of an entry');
       if (command.operation.kind === 'leaseClock')
         throw new CorruptionError('Only a leader sets the clock of leases');
       return limitExceeded(command.operation);

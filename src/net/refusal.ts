@@ -1,6 +1,7 @@
 /** Refusals of the state machine, as errors for the caller. */
 import { unreachable } from '../lib/assert.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
+import { BUDGET_MESSAGES } from '../kv/budget.ts';
 import type { OperationResult, QueryResult, RefusalReason } from '../kv/operation.ts';
 import { LIMITS } from './protocol.ts';
 
@@ -10,6 +11,9 @@ const CODES: ReadonlyMap<RefusalReason, ErrorCode> = new Map([
   ['futureRevision', 'unavailable'],
   ['tooManyLeases', 'overloaded'],
   ['rangeTooLarge', 'too_large'],
+  ['tooManyVisits', 'too_large'],
+  ['tooManyChanges', 'too_large'],
+  ['leaseFull', 'too_large'],
 ]);
 
 /** The error for a refusal, or for a result of the wrong kind. @param act what failed: "write" */
@@ -33,6 +37,10 @@ function reasonOf({
       return 'the store has reached its limit of keys with a time to live';
     case 'rangeTooLarge':
       return `the answer would be larger than resultBytesMax, which is ${LIMITS.resultBytesMax}; request less at a time`;
+    case 'tooManyVisits':
+    case 'tooManyChanges':
+    case 'leaseFull':
+      return BUDGET_MESSAGES[reason];
     case 'duplicateKey':
     case 'keyNotFound':
     case 'leaseExists':

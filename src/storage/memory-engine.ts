@@ -79,8 +79,8 @@ export class MemoryEngine implements VersionEngine {
     if (previous !== undefined || isTombstone(held)) this.#supersede(held);
   }
 
-  scan({ start, end }: KeyRange, revision: number): IterableIterator<Version> {
-    return this.#opened(revision, this.#scan(start, end, revision));
+  scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
+    return this.#opened(revision, this.#scan(range, revision, onSkip));
   }
 
   changes({ start, end }: KeyRange, after: number, upTo: number): IterableIterator<Version> {
@@ -190,11 +190,14 @@ export class MemoryEngine implements VersionEngine {
     this.#keys.insert(held.key);
   }
 
-  *#scan(start: string, end: string | undefined, revision: number): Iterator<Version> {
+  *#scan({ start, end }: KeyRange, revision: number, onSkip?: (version: Version) => void): Iterator<Version> {
     for (const key of this.#keys.from(start)) {
       if (end !== undefined && key >= end) return;
-      const found = this.get(key, revision);
-      if (found !== undefined && !isTombstone(found)) yield found;
+      let found = this.#newest.get(key);
+      for (; found !== undefined && found.revision > revision; found = found.previous) onSkip?.(found);
+      if (found === undefined) continue;
+      if (isTombstone(found)) onSkip?.(found);
+      else yield found;
     }
   }
 

@@ -84,8 +84,12 @@ export interface VersionEngine {
    * Adds a version, with a higher (revision, sub) than all before. In memory only until the next checkpoint.
    */
   put(version: Version): void;
-  /** The newest version of each key that exists at `revision`, in key order. */
-  scan(range: KeyRange, revision: number): IterableIterator<Version>;
+  /**
+   * The newest version of each key that exists at `revision`, in key order.
+   *
+   * @param onSkip called for the versions that the scan passes over. They depend on the engine and on its compactions
+   */
+  scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version>;
   /**
    * All versions with `after < revision <= upTo`, including tombstones, in the order of {@link compareVersions}. `after` must
    * not be below the revision given to {@link compact}.

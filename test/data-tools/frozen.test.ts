@@ -2,8 +2,10 @@
  * Data directories that earlier programs wrote, kept as they were: every program from now on must find in them exactly
  * what was stored. A new format gets a new file here; the old ones never change.
  */
-import { putOf } from '../../src/kv/operation.ts';
+import { type Txn, isOlder, putOf, txnOf } from '../../src/kv/operation.ts';
+import { keysWith } from '../../src/lib/key-range.ts';
 import { readFileSync, readdirSync } from 'node:fs';
+import { gunzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { latin1, utf8 } from '../../src/lib/bytes.ts';
 import { READ_ALL, rowsIn } from '../support/all-rows.ts';
@@ -37,8 +39,11 @@ function bytesOf(text: unknown, base64: unknown): Uint8Array {
 function thaw(name: string): Frozen {
   const { rows, files } = fieldsOf(JSON.parse(readFileSync(new URL(name, FOLDER), 'utf8')));
   const contents = Object.entries(fieldsOf(files)).map(([path, content]) => {
-    const { text, base64 } = fieldsOf(content);
-    return [path, bytesOf(text, base64)] as const;
+    const { text, base64, gzip } = fieldsOf(content);
+    return [
+      path,
+      gzip === undefined ? bytesOf(text, base64) : new Uint8Array(gunzipSync(bytesOf('', gzip))),
+    ] as const;
   });
   const list: readonly unknown[] = Array.isArray(rows) ? rows : [];
   return {
@@ -125,6 +130,47 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       expect(written).toMatchObject([{ kind: 'done' }]);
     }
   });
+});
+
+function nest(create: (i: number) => Txn): Txn {
+  return txnOf(
+    [],
+    Array.from({ length: 10 }, (_, i) => create(i)),
+  );
+}
+
+test('entries without a budget are replayed without a limit, and the same request is rejected now', () => {
+  const frozen = thaw('log-without-budget.json');
+  const fs = diskWith(frozen, DIRECTORY);
+  const { incarnation } = openDataDirectory({
+    fs,
+    path: DIRECTORY,
+    cluster: undefined,
+    nodeId: 1,
+    newIncarnation: () => 'never used',
+  });
+  const solo = new Solo({ fs, voters: [1], incarnation });
+  solo.turn(10_000);
+  const replies = solo.ask(READ_ALL);
+  solo.turn();
+  expect(rowsIn(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+
+  const puts = nest((i) =>
+    txnOf(
+      [],
+      Array.from({ length: 100 }, (_, j) => putOf(`k/${i}/${j}`, '')),
+    ),
+  );
+  const compares = nest(() =>
+    txnOf(
+      Array.from({ length: 60 }, () => isOlder(keysWith('k/'), 1000)),
+      [],
+    ),
+  );
+  solo.ask(writeOf(puts));
+  const rejected = solo.ask(writeOf(compares));
+  solo.turn();
+  expect(rejected).toMatchObject([{ result: { kind: 'refused', reason: 'tooManyVisits' } }]);
 });
 
 test('the frozen directory of a member has its vote, its log and its peers, and goes on with them', () => {

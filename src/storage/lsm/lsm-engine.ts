@@ -122,9 +122,9 @@ export class LsmEngine implements VersionEngine {
     if (this.#memtable.approximateBytes >= MEMTABLE_FACTOR_MAX * memtableBytesMax) this.#flush.finish();
   }
 
-  scan(range: KeyRange, revision: number): IterableIterator<Version> {
+  scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
     const runs = this.#runs(range, ({ meta }) => meta.revisionMin <= revision);
-    return this.#opened(visibleAt(mergeRuns(runs), revision));
+    return this.#opened(visibleAt(mergeRuns(runs), revision, onSkip));
   }
 
   changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version> {

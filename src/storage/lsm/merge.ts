@@ -45,8 +45,8 @@ export function* changedBetween(run: Run, after: number, upTo: number): Run {
 }
 
 /** The newest version at or below `revision` of each key that exists there. */
-export function visibleAt(run: Run, revision: number): Run {
-  return newestOfKeys(run, revision, { areLaterKept: false, areTombstonesKept: false });
+export function visibleAt(run: Run, revision: number, onSkip?: (version: Version) => void): Run {
+  return newestOfKeys(run, revision, { areLaterKept: false, areTombstonesKept: false }, onSkip);
 }
 
 /**
@@ -103,6 +103,7 @@ function* newestOfKeys(
     /** A newest version that is a tombstone. */
     readonly areTombstonesKept: boolean;
   },
+  onSkip?: (version: Version) => void,
 ): Run {
   const { areLaterKept, areTombstonesKept } = keep;
   /** The last key whose newest version was found: its further versions are older. */
@@ -110,9 +111,11 @@ function* newestOfKeys(
   for (const version of run) {
     if (version.revision > revision) {
       if (areLaterKept) yield version;
+      else onSkip?.(version);
     } else if (version.key !== key) {
       key = version.key;
       if (areTombstonesKept || !isTombstone(version)) yield version;
-    }
+      else onSkip?.(version);
+    } else onSkip?.(version);
   }
 }

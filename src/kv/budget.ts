@@ -1,0 +1,120 @@
+/**
+ * Limits the work of one log entry. Every replica applies an entry in one piece, and applies it again after a restart, so an entry
+ * that takes too much time or memory would stop the whole cluster for good.
+ *
+ * The leader writes its budget into the entry (command-codec.ts). The result of an entry therefore never depends on the limits of
+ * the program that replays it, and an entry without a budget is applied without a limit. Only keys that exist are counted, because
+ * replicas drop tombstones and old versions at different times; gap-scanner.ts bounds the cost of those.
+ */
+import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
+import type { Version } from '../storage/version-engine.ts';
+import type { Lease } from './leases.ts';
+import type { RefusalReason } from './operation.ts';
+import type { RangeSource } from './range.ts';
+
+export interface Budget {
+  /** The keys that compares, reads, puts and deletions may visit. A key counts each time that it is visited. */
+  readonly keysVisitedMax: number;
+  /** The size of the visited keys and their values. */
+  readonly bytesVisitedMax: number;
+  /** The keys that may be put or deleted. It also limits the keys of a lease, since a revocation is never rejected. */
+  readonly keysChangedMax: number;
+  /** The size of the changed keys and of their new values. It also limits the size of the keys of a lease. */
+  readonly bytesChangedMax: number;
+}
+
+/** The budget that a leader writes into its entries. Read-only transactions have it too. */
+export const BUDGET: Budget = {
+  keysVisitedMax: 500_000,
+  bytesVisitedMax: 2 ** 30,
+  keysChangedMax: 200_000,
+  bytesChangedMax: 2 ** 26,
+};
+
+/**
+ * Each revision at which ranges are read needs its own pass over their history, which cannot be counted. So every revision after
+ * the first costs this share of the keys that may be visited. The value is part of the log's format.
+ */
+const REVISION_SHARE = 1 / 16;
+
+const VISITS = `${BUDGET.keysVisitedMax} keys or ${BUDGET.bytesVisitedMax / 2 ** 20} MiB`;
+const CHANGES = `${BUDGET.keysChangedMax} keys or ${BUDGET.bytesChangedMax / 2 ** 20} MiB`;
+
+/** The limit and the remedy for each rejection, in the same words for all protocols. */
+export const BUDGET_MESSAGES = {
+  tooManyVisits: `the request visits more than ${VISITS}, or ranges at too many revisions; split it into requests with fewer or smaller ranges`,
+  tooManyChanges: `the request changes more than ${CHANGES}; split it into smaller requests, as "oxide-kv del --prefix" does`,
+  leaseFull: `a lease may have at most ${CHANGES} of keys; attach further keys to another lease`,
+} as const;
+
+/** Counts what an operation would visit and change, while it is checked and before anything is written. */
+export class Meter implements RangeSource {
+  /** The first limit that was exceeded. From then on scans end early, so their results must not be used. */
+  exceeded: Extract<RefusalReason, keyof typeof BUDGET_MESSAGES> | undefined;
+  readonly #source: RangeSource;
+  readonly #budget: Budget;
+  #keysVisited = 0;
+  #bytesVisited = 0;
+  #bytesChanged = 0;
+  readonly #changedKeys = new Set<string>();
+  readonly #revisions: number[] = [];
+  /** The size that leases would have with the keys that were attached so far. */
+  #leaseSizes: Map<Lease, { keys: number; bytes: number }> | undefined;
+
+  constructor(source: RangeSource, budget: Budget) {
+    this.#source = source;
+    this.#budget = budget;
+  }
+
+  get readRevision(): number {
+    return this.#source.readRevision;
+  }
+
+  get count(): number {
+    return this.#source.count;
+  }
+
+  *scan(range: KeyRange, revision: number): IterableIterator<Version> {
+    const isNewPass = singleKeyOf(range) === undefined && !this.#revisions.includes(revision);
+    if (isNewPass && this.#revisions.push(revision) > 1)
+      this.visit(this.#budget.keysVisitedMax * REVISION_SHARE, 0);
+    if (this.exceeded !== undefined) return;
+    for (const version of this.#source.scan(range, revision)) {
+      this.visit(1, version.key.length + version.value.length);
+      if (this.exceeded !== undefined) return;
+      yield version;
+    }
+  }
+
+  /** Counts keys that are visited other than by {@link scan}. */
+  visit(keys: number, bytes: number): void {
+    this.#keysVisited += keys;
+    this.#bytesVisited += bytes;
+    const { keysVisitedMax, bytesVisitedMax } = this.#budget;
+    if (this.#keysVisited > keysVisitedMax || this.#bytesVisited > bytesVisitedMax)
+      this.exceeded ??= 'tooManyVisits';
+  }
+
+  /** Counts a put or a deletion. A key that several deletions cover is changed only once. */
+  change(key: string, valueBytes: number): void {
+    if (this.#changedKeys.has(key)) return;
+    this.#changedKeys.add(key);
+    this.#bytesChanged += key.length + valueBytes;
+    if (!this.#canChange(this.#changedKeys.size, this.#bytesChanged)) this.exceeded ??= 'tooManyChanges';
+  }
+
+  /** Counts a key that is put with a lease. Keys that the same operation detaches do not make room for it. */
+  attach(key: string, lease: Lease): void {
+    if (lease.keys.has(key)) return;
+    this.#leaseSizes ??= new Map();
+    const size = this.#leaseSizes.get(lease) ?? { keys: lease.keys.size, bytes: lease.keyBytes };
+    this.#leaseSizes.set(lease, size);
+    size.keys += 1;
+    size.bytes += key.length;
+    if (!this.#canChange(size.keys, size.bytes)) this.exceeded ??= 'leaseFull';
+  }
+
+  #canChange(keys: number, bytes: number): boolean {
+    return keys <= this.#budget.keysChangedMax && bytes <= this.#budget.bytesChangedMax;
+  }
+}

@@ -1,0 +1,104 @@
+/**
+ * Scans ranges for one operation, and passes over each long run of tombstones and old versions only once per revision.
+ *
+ * The budget (budget.ts) cannot count those versions, since replicas drop them at different times. Without this class a transaction
+ * could walk thousands of times through a range of deleted keys at no charge. The gaps differ between replicas, but they affect
+ * only the time of a scan, and never its result.
+ */
+import { at } from '../lib/assert.ts';
+import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
+import type { Version } from '../storage/version-engine.ts';
+import type { RangeSource } from './range.ts';
+import type { Store } from './store.ts';
+
+/** Skipping fewer versions than this is cheaper than starting a new scan behind them. */
+const GAP_VERSIONS_MIN = 32;
+
+export class GapScanner implements RangeSource {
+  readonly #store: Store;
+  /** For each revision, ranges without any key, disjoint and in key order. */
+  #gaps: Map<number, KeyRange[]> | undefined;
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  get readRevision(): number {
+    return this.#store.readRevision;
+  }
+
+  get count(): number {
+    return this.#store.count;
+  }
+
+  /** Like {@link Store.scan}. A scan must end before the next one begins. */
+  scan(range: KeyRange, revision: number): IterableIterator<Version> {
+    if (singleKeyOf(range) !== undefined) return this.#store.scan(range, revision);
+    this.#gaps ??= new Map();
+    const gaps = this.#gaps.get(revision) ?? [];
+    this.#gaps.set(revision, gaps);
+    return this.#scanAround(gaps, range, revision);
+  }
+
+  /** Must be called after each put of the operation, because the key may be in a gap. */
+  notePut(key: string): void {
+    const gaps = this.#gaps?.get(this.readRevision);
+    if (gaps === undefined) return;
+    const next = `${key}\0`;
+    const position = findGap(gaps, next);
+    const gap = gaps[position];
+    if (gap !== undefined && gap.start <= key)
+      gaps.splice(position, 1, { start: gap.start, end: key }, { start: next, end: gap.end });
+  }
+
+  *#scanAround(gaps: KeyRange[], { start, end }: KeyRange, revision: number): IterableIterator<Version> {
+    const store = this.#store;
+    let skipped = 0;
+    const onSkip = (version: Version): void => {
+      skipped += 1;
+      store.noteWork(version);
+    };
+    while (isBefore(start, end)) {
+      let position = findGap(gaps, start);
+      const gap = gaps[position];
+      if (gap !== undefined && gap.start <= start) {
+        if (gap.end === undefined || !isBefore(gap.end, end)) return;
+        // The key behind a gap is looked up directly, because the skipped versions may have been its own.
+        const version = store.at(gap.end, revision);
+        if (version !== undefined) yield version;
+        start = `${gap.end}\0`;
+        continue;
+      }
+      const stop = gap !== undefined && isBefore(gap.start, end) ? gap.start : end;
+      for (const version of store.scan({ start, end: stop }, revision, onSkip)) {
+        if (skipped >= GAP_VERSIONS_MIN) gaps.splice(position++, 0, { start, end: version.key });
+        skipped = 0;
+        start = `${version.key}\0`;
+        store.noteWork(version);
+        yield version;
+        if (!isBefore(start, stop)) break;
+      }
+      if (skipped >= GAP_VERSIONS_MIN) gaps.splice(position, 0, { start, end: stop });
+      skipped = 0;
+      if (stop === undefined) return;
+      start = stop;
+    }
+  }
+}
+
+function isBefore(key: string, end: string | undefined): boolean {
+  return end === undefined || key < end;
+}
+
+/** Returns the position of the first gap that ends at or after `key`. */
+function findGap(gaps: readonly KeyRange[], key: string): number {
+  let low = 0;
+  let high = gaps.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    const { end } = at(gaps, middle);
+    if (end !== undefined && end < key) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

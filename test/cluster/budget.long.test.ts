@@ -1,0 +1,59 @@
+/** The real budget on real nodes: every protocol reports it, and the clients delete more than it allows in batches. */
+import { expect, onTestFinished, test } from 'vitest';
+import { connect } from '../../src/client/connect.ts';
+import { sharded } from '../../src/client/sharded.ts';
+import type { StoreClient } from '../../src/client/store-client.ts';
+import { BUDGET, BUDGET_MESSAGES } from '../../src/kv/budget.ts';
+import { putOf, txnOf } from '../../src/kv/operation.ts';
+import { at } from '../../src/lib/assert.ts';
+import { keysWith } from '../../src/lib/key-range.ts';
+import { followersOf, started, storeClient } from './support.ts';
+
+/** Long keys reach the limit in bytes with far fewer writes than short keys reach the limit in number. */
+const KEY_BYTES = 60_000;
+const KEYS = 20 * Math.ceil(BUDGET.bytesChangedMax / KEY_BYTES / 20);
+
+async function fill(client: StoreClient): Promise<void> {
+  for (let first = 0; first < KEYS; first += 20) {
+    const puts = Array.from({ length: 20 }, (_, i) => putOf(`k/${first + i}/`.padEnd(KEY_BYTES, 'x'), ''));
+    expect((await client.operate(txnOf([], puts))).kind).toBe('txn');
+  }
+}
+
+test('a forwarded deletion over the budget is rejected, and clear() deletes in batches', async () => {
+  const cluster = await started({ nodes: 2, clientPorts: true });
+  const store = storeClient(cluster);
+  await fill(store);
+  await store.set('other', '1');
+  const { client: address } = at(followersOf(cluster), 0);
+  const body = JSON.stringify({ key: btoa('k/'), range_end: btoa('k0') });
+  const response = await fetch(`http://${address}/v3/kv/deleterange`, { method: 'POST', body });
+  expect(await response.json()).toMatchObject({
+    code: 3,
+    message: `etcdserver: ${BUDGET_MESSAGES.tooManyChanges}`,
+  });
+  const deletion = { kind: 'deleteRange', range: keysWith('k/'), prevKv: false } as const;
+  expect(await store.operate(deletion)).toMatchObject({ reason: 'tooManyChanges' });
+  const client = await connect(address);
+  onTestFinished(() => client.close());
+  expect(await client.clear('k/')).toBe(KEYS);
+  expect(await client.getText('other')).toBe('1');
+});
+
+test('reset() deletes in batches', async () => {
+  const cluster = await started({ nodes: 1 });
+  await fill(storeClient(cluster));
+  await cluster.reset();
+  expect(await cluster.client().clear('')).toBe(0);
+});
+
+test('a shard is cleared in batches, by a sharded client and by its own, and keeps its mark', async () => {
+  const stores = (await Promise.all([started({ nodes: 1 }), started({ nodes: 1 })])).map(storeClient);
+  const client = sharded(stores);
+  await client.get('a');
+  for (const cleaner of [client, at(stores, 0)]) {
+    await fill(at(stores, 0));
+    expect(await cleaner.clear('')).toBe(KEYS);
+  }
+  expect(await sharded(stores).get('a')).toBeUndefined();
+});

@@ -1,0 +1,274 @@
+import { describe, expect, it, vi } from 'vitest';
+import { BUDGET, type Budget } from '../../src/kv/budget.ts';
+import { addBudget, decodeCommand, encodeCommand } from '../../src/kv/command-codec.ts';
+import {
+  type DeleteRange,
+  type Operation,
+  type OperationResult,
+  type RangeQuery,
+  type TxnStep,
+  deletionOf,
+  isOlder,
+  leaseFor,
+  putOf,
+  rowsIn,
+  txnOf,
+} from '../../src/kv/operation.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
+import { EVERYTHING, type KeyRange, keyOnly, keysWith } from '../../src/lib/key-range.ts';
+import { Random } from '../../src/lib/random.ts';
+import { refusalOf } from '../../src/net/limits.ts';
+import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
+import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
+import { DIRECTORY, newDisk } from '../support/checkpoints.ts';
+import { drawOperation } from '../support/kv-draw.ts';
+import { KvModel } from '../support/kv-model.ts';
+import { commandOf } from '../support/requests.ts';
+
+const ENGINES = ['memory', 'lsm'] as const;
+const ALL = keysWith('k');
+
+/** A state machine that counts the versions which its engine passes over. */
+class Replica {
+  readonly machine: StateMachine;
+  skipped = 0;
+  readonly #lsm: LsmStore | undefined;
+  readonly #engine: VersionEngine;
+
+  constructor(kind: (typeof ENGINES)[number]) {
+    this.#lsm = kind === 'lsm' ? new LsmStore({ fs: newDisk(), directory: DIRECTORY }) : undefined;
+    const engine: VersionEngine = this.#lsm?.engine ?? new MemoryEngine();
+    const scan = engine.scan.bind(engine);
+    engine.scan = (range, revision, onSkip) =>
+      scan(range, revision, (version: Version) => {
+        this.skipped += 1;
+        onSkip?.(version);
+      });
+    this.#engine = engine;
+    this.machine = new StateMachine(engine);
+  }
+
+  apply(operation: Operation, limits?: Partial<Budget>): OperationResult {
+    const budget = limits && { budget: { ...BUDGET, ...limits } };
+    const bytes = encodeCommand({ kind: 'operation', operation, session: undefined, ...budget });
+    const answer = this.machine.apply(this.machine.applied + 1, bytes);
+    return answer.kind === 'done' ? answer.result : expect.fail(answer.kind);
+  }
+
+  fill(count: number, value = '0123456789', lease = 0n): this {
+    for (let i = 0; i < count; i++) this.apply(putOf(formatKey(i), value, lease));
+    return this;
+  }
+
+  /** Flushes, and removes what is compacted. */
+  tidy(): void {
+    const flush = this.#lsm?.begin({ index: this.machine.applied, term: 1 }, []);
+    while (flush?.advance() === false);
+    while (this.#engine.work());
+  }
+}
+
+function formatKey(i: number): string {
+  return `k${String(i).padStart(4, '0')}`;
+}
+
+function remove(range: KeyRange): DeleteRange {
+  return { kind: 'deleteRange', range, prevKv: false };
+}
+
+function read(options: Partial<RangeQuery> = {}): RangeQuery {
+  return { ...rowsIn(ALL), ...options };
+}
+
+function steps(...success: readonly TxnStep[]): ReturnType<typeof txnOf> {
+  return txnOf([], success);
+}
+
+const WRITE = putOf('x', '');
+const KEEP = { ...putOf('k0000', ''), ignoreValue: true };
+
+/** Operations on ten keys of 5 bytes with values of 10, each with the smallest limit that admits it. */
+const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
+  ['a deletion', remove(ALL), 'keysChangedMax', 10],
+  ['a deletion', remove(ALL), 'bytesChangedMax', 50],
+  ['a deletion', remove(ALL), 'keysVisitedMax', 10],
+  ['a deletion', { ...remove(ALL), prevKv: true }, 'bytesVisitedMax', 150],
+  ['overlapping deletions', steps(WRITE, remove(ALL), remove(ALL)), 'keysChangedMax', 11],
+  ['overlapping deletions', steps(WRITE, remove(ALL), remove(ALL)), 'keysVisitedMax', 21],
+  ['a put that keeps its value', steps(KEEP), 'bytesChangedMax', 15],
+  ['compares', txnOf([isOlder(ALL, 99), isOlder(ALL, 99)], [WRITE]), 'keysVisitedMax', 21],
+  ['nested compares', steps(WRITE, steps(txnOf([isOlder(ALL, 99)], []))), 'keysVisitedMax', 11],
+  ['the failure branch', { ...txnOf([isOlder(ALL, 0)], []), failure: [WRITE, read()] }, 'keysVisitedMax', 12],
+  ['a count', steps(WRITE, read({ countOnly: true })), 'keysVisitedMax', 11],
+  ['a limited range', steps(WRITE, read({ limit: 1, keysOnly: true })), 'bytesVisitedMax', 151],
+  ['a filtered range', steps(WRITE, read({ minModRevision: 99 })), 'keysVisitedMax', 11],
+  ['a past range', steps(WRITE, read({ revision: 5 })), 'keysVisitedMax', 5],
+  ['a range over own puts', steps(putOf('kk', ''), read({ countOnly: true })), 'keysVisitedMax', 12],
+  [
+    'a count of the store before a write',
+    steps(WRITE, read({ range: EVERYTHING, revision: 11, countOnly: true })),
+    'keysVisitedMax',
+    11,
+  ],
+  ['single keys', steps(WRITE, read({ range: keyOnly('k0001') })), 'bytesVisitedMax', 16],
+];
+
+describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
+  it.each(COSTS)('limits %s (%#), and a rejection changes nothing', (_, operation, limit, cost) => {
+    const replica = new Replica(engine).fill(10);
+    const before = replica.machine.stateLines();
+    const reason = limit.includes('Visited') ? 'tooManyVisits' : 'tooManyChanges';
+    expect(replica.apply(operation, { [limit]: cost - 1 })).toMatchObject({ kind: 'refused', reason });
+    expect(replica.machine.stateLines()).toEqual(before);
+    expect(replica.apply(operation, { [limit]: cost })).toEqual(
+      new Replica(engine).fill(10).apply(operation),
+    );
+  });
+
+  it('limits the revisions at which ranges are read', () => {
+    const replica = new Replica(engine).fill(20);
+    const reads = Array.from({ length: 17 }, (_, i) => read({ revision: i + 1 }));
+    expect(replica.apply(steps(WRITE, ...reads.slice(1)), {}).kind).toBe('txn');
+    expect(replica.apply(steps(WRITE, ...reads), {})).toMatchObject({ reason: 'tooManyVisits' });
+  });
+
+  it.each([{ keysChangedMax: 4 }, { bytesChangedMax: 20 }])(
+    'limits a lease to %o, and always revokes it',
+    (limits) => {
+      const replica = new Replica(engine);
+      replica.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
+      replica.fill(3, '', 7n);
+      replica.machine.restore(replica.machine.applied, replica.machine.stateLines());
+      const attach = (i: number): ReturnType<typeof putOf> => putOf(formatKey(i), '', 7n);
+      expect(replica.apply(steps(attach(3), steps(attach(4))), limits)).toMatchObject({
+        reason: 'leaseFull',
+      });
+      expect(replica.apply(attach(3), limits).kind).toBe('put');
+      expect(replica.apply(attach(4), limits)).toMatchObject({ reason: 'leaseFull' });
+      expect(replica.apply(attach(3), limits).kind).toBe('put');
+      expect(replica.apply(putOf('own', '', leaseFor(1000)), limits).kind).toBe('put');
+      replica.apply(deletionOf(formatKey(0)));
+      expect(replica.apply(attach(4), limits).kind).toBe('put');
+      const nothing = { keysVisitedMax: 0, keysChangedMax: 0 };
+      expect(replica.apply({ kind: 'leaseRevoke', id: 7n }, nothing).kind).toBe('leaseRevoke');
+      expect(replica.apply({ kind: 'compact', revision: 5 }, nothing).kind).toBe('compact');
+      expect(replica.machine.store.count).toBe(1);
+    },
+  );
+
+  it('passes over tombstones and old versions once per revision, however many ranges cover them', () => {
+    const replica = new Replica(engine).fill(1000);
+    replica.apply(steps(remove({ start: 'k', end: 'k0500' }), remove({ start: 'k0501', end: 'l' })));
+    const past = replica.machine.store.revision;
+    for (let i = 0; i < 500; i++) replica.apply(putOf('k0500', String(i)));
+    const rounds = Array.from({ length: 40 }, (_, i) => [
+      putOf(formatKey(20 * i + 1), ''),
+      read(),
+      read({ revision: past }),
+    ]);
+    replica.skipped = 0;
+    expect(replica.apply(steps(...rounds.flat()), {}).kind).toBe('txn');
+    // There are 2,500 versions, and three revisions are read: the past one, the newest, and that of the transaction.
+    expect(replica.skipped).toBeGreaterThan(1000);
+    expect(replica.skipped).toBeLessThan(4 * 2500);
+  });
+
+  it('reads the same keys around gaps as the model', () => {
+    const random = new Random('gaps');
+    const [replica, model] = [new Replica(engine), new KvModel()];
+    const drawKey = (): string => formatKey(random.int(0, 300));
+    const drawRange = (): KeyRange => ({
+      start: random.chance(0.3) ? '' : drawKey(),
+      end: random.chance(0.3) ? undefined : drawKey(),
+    });
+    const drawStep = (): TxnStep => {
+      if (random.chance(0.25)) return putOf(drawKey(), 'v');
+      if (random.chance(0.05)) return remove(drawRange());
+      return read({
+        range: drawRange(),
+        revision: random.chance(0.7) ? 0 : model.revision - random.int(0, 2),
+      });
+    };
+    const check = (operation: Operation): void =>
+      expect(replica.apply(operation, {})).toEqual(model.apply(operation));
+    for (let i = 0; i < 3; i++)
+      check(steps(...Array.from({ length: 100 }, (_, j) => putOf(formatKey(100 * i + j), ''))));
+    for (let i = 0; i < 200; i++) {
+      if (i % 5 === 0) check(remove(i % 20 === 0 ? ALL : drawRange()));
+      if (i % 50 === 0) replica.tidy();
+      check(steps(...Array.from({ length: 15 }, drawStep)));
+    }
+  });
+
+  it('rejects a sort by values that do not fit into memory, even if only keys are returned', () => {
+    const replica = new Replica(engine).fill(17, 'v'.repeat(1_000_000));
+    const sorted = read({ keysOnly: true, sortTarget: 'value', sortOrder: 'ascending' });
+    expect(replica.machine.query(sorted)).toMatchObject({ reason: 'rangeTooLarge' });
+    expect(replica.machine.query(steps(sorted))).toMatchObject({ reason: 'rangeTooLarge' });
+    expect(replica.apply(steps(WRITE, sorted), {})).toMatchObject({ reason: 'rangeTooLarge' });
+    expect(replica.apply(steps(WRITE, sorted)).kind).toBe('txn');
+    expect(replica.machine.query({ ...sorted, sortTarget: 'version' })).toMatchObject({ count: 17 });
+  });
+});
+
+describe('the budget', () => {
+  it('gives the same results on both engines, whatever they have compacted', () => {
+    const random = new Random('budgets');
+    const [lazy, ...eager] = [new Replica('memory'), new Replica('memory'), new Replica('lsm')];
+    const reasons = new Set<string>();
+    for (let i = 0; i < 3000; i++) {
+      const operation = drawOperation(random, lazy.machine.store.revision);
+      const limits = {
+        keysVisitedMax: random.int(0, 12),
+        bytesVisitedMax: random.int(0, 60),
+        keysChangedMax: random.int(0, 4),
+      };
+      const before = lazy.machine.stateHash();
+      const result = lazy.apply(operation, limits);
+      if (result.kind === 'refused') reasons.add(result.reason);
+      expect(result.kind !== 'refused' || lazy.machine.stateHash() === before).toBe(true);
+      for (const replica of eager) {
+        expect(replica.apply(operation, limits)).toEqual(result);
+        if (random.chance(0.02)) replica.tidy();
+      }
+    }
+    expect([...reasons]).toEqual(expect.arrayContaining(['tooManyVisits', 'tooManyChanges']));
+  });
+
+  it('limits read-only transactions', () => {
+    const { machine } = new Replica('memory').fill(5000);
+    const counts = Array.from({ length: 101 }, () => read({ countOnly: true }));
+    expect(machine.query(steps(...counts))).toMatchObject({ reason: 'tooManyVisits' });
+  });
+
+  it.each([undefined, { id: 1, seq: 2, ackedBelow: 1 }])(
+    'is added by the leader, and never by a client (session %o)',
+    (session) => {
+      for (const operation of [remove(ALL), steps(WRITE), putOf('a', '1', 7n)]) {
+        const command = addBudget(encodeCommand(commandOf(operation, session)));
+        expect(decodeCommand(command)).toEqual({ ...commandOf(operation, session), budget: BUDGET });
+        expect(refusalOf({ kind: 'write', command })).toMatchObject({ code: 'bad_request' });
+      }
+    },
+  );
+
+  it('lets a watch continue inside a large revision without reading the rows that it has received', () => {
+    const engine = new MemoryEngine();
+    const machine = new StateMachine(engine);
+    const operations = Array.from({ length: 30 }, (_, i) => putOf(formatKey(i), 'v'.repeat(1_000_000)));
+    for (const operation of [...operations, remove(ALL)])
+      machine.apply(machine.applied + 1, encodeCommand(commandOf(operation)));
+    const get = vi.spyOn(engine, 'get');
+    const keys: string[] = [];
+    for (let position = { after: 31, skip: 0 }; position.after === 31;) {
+      get.mockClear();
+      const result = machine.changes({ ...position, range: { start: formatKey(2), end: 'l' }, prevKv: true });
+      if (result.kind !== 'changes') expect.fail(result.reason);
+      expect(get.mock.calls.filter(([key, revision]) => revision === 31 && keys.includes(key))).toEqual([]);
+      keys.push(...result.changes.map(({ key }) => key));
+      position = { after: result.revision, skip: result.skip ?? 0 };
+    }
+    expect(keys).toEqual(operations.slice(2).map(({ key }) => key));
+  });
+});
