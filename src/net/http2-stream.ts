@@ -152,6 +152,7 @@ export class Http2Stream {
       if (part === first) this.#unsent.shift();
       else this.#unsent[0] = first.subarray(allowedBytes);
       this.#sendWindowBytes -= part.length;
+      if (this.#sendWindowBytes === 0) this.#shrinkFirst();
       this.#unsentBytes -= part.length;
       writer.waitingBytes -= part.length;
       writer.frame(Frame.data, 0, this.id, part);
@@ -172,6 +173,12 @@ export class Http2Stream {
     this.#unsentBytes = 0;
     this.#host.forget(this);
     this.#listener?.close();
+  }
+
+  /** A peer that withholds the window for the last bytes of a long message must not keep all of it in memory. */
+  #shrinkFirst(): void {
+    const [first] = this.#unsent;
+    if (first !== undefined && first.byteOffset > first.length) this.#unsent[0] = new Uint8Array(first);
   }
 
   #tellEnd(): void {

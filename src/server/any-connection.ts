@@ -55,10 +55,6 @@ export class AnyConnection implements Connection {
     socket.on('readable', this.#listen);
   }
 
-  get unsentBytes(): number {
-    return this.#inner?.unsentBytes ?? 0;
-  }
-
   check(): void {
     if (this.#inner !== undefined) return this.#inner.check();
     const { idleMs, lineMs } = this.#host.limits;

@@ -23,10 +23,10 @@ export const SERVER_LIMITS = {
   /** Bytes of incomplete or queued HTTP requests of one connection; further requests are rejected. */
   readBufferBytesMax: 67_108_864,
   /**
-   * Bytes of unread responses of one connection; above this, further requests wait. Over HTTP the longest response does not
-   * count, and those of watches are counted separately.
+   * Bytes of unread responses of one connection; above this, further requests wait. It exceeds the largest result, so that one slow
+   * response holds back no other. The messages of watches are counted separately.
    */
-  writeBufferBytesMax: 8_388_608,
+  writeBufferBytesMax: 16_777_216,
   /** How long a client may leave one write (at most 256 KiB) unread before its connection is reset. */
   writeStallMs: 30_000,
   /** How long a connection may be silent with nothing in flight. */
@@ -35,11 +35,10 @@ export const SERVER_LIMITS = {
    * Timeout for the rest of a line, for a TLS handshake, for the headers of an HTTP request, and for a pause in its body.
    */
   lineMs: 10_000,
-  /**
-   * Bytes of pending requests and unread responses of all clients together. From three quarters of it on, new requests are
-   * rejected; requests that have begun continue.
-   */
+  /** Bytes of pending requests and unread responses of all clients together: see memory-budget.ts. */
   clientsBytesMax: 268_435_456,
+  /** How long a request waits for memory before connections that have left their responses unread for as long are closed. */
+  evictionMs: 2_000,
   /** How long the client of a closing connection has to read its last response. */
   lingerMs: 1_000,
 };
@@ -74,8 +73,6 @@ export function isAboutNode({ kind }: Request): boolean {
 
 /** One client connection, in one protocol. It reads its socket itself, and checks its timeouts when the server calls `check`. */
 export interface Connection {
-  /** Bytes of responses that the client has not read. */
-  readonly unsentBytes: number;
   /** Called periodically: closes the connection if the client is too slow, or idle for too long. */
   check(): void;
   /** Takes no further requests; closes once those under way are answered. */

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { ERROR_CODES, type ErrorCode } from '../lib/errors.ts';
 import { Histogram } from '../lib/histogram.ts';
-import type { NodeService, Request } from '../net/protocol.ts';
+import type { ErrorReply, NodeService, Request } from '../net/protocol.ts';
 import { CALL_OUTCOMES, type CallOutcome } from './etcd/errors.ts';
 
 /** Clients whose traffic is remembered after they have left. */
@@ -56,7 +56,7 @@ export class ServerFigures {
   readonly traffic: ClientTraffic = new ClientTraffic();
 
   /** Wraps a service, to count the requests of all protocols. */
-  counting(service: NodeService): NodeService {
+  counting(service: NodeService, findOverload: () => ErrorReply | undefined = () => undefined): NodeService {
     return {
       get facts() {
         return service.facts;
@@ -71,7 +71,8 @@ export class ServerFigures {
         const { tally, durations } = this.requests[request.kind];
         const begunMs = performance.now();
         tally.begun += 1;
-        service.submit(request, options, (reply) => {
+        service.submit(request, options, (outcome) => {
+          const reply = request.kind === 'ready' ? (findOverload() ?? outcome) : outcome;
           durations.add(performance.now() - begunMs);
           tally.end(reply.kind === 'error' ? reply.code : 'ok');
           done(reply);

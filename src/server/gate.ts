@@ -1,33 +1,53 @@
 /**
- * Back-pressure for one client that speaks HTTP. Its requests wait here while it leaves earlier answers unread, so that it costs a bounded
- * amount of memory, whatever it requests.
+ * Back-pressure for one connection of any protocol. Memory is reserved before each step of a response is encoded: one result of the
+ * node, one page of a list, or one batch of changes. A step that does not fit is dropped, and is read again when there is room. The
+ * result of a write cannot be read again, so the most that it can return is reserved while the write is in flight.
  */
+import type { Operation } from '../kv/operation.ts';
 import { Deque } from '../lib/deque.ts';
+import { NO_ROOM, type NodeService, type Reply, type Request, type SubmitOptions } from '../net/protocol.ts';
+import { operationIn } from '../net/request-kinds.ts';
 import type { ServerLimits } from './connection.ts';
-import { MemoryBudget } from './memory-budget.ts';
+import {
+  GUARANTEED_RESPONSE_BYTES,
+  MemoryBudget,
+  type PoolMember,
+  type ResponsePool,
+} from './memory-budget.ts';
+import { boundResult, measureReply } from './response-bytes.ts';
 
-/** Expected size of the first answers. */
-const ANSWER_BYTES = 1_048_576;
-/** The overhead of a piece of a request: it is a buffer of its own. */
+/** The overhead of a piece of a request or of a response: it is a buffer of its own. */
 const PIECE_BYTES = 256;
 
 interface Answer {
   readonly unsentBytes: number;
 }
 
-/** A request on its way through the gate. */
+/** Work that waits at a gate until there is room for it. */
 export class Pass {
   readonly begin: () => void;
-  readonly answer: Answer;
-  state: 'waiting' | 'begun' | 'over' = 'waiting';
+  /** The bytes of keys and values for which memory is reserved when the work begins. */
+  readonly bytes: number;
+  /** What is left of that reservation. Only the gate changes it. */
+  heldBytes = 0;
 
-  constructor(answer: Answer, begin: () => void) {
-    this.answer = answer;
+  constructor(begin: () => void, bytes = 0) {
     this.begin = begin;
+    this.bytes = bytes;
   }
 }
 
-/** The gates of one connection that speaks HTTP. */
+/** The connection behind the gates. */
+export interface GateOwner {
+  /** Measures the responses that its client has not read. */
+  readonly unsentBytes: () => number;
+  /** Closes the connection at once. */
+  readonly destroy: () => void;
+  /** How many bytes its encoding takes for one byte of a key or value. Default: 1. */
+  readonly expansion?: number;
+}
+
+/** The gates of one connection, and the memory of its requests. */
 export class Gates {
   readonly limits: ServerLimits;
   /** Shared by all clients. */
@@ -38,12 +58,8 @@ export class Gates {
   readonly #open: Set<Answer> = new Set();
   #heldBytes = 0;
 
-  /** @param unsentBytes of all answers @param budget shared by all clients; default: one for this client alone */
-  constructor(
-    limits: ServerLimits,
-    unsentBytes: () => number,
-    budget: MemoryBudget = new MemoryBudget(limits),
-  ) {
+  /** @param budget shared by all clients; default: one for this client alone */
+  constructor(limits: ServerLimits, owner: GateOwner, budget: MemoryBudget = new MemoryBudget(limits)) {
     this.limits = limits;
     this.budget = budget;
     const inStreams = (): number => {
@@ -51,8 +67,13 @@ export class Gates {
       for (const answer of this.#open) bytes += answer.unsentBytes;
       return bytes;
     };
-    this.requests = new Gate(limits, () => unsentBytes() - inStreams(), budget);
-    this.streams = new Gate(limits, inStreams, budget);
+    const inResponses = (): number => Math.max(0, owner.unsentBytes() - inStreams());
+    const destroy = (): void => {
+      this.close();
+      owner.destroy();
+    };
+    this.requests = new Gate(limits, { ...owner, destroy, unsentBytes: inResponses }, budget.responses);
+    this.streams = new Gate(limits, { ...owner, destroy, unsentBytes: inStreams }, budget.streams);
   }
 
   /** Registers an open-ended call, until {@link closeStream}. */
@@ -64,27 +85,27 @@ export class Gates {
     this.#open.delete(answer);
   }
 
-  /** Begins the waiting requests that the limits allow. To be called when the client has read something. */
+  /** See {@link Gate.look}. */
   look(): void {
     this.requests.look();
     this.streams.look();
   }
 
-  /** The client has disconnected: drops its waiting requests. To be called before its requests {@link Gate.leave}. */
+  /** The client has disconnected: drops its waiting work, and frees the memory of its responses. */
   close(): void {
     this.requests.close();
     this.streams.close();
   }
 
   /**
-   * Keeps a piece of a request that is not complete.
+   * Reserves memory for a piece of a request.
    *
    * @returns the bytes for {@link release}; undefined when a limit is reached, and the request must be rejected
    */
   hold(pieceBytes: number): number | undefined {
     const bytes = pieceBytes + PIECE_BYTES;
     const isOver = this.#heldBytes + bytes > this.limits.readBufferBytesMax;
-    if (isOver || !this.budget.hold(bytes)) return undefined;
+    if (isOver || !this.budget.hold(bytes, this.#heldBytes)) return undefined;
     this.#heldBytes += bytes;
     return bytes;
   }
@@ -95,89 +116,243 @@ export class Gates {
   }
 }
 
-/** Admits requests as long as the client keeps reading the responses. */
-export class Gate {
-  readonly #budget: MemoryBudget;
+/** A request for the node, with the bytes of keys and values that must be reserved before it is submitted. */
+interface Submission {
+  readonly service: Pick<NodeService, 'submit'>;
+  readonly request: Request;
+  readonly options: SubmitOptions;
+  readonly done: (reply: Reply) => void;
+  bytes: number;
+}
+
+/** Reserves the memory of a connection's responses in one pool, and holds back work for which there is none. */
+export class Gate implements PoolMember {
   readonly #limits: ServerLimits;
-  readonly #unsentBytes: () => number;
-  readonly #waiting: Deque<Pass> = new Deque(Infinity);
+  readonly #owner: GateOwner;
+  readonly #pool: ResponsePool;
+  readonly #waiting: Set<Pass> = new Set();
   readonly #begun: Set<Pass> = new Set();
-  /** Expected size of the next answer: the size of the last one, but at least half of the previous estimate. */
-  #expectedBytes = ANSWER_BYTES;
-  #isLooking = false;
+  /** Reads whose results did not fit. They are repeated one at a time, which keeps their order. */
+  readonly #rereads: Deque<Submission> = new Deque(Infinity);
+  #isRereading = false;
+  /** Writes whose results may not fit, and all writes behind them. */
+  readonly #writes: Deque<Submission> = new Deque(Infinity);
+  /** The unread bytes at the last measurement, and all steps since. */
+  #unreadBytes = 0;
+  /** The reservations for results that the node has not delivered yet. */
+  #heldBytes = 0;
+  #isAdmitting = false;
+  #isLookDue = false;
+  #isClosed = false;
 
-  /** @param unsentBytes of all answers @param budget see {@link Gates} */
-  constructor(
-    limits: ServerLimits,
-    unsentBytes: () => number,
-    budget: MemoryBudget = new MemoryBudget(limits),
-  ) {
-    this.#budget = budget;
+  constructor(limits: ServerLimits, owner: GateOwner, pool: ResponsePool) {
     this.#limits = limits;
-    this.#unsentBytes = unsentBytes;
+    this.#owner = owner;
+    this.#pool = pool;
   }
 
-  /** Begins a request now, or once the limits allow it. It must {@link leave}. */
+  get unreadBytes(): number {
+    return this.#unreadBytes;
+  }
+
+  get isWaiting(): boolean {
+    return this.#waiting.size > 0 || this.#rereads.length > 0 || this.#writes.length > 0;
+  }
+
+  get isStarved(): boolean {
+    if (this.#heldBytes > 0 || this.#unreadBytes > GUARANTEED_RESPONSE_BYTES) return false;
+    const [pass] = this.#waiting;
+    const next = this.#rereads.peek() ?? this.#writes.peek() ?? pass;
+    return next !== undefined && !this.#fits(this.#expand(next.bytes), 0);
+  }
+
+  /** Whether the connection may take another request. If not, it can wait with {@link enter}. */
+  get isOpen(): boolean {
+    return this.#writes.length === 0 && this.#hasRoomToRead();
+  }
+
+  /** Begins the work of a pass now, or once the limits allow it. The pass must {@link leave}. */
   enter(pass: Pass): void {
-    this.#waiting.push(pass);
-    this.look();
+    if (this.#isClosed) return;
+    this.#waiting.add(pass);
+    this.#admit();
   }
 
-  /** The request is over, and its answer is handed to the connection. */
-  leave(pass: Pass, answerBytes: number): void {
-    if (this.#begun.delete(pass)) {
-      this.#expectedBytes = Math.max(answerBytes, this.#expectedBytes / 2);
-    }
-    pass.state = 'over';
-    this.look();
+  /** The work of a pass is done or canceled: frees what is left of its reservation. */
+  leave(pass: Pass): void {
+    if (!this.#begun.delete(pass)) this.#waiting.delete(pass);
+    this.#count(0, -pass.heldBytes);
+    pass.heldBytes = 0;
+    this.#admit();
+  }
+
+  /**
+   * Reserves memory for a step of a response, which the caller must hand to the connection in this turn.
+   *
+   * @param bytes the size of its keys and values
+   * @param pass a pass that has reserved memory for it
+   * @returns false if there is no room. The caller then drops the step, and waits with a pass for as many bytes.
+   */
+  reserve(bytes: number, pass?: Pass): boolean {
+    const stepBytes = this.#expand(bytes);
+    const paidBytes = Math.min(stepBytes, pass?.heldBytes ?? 0);
+    if (paidBytes < stepBytes && !this.#fits(stepBytes - paidBytes, 0)) return false;
+    if (pass !== undefined) pass.heldBytes -= paidBytes;
+    this.#count(stepBytes + PIECE_BYTES, -paidBytes);
+    return true;
+  }
+
+  /**
+   * Submits a request to the node, and calls `done` with memory reserved for the reply. Writes keep their order. After
+   * {@link close}, `done` may never be called.
+   *
+   * @param operation the operation of a write, if the caller has it: this saves decoding the request
+   */
+  submit(
+    service: Submission['service'],
+    request: Request,
+    options: SubmitOptions,
+    done: (reply: Reply) => void,
+    operation: Operation | undefined = operationIn(request)?.operation,
+  ): void {
+    if (request.kind === 'query')
+      return service.submit(request, { ...options, hasRoom: this.#hasRoomToRead }, (reply) => {
+        const bytes = measureReply(reply);
+        const isKept =
+          reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_ROOM;
+        if (isKept) done(reply);
+        else this.#queue(this.#rereads, { service, request, options, done, bytes });
+      });
+    const bytes = operation === undefined ? 0 : boundResult(operation);
+    if (request.kind === 'write' && (bytes > 0 || this.#writes.length > 0))
+      return this.#queue(this.#writes, { service, request, options, done, bytes });
+    this.#count(PIECE_BYTES, 0);
+    service.submit(request, options, done);
+  }
+
+  /**
+   * Replaces the reservations of past steps by the bytes that are really unread, and begins the waiting work that fits. It must not
+   * be called between a reservation and the write of its step.
+   */
+  look(): void {
+    if (this.#isClosed) return;
+    const bytes = this.#owner.unsentBytes() - this.#unreadBytes;
+    this.#unreadBytes += bytes;
+    this.#pool.usedBytes += bytes;
+    this.#admit();
+    if (this.#unreadBytes > 0) this.#pool.add(this);
+    else if (!this.isWaiting) this.#pool.remove(this);
+  }
+
+  evict(): void {
+    this.#owner.destroy();
   }
 
   /** See {@link Gates.close}. */
   close(): void {
+    this.#count(-this.#unreadBytes, -this.#heldBytes);
+    this.#isClosed = true;
     this.#waiting.clear();
+    this.#rereads.clear();
+    this.#writes.clear();
+    this.#pool.remove(this);
   }
 
-  /** See {@link Gates.look}. */
-  look(): void {
-    if (this.#isLooking) return; // a request was answered at once, and the loop below goes on
-    this.#isLooking = true;
-    for (let next = this.#waiting.peek(); next !== undefined; next = this.#waiting.peek()) {
-      if (next.state === 'waiting' && !this.#hasCapacity()) break;
-      this.#waiting.shift();
-      if (next.state !== 'waiting') continue;
-      next.state = 'begun';
-      this.#begun.add(next);
-      next.begin();
-    }
-    this.#isLooking = false;
+  readonly #hasRoomToRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
+
+  #expand(bytes: number): number {
+    return this.#pool.clamp(bytes * (this.#owner.expansion ?? 1));
   }
 
-  /** Whether further messages of streaming responses, such as the events of a watch, must {@link enter} first. */
-  get isFull(): boolean {
-    const unsentBytes = this.#unsentBytes();
-    if (unsentBytes > 0 && this.#budget.isFull) return true;
-    return unsentBytes - this.#longest().unsentBytes >= this.#limits.writeBufferBytesMax;
+  /** @param heldBytes the connection's own reservations that count against it. Results that exist already go before those. */
+  #fits(bytes: number, heldBytes: number): boolean {
+    if (this.#isClosed || this.#unreadBytes >= this.#limits.writeBufferBytesMax) return false;
+    return this.#pool.fits(bytes, this.#unreadBytes + (bytes > 0 ? heldBytes : 0));
   }
 
-  #hasCapacity(): boolean {
-    const { inFlightMax, writeBufferBytesMax: bytesMax } = this.#limits;
-    if (this.#begun.size >= inFlightMax) return false;
-    const unsentBytes = this.#unsentBytes();
-    // All clients together leave too much unread: each has to read its answers before there are more.
-    if (unsentBytes > 0 && this.#budget.isFull) return false;
-    if (unsentBytes + this.#begun.size * this.#expectedBytes < bytesMax) return true;
-    const longest = this.#longest();
-    return unsentBytes - longest.unsentBytes + longest.unansweredCount * this.#expectedBytes < bytesMax;
+  #count(unreadBytes: number, heldBytes: number): void {
+    if (this.#isClosed) return;
+    this.#unreadBytes += unreadBytes;
+    this.#heldBytes += heldBytes;
+    this.#pool.usedBytes += unreadBytes + heldBytes;
+    // Small responses are measured only now and then, which keeps them cheap.
+    if (unreadBytes <= 0 || this.#isLookDue || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
+    this.#isLookDue = true;
+    setImmediate(() => {
+      this.#isLookDue = false;
+      this.look();
+    });
   }
 
-  /** The longest answer does not count: it may be a long list, and other requests should not wait for that. */
-  #longest(): { readonly unsentBytes: number; readonly unansweredCount: number } {
-    let longestBytes = 0;
-    let unansweredCount = 0;
-    for (const { answer } of this.#begun) {
-      longestBytes = Math.max(longestBytes, answer.unsentBytes);
-      if (answer.unsentBytes === 0) unansweredCount += 1;
-    }
-    return { unsentBytes: longestBytes, unansweredCount };
+  /** Reserves memory for a result that the node has yet to deliver. @returns the reserved bytes; undefined if there is no room */
+  #hold(bytes: number): number | undefined {
+    const heldBytes = this.#expand(bytes);
+    if (!this.#fits(heldBytes, this.#heldBytes)) return undefined;
+    this.#count(0, heldBytes);
+    if (heldBytes > 0) this.#pool.served(this);
+    return heldBytes;
+  }
+
+  #queue(queue: Deque<Submission>, submission: Submission): void {
+    if (this.#isClosed) return;
+    queue.push(submission);
+    this.#admit();
+  }
+
+  /** Begins the waiting work that fits: first that of requests that have begun. */
+  #admit(): void {
+    // Work that is done at once calls this method again, and the loop below goes on.
+    if (this.#isAdmitting) return;
+    this.#isAdmitting = true;
+    while (this.#beginReread() || this.#beginWrite() || this.#beginPass());
+    this.#isAdmitting = false;
+    if (this.isWaiting) this.#pool.add(this);
+  }
+
+  #beginReread(): boolean {
+    const read = this.#isRereading ? undefined : this.#rereads.peek();
+    const heldBytes = read && this.#hold(read.bytes);
+    if (read === undefined || heldBytes === undefined) return false;
+    this.#isRereading = true;
+    read.service.submit(read.request, read.options, (reply) => {
+      this.#isRereading = false;
+      this.#count(0, -heldBytes);
+      read.bytes = measureReply(reply);
+      const stepBytes = this.#expand(read.bytes);
+      // The result may have grown beyond its reservation.
+      if (stepBytes <= heldBytes || this.#fits(stepBytes, 0)) {
+        this.#count(stepBytes + PIECE_BYTES, 0);
+        this.#rereads.shift();
+        read.done(reply);
+      }
+      this.#admit();
+    });
+    return true;
+  }
+
+  #beginWrite(): boolean {
+    const write = this.#writes.peek();
+    const heldBytes = write && this.#hold(write.bytes);
+    if (write === undefined || heldBytes === undefined) return false;
+    this.#writes.shift();
+    write.service.submit(write.request, write.options, (reply) => {
+      this.#count(this.#expand(measureReply(reply)) + PIECE_BYTES, -heldBytes);
+      write.done(reply);
+      this.#admit();
+    });
+    return true;
+  }
+
+  #beginPass(): boolean {
+    if (this.#waiting.size === 0 || this.#begun.size >= this.#limits.inFlightMax) return false;
+    if (this.#rereads.length > 0 || this.#writes.length > 0) return false;
+    const pass = this.#waiting.values().next().value;
+    const heldBytes = pass && this.#hold(pass.bytes);
+    if (pass === undefined || heldBytes === undefined) return false;
+    this.#waiting.delete(pass);
+    this.#begun.add(pass);
+    pass.heldBytes = heldBytes;
+    pass.begin();
+    return true;
   }
 }

@@ -15,6 +15,8 @@ import type { FairSocket } from './turns.ts';
 const PIECE_BYTES = 262_144;
 /** The memory that Node.js takes for a request besides its head and body: measured. */
 const REQUEST_BYTES = 2048;
+/** Base64 takes a third more than the bytes, and the rest is for names. */
+const BASE64_EXPANSION = 1.5;
 
 interface Exchange {
   readonly listener: HttpListener;
@@ -55,10 +57,14 @@ export class Http1Connection implements Connection {
     this.#host = host;
     this.#pace = new Pace(socket, host);
     this.#checkedAtMs = host.nowMs();
-    const gates = new Gates(host.limits, () => socket.writableLength, host.budget);
+    const unsentBytes = (): number => this.#exchanges.peek()?.answer.unsentBytes ?? socket.writableLength;
+    const gates = new Gates(
+      host.limits,
+      { unsentBytes, destroy: () => this.destroy(), expansion: BASE64_EXPANSION },
+      host.budget,
+    );
     const nowMs = (): number => host.nowMs() - this.#pausedMs;
     this.#client = { context, gates, nowMs, runInTurn: (task) => socket.runInTurn(task) };
-    socket.on('drain', () => gates.look());
     socket.once('close', () => {
       gates.close();
       // Node.js reports only the answer that was in progress.
@@ -69,10 +75,6 @@ export class Http1Connection implements Connection {
     const server = createServer({ ...times, requireHostHeader: false, maxHeaderSize: FIELDS_BYTES_MAX });
     server.on('request', (request, response) => this.#serve(request, response));
     server.emit('connection', socket);
-  }
-
-  get unsentBytes(): number {
-    return this.#exchanges.peek()?.answer.unsentBytes ?? this.#socket.writableLength;
   }
 
   check(): void {
@@ -161,7 +163,9 @@ class Http1Answer implements HttpAnswer {
   }
 
   get unsentBytes(): number {
-    return this.#pieces.reduce((sum, { length }) => sum + length, this.#response.writableLength);
+    // A piece keeps the whole body in memory, also the part that was sent.
+    const keptBytes = this.#response.writableLength + (this.#pieces[0]?.byteOffset ?? 0);
+    return this.#pieces.reduce((sum, { length }) => sum + length, keptBytes);
   }
 
   whenSent(then: () => void): void {

@@ -18,8 +18,6 @@ import type { FairSocket } from './turns.ts';
 const LEADERLESS_MS = 3000;
 /** The memory that an open stream and its call take, besides the request and the response. */
 const STREAM_BYTES = 2048;
-/** Further streams may fill only half of the budget, so that a few connections cannot shut out all others with idle streams. */
-const FAIR_STREAM_COUNT = 100;
 const REFUSED: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
 
 export class Http2ClientConnection implements Connection {
@@ -44,18 +42,14 @@ export class Http2ClientConnection implements Connection {
     this.#host = host;
     this.#pace = new Pace(socket, host);
     this.#leaderSeenAtMs = host.nowMs();
-    const gates = new Gates(host.limits, () => this.#http2.unsentBytes, host.budget);
+    const owner = { unsentBytes: () => this.#http2.unsentBytes, destroy: () => this.destroy() };
+    const gates = new Gates(host.limits, owner, host.budget);
     this.#client = { context, gates, nowMs: host.nowMs, runInTurn: (task) => socket.runInTurn(task) };
-    socket.on('drain', () => gates.look());
     socket.once('close', () => gates.close());
     this.#http2 = new Http2Connection(socket, {
       role: 'server',
       open: (stream, fields) => this.#open(stream, fields),
     });
-  }
-
-  get unsentBytes(): number {
-    return this.#http2.unsentBytes;
   }
 
   check(): void {
@@ -65,7 +59,6 @@ export class Http2ClientConnection implements Connection {
     const isLeaderless = nowMs() - this.#leaderSeenAtMs > LEADERLESS_MS;
     for (const call of this.#calls) call.check(isLeaderless);
     for (const request of this.#requests) if (request.isLate) request.fail(UNFINISHED);
-    // When a client reads in small steps, the socket emits no event.
     this.#client.gates.look();
     const { unfinished } = this.#http2;
     if (unfinished === undefined || unfinished !== this.#unfinished) this.#unfinishedSinceMs = nowMs();
@@ -95,9 +88,8 @@ export class Http2ClientConnection implements Connection {
 
   #open(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
     const { gates } = this.#client;
-    const isGreedy = this.#openCount >= FAIR_STREAM_COUNT && gates.budget.isHalfFull;
     const bytes = fields.reduce((sum, { value }) => sum + value.length, STREAM_BYTES);
-    const heldBytes = isGreedy ? undefined : gates.hold(bytes);
+    const heldBytes = gates.hold(bytes);
     if (heldBytes === undefined) {
       // An error response could wait for the client's flow-control window, and would keep the stream open.
       stream.reset(Http2Code.refused);

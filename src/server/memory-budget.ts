@@ -1,41 +1,155 @@
-/** The memory that all clients of a server may take together. gate.ts limits each of them. */
+/**
+ * The memory that all clients of a server may use together. It is divided among requests, responses and streams, so that clients
+ * that exhaust one part do not block the others. gate.ts reserves from it for one connection.
+ */
+import type { ServerLimits } from './connection.ts';
 
-/** Counts the bytes of pending requests and of unread answers. */
+/** A connection may have this many bytes of unread responses even while others have exhausted the pool. */
+export const GUARANTEED_RESPONSE_BYTES = 65_536;
+/** The same for pending requests. It is enough for the largest request in base64. */
+const GUARANTEED_REQUEST_BYTES = 4_194_304;
+/** The interval at which waiting connections are checked. Sockets emit no event when a client reads in small steps. */
+const POLL_MS = 10;
+/** A watch loses nothing by waiting, so it waits this many times longer than a request before another client is evicted for it. */
+const STREAM_PATIENCE = 5;
+
+/** Counts the bytes of pending requests, and holds the pools for responses. */
 export class MemoryBudget {
+  /** The pool for responses to single requests. */
+  readonly responses: ResponsePool;
+  /** The pool for the messages of open-ended calls, such as watches. */
+  readonly streams: ResponsePool;
   readonly #bytesMax: number;
   #requestBytes = 0;
-  #answerBytes = 0;
 
-  constructor({ clientsBytesMax }: { readonly clientsBytesMax: number }) {
+  constructor({ clientsBytesMax, evictionMs }: Pick<ServerLimits, 'clientsBytesMax' | 'evictionMs'>) {
     this.#bytesMax = clientsBytesMax;
+    // Requests get a quarter. The remaining 3/16 are for the guaranteed shares.
+    this.responses = new ResponsePool((clientsBytesMax * 3) / 8, evictionMs);
+    this.streams = new ResponsePool((clientsBytesMax * 3) / 16, STREAM_PATIENCE * evictionMs);
+  }
+
+  get usedBytes(): number {
+    return this.#requestBytes + this.responses.usedBytes + this.streams.usedBytes;
+  }
+
+  /** Whether new requests of all clients are rejected. Requests that have begun to arrive may use the last quarter. */
+  get isFull(): boolean {
+    return this.#requestBytes >= 0.75 * this.#bytesMax || this.usedBytes >= this.#bytesMax;
   }
 
   /**
-   * To be called at intervals with the unread bytes of each client. One client alone never exhausts the budget, so that a large
-   * response blocks no other client, however slowly it is read.
+   * Reserves memory for a part of a request until {@link release}.
+   *
+   * @param ownBytes the bytes that the connection holds already
+   * @returns false if there is no room, and the request must be rejected
    */
-  countAnswers(unsentBytes: readonly number[]): void {
-    this.#answerBytes = unsentBytes.reduce((sum, bytes) => sum + Math.min(bytes, this.#bytesMax / 2), 0);
-  }
-
-  /** Whether new requests are rejected. The last quarter is for those that have begun. */
-  get isFull(): boolean {
-    return this.#requestBytes + this.#answerBytes >= 0.75 * this.#bytesMax;
-  }
-
-  /** Whether requests take half of the budget. */
-  get isHalfFull(): boolean {
-    return this.#requestBytes >= 0.5 * this.#bytesMax;
-  }
-
-  /** Keeps a part of a request until {@link release}. @returns false when the budget is exhausted, and the request must be rejected */
-  hold(bytes: number): boolean {
-    if (this.#requestBytes + this.#answerBytes + bytes > this.#bytesMax) return false;
+  hold(bytes: number, ownBytes = 0): boolean {
+    if (this.usedBytes + bytes > this.#bytesMax) return false;
+    const isGuaranteed = ownBytes + bytes <= Math.min(GUARANTEED_REQUEST_BYTES, this.#bytesMax / 16);
+    if (!isGuaranteed && this.#requestBytes + bytes > this.#bytesMax / 4) return false;
     this.#requestBytes += bytes;
     return true;
   }
 
   release(bytes: number): void {
     this.#requestBytes -= bytes;
+  }
+
+  /** Evicts clients whose unread responses keep others from being served. The server calls it periodically. */
+  check(nowMs: number): void {
+    for (const pool of [this.responses, this.streams]) pool.check(nowMs, () => this.isFull);
+  }
+}
+
+/** One connection, as its pool sees it. */
+export interface PoolMember {
+  /** The bytes of responses that the client has not read. */
+  readonly unreadBytes: number;
+  /** Whether something waits for memory or for the client. */
+  readonly isWaiting: boolean;
+  /** Whether it waits only because of other connections. */
+  readonly isStarved: boolean;
+  /** Measures the unread bytes, and begins the waiting work that fits. */
+  look(): void;
+  /** Closes the connection, and frees its memory at once. */
+  evict(): void;
+}
+
+/** The times of the periodic checks at which a member was first seen in each state; Infinity while it is not in that state. */
+interface History {
+  behindSinceMs: number;
+  starvedSinceMs: number;
+}
+
+/**
+ * Memory for responses. A connection may use as much as it leaves free for the others: a dynamic threshold, as in the shared buffer
+ * of a switch (Choudhury and Hahne, 1998).
+ */
+export class ResponsePool {
+  usedBytes = 0;
+  readonly #bytesMax: number;
+  readonly #evictionMs: number;
+  /** The members that use memory or wait for it. */
+  readonly #members: Map<PoolMember, History> = new Map();
+  #isPollDue = false;
+
+  constructor(bytesMax: number, evictionMs: number) {
+    this.#bytesMax = bytesMax;
+    this.#evictionMs = evictionMs;
+  }
+
+  /** Limits a reservation to what the pool can grant, so that even the largest response is sent eventually. */
+  clamp(bytes: number): number {
+    return Math.min(bytes, 0.75 * this.#bytesMax);
+  }
+
+  /** Whether a connection that uses `ownBytes` may reserve `bytes` more. */
+  fits(bytes: number, ownBytes: number): boolean {
+    return ownBytes + bytes <= Math.max(GUARANTEED_RESPONSE_BYTES, this.#bytesMax - this.usedBytes);
+  }
+
+  /** Registers a member until {@link remove}. While a member waits, the pool polls all of them. */
+  add(member: PoolMember): void {
+    if (!this.#members.has(member))
+      this.#members.set(member, { behindSinceMs: Infinity, starvedSinceMs: Infinity });
+    if (!member.isWaiting || this.#isPollDue) return;
+    this.#isPollDue = true;
+    setTimeout(() => this.#lookAtAll(), POLL_MS).unref();
+  }
+
+  remove(member: PoolMember): void {
+    this.#members.delete(member);
+  }
+
+  /** A member was granted memory, so it has not starved. It moves behind the others that wait. */
+  served(member: PoolMember): void {
+    const history = this.#members.get(member);
+    if (history === undefined) return;
+    history.starvedSinceMs = Infinity;
+    this.#members.delete(member);
+    this.#members.set(member, history);
+  }
+
+  /** While a member has starved for too long, evicts those that have been behind for as long, the largest first. */
+  check(nowMs: number, isFull: () => boolean): void {
+    const starved: PoolMember[] = [];
+    const behind: PoolMember[] = [];
+    for (const [member, history] of this.#members) {
+      const isBehind = member.unreadBytes > GUARANTEED_RESPONSE_BYTES;
+      history.behindSinceMs = isBehind ? Math.min(history.behindSinceMs, nowMs) : Infinity;
+      history.starvedSinceMs = member.isStarved ? Math.min(history.starvedSinceMs, nowMs) : Infinity;
+      if (nowMs - history.behindSinceMs >= this.#evictionMs) behind.push(member);
+      if (nowMs - history.starvedSinceMs >= this.#evictionMs) starved.push(member);
+    }
+    for (const member of behind.toSorted((a, b) => b.unreadBytes - a.unreadBytes)) {
+      if (!isFull() && !starved.some(({ isStarved }) => isStarved)) return;
+      member.evict();
+    }
+  }
+
+  #lookAtAll(): void {
+    this.#isPollDue = false;
+    for (const member of Array.from(this.#members.keys())) member.look();
   }
 }

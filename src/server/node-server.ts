@@ -5,7 +5,7 @@
 import { type Server, type Socket, createServer } from 'node:net';
 import { type Address, ListenError } from '../net/address.ts';
 import { listenOn } from '../net/listen.ts';
-import type { NodeService } from '../net/protocol.ts';
+import { type ErrorReply, type NodeService, failed } from '../net/protocol.ts';
 import type { Certificates } from '../net/tls.ts';
 import { AnyConnection } from './any-connection.ts';
 import { type Connection, type ConnectionHost, SERVER_LIMITS, type ServerLimits } from './connection.ts';
@@ -92,7 +92,7 @@ export class NodeServer {
     this.#perAddress = new AddressCounts(limits.connectionsPerAddressMax);
     const figures = new ServerFigures();
     this.#host = {
-      service: figures.counting(options.service),
+      service: figures.counting(options.service, () => this.#findOverload()),
       figures,
       forward: options.forward,
       handshaker,
@@ -141,6 +141,15 @@ export class NodeServer {
     clearInterval(this.#sweep);
   }
 
+  /** Returns why the server rejects all new clients, and so is not ready; undefined if it accepts them. */
+  #findOverload(): ErrorReply | undefined {
+    const { budget, limits } = this.#host;
+    if (budget.isFull)
+      return failed('unavailable', 'It is at its memory limit for the requests of all clients');
+    if (this.#connections.size < limits.connectionsMax) return undefined;
+    return failed('unavailable', `It is at its limit of ${limits.connectionsMax} connections`);
+  }
+
   #resolveIfEmpty(): void {
     if (this.#connections.size === 0 && this.#refused.size === 0) this.#onEmpty?.();
   }
@@ -181,10 +190,10 @@ export class NodeServer {
     const nowMs = performance.now();
     this.#nowMs += Math.min(nowMs - this.#sweptAtMs, 2 * this.#sweepMs);
     this.#sweptAtMs = nowMs;
-    this.#host.budget.countAnswers(Array.from(this.#connections.keys(), ({ unsentBytes }) => unsentBytes));
     for (const connection of this.#connections.keys()) connection.check();
     for (const connection of this.#refused) connection.check();
     this.#probes?.check();
+    this.#host.budget.check(this.#nowMs);
   }
 }
 

@@ -33,7 +33,6 @@ const INPUT_BYTES_MAX = 4096;
 
 /** Sends the reply, and closes the connection after `lingerMs` at the latest. */
 export class PlainTextRefusal implements Connection {
-  readonly unsentBytes = 0;
   readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
   readonly #begunAtMs: number;

@@ -65,10 +65,6 @@ export class SecureConnection implements Connection {
     });
   }
 
-  get unsentBytes(): number {
-    return this.#inside?.unsentBytes ?? 0;
-  }
-
   check(): void {
     if (this.#inside !== undefined) this.#inside.check();
     else if (this.#host.nowMs() - this.#begunAtMs > this.#host.limits.lineMs) this.destroy();

@@ -18,17 +18,16 @@ import {
 import type { ClientItem, NodeItem } from '../net/client-messages.ts';
 import { MessageSplitter, endFields } from '../net/grpc-frames.ts';
 import type { Http2Stream, StreamListener } from '../net/http2.ts';
-import { type ErrorReply, failed } from '../net/protocol.ts';
+import { type ErrorReply, type NodeService, failed } from '../net/protocol.ts';
 import { Arrival } from './arrival.ts';
 import { ClientTalk } from './client-talk.ts';
 import { CROWDED, isAboutNode } from './connection.ts';
 import type { Client } from './etcd/call.ts';
+import { Pass } from './gate.ts';
 import { documentOf } from './json-replies.ts';
 
 /** Unread answers at which watches wait for the client. */
 const UNREAD_BYTES_MAX = 1_048_576;
-/** Expected size of the first replies. */
-const REPLY_BYTES = 1_048_576;
 /** The items that are taken before other connections get their turn. One message can hold many thousands. */
 const ITEMS_PER_STEP = 64;
 const HEAD = encodeFields([
@@ -55,8 +54,10 @@ export class TalkCall implements StreamListener {
   );
   /** Requests whose answers are not handed to the connection yet. */
   #inFlight = 0;
-  /** Of the next reply: as long as the last ones, or half of what was expected of those. */
-  #expectedBytes = REPLY_BYTES;
+  /** The part of the unsent bytes that may be events of watches. */
+  #eventBytes = 0;
+  /** The pass with which the call waits for its gate to open. */
+  #pass: Pass | undefined;
   #isDue = false;
   /** How many more items may be taken before the call waits for its next turn. */
   #stepItemsLeft = ITEMS_PER_STEP;
@@ -74,9 +75,16 @@ export class TalkCall implements StreamListener {
     this.#stream = stream;
     this.#client = client;
     this.#arrival = new Arrival(client.gates, client.nowMs, false);
-    this.#talk = new ClientTalk(service, {
+    const { gates } = client;
+    gates.openStream(this);
+    const gated: Pick<NodeService, 'submit' | 'watch'> = {
+      submit: (request, options, done) => gates.requests.submit(service, request, options, done),
+      watch: (request, options, onEvent) => service.watch(request, options, onEvent),
+    };
+    this.#talk = new ClientTalk(gated, {
+      gate: gates.streams,
       onItems: () => this.#flushSoon(),
-      isFull: () => this.#isUnread,
+      isFull: () => stream.unsentBytes >= UNREAD_BYTES_MAX,
       submit: { forward, repeat: true },
     });
     stream.head(HEAD);
@@ -90,6 +98,12 @@ export class TalkCall implements StreamListener {
   /** Whether the client has neither requests nor watches here. */
   get isIdle(): boolean {
     return this.#inFlight === 0 && this.#talk.watchCount === 0;
+  }
+
+  /** The unread bytes that count as those of watches; the rest counts as responses. */
+  get unsentBytes(): number {
+    this.#eventBytes = Math.min(this.#eventBytes, this.#stream.unsentBytes);
+    return this.#eventBytes;
   }
 
   /** Fails the call if the rest of a message does not arrive in time. */
@@ -122,6 +136,8 @@ export class TalkCall implements StreamListener {
   close(): void {
     this.#state = 'over';
     this.#arrival.release();
+    this.#client.gates.closeStream(this);
+    this.#leave();
     for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
       this.#client.gates.release(next.heldBytes);
     this.#talk.close();
@@ -159,13 +175,26 @@ export class TalkCall implements StreamListener {
       this.#items = decodeClientItems(next.message);
       this.#takenCount = 0;
     }
-    if (this.#isBehind) this.#stream.pause();
+    if (!this.#isBehind) return;
+    this.#stream.pause();
+    const gate = this.#client.gates.requests;
+    if (gate.isOpen || this.#pass !== undefined) return;
+    this.#pass = new Pass(() => {
+      this.#leave();
+      this.#goOn();
+    });
+    gate.enter(this.#pass);
+  }
+
+  #leave(): void {
+    const pass = this.#pass;
+    this.#pass = undefined;
+    if (pass !== undefined) this.#client.gates.requests.leave(pass);
   }
 
   get #hasRoom(): boolean {
-    const { inFlightMax, writeBufferBytesMax } = this.#client.gates.limits;
-    const bytes = this.#stream.unsentBytes + this.#inFlight * this.#expectedBytes;
-    return this.#inFlight < inFlightMax && bytes < writeBufferBytesMax;
+    const { limits, requests } = this.#client.gates;
+    return this.#inFlight < limits.inFlightMax && requests.isOpen;
   }
 
   /** Whether something that has arrived is not taken yet. */
@@ -189,12 +218,6 @@ export class TalkCall implements StreamListener {
     return this.#client.gates.budget.isFull && !mayPass ? CROWDED : undefined;
   }
 
-  /** Whether the client has enough to read. */
-  get #isUnread(): boolean {
-    const { unsentBytes } = this.#stream;
-    return unsentBytes >= UNREAD_BYTES_MAX || (unsentBytes > 0 && this.#client.gates.budget.isFull);
-  }
-
   /** Sends all items of the node's present turn together, at its end. */
   #flushSoon(): void {
     if (this.#isDue) return;
@@ -209,10 +232,9 @@ export class TalkCall implements StreamListener {
     if (this.#state === 'over') return;
     const items = this.#talk.takeItems().map(remoteItem);
     const replies = items.filter(({ kind }) => kind === 'reply');
-    const replyBytes = this.#send(replies);
-    if (replies.length < items.length) this.#send(items.filter(({ kind }) => kind === 'event'));
-    if (replies.length > 0)
-      this.#expectedBytes = Math.max(replyBytes / replies.length, this.#expectedBytes / 2);
+    this.#send(replies);
+    if (replies.length < items.length)
+      this.#eventBytes = this.unsentBytes + this.#send(items.filter(({ kind }) => kind === 'event'));
     this.#inFlight -= replies.length;
     this.#goOn();
   }
@@ -235,7 +257,7 @@ export class TalkCall implements StreamListener {
   /** The client has read something, or was answered. */
   #goOn(): void {
     if (this.#state === 'over') return;
-    if (!this.#isUnread) this.#talk.resume();
+    this.#talk.resume();
     try {
       this.#work();
     } catch (error) {

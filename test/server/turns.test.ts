@@ -173,8 +173,9 @@ test('open streams take memory from the budget until they close, and leave room 
     const received = send(socket, buildHttp2([...streams, frame(Frame.ping, 0, 0, Buffer.alloc(8))]));
     await expect.poll(() => framesIn(received()).some(({ type }) => type === Frame.ping)).toBe(true);
     const refusedCount = framesIn(received()).filter(({ type }) => type === Frame.resetStream).length;
-    expect(refusedCount).toBeGreaterThan(500);
-    expect(refusedCount).toBeLessThan(700);
+    // One connection gets a quarter of the budget.
+    expect(refusedCount).toBeGreaterThan(700);
+    expect(refusedCount).toBeLessThan(850);
     expect(await ask(server.port, '{"Set":{"key":"a","value":"1"}}\n')).toEqual([
       expect.stringContaining('"ok"'),
     ]);

@@ -1,6 +1,5 @@
 /** Requests that are never completed, in every language of the server: each has a deadline, and all together have a limit. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { putOf } from '../../src/kv/operation.ts';
 import { encodeFields } from '../../src/lib/hpack.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
@@ -81,12 +80,6 @@ const BEGINNINGS: readonly Beginning[] = [
     /did not/,
   ],
 ];
-
-/** Asks for more than the client reads. */
-function askMuch({ socket }: Wire): void {
-  socket.pause();
-  for (let i = 0; i < 12; i++) socket.write('{"Get":{"key":"big"}}\n');
-}
 
 async function isGivenUp(wire: Wire, answer: RegExp | undefined): Promise<void> {
   if (answer === undefined) await wire.closed;
@@ -170,7 +163,9 @@ describe('the room for all clients', () => {
     const set = '{"Set":{"key":"a","value":"1"}}\n';
     expect(await ask(server.port, set)).toEqual([expect.stringContaining('"code":"overloaded"')]);
     // Probes are answered, and so are streams that are open.
-    expect((await fetch(`http://127.0.0.1:${server.port}/readyz`)).status).toBe(200);
+    expect((await fetch(`http://127.0.0.1:${server.port}/livez`)).status).toBe(200);
+    const ready = await fetch(`http://127.0.0.1:${server.port}/readyz`);
+    expect([ready.status, await ready.text()]).toEqual([503, expect.stringContaining('memory limit')]);
     early.send({ ID: 1 });
     await expect.poll(() => early.answers).toHaveLength(1);
     // Those that have begun are completed, and then there is room again.
@@ -204,21 +199,5 @@ describe('the room for all clients', () => {
     await Promise.all(Array.from({ length: 50 }, hangUp));
     await expect.poll(() => server.connections).toBe(0);
     expect(await putByHttp()).toBe(200);
-  });
-
-  test('holds answers that are not read, too', async () => {
-    service.apply(putOf('big', 'v'.repeat(1_000_000)));
-    const readers = await Promise.all(Array.from({ length: 4 }, () => open(server.port)));
-    // One client alone shuts out nobody.
-    const [first, ...others] = readers;
-    if (first !== undefined) askMuch(first);
-    await expect.poll(() => service.requests.length).toBe(12);
-    await pause(100);
-    expect(await putByHttp()).toBe(200);
-    for (const wire of others) askMuch(wire);
-    await expect.poll(putByHttp).toBe(503);
-    for (const { socket } of readers) socket.resume();
-    await expect.poll(putByHttp).toBe(200);
-    for (const { socket } of readers) socket.destroy();
   });
 });

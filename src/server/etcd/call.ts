@@ -6,9 +6,8 @@ import { type CallOutcome, TOO_MANY_CLIENTS, TOO_MANY_REQUESTS, errorFor } from 
 
 const NO_REQUEST = new EtcdError('invalidArgument', 'the call ended without a request');
 
-/** The output of a call, with the bytes sent and the outcome. */
+/** The output of a call, with its outcome. */
 export interface CallOutput extends Output<unknown> {
-  readonly sentBytes: number;
   readonly outcome: CallOutcome;
 }
 
@@ -53,7 +52,7 @@ export function openCall(
       if (hasRequest) return;
       hasRequest = true;
       if (isOpenEnded(method)) return take(request);
-      pass = new Pass(output, () => take(request));
+      pass = new Pass(() => take(request));
       gates.requests.enter(pass);
     },
     end() {
@@ -61,7 +60,7 @@ export function openCall(
       else input.end?.();
     },
     close() {
-      if (pass !== undefined) gates.requests.leave(pass, output.sentBytes);
+      if (pass !== undefined) gates.requests.leave(pass);
       input.close?.();
       gates.closeStream(output);
       tally.end(output.outcome);

@@ -7,7 +7,7 @@ import type { Sparse, TypeOf } from '../../lib/layout.ts';
 import type { ProtobufCodec } from '../../lib/protobuf-form.ts';
 import type { Operation, OperationResult, Query, QueryResult } from '../../kv/operation.ts';
 import { addressFrom, addressText } from '../../net/address.ts';
-import type { NodeService, Request, SubmitOptions } from '../../net/protocol.ts';
+import type { NodeService, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import { writeOf } from '../../net/request-kinds.ts';
 import { ServerFigures } from '../figures.ts';
 import type { Gate } from '../gate.ts';
@@ -22,6 +22,8 @@ export type Codec<T> = ProtobufCodec<T> & JsonCodec<T>;
 export interface Caller {
   /** How long the client waits; undefined if it has not said. */
   readonly timeoutMs: number | undefined;
+  /** Reserves memory for the results. It is absent if they are not sent to the client. */
+  readonly gate?: Gate;
   fail(error: EtcdError): void;
 }
 
@@ -29,14 +31,16 @@ export interface Caller {
 export interface Output<A> extends Caller {
   /** Bytes of responses that the client has not read yet. */
   readonly unsentBytes: number;
-  /** Limits the unread output of all streams of the client together. */
+  /** Reserves memory for the answers. All open-ended calls of a connection share one gate, and all others another. */
   readonly gate: Gate;
   /** Calls `then` once when no response is left unsent, which may be at once. */
   whenSent(then: () => void): void;
   /** The client no longer waits. */
   readonly isOver: boolean;
   send(answer: Sparse<A>): void;
-  /** Adds to the message that the next {@link send} completes: the lists in its parts are joined. */
+  /** Present if a message begins with its length. Each part must then be measured before the first one is sent. */
+  measurePart?(part: Sparse<A>): void;
+  /** Sends a part of the only message, which {@link finish} completes. A list may continue in the following parts. */
   sendPart(part: Sparse<A>): void;
   /** Ends the call successfully. */
   finish(): void;
@@ -155,11 +159,13 @@ export class Context {
   ): void {
     // Clients of etcd cannot number their writes: without `repeat`, their outcome would be unknown after a change of leader.
     const options = { ...this.optionsFor(caller), repeat: this.forward };
-    this.service.submit(writeOf(operation), options, (reply) => {
+    const onReply = (reply: Reply): void => {
       if (reply.kind === 'done')
         this.#settle<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);
       else caller.fail(reply.kind === 'error' ? failureOf(reply) : UNEXPECTED);
-    });
+    };
+    if (caller.gate === undefined) this.service.submit(writeOf(operation), options, onReply);
+    else caller.gate.submit(this.service, writeOf(operation), options, onReply, operation);
   }
 
   /** A linearizable read; with `isLocal`, a serializable read from this node's state. */
@@ -172,10 +178,12 @@ export class Context {
     const request: Request = isLocal
       ? { kind: 'query', query, serializable: true }
       : { kind: 'query', query };
-    this.service.submit(request, this.optionsFor(caller), (reply) => {
+    const onReply = (reply: Reply): void => {
       if (reply.kind === 'read') this.#settle<QueryResult, Q['kind']>(query.kind, reply.result, caller, done);
       else caller.fail(reply.kind === 'error' ? failureOf(reply) : UNEXPECTED);
-    });
+    };
+    if (caller.gate === undefined) this.service.submit(request, this.optionsFor(caller), onReply);
+    else caller.gate.submit(this.service, request, this.optionsFor(caller), onReply);
   }
 
   #settle<R extends OperationResult | QueryResult, K extends string>(

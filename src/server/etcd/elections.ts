@@ -58,10 +58,15 @@ export const Election = {
     });
   }),
   Leader: unary(m.LeaderRequest, m.LeaderResponse, (context, { name }, output) =>
-    context.read(leaderOf(name), false, callerOf(output), ({ revision, rows: [leader] }) => {
-      if (leader === undefined) output.fail(NOBODY_LEADS);
-      else answer(output, { header: context.header(revision), kv: rowOf(leader) });
-    }),
+    context.read(
+      leaderOf(name),
+      false,
+      { ...callerOf(output), gate: output.gate },
+      ({ revision, rows: [leader] }) => {
+        if (leader === undefined) output.fail(NOBODY_LEADS);
+        else answer(output, { header: context.header(revision), kv: rowOf(leader) });
+      },
+    ),
   ),
   Observe: {
     request: m.LeaderRequest,

@@ -7,6 +7,7 @@ import { keyOnly, keysWith } from '../../lib/key-range.ts';
 import type { TypeOf } from '../../lib/layout.ts';
 import { ENDED_WATCH, type WatchEvent } from '../../net/protocol.ts';
 import { Pass } from '../gate.ts';
+import { bytesOf } from '../response-bytes.ts';
 import type { Context, Input, Output } from './context.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY } from './errors.ts';
 import type { LeaderRequest, LeaderResponse } from '../../net/etcd-messages.ts';
@@ -52,7 +53,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   /** Reads who leads, once the client has read what it was sent. */
   #look(name: string): void {
     this.#watch.cancel();
-    const pass = new Pass(this.#output, () =>
+    const pass = new Pass(() =>
       this.#context.read(leaderOf(name), false, this.#output, ({ revision, rows: [leader] }) => {
         if (this.#output.isOver) return;
         if (leader !== undefined) this.#send(leader, revision);
@@ -69,7 +70,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   #leave(): void {
     const pass = this.#pass;
     this.#pass = undefined;
-    if (pass !== undefined) this.#output.gate.leave(pass, this.#output.unsentBytes);
+    if (pass !== undefined) this.#output.gate.leave(pass);
   }
 
   #send(leader: KeyValue, revision: number): void {
@@ -96,8 +97,9 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
       return this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
     if (event.kind === 'refused') return this.#look(name);
     for (const change of event.changes) {
-      const isBehind = this.#output.unsentBytes >= UNREAD_BYTES_MAX || this.#output.gate.isFull;
-      if (leader === undefined || change.version === 0 || isBehind) return this.#look(name);
+      const { unsentBytes, gate } = this.#output;
+      const isNext = leader !== undefined && change.version !== 0 && unsentBytes < UNREAD_BYTES_MAX;
+      if (!isNext || !gate.reserve(bytesOf(change))) return this.#look(name);
       this.#send(change, event.revision);
     }
     this.#watch.more();

@@ -1,15 +1,16 @@
 /**
  * Reads ranges, however long. One result of the store must fit into one frame between nodes; a longer list is read in pages at
- * one revision, and each page is encoded by itself, so that the node does other work meanwhile.
+ * one revision. The next page is read when the client has taken the last one, so a list of any length needs the memory of one page.
  */
 import { PAGE_ROWS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
-import type { TypeOf } from '../../lib/layout.ts';
+import type { Sparse, TypeOf } from '../../lib/layout.ts';
 import type { Caller, Context, Output } from './context.ts';
 import { REFUSALS } from '../../net/etcd-errors.ts';
 import type { RangeResponse } from '../../net/etcd-messages.ts';
 import { rowOf } from './operations.ts';
 
-type RangeOutput = Output<TypeOf<typeof RangeResponse>>;
+type Response = TypeOf<typeof RangeResponse>;
+type RangeOutput = Output<Response>;
 
 const NOTHING = new Uint8Array(0);
 
@@ -17,6 +18,7 @@ const NOTHING = new Uint8Array(0);
 export function readRange(context: Context, query: RangeQuery, isLocal: boolean, output: RangeOutput): void {
   const caller: Caller = {
     timeoutMs: output.timeoutMs,
+    gate: output.gate,
     fail(error) {
       if (error === REFUSALS.rangeTooLarge && isInKeyOrder(query))
         readInPages(context, query, isLocal, output);
@@ -35,28 +37,36 @@ function isInKeyOrder(query: RangeQuery): boolean {
 }
 
 function readInPages(context: Context, query: RangeQuery, isLocal: boolean, output: RangeOutput): void {
-  const { end } = query.range;
-  let left = query.limit > 0 ? query.limit : Infinity;
-  const readFrom = (start: string, revision: number): void => {
-    const limit = Math.min(left, PAGE_ROWS_MAX);
-    context.read(
-      { kind: 'page', range: { start, end }, revision, limit },
-      isLocal,
-      output,
-      ({ rows, more }) => {
-        if (output.isOver) return;
-        const kvs = rows.map(rowOf);
-        output.sendPart({ kvs: query.keysOnly ? kvs.map((row) => ({ ...row, value: NOTHING })) : kvs });
-        left -= rows.length;
-        const last = rows.at(-1);
-        if (more && left > 0 && last !== undefined) return readFrom(`${last.key}\0`, revision);
-        output.send({ more });
-        output.finish();
-      },
-    );
-  };
-  context.read({ ...query, countOnly: true }, isLocal, output, ({ revision, count }) => {
-    output.sendPart({ header: context.header(revision), count });
-    readFrom(query.range.start, query.revision > 0 ? query.revision : revision);
+  context.read({ ...query, countOnly: true }, isLocal, output, ({ revision: newest, count }) => {
+    const revision = query.revision > 0 ? query.revision : newest;
+    const rowCount = query.limit > 0 ? Math.min(query.limit, count) : count;
+    const head = { header: context.header(newest), count, more: rowCount < count };
+    const readParts = (take: (part: Sparse<Response>) => void, done: () => void): void => {
+      const readFrom = (start: string, rowsLeft: number): void => {
+        const range = { start, end: query.range.end };
+        const limit = Math.min(rowsLeft, PAGE_ROWS_MAX);
+        context.read({ kind: 'page', range, revision, limit }, isLocal, output, ({ rows }) => {
+          if (output.isOver) return;
+          const kvs = rows.map(rowOf);
+          take({ kvs: query.keysOnly ? kvs.map((row) => ({ ...row, value: NOTHING })) : kvs });
+          const lastKey = rows.at(-1)?.key;
+          const restCount = rowsLeft - rows.length;
+          if (lastKey === undefined || restCount === 0) done();
+          // A closure would keep the rows of this page while the client does not read.
+          else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, restCount));
+        });
+      };
+      take(head);
+      if (rowCount === 0) done();
+      else readFrom(query.range.start, rowCount);
+    };
+    const send = (): void =>
+      readParts(
+        (part) => output.sendPart(part),
+        () => output.finish(),
+      );
+    // gRPC needs the length of a message first, so the pages are read twice instead of being kept.
+    if (output.measurePart === undefined) send();
+    else readParts((part) => output.measurePart?.(part), send);
   });
 }

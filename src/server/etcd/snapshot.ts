@@ -7,7 +7,8 @@ import { NEWEST_REVISION } from '../../kv/operation.ts';
 import type { TypeOf } from '../../lib/layout.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import type { SnapshotResponse } from '../../net/etcd-messages.ts';
-import type { Backup } from '../../net/protocol.ts';
+import type { Backup, BackupPart } from '../../net/protocol.ts';
+import { Pass } from '../gate.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
 import { failureOf } from './errors.ts';
 
@@ -36,6 +37,8 @@ export class Snapshot implements Input<unknown> {
   #backup: Backup | undefined;
   /** For the next part, or for the end if the client reads nothing. */
   #timer: NodeJS.Timeout | undefined;
+  /** The pass with which the last part has waited for memory. */
+  #pass: Pass | undefined;
 
   constructor(context: Context, output: Output<TypeOf<typeof SnapshotResponse>>) {
     this.#context = context;
@@ -54,6 +57,7 @@ export class Snapshot implements Input<unknown> {
   close(): void {
     clearTimeout(this.#timer);
     this.#backup?.close();
+    if (this.#pass !== undefined) this.#output.gate.leave(this.#pass);
   }
 
   #begin(): void {
@@ -75,7 +79,19 @@ export class Snapshot implements Input<unknown> {
     const tookMs = performance.now() - begunMs;
     if (step === undefined) return this.#continue(backup, tookMs);
     if (step.kind === 'error') return this.#output.fail(failureOf(step));
-    const { bytes: blob, remainingBytes } = step;
+    // A part cannot be read again, but a node makes few backups at once: each keeps one part while it waits.
+    this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_MS).unref();
+    const { gate } = this.#output;
+    const pass: Pass = new Pass(() => {
+      gate.reserve(pass.bytes, pass);
+      gate.leave(pass);
+      this.#send(backup, step, tookMs);
+    }, step.bytes.length);
+    this.#pass = pass;
+    gate.enter(pass);
+  }
+
+  #send(backup: Backup, { bytes: blob, remainingBytes }: BackupPart, tookMs: number): void {
     this.#hash.update(blob);
     this.#output.send({ remaining_bytes: BigInt(remainingBytes), blob });
     if (remainingBytes === 0) {
@@ -83,7 +99,6 @@ export class Snapshot implements Input<unknown> {
       return this.#output.finish();
     }
     if (this.#output.unsentBytes < UNREAD_BYTES_MAX) return this.#continue(backup, tookMs);
-    this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_MS).unref();
     this.#output.whenSent(() => this.#continue(backup));
   }
 }

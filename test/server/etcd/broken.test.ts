@@ -8,7 +8,7 @@ import { Context, isOpenEnded } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/etcd-errors.ts';
 import { errorFor } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
-import { Gate, Gates } from '../../../src/server/gate.ts';
+import { Gates } from '../../../src/server/gate.ts';
 import { often } from '../../support/often.ts';
 import { StoreService } from './store-service.ts';
 
@@ -54,13 +54,15 @@ function anything(random: Random, depth = 0): Record<string, unknown> {
   return found;
 }
 
+/** A connection whose client reads everything at once. */
+const READER = { unsentBytes: () => 0, destroy: () => undefined };
+
 /** Counts how calls end. */
 class Counter implements CallOutput {
   readonly outcome = 'ok';
   readonly timeoutMs = undefined;
   readonly unsentBytes = 0;
-  readonly gate = new Gate(SERVER_LIMITS, () => 0);
-  sentBytes = 0;
+  readonly gate = new Gates(SERVER_LIMITS, READER).requests;
   isOver = false;
   answers = 0;
   failure: EtcdError | undefined;
@@ -85,7 +87,7 @@ class Counter implements CallOutput {
 
 function newClient(): Client {
   const context = new Context(new StoreService(), true);
-  return { context, gates: new Gates(SERVER_LIMITS, () => 0), nowMs: () => 0, runInTurn: (task) => task() };
+  return { context, gates: new Gates(SERVER_LIMITS, READER), nowMs: () => 0, runInTurn: (task) => task() };
 }
 
 test('every method answers every request', () => {

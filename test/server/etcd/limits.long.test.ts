@@ -79,7 +79,6 @@ describe('answers', () => {
     const reader = new GrpcClient(patient.port);
     for (let i = 0; i < 40; i++) service.apply(putOf(`k${i}`, 'v'.repeat(MIB)));
     const everything = { key: b('k'), range_end: b('l') };
-    // After a long answer the next ones are expected to be as long.
     expect(await reader.call('/etcdserverpb.KV/Range', everything)).toMatchObject({ code: 0 });
     const list = reader.open('/etcdserverpb.KV/Range');
     list.stream.pause();

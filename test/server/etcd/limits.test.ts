@@ -8,7 +8,7 @@ import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { Gate, Gates, Pass } from '../../../src/server/gate.ts';
+import { Gates, Pass } from '../../../src/server/gate.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
@@ -33,50 +33,48 @@ afterEach(async () => {
 });
 
 describe('a gate', () => {
-  const ANSWER = { unsentBytes: 0 };
   const limits = { ...SERVER_LIMITS, inFlightMax: 4, writeBufferBytesMax: 3 * MIB, readBufferBytesMax: 1000 };
+  let unsentBytes = 0;
+  const owner = { unsentBytes: () => unsentBytes, destroy: () => undefined };
 
-  test('lets in as many as their answers are expected to take, in order', () => {
-    let unsentBytes = 0;
-    const gate = new Gate(limits, () => unsentBytes);
+  test('lets requests in, in order, while the client reads', () => {
+    unsentBytes = 0;
+    const gate = new Gates(limits, owner).requests;
     const begun: number[] = [];
-    const passes = Array.from({ length: 12 }, (_, i) => new Pass(ANSWER, () => void begun.push(i)));
+    const passes = Array.from({ length: 12 }, (_, i) => new Pass(() => void begun.push(i)));
     for (const pass of passes) gate.enter(pass);
-    expect(begun).toEqual([0, 1, 2]);
-    // Short answers: there is room for four at a time.
-    gate.leave(passes[0] ?? expect.fail(), 10);
-    expect(begun).toEqual([0, 1, 2, 3, 4]);
+    expect(begun).toEqual([0, 1, 2, 3]);
     // One that is over before it begins is left out.
-    gate.leave(passes[5] ?? expect.fail(), 0);
-    gate.leave(passes[1] ?? expect.fail(), 10);
+    for (const i of [5, 0, 1]) gate.leave(passes[i] ?? expect.fail());
     expect(begun).toEqual([0, 1, 2, 3, 4, 6]);
     // Nobody reads.
-    unsentBytes = 3 * MIB;
-    for (const i of [2, 3, 4, 6]) gate.leave(passes[i] ?? expect.fail(), 2 * MIB);
+    expect([2, 2, 2].map((count) => gate.reserve(count * MIB))).toEqual([true, true, false]);
+    for (const i of [2, 3, 4, 6]) gate.leave(passes[i] ?? expect.fail());
     expect(begun).toHaveLength(6);
-    unsentBytes = 0;
     gate.look();
-    expect(begun).toEqual([0, 1, 2, 3, 4, 6, 7, 8]);
+    expect(begun).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
   });
 
   test('a long row of requests that are answered at once does not grow the stack', () => {
-    let unsentBytes = 3 * MIB;
-    const gate = new Gate(limits, () => unsentBytes);
+    unsentBytes = 3 * MIB;
+    const gate = new Gates(limits, owner).requests;
+    gate.look();
     let count = 0;
     for (let i = 0; i < 100_000; i++) {
-      const pass: Pass = new Pass(ANSWER, () => {
+      const pass: Pass = new Pass(() => {
         count += 1;
-        gate.leave(pass, 0);
+        gate.leave(pass);
       });
       gate.enter(pass);
     }
+    expect(count).toBe(0);
     unsentBytes = 0;
     gate.look();
     expect(count).toBe(100_000);
   });
 
   test('keeps pieces of requests up to a limit, small ones too', () => {
-    const gates = new Gates(limits, () => 0);
+    const gates = new Gates(limits, owner);
     const heldBytes = gates.hold(700) ?? expect.fail();
     expect(gates.hold(100)).toBeUndefined();
     gates.release(heldBytes);
@@ -96,7 +94,7 @@ describe('a gate', () => {
     collect();
     const pieceBytes = (process.memoryUsage().heapUsed - before) / count;
     expect(splitter.restBytes).toBe(count + 5);
-    expect(new Gates(limits, () => 0).hold(1)).toBeGreaterThan(pieceBytes);
+    expect(new Gates(limits, owner).hold(1)).toBeGreaterThan(pieceBytes);
   });
 });
 

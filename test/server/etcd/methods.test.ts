@@ -351,7 +351,7 @@ describe('calls', () => {
     const get = { key: b('a') };
     await client.call('/etcdserverpb.KV/Range', get, { 'grpc-timeout': '5S' });
     await client.call('/etcdserverpb.KV/Range', get);
-    expect(service.options).toEqual([{ forward: true, timeoutMs: 5000 }, { forward: true }]);
+    expect(service.options.map(({ timeoutMs }) => timeoutMs)).toEqual([5000, undefined]);
   });
 
   test('writes are repeated by the node, which can number them', async () => {

@@ -13,6 +13,7 @@ import type {
   WatchEvent,
   WatchRequest,
 } from '../../../src/net/protocol.ts';
+import { NO_ROOM } from '../../../src/net/protocol.ts';
 import { readFrom, replyTo } from '../../../src/node/replies.ts';
 import { Watches } from '../../../src/node/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
@@ -43,7 +44,8 @@ export class StoreService implements NodeService {
   submit(request: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
     this.requests.push(request);
     this.options.push(options);
-    const reply = this.intercept(request) ?? this.#answer(request);
+    const reply =
+      this.intercept(request) ?? (options.hasRoom?.() === false ? NO_ROOM : this.#answer(request));
     this.deliver(() => done(reply));
   }
 

@@ -17,6 +17,7 @@ import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { Context, type Output } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/etcd-errors.ts';
 import { Gate } from '../../../src/server/gate.ts';
+import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import type { TypeOf } from '../../../src/lib/layout.ts';
 import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/etcd-messages.ts';
 import { WatchStream } from '../../../src/server/etcd/watches.ts';
@@ -34,6 +35,7 @@ class Store implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
   /** How often a watch was told changes. */
   toldCount = 0;
+  readonly gates: Set<Gate> = new Set();
   readonly #watches: Watches;
 
   constructor() {
@@ -76,6 +78,8 @@ class Store implements NodeService {
   /** One turn of the node. */
   turn(): void {
     this.#watches.advance(0);
+    // There is no event loop here, in which the gates would measure what was sent.
+    for (const gate of this.gates) gate.look();
   }
 
   /** Turns of the node, until nobody is told anything. */
@@ -90,7 +94,11 @@ class Store implements NodeService {
 /** All streams of one client. */
 class Streams {
   readonly clients: Client[] = [];
-  readonly gate = new Gate(SERVER_LIMITS, () => this.unsentBytes);
+  readonly gate = new Gate(
+    SERVER_LIMITS,
+    { unsentBytes: () => this.unsentBytes, destroy: () => expect.fail('It was evicted') },
+    new MemoryBudget(SERVER_LIMITS).streams,
+  );
 
   get unsentBytes(): number {
     return this.clients.reduce((sum, { unsentBytes }) => sum + unsentBytes, 0);
@@ -114,6 +122,7 @@ class Client implements Output<Response> {
 
   constructor(service: NodeService, all: Streams = new Streams()) {
     all.clients.push(this);
+    if (service instanceof Store) service.gates.add(all.gate);
     this.#all = all;
     this.stream = new WatchStream(new Context(service, true), this);
   }
@@ -316,7 +325,7 @@ describe('a client that reads nothing', () => {
       store.run();
       mostUnsentBytes = Math.max(mostUnsentBytes, all.unsentBytes);
     }
-    expect(mostUnsentBytes).toBeLessThan(20 * MIB);
+    expect(mostUnsentBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + 20 * MIB);
     for (const client of clients) expect(client.heard(0)).toEqual(clients[0]?.heard(0));
   });
 

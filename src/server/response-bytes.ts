@@ -1,0 +1,86 @@
+/** How much memory the keys and values of a response take on their way to a client. */
+import { singleKeyOf } from '../lib/key-range.ts';
+import {
+  type Change,
+  type KeyValue,
+  type Operation,
+  type OperationResult,
+  type QueryResult,
+  RANGE_BYTES_MAX,
+  type TxnStep,
+} from '../kv/operation.ts';
+import { ROW_BYTES } from '../kv/range.ts';
+import { LIMITS, type Reply } from '../net/protocol.ts';
+
+/** The overhead of a change besides its key and values. */
+const CHANGE_BYTES = 64;
+/** The changes that the watches of one call read again at a time, after their client was slow. */
+const BATCH_BYTES_MAX = 1_048_576;
+
+/** The size of a list of changes. */
+export function bytesIn(changes: readonly Change[]): number {
+  return sum(changes, bytesOf);
+}
+
+/** The size of one change. */
+export function bytesOf({ key, value, previous }: Change): number {
+  return CHANGE_BYTES + key.length + value.length + (previous?.value.length ?? 0);
+}
+
+/** Selects the paused watches that are resumed together. @param paused each with the size of the changes that it has dropped */
+export function selectBatch<W>(paused: ReadonlyMap<W, number>): {
+  readonly watches: readonly W[];
+  readonly bytes: number;
+} {
+  const watches: W[] = [];
+  let bytes = 0;
+  for (const [watch, droppedBytes] of paused) {
+    if (watches.length > 0 && bytes + droppedBytes > BATCH_BYTES_MAX) break;
+    watches.push(watch);
+    bytes += droppedBytes;
+  }
+  return { watches, bytes };
+}
+
+/** The size of the data in a reply. */
+export function measureReply(reply: Reply): number {
+  return reply.kind === 'read' || reply.kind === 'done' ? measureResult(reply.result) : 0;
+}
+
+function measureResult(result: OperationResult | QueryResult): number {
+  if (result.kind === 'row') return measureRow(result.row);
+  if (result.kind === 'put') return measureRow(result.previous);
+  if (result.kind === 'range' || result.kind === 'page') return sum(result.rows, measureRow);
+  if (result.kind === 'deleteRange') return sum(result.previous, measureRow);
+  if (result.kind === 'txn') return sum(result.responses, (step) => ROW_BYTES + measureResult(step));
+  if (result.kind === 'changes') return bytesIn(result.changes);
+  if (result.kind === 'leases') return ROW_BYTES * result.ids.length;
+  if (result.kind === 'leaseTimeToLive')
+    return sum(result.lease?.keys ?? [], (key) => ROW_BYTES + key.length);
+  return 0;
+}
+
+function measureRow(row: KeyValue | undefined): number {
+  return row === undefined ? 0 : ROW_BYTES + row.key.length + row.value.length;
+}
+
+/** An upper bound for the bytes of the rows that a write returns. It is 0 for most writes. */
+export function boundResult(operation: Operation | TxnStep): number {
+  if (operation.kind === 'txn') {
+    const bytes = Math.max(sum(operation.success, boundResult), sum(operation.failure, boundResult));
+    return Math.min(bytes, RANGE_BYTES_MAX);
+  }
+  const rowBytesMax = ROW_BYTES + LIMITS.requestBytesMax;
+  if (operation.kind === 'put') return operation.prevKv ? rowBytesMax : 0;
+  if (operation.kind !== 'range' && operation.kind !== 'deleteRange') return 0;
+  if (operation.kind === 'range' ? operation.countOnly : !operation.prevKv) return 0;
+  const limit = operation.kind === 'range' && operation.limit > 0 ? operation.limit : Infinity;
+  const rowsMax = singleKeyOf(operation.range) === undefined ? limit : 1;
+  return Math.min(rowsMax * rowBytesMax, RANGE_BYTES_MAX);
+}
+
+function sum<T>(items: readonly T[], measure: (item: T) => number): number {
+  let bytes = 0;
+  for (const item of items) bytes += measure(item);
+  return bytes;
+}

@@ -1,0 +1,137 @@
+/** Clients of every protocol that ask for far more than they read, and a well-behaved client to run beside them. */
+import { type Socket, connect } from 'node:net';
+import { expect } from 'vitest';
+import { type Operation, putOf, rowsIn, txnOf } from '../../src/kv/operation.ts';
+import { encodeFields } from '../../src/lib/hpack.ts';
+import { Flag, Frame, Setting } from '../../src/lib/http2-rules.ts';
+import { keysWith } from '../../src/lib/key-range.ts';
+import { isObject, valueAt } from '../../src/lib/shape.ts';
+import { TALK, encodeClientItems } from '../../src/net/client-call.ts';
+import type { ClientItem } from '../../src/net/client-messages.ts';
+import { PREFIX_BYTES, setPrefix } from '../../src/net/grpc-frames.ts';
+import { writeOf } from '../../src/net/request-kinds.ts';
+import { METHODS } from '../../src/server/etcd/methods.ts';
+import { frame, settings, uint32 } from '../support/http2-frames.ts';
+import { GrpcClient } from './etcd/grpc-client.ts';
+import { base64 as b } from './etcd/marks.ts';
+import { ask } from './wire.ts';
+
+const VALUE_BYTES = 1_000_000;
+
+/** What the store must hold: 20 MB under `big/`, a value that JSON spells in 6 MB, and the leader of an election. */
+export const LARGE_ROWS: readonly (readonly [key: string, value: string])[] = [
+  ['a-zeros', '\0'.repeat(VALUE_BYTES)],
+  ...Array.from({ length: 20 }, (_, i) => [`big/${i + 10}`, 'v'.repeat(VALUE_BYTES)] as const),
+  ['election/1', 'v'.repeat(VALUE_BYTES)],
+];
+
+const ROW = { key: b('big/10') };
+const FOUR_ROWS = { key: b('big/10'), range_end: b('big/14') };
+const LIST = { key: b('big/'), range_end: b('big0') };
+const WRITE = { success: [{ request_put: { key: b('w') } }, { request_range: FOUR_ROWS }] };
+const WATCH = { create_request: { ...LIST, start_revision: 2 } };
+const NATIVE_READ = rowsIn({ start: 'big/10', end: 'big/14' });
+const NATIVE_WRITE: Operation = txnOf([], [putOf('w', ''), NATIVE_READ]);
+
+function lines(request: unknown, count: number): Buffer {
+  return Buffer.from(`${JSON.stringify(request)}\n`.repeat(count));
+}
+
+function http1(path: string, request: unknown, count: number): Buffer {
+  const body = JSON.stringify(request);
+  return Buffer.from(`POST ${path} HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`.repeat(count));
+}
+
+/** Opens `count` streams with the same request. Each gets a flow-control window of `windowBytes`, which is never widened. */
+function http2(path: string, body: Uint8Array | undefined, count: number, windowBytes = 0): Buffer {
+  const type = path.includes('.') ? 'application/grpc' : 'application/json';
+  const head = { ':method': body ? 'POST' : 'GET', ':scheme': 'http', ':path': path, 'content-type': type };
+  const fields = encodeFields(Object.entries(head).map(([name, value]) => ({ name, value })));
+  const streams = Array.from({ length: count }, (_, i) => [
+    frame(Frame.headers, Flag.endHeaders, 2 * i + 1, fields),
+    frame(Frame.data, path === TALK ? 0 : Flag.endStream, 2 * i + 1, body),
+  ]);
+  return Buffer.concat([
+    Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'),
+    settings([Setting.window, windowBytes]),
+    frame(Frame.windowUpdate, 0, 0, uint32(2 ** 30)),
+    ...streams.flat(),
+  ]);
+}
+
+function grpc(path: string, request: unknown, count: number, windowBytes = 0): Buffer {
+  const codec = METHODS.get(path)?.request ?? expect.fail(path);
+  const message = codec.fromJson(request);
+  const bytes = codec.encode(isObject(message) ? message : {}, PREFIX_BYTES);
+  setPrefix(bytes, bytes.length - PREFIX_BYTES);
+  return http2(path, bytes, count, windowBytes);
+}
+
+function talk(createItem: (id: number) => ClientItem): Buffer {
+  const messages = encodeClientItems(Array.from({ length: 100 }, (_, id) => createItem(id)));
+  return http2(TALK, Buffer.concat(messages), 1);
+}
+
+/** All that a greedy client sends, by its name. */
+export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[] = [
+  ['JSON reads', lines({ Get: { key: 'a-zeros' } }, 256)],
+  [
+    'JSON transactions',
+    // oxlint-disable-next-line unicorn/no-thenable -- the protocol has this name
+    lines({ Txn: { then: Array.from({ length: 4 }, () => ({ Get: { key: 'big/10' } })) } }, 256),
+  ],
+  ['JSON compare-and-sets', lines({ Cas: { key: 'a-zeros', expected: 'x', value: 'y' } }, 256)],
+  ['a JSON watch', lines({ Watch: { prefix: '', after: 1 } }, 1)],
+  ['HTTP/1.1 reads', http1('/v3/kv/range', FOUR_ROWS, 100)],
+  ['HTTP/1.1 lists', http1('/v3/kv/range', LIST, 10)],
+  ['an HTTP/1.1 watch', http1('/v3/watch', WATCH, 1)],
+  ['HTTP/2 reads', http2('/v3/kv/range', Buffer.from(JSON.stringify(FOUR_ROWS)), 300)],
+  ['HTTP/2 metrics', http2('/metrics', undefined, 1000)],
+  ['gRPC reads', grpc('/etcdserverpb.KV/Range', FOUR_ROWS, 300)],
+  ['gRPC reads without their last bytes', grpc('/etcdserverpb.KV/Range', ROW, 60, VALUE_BYTES)],
+  ['gRPC lists', grpc('/etcdserverpb.KV/Range', LIST, 2)],
+  ['gRPC transactions', grpc('/etcdserverpb.KV/Txn', WRITE, 300)],
+  ['gRPC watches', grpc('/etcdserverpb.Watch/Watch', WATCH, 100)],
+  ['gRPC leaders', grpc('/v3electionpb.Election/Leader', { name: b('election') }, 300)],
+  ['gRPC observers', grpc('/v3electionpb.Election/Observe', { name: b('election') }, 300)],
+  ['gRPC snapshots', grpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],
+  ['native reads', talk((id) => ({ kind: 'request', id, request: { kind: 'query', query: NATIVE_READ } }))],
+  ['native transactions', talk((id) => ({ kind: 'request', id, request: writeOf(NATIVE_WRITE) }))],
+  [
+    'native watches',
+    talk((id) => ({ kind: 'watch', id, watch: { range: keysWith(''), after: 1, prevKv: false } })),
+  ],
+];
+
+/** Connects and sends `bytes`. HTTP/2 clients read their socket, since their windows hold the responses back; others read nothing. */
+export function startGreedyClient(port: number, bytes: Buffer): Socket {
+  const socket = connect(port, '127.0.0.1').on('error', () => undefined);
+  socket.write(bytes);
+  return bytes.toString('latin1', 0, 3) === 'PRI' ? socket.resume() : socket;
+}
+
+/** Writes, watches and reads a large value with new connections, and fails unless each request succeeds at its first attempt. */
+export async function expectToBeServed(port: number): Promise<void> {
+  const client = new GrpcClient(port);
+  try {
+    const watch = client.open('/etcdserverpb.Watch/Watch');
+    watch.send({ create_request: { key: b('polite') } });
+    await expect.poll(() => watch.answers).toHaveLength(1);
+    expect(await client.call('/etcdserverpb.KV/Put', { key: b('polite'), prev_kv: true })).toMatchObject({
+      code: 0,
+    });
+    await expect
+      .poll(() => watch.answers.some((answer) => valueAt(answer, 'events') !== undefined))
+      .toBe(true);
+    const { code, answers } = await client.call('/etcdserverpb.KV/Range', ROW);
+    expect([code, valueAt(answers[0], 'count')]).toEqual([0, '1']);
+  } finally {
+    client.close();
+  }
+  const [line] = await ask(port, '{"Get":{"key":"polite"}}\n');
+  expect(line).toContain('"status":"ok"');
+  const init = { method: 'POST', body: JSON.stringify({ key: b('polite') }) };
+  expect(await (await fetch(`http://127.0.0.1:${port}/v3/kv/range`, init)).json()).toMatchObject({
+    count: '1',
+  });
+}

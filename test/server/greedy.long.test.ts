@@ -1,0 +1,61 @@
+/** Greedy clients of every protocol, chosen at random, against a real cluster. Set `OXIDE_KV_SEED` to repeat their sequence. */
+import type { Socket } from 'node:net';
+import { expect, test } from 'vitest';
+import { Cluster } from '../../src/index.ts';
+import { Random } from '../../src/lib/random.ts';
+import { valueAt } from '../../src/lib/shape.ts';
+import { SERVER_LIMITS } from '../../src/server/connection.ts';
+import { pick } from '../support/kv-draw.ts';
+import { freePorts } from '../support/ports.ts';
+import { GREEDY_CLIENTS, LARGE_ROWS, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
+import { ask } from './wire.ts';
+
+const DURATION_MS = 60_000;
+const CLIENTS_MAX = 24;
+/** The resident memory includes garbage, and the results that each of the three replicas keeps for sessions. */
+const CONSTANT_BYTES = 768 * 1_048_576;
+const SEED = process.env['OXIDE_KV_SEED'] ?? String(Date.now());
+
+test('greedy clients cost bounded memory, cause no election, and keep nobody from being served', async () => {
+  const basePort = await freePorts(3);
+  await using cluster = await Cluster.start({
+    nodes: 3,
+    electionMs: 1000,
+    clientPorts: { basePort, strict: true },
+  });
+  const port = basePort + (await cluster.leader()).id - 1;
+  for (const [key, value] of LARGE_ROWS)
+    expect(await ask(port, `${JSON.stringify({ Set: { key, value } })}\n`)).toEqual([
+      expect.stringContaining('"ok"'),
+    ]);
+  const readTerm = async (): Promise<unknown> => {
+    const [line = ''] = await ask(port, '"Status"\n');
+    return valueAt(valueAt(valueAt(JSON.parse(line), 'data'), 'raft'), 'term');
+  };
+  const term = await readTerm();
+  expect(term).toBeGreaterThan(0);
+
+  const random = new Random(SEED);
+  const sockets: Socket[] = [];
+  const before = process.memoryUsage.rss();
+  let grownBytes = 0;
+  const attack = setInterval(() => {
+    grownBytes = Math.max(grownBytes, process.memoryUsage.rss() - before);
+    const [, bytes] = pick(random, GREEDY_CLIENTS);
+    sockets.push(startGreedyClient(port, bytes));
+    if (sockets.length > CLIENTS_MAX) sockets.shift()?.destroy();
+  }, 300);
+  try {
+    for (const endMs = performance.now() + DURATION_MS; performance.now() < endMs;) {
+      await expectToBeServed(port);
+      await new Promise((resolve) => void setTimeout(resolve, 100));
+    }
+  } catch (error) {
+    throw new Error(`A well-behaved client was not served with seed ${SEED}`, { cause: error });
+  } finally {
+    clearInterval(attack);
+    for (const socket of sockets) socket.destroy();
+  }
+  expect(grownBytes, `seed ${SEED}`).toBeLessThan(SERVER_LIMITS.clientsBytesMax + CONSTANT_BYTES);
+  expect(await readTerm(), `seed ${SEED}`).toBe(term);
+}, 180_000);
