@@ -239,6 +239,7 @@ export class Gate implements PoolMember {
     const bytes = this.#owner.unsentBytes() - this.#unreadBytes;
     this.#unreadBytes += bytes;
     this.#pool.usedBytes += bytes;
+    if (bytes < 0) this.#pool.pollSooner();
     this.#admit();
     if (this.#unreadBytes > 0) this.#pool.add(this);
     else if (!this.isWaiting) this.#pool.remove(this);

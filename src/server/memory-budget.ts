@@ -9,7 +9,9 @@ export const GUARANTEED_RESPONSE_BYTES = 65_536;
 /** The same for pending requests. It is enough for the largest request in base64. */
 const GUARANTEED_REQUEST_BYTES = 4_194_304;
 /** The interval at which waiting connections are checked. Sockets emit no event when a client reads in small steps. */
-const POLL_MS = 10;
+const POLL_MS_MIN = 10;
+/** The interval doubles up to this limit while nothing changes, so that stalled clients cost little CPU. */
+const POLL_MS_MAX = 160;
 /** A watch loses nothing by waiting, so it waits this many times longer than a request before another client is evicted for it. */
 const STREAM_PATIENCE = 5;
 
@@ -93,6 +95,7 @@ export class ResponsePool {
   /** The members that use memory or wait for it. */
   readonly #members: Map<PoolMember, History> = new Map();
   #isPollDue = false;
+  #pollMs = POLL_MS_MIN;
 
   constructor(bytesMax: number, evictionMs: number) {
     this.#bytesMax = bytesMax;
@@ -115,15 +118,21 @@ export class ResponsePool {
       this.#members.set(member, { behindSinceMs: Infinity, starvedSinceMs: Infinity });
     if (!member.isWaiting || this.#isPollDue) return;
     this.#isPollDue = true;
-    setTimeout(() => this.#lookAtAll(), POLL_MS).unref();
+    setTimeout(() => this.#lookAtAll(), this.#pollMs).unref();
   }
 
   remove(member: PoolMember): void {
     this.#members.delete(member);
   }
 
+  /** A client has read something, so waiting work may soon fit. */
+  pollSooner(): void {
+    this.#pollMs = POLL_MS_MIN;
+  }
+
   /** A member was granted memory, so it has not starved. It moves behind the others that wait. */
   served(member: PoolMember): void {
+    this.pollSooner();
     const history = this.#members.get(member);
     if (history === undefined) return;
     history.starvedSinceMs = Infinity;
@@ -150,6 +159,7 @@ export class ResponsePool {
 
   #lookAtAll(): void {
     this.#isPollDue = false;
+    this.#pollMs = Math.min(2 * this.#pollMs, POLL_MS_MAX);
     for (const member of Array.from(this.#members.keys())) member.look();
   }
 }
