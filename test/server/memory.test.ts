@@ -1,13 +1,11 @@
-/** The server reserves memory before it builds a response, in every protocol, and no client can keep the others from being served. */
+/** Work that waits for the server's memory is done once and in order. memory.long.test.ts measures the memory itself. */
 import type { Socket } from 'node:net';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { afterEach, expect, test } from 'vitest';
 import { putOf } from '../../src/kv/operation.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
-import { GREEDY_CLIENTS, LARGE_ROWS, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
+import { LARGE_ROWS } from './greedy-clients.ts';
 import { open } from './wire.ts';
 
 const MIB = 1_048_576;
@@ -32,55 +30,9 @@ afterEach(async () => {
   await server.close();
 });
 
-function measureLiveBytes(): number {
-  setFlagsFromString('--expose-gc');
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the collector, by its only name
-  const collect = runInNewContext('gc') as () => void;
-  // The second run waits until the buffers that the first one found dead are freed.
-  collect();
-  collect();
-  const { heapUsed, external } = process.memoryUsage();
-  return heapUsed + external;
-}
-
-/** Waits until the server has stopped working. */
-async function settle(): Promise<void> {
-  for (let isBusy = true; isBusy;) {
-    const before = performance.eventLoopUtilization();
-    await new Promise((resolve) => void setTimeout(resolve, 30));
-    isBusy = performance.eventLoopUtilization(before).utilization > 0.5;
-  }
-}
-
 async function probe(): Promise<string> {
   return (await fetch(`http://127.0.0.1:${server.probePort}/readyz`)).text();
 }
-
-// The store of these tests has no status and makes no snapshots.
-const CLIENTS = GREEDY_CLIENTS.filter(([name]) => !/metrics|snapshots/.test(name));
-
-test.each(CLIENTS)('clients that leave %s unread stay within the budget', async (name, bytes) => {
-  await openServer({ evictionMs: Infinity });
-  // The server of the last test is garbage only when its last callbacks have run.
-  await settle();
-  const before = measureLiveBytes();
-  for (let i = 0; i < (/^an? |HTTP\/1.1 reads/.test(name) ? 24 : 4); i++)
-    sockets.push(startGreedyClient(server.port, bytes));
-  await expect.poll(() => server.connections).toBe(sockets.length);
-  await settle();
-  expect(server.connections).toBe(sockets.length);
-  expect(measureLiveBytes() - before).toBeLessThan(BUDGET_BYTES + 8 * MIB);
-});
-
-test('clients that do not read are evicted when a well-behaved one needs their memory', async () => {
-  await openServer();
-  const [, bytes] = CLIENTS.find(([name]) => name === 'gRPC leaders') ?? expect.fail();
-  for (let i = 0; i < 12; i++) sockets.push(startGreedyClient(server.port, bytes));
-  await expect.poll(() => service.requests.length).toBeGreaterThan(0);
-  await settle();
-  await expectToBeServed(server.port);
-  await expect.poll(() => sockets.some(({ closed }) => closed)).toBe(true);
-});
 
 test('JSON watches that waited for memory get each change once', async () => {
   await openServer({ evictionMs: Infinity });
