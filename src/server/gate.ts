@@ -1,11 +1,18 @@
 /**
  * Back-pressure for one connection of any protocol. Memory is reserved before each step of a response is encoded: one result of the
  * node, one page of a list, or one batch of changes. A step that does not fit is dropped, and is read again when there is room. The
- * result of a write cannot be read again, so the most that it can return is reserved while the write is in flight.
+ * result of a write cannot be read again, so one that does not fit is kept as it is, and is encoded when there is room.
  */
-import type { Operation } from '../kv/operation.ts';
+import { type Operation, RANGE_BYTES_MAX } from '../kv/operation.ts';
 import { Deque } from '../lib/deque.ts';
-import { NO_ROOM, type NodeService, type Reply, type Request, type SubmitOptions } from '../net/protocol.ts';
+import {
+  NO_ROOM,
+  type NodeService,
+  type Reply,
+  type Request,
+  type SubmitOptions,
+  failed,
+} from '../net/protocol.ts';
 import { operationIn } from '../net/request-kinds.ts';
 import type { ServerLimits } from './connection.ts';
 import {
@@ -18,6 +25,13 @@ import { boundResult, measureReply } from './response-bytes.ts';
 
 /** The overhead of a piece of a request or of a response: it is a buffer of its own. */
 const PIECE_BYTES = 256;
+/** The part of a connection's reservation for each write that remains after a smaller result. */
+const RESERVATION_DECAY = 7 / 8;
+/** Clients must not repeat the write, so the code is that of an unknown outcome. */
+const RESULT_DROPPED = failed(
+  'unknown',
+  'The write was applied, but the node has no memory for its result: send fewer writes with large results at once',
+);
 
 interface Answer {
   readonly unsentBytes: number;
@@ -72,8 +86,8 @@ export class Gates {
       this.close();
       owner.destroy();
     };
-    this.requests = new Gate(limits, { ...owner, destroy, unsentBytes: inResponses }, budget.responses);
-    this.streams = new Gate(limits, { ...owner, destroy, unsentBytes: inStreams }, budget.streams);
+    this.requests = new Gate(limits, { ...owner, destroy, unsentBytes: inResponses }, budget, 'responses');
+    this.streams = new Gate(limits, { ...owner, destroy, unsentBytes: inStreams }, budget, 'streams');
   }
 
   /** Registers an open-ended call, until {@link closeStream}. */
@@ -125,10 +139,16 @@ interface Submission {
   bytes: number;
 }
 
+/** The reply to a write, with the bytes of its keys and values. */
+interface KeptResult extends Pick<Submission, 'done' | 'bytes'> {
+  readonly reply: Reply;
+}
+
 /** Reserves the memory of a connection's responses in one pool, and holds back work for which there is none. */
 export class Gate implements PoolMember {
   readonly #limits: ServerLimits;
   readonly #owner: GateOwner;
+  readonly #budget: MemoryBudget;
   readonly #pool: ResponsePool;
   readonly #waiting: Set<Pass> = new Set();
   readonly #begun: Set<Pass> = new Set();
@@ -137,6 +157,15 @@ export class Gate implements PoolMember {
   #isRereading = false;
   /** Writes whose results may not fit, and all writes behind them. */
   readonly #writes: Deque<Submission> = new Deque(Infinity);
+  /**
+   * The most that a write reserves. It falls while results are small, and rises with a large one. It only paces the writes, so that
+   * few results must be kept: the limit on memory does not depend on it.
+   */
+  #writeBytesMax: number = RANGE_BYTES_MAX;
+  /** Results of writes that wait for room to be encoded. No further write begins before them. */
+  readonly #results: Deque<KeptResult> = new Deque(Infinity);
+  /** The bytes of those results. They count as pending requests, so they never take the room that they wait for. */
+  #keptBytes = 0;
   /** The unread bytes at the last measurement, and all steps since. */
   #unreadBytes = 0;
   /** The reservations for results that the node has not delivered yet. */
@@ -145,10 +174,11 @@ export class Gate implements PoolMember {
   #isLookDue = false;
   #isClosed = false;
 
-  constructor(limits: ServerLimits, owner: GateOwner, pool: ResponsePool) {
+  constructor(limits: ServerLimits, owner: GateOwner, budget: MemoryBudget, pool: 'responses' | 'streams') {
     this.#limits = limits;
     this.#owner = owner;
-    this.#pool = pool;
+    this.#budget = budget;
+    this.#pool = budget[pool];
   }
 
   get unreadBytes(): number {
@@ -156,19 +186,20 @@ export class Gate implements PoolMember {
   }
 
   get isWaiting(): boolean {
-    return this.#waiting.size > 0 || this.#rereads.length > 0 || this.#writes.length > 0;
+    return this.#waiting.size > 0 || this.#rereads.length > 0 || this.#hasWaitingWrites;
   }
 
   get isStarved(): boolean {
     if (this.#heldBytes > 0 || this.#unreadBytes > GUARANTEED_RESPONSE_BYTES) return false;
     const [pass] = this.#waiting;
-    const next = this.#rereads.peek() ?? this.#writes.peek() ?? pass;
-    return next !== undefined && !this.#fits(this.#expand(next.bytes), 0);
+    const bytes =
+      (this.#results.peek() ?? this.#rereads.peek())?.bytes ?? this.#nextWriteBytes ?? pass?.bytes;
+    return bytes !== undefined && !this.#fits(this.#expand(bytes), 0);
   }
 
   /** Whether the connection may take another request. If not, it can wait with {@link enter}. */
   get isOpen(): boolean {
-    return this.#writes.length === 0 && this.#hasRoomToRead();
+    return !this.#hasWaitingWrites && this.#hasRoomToRead();
   }
 
   /** Begins the work of a pass now, or once the limits allow it. The pass must {@link leave}. */
@@ -256,10 +287,22 @@ export class Gate implements PoolMember {
     this.#waiting.clear();
     this.#rereads.clear();
     this.#writes.clear();
+    this.#results.clear();
+    this.#releaseKept(this.#keptBytes);
     this.#pool.remove(this);
   }
 
   readonly #hasRoomToRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
+
+  get #hasWaitingWrites(): boolean {
+    return this.#writes.length > 0 || this.#results.length > 0;
+  }
+
+  /** The reservation of the first write that waits. */
+  get #nextWriteBytes(): number | undefined {
+    const write = this.#writes.peek();
+    return write && Math.min(write.bytes, this.#writeBytesMax);
+  }
 
   #expand(bytes: number): number {
     return this.#pool.clamp(bytes * (this.#owner.expansion ?? 1));
@@ -305,7 +348,7 @@ export class Gate implements PoolMember {
     // Work that is done at once calls this method again, and the loop below goes on.
     if (this.#isAdmitting) return;
     this.#isAdmitting = true;
-    while (this.#beginReread() || this.#beginWrite() || this.#beginPass());
+    while (this.#sendKeptResult() || this.#beginReread() || this.#beginWrite() || this.#beginPass());
     this.#isAdmitting = false;
     if (this.isWaiting) this.#pool.add(this);
   }
@@ -333,20 +376,51 @@ export class Gate implements PoolMember {
 
   #beginWrite(): boolean {
     const write = this.#writes.peek();
-    const heldBytes = write && this.#hold(write.bytes);
-    if (write === undefined || heldBytes === undefined) return false;
+    if (write === undefined || this.#results.length > 0) return false;
+    const heldBytes = this.#hold(this.#nextWriteBytes ?? 0);
+    if (heldBytes === undefined) return false;
     this.#writes.shift();
     write.service.submit(write.request, write.options, (reply) => {
-      this.#count(this.#expand(measureReply(reply)) + PIECE_BYTES, -heldBytes);
-      write.done(reply);
+      const bytes = measureReply(reply);
+      const stepBytes = this.#expand(bytes);
+      if (write.bytes > 0 && reply.kind === 'done')
+        this.#writeBytesMax = Math.max(bytes, Math.floor(this.#writeBytesMax * RESERVATION_DECAY));
+      this.#count(0, -heldBytes);
+      if (stepBytes <= heldBytes || this.#fits(stepBytes, 0)) {
+        this.#count(stepBytes + PIECE_BYTES, 0);
+        write.done(reply);
+      } else this.#keepResult({ reply, bytes, done: write.done });
       this.#admit();
     });
     return true;
   }
 
+  /** A result shares its strings with the store only if that is in memory and on this node, so it counts with its full size. */
+  #keepResult(result: KeptResult): void {
+    if (this.#isClosed || !this.#budget.hold(result.bytes, this.#keptBytes))
+      return result.done(RESULT_DROPPED);
+    this.#keptBytes += result.bytes;
+    this.#results.push(result);
+  }
+
+  #sendKeptResult(): boolean {
+    const result = this.#results.peek();
+    if (result === undefined || !this.reserve(result.bytes)) return false;
+    this.#results.shift();
+    this.#releaseKept(result.bytes);
+    this.#pool.served(this);
+    result.done(result.reply);
+    return true;
+  }
+
+  #releaseKept(bytes: number): void {
+    this.#keptBytes -= bytes;
+    this.#budget.release(bytes);
+  }
+
   #beginPass(): boolean {
     if (this.#waiting.size === 0 || this.#begun.size >= this.#limits.inFlightMax) return false;
-    if (this.#rereads.length > 0 || this.#writes.length > 0) return false;
+    if (this.#rereads.length > 0 || this.#hasWaitingWrites) return false;
     const pass = this.#waiting.values().next().value;
     const heldBytes = pass && this.#hold(pass.bytes);
     if (pass === undefined || heldBytes === undefined) return false;

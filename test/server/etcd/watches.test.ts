@@ -97,7 +97,8 @@ class Streams {
   readonly gate = new Gate(
     SERVER_LIMITS,
     { unsentBytes: () => this.unsentBytes, destroy: () => expect.fail('It was evicted') },
-    new MemoryBudget(SERVER_LIMITS).streams,
+    new MemoryBudget(SERVER_LIMITS),
+    'streams',
   );
 
   get unsentBytes(): number {
