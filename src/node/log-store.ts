@@ -3,7 +3,7 @@
  * after a restart, and removes segments that a checkpoint covers.
  */
 import { assert } from '../lib/assert.ts';
-import { CorruptionError } from '../lib/errors.ts';
+import { CorruptionError, DiskDamageError } from '../lib/errors.ts';
 import type { Entry, LogIndex } from '../raft/entry.ts';
 import type { HardState, LogPosition, LostLog, Write } from '../raft/messages.ts';
 import { RULES } from '../raft/rules.ts';
@@ -37,6 +37,8 @@ export interface Recovered {
 export interface LogStoreOptions extends LogOptions {
   /** The checkpoints, which cover the log up to their position. */
   readonly covered: Pick<Checkpoints, 'position'>;
+  /** Whether a failed checksum may have hidden a newer checkpoint. A gap before the log then proves disk damage. */
+  readonly mayHaveLostCheckpoint?: boolean;
   readonly duties: Pick<Duties, 'endAfterReplay'>;
 }
 
@@ -91,7 +93,7 @@ export class LogStore {
     const { replay, segmentLast } = replayAll(records, directory, duties.endAfterReplay);
     const isIncomplete =
       loss !== undefined && RULES.mustAbstain(loss.lost, replay.entries.at(-1) ?? replay.base);
-    const isBehind = behindCheckpoint(replay, covered.position, { directory, isIncomplete });
+    const isBehind = behindCheckpoint(replay, covered.position, { ...options, isIncomplete });
     const hard = loss === undefined ? replay.hard : hardStateAfter(loss, replay.hard);
     const isNews = hard !== replay.hard;
     replay.hard = hard;
@@ -208,11 +210,11 @@ export function describeRecovery(recovered: Recovered, base: LogPosition): strin
 function behindCheckpoint(
   replay: Replay,
   snapshot: LogPosition,
-  log: { readonly directory: string; readonly isIncomplete: boolean },
+  log: LogStoreOptions & { readonly isIncomplete: boolean },
 ): boolean {
-  const { directory, isIncomplete } = log;
+  const { directory, isIncomplete, mayHaveLostCheckpoint = false } = log;
   if (replay.base.index > snapshot.index && replay.hard.term > 0) {
-    throw new CorruptionError(
+    throw new (mayHaveLostCheckpoint ? DiskDamageError : CorruptionError)(
       `Cannot open "${directory}": the log begins after ${replay.base.index}, but the newest snapshot ends at ${snapshot.index}`,
     );
   }

@@ -62,6 +62,7 @@ function open(options: OpeningOptions): Opened {
     const log = LogStore.open({
       ...options,
       covered: checkpoints,
+      mayHaveLostCheckpoint: data.mayHaveLostNewer === true,
       mayLose: (config) => options.mayLose(config ?? checkpoints.config),
     });
     store = log.store;

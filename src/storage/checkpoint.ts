@@ -93,6 +93,8 @@ export interface CheckpointStore {
   readonly engine: VersionEngine;
   /** The newest durable checkpoint; undefined when there is none. */
   readonly newest: Checkpoint | undefined;
+  /** Whether opening dropped bytes that failed their checksum, and that may have named a newer checkpoint. */
+  readonly mayHaveLostNewer?: boolean;
   /** Whether the engine has so much in memory that a checkpoint is due. Always false for the engine in memory. */
   readonly isDue: boolean;
   /**

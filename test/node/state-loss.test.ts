@@ -23,7 +23,7 @@ import { writeOf } from '../../src/net/request-kinds.ts';
 const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(40)));
 const get = (key: string): Request => getOf(key);
 /** Nothing stays in memory for long. */
-const TREE: StorageChoice = {
+const TREE = {
   kind: 'lsm',
   options: {
     ...LSM_OPTIONS,
@@ -34,7 +34,7 @@ const TREE: StorageChoice = {
     level0Tables: 100,
     level0TablesMax: 200,
   },
-};
+} satisfies StorageChoice;
 
 function flip(fs: CrashFileSystem, path: string, offset: number): void {
   const bytes = fs.peek(path).slice();
@@ -315,6 +315,30 @@ describe('a manifest that ends too early, behind a whole record', () => {
     cutManifest(fs, `${home}/lsm`);
     expect(() => network.start(rotten)).toThrow(/the log begins after/);
     expect(tablesIn(fs, `${home}/lsm`)).toEqual(tables);
+  });
+});
+
+describe('a manifest whose last records fail their checksums, like a torn write', () => {
+  const compacting = { ...TREE, options: { ...TREE.options, level0Tables: 2 } };
+
+  test.each([
+    ['it names an old checkpoint, or none', TREE],
+    ['it names tables that were merged', compacting],
+  ])('is repaired by peers if %s', (_, storage) => {
+    for (const share of [0.3, 0.999]) {
+      const network = grown(storage);
+      const rotten = network.leader?.id === 1 ? 2 : 1;
+      network.crash(rotten);
+      const { fs } = network.host(rotten);
+      const directory = `${homeOf(fs)}/lsm`;
+      const { number, baseBytes, end } = findManifest({ fs, directory }) ?? expect.fail('no manifest');
+      const path = `${directory}/${manifestName(number)}`;
+      const start = baseBytes + Math.floor((end - baseBytes) * (1 - share));
+      fs.poke(path, fs.peek(path).slice().fill(0, start));
+      expect(network.start(rotten)).toBe(true);
+      network.run(network.nowMs + 3000);
+      expectWhole(network, rotten);
+    }
   });
 });
 

@@ -68,6 +68,10 @@ export class LsmStore implements CheckpointStore {
     this.engine = new LsmEngine(this.#tree, compactor);
   }
 
+  get mayHaveLostNewer(): boolean {
+    return this.#tree.wasTorn;
+  }
+
   get isDue(): boolean {
     return this.engine.isDue;
   }

@@ -44,6 +44,8 @@ export interface ManifestOptions {
   readonly directory: string;
   /** Default {@link MANIFEST_EDIT_BYTES_MAX}. */
   readonly editBytesMax?: number;
+  /** Called with an existing manifest before it is changed. It throws to reject the manifest. */
+  readonly verify?: (found: Found) => void;
 }
 
 /** A manifest on disk. */
@@ -56,11 +58,15 @@ export interface Found {
   readonly durable: number;
   /** Size of the first record. */
   readonly baseBytes: number;
+  /** Whether invalid bytes follow the valid records. Damage to both the last edit and its mark looks the same. */
+  readonly isTorn: boolean;
   /** Whether there is no torn tail, and the last edit is known to be durable. */
   readonly isClean: boolean;
 }
 
 export class Manifest {
+  /** Whether a torn tail was dropped when the manifest was opened. */
+  readonly wasTorn: boolean;
   readonly #fs: FileSystem;
   readonly #directory: string;
   readonly #editBytesMax: number;
@@ -87,6 +93,8 @@ export class Manifest {
     this.#directory = options.directory;
     this.#editBytesMax = options.editBytesMax ?? MANIFEST_EDIT_BYTES_MAX;
     const found = findManifest(options);
+    if (found !== undefined) options.verify?.(found);
+    this.wasTorn = found?.isTorn ?? false;
     this.#number = found?.number ?? 0;
     if (found === undefined || !found.isClean) {
       this.#begin(found?.state ?? EMPTY_STATE);
@@ -219,8 +227,9 @@ export function findManifest({ fs, directory }: ManifestOptions): Found | undefi
   }
   if (end < durable) throw damaged(path, `it ends at ${end}, expected ${durable} bytes at least`);
   // Only a mark may follow the durable part.
-  const isClean = end === bytes.length && end - durable <= RECORD_HEADER_BYTES;
-  return { number: current.number, state, end, durable, baseBytes: current.durable, isClean };
+  const isTorn = end < bytes.length;
+  const isClean = !isTorn && end - durable <= RECORD_HEADER_BYTES;
+  return { number: current.number, state, end, durable, baseBytes: current.durable, isTorn, isClean };
 }
 
 /** The content of `CURRENT`; undefined in a new directory. */

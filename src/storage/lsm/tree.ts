@@ -3,14 +3,14 @@
  * memory, and files that it removes are deleted once no iterator reads them.
  */
 import { defined } from '../../lib/assert.ts';
-import { CorruptionError, StorageError } from '../../lib/errors.ts';
+import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { removeQuietly } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { arrivalPaths, findArrivals } from './arrival-files.ts';
 import { BlockCache } from './block-cache.ts';
 import { isTreeFile, statePath } from './file-names.ts';
 import { allTables } from './levels.ts';
-import { CURRENT, Manifest } from './manifest.ts';
+import { CURRENT, type Found, Manifest } from './manifest.ts';
 import { Retention, type Unused } from './retention.ts';
 import { TableCache } from './table-cache.ts';
 import { type LsmOptions, type TableMeta, tablePath } from './table-format.ts';
@@ -60,6 +60,7 @@ export class Tree {
       fs,
       directory,
       ...(manifestEditBytesMax !== undefined && { editBytesMax: manifestEditBytesMax }),
+      verify: (found) => verifyFilesExist(fs, directory, found),
     });
     try {
       this.#nextNumber = this.#checkFiles();
@@ -70,6 +71,11 @@ export class Tree {
       throw error;
     }
     this.#open(this.state);
+  }
+
+  /** Whether the end of the manifest failed its checksum, and was dropped when the tree was opened. */
+  get wasTorn(): boolean {
+    return this.#manifest.wasTorn;
   }
 
   /** The durable state. */
@@ -212,15 +218,12 @@ export class Tree {
     }
   }
 
-  /** Checks that all files exist, and finds orphans. @returns the lowest number that is free for new files */
+  /** Checks that all files belong to a tree, and finds orphans. @returns the lowest number that is free for new files */
   #checkFiles(): number {
     const { fs, directory, state } = this;
     const live = pathsOf(directory, state);
     const names = fs.list(directory).filter((name) => !name.startsWith('.'));
     const present = new Set(names.map((name) => `${directory}/${name}`));
-    for (const path of live) {
-      if (!present.has(path)) throw new CorruptionError(`Cannot open "${path}": it is missing`);
-    }
     const arrivals = findArrivals(fs, directory, state);
     const headers = [CURRENT, this.#manifest.name, ...arrivals.map(({ name }) => name)];
     const named = new Set([
@@ -247,4 +250,15 @@ function pathsOf(directory: string, state: TreeState): ReadonlySet<string> {
   for (const { number } of allMetas(state)) paths.add(tablePath(directory, number));
   if (state.checkpoint !== undefined) paths.add(statePath(directory, state.checkpoint.number));
   return paths;
+}
+
+/** A file is deleted only after the edit that drops it is durable. So if a file is missing, a torn tail was no interrupted write. */
+function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: Found): void {
+  const present = new Set(fs.list(directory).map((name) => `${directory}/${name}`));
+  for (const path of pathsOf(directory, state)) {
+    if (present.has(path)) continue;
+    const message = `Cannot open "${path}": it is missing`;
+    if (isTorn) throw new DiskDamageError(`${message}, and the end of the manifest is damaged`);
+    throw new CorruptionError(message);
+  }
 }
