@@ -60,6 +60,9 @@ export class Meter implements RangeSource {
   readonly #revisions: number[] = [];
   /** The size that leases would have with the keys that were attached so far. */
   #leaseSizes: Map<Lease, { keys: number; bytes: number }> | undefined;
+  #grants = 0;
+  /** The leases of single keys that end with the operation, because their only key gets a new one. */
+  #replacedLeases: Set<Lease> | undefined;
 
   constructor(source: RangeSource, budget: Budget) {
     this.#source = source;
@@ -72,6 +75,11 @@ export class Meter implements RangeSource {
 
   get count(): number {
     return this.#source.count;
+  }
+
+  /** How much the table of leases would grow, at most. */
+  get addedLeases(): number {
+    return this.#grants - (this.#replacedLeases?.size ?? 0);
   }
 
   *scan(range: KeyRange, revision: number): IterableIterator<Version> {
@@ -106,12 +114,21 @@ export class Meter implements RangeSource {
   /** Counts a key that is put with a lease. Keys that the same operation detaches do not make room for it. */
   attach(key: string, lease: Lease): void {
     if (lease.keys.has(key)) return;
+    this.#replacedLeases?.delete(lease);
     this.#leaseSizes ??= new Map();
     const size = this.#leaseSizes.get(lease) ?? { keys: lease.keys.size, bytes: lease.keyBytes };
     this.#leaseSizes.set(lease, size);
     size.keys += 1;
     size.bytes += key.length;
     if (!this.#canChange(size.keys, size.bytes)) this.exceeded ??= 'leaseFull';
+  }
+
+  /** Counts a key that gets a lease of its own. @param previous the lease of a single key that it had before, if any */
+  grant(previous: Lease | undefined): void {
+    this.#grants += 1;
+    if (previous?.keys.size !== 1 || this.#leaseSizes?.has(previous) === true) return;
+    this.#replacedLeases ??= new Set();
+    this.#replacedLeases.add(previous);
   }
 
   #canChange(keys: number, bytes: number): boolean {

@@ -3,8 +3,10 @@ import { BUDGET, type Budget } from '../../src/kv/budget.ts';
 import { addBudget, decodeCommand, encodeCommand } from '../../src/kv/command-codec.ts';
 import {
   type DeleteRange,
+  LEASES_MAX,
   type Operation,
   type OperationResult,
+  type Put,
   type RangeQuery,
   type TxnStep,
   deletionOf,
@@ -156,6 +158,36 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
       expect(replica.machine.store.count).toBe(1);
     },
   );
+
+  it('never lets the leases of single keys grow the table beyond its limit', () => {
+    const replica = new Replica(engine);
+    const { leases } = replica.machine;
+    const ttl = leaseFor(1000);
+    const own = (key: string): Put => putOf(key, '', ttl);
+    const share = (key: string, owner: string): Put =>
+      putOf(key, '', [...leases.values()].find(({ keys }) => keys.has(owner))?.id ?? expect.fail(owner));
+    const rejected = { reason: 'tooManyLeases' };
+    replica.apply(steps(own('a'), own('b')), {});
+    for (let id = 1n; leases.count < LEASES_MAX - 1; id++) leases.grant(id, 10, 1);
+    expect(replica.apply(steps(own('c'), steps(own('d'))), {})).toMatchObject(rejected);
+    expect(replica.apply(steps(own('a'), own('c')), {}).kind).toBe('txn');
+    // The old lease of a key stays if another key has it, or gets it in the same transaction.
+    expect(replica.apply(share('d', 'a'), {}).kind).toBe('put');
+    for (const operation of [
+      own('d'),
+      steps(own('a')),
+      steps(own('b'), share('e', 'b')),
+      steps(share('e', 'b'), own('b')),
+    ])
+      expect(replica.apply(operation, {})).toMatchObject(rejected);
+    expect(replica.apply(steps(own('b'), own('c'), share('e', 'a')), {}).kind).toBe('txn');
+    expect(replica.apply({ ...own('d'), ignoreValue: true }, {}).kind).toBe('put');
+    expect(leases.count).toBe(LEASES_MAX);
+    // An entry without a budget keeps its result, and keys can still be set again in the table that it has overfilled.
+    expect(replica.apply(own('d')).kind).toBe('put');
+    expect(replica.apply(own('d'), {}).kind).toBe('put');
+    expect(leases.count).toBe(LEASES_MAX + 1);
+  });
 
   it('passes over tombstones and old versions once per revision, however many ranges cover them', () => {
     const replica = new Replica(engine).fill(1000);
