@@ -53,6 +53,10 @@ export class SessionTable {
     return this.#sessions.size;
   }
 
+  has(id: number): boolean {
+    return this.#sessions.has(id);
+  }
+
   /** Opens session `id`, unless it is open. Evicts the least recently used one when the table is full. */
   open(id: number): void {
     const session = this.#sessions.get(id);

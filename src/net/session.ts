@@ -6,13 +6,16 @@ import type { CommandSession } from '../kv/command.ts';
 /** Ids from this one up belong to the sessions of nodes (node/own-session.ts), and lower ids to the sessions of clients. */
 export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 
+/** The ids of clients have at most 14 digits, because Lua's JSON encoder rounds longer numbers. */
+const CLIENT_SESSION_IDS_END = 10 ** 14;
+
 /**
- * Draws the id of a new session, with 52 random bits. Whoever knows an id can write in that session, and the store would then
+ * Draws the id of a new session, with 46 random bits or more. Whoever knows an id can write in that session, and the store would then
  * mistake the owner's next writes for retries: it would acknowledge them without applying them.
  */
 export function drawSessionId(random: Pick<Random, 'uint32'>, owner: 'client' | 'node'): number {
   const bits = (random.uint32() >>> 12) * 2 ** 32 + random.uint32();
-  return owner === 'node' ? NODE_SESSION_ID_MIN + bits : Math.max(1, bits);
+  return owner === 'node' ? NODE_SESSION_ID_MIN + bits : Math.max(1, bits % CLIENT_SESSION_IDS_END);
 }
 
 /** Writes between the oldest unanswered one and the newest: far fewer than the store remembers for a session. */

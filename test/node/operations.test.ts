@@ -146,8 +146,21 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
       const reply = network.ask(i % 2 === 0 ? leader : follower, { kind: 'write', command });
       if (reply.kind !== 'session') throw new Error('A session was expected');
       for (const id of ids) expect(Math.abs(reply.id - id)).toBeGreaterThan(2 ** 32);
+      // Lua's JSON encoder rounds numbers with more than 14 digits.
+      expect(reply.id).toBeLessThan(10 ** 14);
       ids.push(reply.id);
     }
+  });
+
+  test('never get the id of a session that is open', () => {
+    const { network, leader } = led({ storage });
+    const command = encodeCommand({ kind: 'openSession', id: undefined });
+    const has = vi.spyOn(SessionTable.prototype, 'has').mockReturnValueOnce(true);
+    onTestFinished(() => has.mockRestore());
+    const reply = network.ask(leader, { kind: 'write', command });
+    const [taken, free] = has.mock.calls.flat();
+    expect(free).not.toBe(taken);
+    expect(reply).toMatchObject({ kind: 'session', id: free });
   });
 
   test('of a session that another store opened are refused: their client has outlived it', () => {
