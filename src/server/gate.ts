@@ -3,14 +3,18 @@
  * node, one page of a list, or one batch of changes. A step that does not fit is dropped, and is read again when there is room. The
  * result of a write cannot be read again, so one that does not fit is kept as it is, and is encoded when there is room.
  */
-import { type Operation, RANGE_BYTES_MAX } from '../kv/operation.ts';
+import { type HistoryPosition, type Operation, RANGE_BYTES_MAX } from '../kv/operation.ts';
 import { Deque } from '../lib/deque.ts';
 import {
+  ENDED_WATCH,
   NO_ROOM,
   type NodeService,
   type Reply,
   type Request,
   type SubmitOptions,
+  type Watch,
+  type WatchEvent,
+  type WatchRequest,
   failed,
 } from '../net/protocol.ts';
 import { operationIn } from '../net/request-kinds.ts';
@@ -32,6 +36,12 @@ const RESULT_DROPPED = failed(
   'unknown',
   'The write was applied, but the node has no memory for its result: send fewer writes with large results at once',
 );
+/** The memory that an open watch takes in the server and in the node, besides its range. */
+const WATCH_BYTES = 1024;
+const TOO_MANY_WATCHES = failed(
+  'overloaded',
+  'The node has no memory for more watches of this connection: cancel some, or watch a prefix',
+);
 
 interface Answer {
   readonly unsentBytes: number;
@@ -48,6 +58,30 @@ export class Pass {
   constructor(begin: () => void, bytes = 0) {
     this.begin = begin;
     this.bytes = bytes;
+  }
+}
+
+/** A watch of the node that frees its memory when it is canceled. */
+class CountedWatch implements Watch {
+  readonly #source: Watch;
+  readonly #release: () => void;
+
+  constructor(source: Watch, release: () => void) {
+    this.#source = source;
+    this.#release = release;
+  }
+
+  get revision(): number {
+    return this.#source.revision;
+  }
+
+  more(from?: HistoryPosition): void {
+    this.#source.more(from);
+  }
+
+  cancel(): void {
+    this.#release();
+    this.#source.cancel();
   }
 }
 
@@ -170,6 +204,8 @@ export class Gate implements PoolMember {
   #unreadBytes = 0;
   /** The reservations for results that the node has not delivered yet. */
   #heldBytes = 0;
+  /** The memory of the connection's open watches. */
+  #watchBytes = 0;
   #isAdmitting = false;
   #isLookDue = false;
   #isClosed = false;
@@ -259,6 +295,31 @@ export class Gate implements PoolMember {
       return this.#queue(this.#writes, { service, request, options, done, bytes });
     this.#count(PIECE_BYTES, 0);
     service.submit(request, options, done);
+  }
+
+  /** Opens a watch of the node, which counts against the budget until it ends. Without memory, it ends at once with `overloaded`. */
+  watch(
+    service: Pick<NodeService, 'watch'>,
+    request: WatchRequest,
+    options: SubmitOptions,
+    onEvent: (event: WatchEvent) => void,
+  ): Watch {
+    let bytes = WATCH_BYTES + request.range.start.length + (request.range.end?.length ?? 0);
+    if (!this.#budget.holdWatch(bytes, this.#watchBytes)) {
+      onEvent(TOO_MANY_WATCHES);
+      return ENDED_WATCH;
+    }
+    this.#watchBytes += bytes;
+    const release = (): void => {
+      this.#watchBytes -= bytes;
+      this.#budget.release(bytes);
+      bytes = 0;
+    };
+    const source = service.watch(request, options, (event) => {
+      if (event.kind !== 'changes' && event.kind !== 'begun') release();
+      onEvent(event);
+    });
+    return new CountedWatch(source, release);
   }
 
   /**

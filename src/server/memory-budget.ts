@@ -54,6 +54,17 @@ export class MemoryBudget {
     return true;
   }
 
+  /**
+   * Reserves memory for a watch until {@link release}. Watches have no deadline, so a connection may use only as much of the quarter
+   * for requests as it leaves free.
+   *
+   * @param ownBytes the bytes that the connection's watches hold already
+   */
+  holdWatch(bytes: number, ownBytes: number): boolean {
+    const freeBytes = this.#bytesMax / 4 - this.#requestBytes;
+    return ownBytes + bytes <= Math.max(GUARANTEED_RESPONSE_BYTES, freeBytes) && this.hold(bytes);
+  }
+
   release(bytes: number): void {
     this.#requestBytes -= bytes;
   }

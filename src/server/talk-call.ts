@@ -79,7 +79,7 @@ export class TalkCall implements StreamListener {
     gates.openStream(this);
     const gated: Pick<NodeService, 'submit' | 'watch'> = {
       submit: (request, options, done) => gates.requests.submit(service, request, options, done),
-      watch: (request, options, onEvent) => service.watch(request, options, onEvent),
+      watch: (request, options, onEvent) => gates.streams.watch(service, request, options, onEvent),
     };
     this.#talk = new ClientTalk(gated, {
       gate: gates.streams,

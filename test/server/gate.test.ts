@@ -1,10 +1,11 @@
 /** A connection's gate lets small writes run side by side, and keeps large results within the budget. */
 import { expect, test } from 'vitest';
 import { putOf, rowsIn, txnOf } from '../../src/kv/operation.ts';
-import type { Reply } from '../../src/net/protocol.ts';
+import type { Reply, Watch } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { Gates } from '../../src/server/gate.ts';
+import { MemoryBudget } from '../../src/server/memory-budget.ts';
 import { StoreService } from './etcd/store-service.ts';
 
 const VALUE_BYTES = 1_000_000;
@@ -84,4 +85,37 @@ test.each([1, 6])('large results after small ones stay within the budget (expans
   expect(client.replies.at(-1)).toMatchObject({ kind: 'error', code: 'unknown' });
   client.gates.close();
   expect(client.gates.budget.usedBytes).toBe(0);
+});
+
+test.each([1, 60_000])(
+  'watches of keys of %i bytes leave memory for other connections, and free their own',
+  (keyBytes) => {
+    const limits = { ...SERVER_LIMITS, clientsBytesMax: 16 * 1_048_576 };
+    const budget = new MemoryBudget(limits);
+    const service = new StoreService();
+    const request = { range: { start: 'k'.repeat(keyBytes), end: 'l' }, prevKv: false, after: undefined };
+    const watches: Watch[] = [];
+    for (let i = 0; i < 4; i++) {
+      const { streams } = new Gates(limits, { unsentBytes: () => 0, destroy: () => expect.fail() }, budget);
+      const kinds = new Set<string>();
+      for (let n = 0; n < 3000; n++)
+        watches.push(streams.watch(service, request, { forward: true }, ({ kind }) => void kinds.add(kind)));
+      expect([...kinds]).toEqual(['begun', 'error']);
+    }
+    expect(budget.usedBytes).toBeLessThan(limits.clientsBytesMax / 4);
+    for (const watch of [...watches, ...watches]) watch.cancel();
+    expect(budget.usedBytes).toBe(0);
+  },
+);
+
+test('a change for thousands of watches is delivered over several turns', async () => {
+  const service = new StoreService();
+  const request = { range: { start: 'k', end: 'l' }, prevKv: false, after: undefined };
+  let count = 0;
+  for (let i = 0; i < 5000; i++)
+    service.watch(request, { forward: true }, ({ kind }) => void (count += kind === 'changes' ? 1 : 0));
+  service.apply(putOf('k', ''));
+  await new Promise((resolve) => void setImmediate(resolve));
+  expect(count).toBeLessThan(1000);
+  await expect.poll(() => count).toBe(5000);
 });

@@ -9,6 +9,7 @@ import { isObject, valueAt } from '../../src/lib/shape.ts';
 import { TALK, encodeClientItems } from '../../src/net/client-call.ts';
 import type { ClientItem } from '../../src/net/client-messages.ts';
 import { PREFIX_BYTES, setPrefix } from '../../src/net/grpc-frames.ts';
+import { FRAME_BYTES } from '../../src/net/http2-writer.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { frame, settings, uint32 } from '../support/http2-frames.ts';
@@ -47,9 +48,14 @@ function http2(path: string, body: Uint8Array | undefined, count: number, window
   const type = path.includes('.') ? 'application/grpc' : 'application/json';
   const head = { ':method': body ? 'POST' : 'GET', ':scheme': 'http', ':path': path, 'content-type': type };
   const fields = encodeFields(Object.entries(head).map(([name, value]) => ({ name, value })));
+  const pieces = Array.from({ length: Math.ceil((body?.length ?? 1) / FRAME_BYTES) }, (_, n) =>
+    body?.subarray(n * FRAME_BYTES, (n + 1) * FRAME_BYTES),
+  );
   const streams = Array.from({ length: count }, (_, i) => [
     frame(Frame.headers, Flag.endHeaders, 2 * i + 1, fields),
-    frame(Frame.data, path === TALK ? 0 : Flag.endStream, 2 * i + 1, body),
+    ...pieces.map((piece, n) =>
+      frame(Frame.data, path === TALK || n < pieces.length - 1 ? 0 : Flag.endStream, 2 * i + 1, piece),
+    ),
   ]);
   return Buffer.concat([
     Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'),
@@ -59,12 +65,23 @@ function http2(path: string, body: Uint8Array | undefined, count: number, window
   ]);
 }
 
-function grpc(path: string, request: unknown, count: number, windowBytes = 0): Buffer {
+function encodeMessage(path: string, request: unknown): Uint8Array {
   const codec = METHODS.get(path)?.request ?? expect.fail(path);
   const message = codec.fromJson(request);
   const bytes = codec.encode(isObject(message) ? message : {}, PREFIX_BYTES);
   setPrefix(bytes, bytes.length - PREFIX_BYTES);
-  return http2(path, bytes, count, windowBytes);
+  return bytes;
+}
+
+function grpc(path: string, request: unknown, count: number, windowBytes = 0): Buffer {
+  return http2(path, encodeMessage(path, request), count, windowBytes);
+}
+
+/** Four streams that each create 23,000 watches of the key that the well-behaved client writes. They have room for all responses. */
+function createManyWatches(): Buffer {
+  const path = '/etcdserverpb.Watch/Watch';
+  const message = encodeMessage(path, { create_request: { key: b('polite') } });
+  return http2(path, Buffer.concat(Array.from({ length: 23_000 }, () => message)), 4, 2 ** 30);
 }
 
 function talk(createItem: (id: number) => ClientItem): Buffer {
@@ -92,6 +109,7 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
   ['gRPC lists', grpc('/etcdserverpb.KV/Range', LIST, 2)],
   ['gRPC transactions', grpc('/etcdserverpb.KV/Txn', WRITE, 300)],
   ['gRPC watches', grpc('/etcdserverpb.Watch/Watch', WATCH, 100)],
+  ['thousands of gRPC watches', createManyWatches()],
   ['gRPC leaders', grpc('/v3electionpb.Election/Leader', { name: b('election') }, 300)],
   ['gRPC observers', grpc('/v3electionpb.Election/Observe', { name: b('election') }, 300)],
   ['gRPC snapshots', grpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],

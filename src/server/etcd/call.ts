@@ -1,9 +1,12 @@
 /** One call of a method, by gRPC or by the JSON gateway: its request goes through the client's gate, and its errors become answers. */
+import { Deque } from '../../lib/deque.ts';
 import { type Gates, Pass } from '../gate.ts';
 import { type Context, type Input, type Method, type Output, isOpenEnded } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import { type CallOutcome, TOO_MANY_CLIENTS, TOO_MANY_REQUESTS, errorFor } from './errors.ts';
 
+/** The messages of a stream that are taken before other connections get their turn. One frame can hold thousands. */
+const MESSAGES_PER_STEP = 64;
 const NO_REQUEST = new EtcdError('invalidArgument', 'the call ended without a request');
 
 /** The output of a call, with its outcome. */
@@ -26,16 +29,47 @@ export function overloadIn({ budget }: Gates): EtcdError {
   return budget.isFull ? TOO_MANY_CLIENTS : TOO_MANY_REQUESTS;
 }
 
+/** Runs the work for the messages of a stream in their order, a limited amount in each turn of its connection. */
+class Steps {
+  readonly #runInTurn: Client['runInTurn'];
+  /** The connection hands over no further input while work waits, which bounds this queue. */
+  readonly #waiting: Deque<() => void> = new Deque(Infinity);
+  #leftCount = MESSAGES_PER_STEP;
+
+  constructor(runInTurn: Client['runInTurn']) {
+    this.#runInTurn = runInTurn;
+  }
+
+  run(work: () => void): void {
+    if (this.#leftCount > 0) {
+      this.#leftCount -= 1;
+      return work();
+    }
+    this.#waiting.push(work);
+    if (this.#waiting.length === 1) this.#runInTurn(() => this.#runStep());
+  }
+
+  #runStep(): void {
+    for (this.#leftCount = MESSAGES_PER_STEP; this.#leftCount > 0; this.#leftCount -= 1) {
+      const work = this.#waiting.shift();
+      if (work === undefined) return;
+      work();
+    }
+    if (this.#waiting.length > 0) this.#runInTurn(() => this.#runStep());
+  }
+}
+
 /** Opens a call. The returned input never throws. Call its `close` once the response is handed to the connection. */
 export function openCall(
   method: Method<unknown, unknown>,
-  { context, gates }: Client,
+  { context, gates, runInTurn }: Client,
   output: CallOutput,
 ): Required<Input<unknown>> {
   const tally = context.figures.callsOf(method);
   tally.begun += 1;
   const input = method.open(context, output);
   if (isOpenEnded(method)) gates.openStream(output);
+  const steps = method.isStream ? new Steps(runInTurn) : undefined;
   let hasRequest = false;
   let pass: Pass | undefined;
   const take = (request: unknown): void => {
@@ -47,7 +81,7 @@ export function openCall(
   };
   return {
     take(request) {
-      if (method.isStream) return take(request);
+      if (steps !== undefined) return steps.run(() => take(request));
       // There is one answer, so there is one request.
       if (hasRequest) return;
       hasRequest = true;
@@ -56,8 +90,9 @@ export function openCall(
       gates.requests.enter(pass);
     },
     end() {
-      if (!method.isStream && !hasRequest) output.fail(NO_REQUEST);
-      else input.end?.();
+      if (steps !== undefined) steps.run(() => (output.isOver ? undefined : input.end?.()));
+      else if (hasRequest) input.end?.();
+      else output.fail(NO_REQUEST);
     },
     close() {
       if (pass !== undefined) gates.requests.leave(pass);

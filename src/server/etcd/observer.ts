@@ -84,7 +84,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   #follow(name: string, leader: string | undefined, after: number): void {
     const { service, forward } = this.#context;
     const range = leader === undefined ? keysWith(`${name}/`) : keyOnly(leader);
-    const watch = service.watch({ range, prevKv: false, after }, { forward }, (event) => {
+    const watch = this.#output.gate.watch(service, { range, prevKv: false, after }, { forward }, (event) => {
       if (!this.#output.isOver) this.#onEvent(name, leader, event);
     });
     if (this.#output.isOver) watch.cancel();
