@@ -2,7 +2,8 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { OxideError } from '../lib/errors.ts';
 import type { HeaderField } from '../lib/hpack.ts';
-import { type Failure, call, framed, headOf } from '../net/grpc-call.ts';
+import { type Failure, call, framed } from '../net/grpc-call.ts';
+import { encodeRequestHeaders } from '../net/grpc-frames.ts';
 import type { Http2Connection, Http2Stream, StreamListener } from '../net/http2.ts';
 import { LIMITS } from '../net/protocol.ts';
 import { type Call, MEMBERS, STATUS, TOKEN_PATH, tokenFor } from './etcd-codec.ts';
@@ -77,7 +78,7 @@ export class EtcdCalls {
       // An etcd refuses an expired token even where another one is requested.
       const hasToken = this.#token !== '' && path !== TOKEN_PATH;
       const token = hasToken ? [{ name: 'token', value: this.#token }] : [];
-      head = headOf(path, LOCAL.has(path) ? token : [WANTS_LEADER, ...token]);
+      head = encodeRequestHeaders(path, LOCAL.has(path) ? token : [WANTS_LEADER, ...token]);
       this.#heads.set(path, head);
     }
     return head;

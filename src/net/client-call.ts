@@ -8,8 +8,7 @@ import { type Layout, natural, orOneOf, text, via } from '../lib/layout.ts';
 import { type ProtobufListCodec, protobufListOf } from '../lib/protobuf-form.ts';
 import { isObject, parseJson } from '../lib/shape.ts';
 import { type ClientItem, type NodeItem, answer, clientItem, eventItem } from './client-messages.ts';
-import { headOf } from './grpc-call.ts';
-import { PREFIX_BYTES, endFields, endIn, setPrefix } from './grpc-frames.ts';
+import { PREFIX_BYTES, endFields, endIn, setPrefix, encodeRequestHeaders } from './grpc-frames.ts';
 import { type ErrorReply, LIMITS, type Reply, failed } from './protocol.ts';
 
 /** The path of the call. */
@@ -74,7 +73,10 @@ function framed<T>(codec: ProtobufListCodec<T>, items: readonly T[]): readonly U
 
 /** The header fields with which a client calls. @param cluster undefined: a node of any cluster may answer */
 export function callFields(cluster: string | undefined): Uint8Array {
-  return headOf(TALK, cluster === undefined ? [] : [{ name: CLUSTER, value: nameText(cluster) }]);
+  return encodeRequestHeaders(
+    TALK,
+    cluster === undefined ? [] : [{ name: CLUSTER, value: nameText(cluster) }],
+  );
 }
 
 /** Whether a client may call a node of `cluster`. @param valueOf the value of a header field of its call, if there is one */

@@ -1,6 +1,6 @@
 /** Unary gRPC calls, on the client side. */
 import { OxideError } from '../lib/errors.ts';
-import { type HeaderField, encodeFields } from '../lib/hpack.ts';
+import type { HeaderField } from '../lib/hpack.ts';
 import { Http2Code } from '../lib/http2-rules.ts';
 import { CODES } from './etcd-errors.ts';
 import { MessageSplitter, PREFIX_BYTES, endIn, setPrefix } from './grpc-frames.ts';
@@ -18,20 +18,6 @@ export interface Failure {
   /** The gRPC status code. */
   readonly code: number;
   readonly text: string;
-}
-
-/** The header fields with which a call begins. */
-export function headOf(path: string, more: readonly HeaderField[] = []): Uint8Array {
-  return encodeFields([
-    { name: ':method', value: 'POST' },
-    { name: ':scheme', value: 'http' },
-    { name: ':path', value: path },
-    // Servers in Go and nghttp2 refuse requests without it, and accept any name.
-    { name: ':authority', value: 'store' },
-    { name: 'te', value: 'trailers' },
-    { name: 'content-type', value: 'application/grpc' },
-    ...more,
-  ]);
 }
 
 /** A message with the prefix of gRPC. @param encode encodes the message after `reservedBytes` free bytes */

@@ -7,8 +7,7 @@ import type { Duplex } from 'node:stream';
 import { OxideError } from '../lib/errors.ts';
 import { type HeaderField, encodeFields } from '../lib/hpack.ts';
 import type { NodeId } from '../raft/entry.ts';
-import { headOf } from './grpc-call.ts';
-import { MessageSplitter, endFields } from './grpc-frames.ts';
+import { MessageSplitter, endFields, encodeRequestHeaders } from './grpc-frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from './http2.ts';
 import { decodeBatch, encodeBatch } from './peer-messages.ts';
 import type { Envelope } from './protocol.ts';
@@ -88,7 +87,7 @@ export class PeerCall {
   greet({ protocol, id, run, version }: Greeting): void {
     const greeting = { name: GREETING, value: `${protocol} ${id} ${run} ${version}` };
     if (this.#role === 'server') this.#stream?.head(encodeFields([...ANSWER, greeting]));
-    else this.#stream = this.#http2.request(headOf(PATH, [greeting]), this.#input);
+    else this.#stream = this.#http2.request(encodeRequestHeaders(PATH, [greeting]), this.#input);
     this.#http2.flush();
   }
 

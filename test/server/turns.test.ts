@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { Flag, Frame } from '../../src/lib/http2-rules.ts';
 import { callFields, encodeClientItems } from '../../src/net/client-call.ts';
-import { headOf } from '../../src/net/grpc-call.ts';
+import { encodeRequestHeaders } from '../../src/net/grpc-frames.ts';
 import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';
 import { TurnScheduler } from '../../src/server/turns.ts';
 import { AUTHORITY, NODE } from '../support/certificates.ts';
@@ -144,7 +144,7 @@ test('silent connections keep no probe out', async () => {
 test('errors do not repeat long input', async () => {
   const { port } = await serve({});
   const long = 'x'.repeat(8000);
-  const received = send(connect(port, HOST), buildCall(headOf(`/${long}`), Buffer.alloc(0)));
+  const received = send(connect(port, HOST), buildCall(encodeRequestHeaders(`/${long}`), Buffer.alloc(0)));
   const findMessage = (): string | undefined =>
     fieldsOf(framesIn(received())).find(({ name }) => name === 'grpc-message')?.value;
   await expect.poll(findMessage).toMatch(/^unknown method \/x{1,200}$/);
@@ -164,7 +164,7 @@ test('errors do not repeat long input', async () => {
 
 test('open streams take memory from the budget until they close, and leave room for other clients', async () => {
   const server = await serve({ limits: { clientsBytesMax: 2_000_000 } });
-  const watch = headOf('/etcdserverpb.Watch/Watch');
+  const watch = encodeRequestHeaders('/etcdserverpb.Watch/Watch');
   const streams = Array.from({ length: 1000 }, (_, i) =>
     frame(Frame.headers, Flag.endHeaders, 2 * i + 1, watch),
   );
