@@ -1,5 +1,5 @@
 /** Whether clients can be sent to a node: asked of whole nodes in virtual time, while others are cut off, removed or wiped. */
-import { putOf } from '../../src/kv/operation.ts';
+import { putOf, rowsIn } from '../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import type { Reply } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
@@ -117,4 +117,18 @@ test('a founder that no other takes for one says why, and not only that it knows
   expect(founder.ask(READY)).toMatchObject([
     { message: 'It refuses n2: n2 belongs to another cluster: to "other", not to "test"' },
   ]);
+});
+
+test('the readiness check does not wait behind large reads', () => {
+  const solo = new Solo({ voters: [1] });
+  solo.turn(10_000);
+  solo.ask(writeOf(putOf('k', 'v'.repeat(1_000_000))));
+  solo.turn();
+  const read = { kind: 'query', query: rowsIn({ start: 'k', end: 'l' }) } as const;
+  const kinds: string[] = [];
+  for (const request of [...Array.from({ length: 20 }, () => read), READY])
+    solo.node.submit(request, { forward: true }, ({ kind }) => void kinds.push(kind));
+  solo.turn();
+  expect(kinds).toHaveLength(21);
+  expect(kinds.slice(0, 5)).toContain('ok');
 });
