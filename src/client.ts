@@ -14,5 +14,5 @@ export type {
   WatchOptions,
 } from './client/api.ts';
 export { type ConnectOptions, type RemoteClient, connect } from './client/connect.ts';
-export { sharded } from './client/sharded.ts';
+export { sharded } from './client/sharding/sharded.ts';
 export { type ErrorCode, OxideError } from './lib/errors.ts';

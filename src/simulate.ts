@@ -8,6 +8,6 @@ export type {
   Simulation,
   SimulationReport,
   SpawnOptions,
-} from './harness/api.ts';
-export { Cluster, type StillClusterOptions } from './harness/cluster.ts';
-export { simulate } from './harness/simulate.ts';
+} from './sim/harness/api.ts';
+export { Cluster, type StillClusterOptions } from './sim/harness/cluster.ts';
+export { simulate } from './sim/harness/simulate.ts';

@@ -267,7 +267,7 @@ describe('the published package', () => {
     );
     // What is for an etcd alone is loaded when one is asked for.
     const ofEtcd = output.map(
-      (part) => part.type === 'chunk' && part.moduleIds.some((id) => /etcd-/.test(id)),
+      (part) => part.type === 'chunk' && part.moduleIds.some((id) => /etcd[-/]/.test(id)),
     );
     expect(ofEtcd.filter(Boolean)).toHaveLength(1);
     expect(output.findIndex((part) => part.type === 'chunk' && part.isEntry)).not.toBe(ofEtcd.indexOf(true));

@@ -6,7 +6,7 @@ import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { BREAKABLE } from '../src/lessons/breaker.ts';
+import { BREAKABLE } from '../src/sim/mutants/index.ts';
 import { type Catch, catchOf } from './support/breaking.ts';
 
 const PITFALLS = 85;

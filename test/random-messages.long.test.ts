@@ -2,15 +2,15 @@
 import { tryMore } from './support/often.ts';
 
 const FILES = [
-  'lib/hpack',
+  'net/http2/hpack',
   'net/codec',
-  'net/http2-broken',
-  'net/http2-flow',
+  'net/http2/broken',
+  'net/http2/flow',
   'net/limits',
   'net/protobuf',
   'net/secret',
   'net/etcd-messages',
-  'server/json-codec',
+  'server/json-lines/codec',
 ];
 
 tryMore();

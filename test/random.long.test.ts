@@ -2,17 +2,17 @@
 import { tryMore } from './support/often.ts';
 
 const FILES = [
-  'fuzz/core/real-log',
-  'linearizability/history',
-  'linearizability/judge',
-  'linearizability/search',
+  'sim/fuzz/core/real-log',
+  'sim/linearizability/history',
+  'sim/linearizability/check',
+  'sim/linearizability/search',
   'kv/command-codec',
   'kv/lease-clock',
   'kv/operation-codec',
   'kv/state-machine',
-  'lessons/client-history',
+  'sim/script/client-history',
   'node/handshakes',
-  'data-tools/inspect',
+  'cli/offline/inspect',
   'raft/determinism',
   'raft/paper',
   'storage/data-directory',
@@ -22,7 +22,7 @@ const FILES = [
   'storage/lsm/table-damage',
   'storage/memory-engine',
   'storage/memory-store',
-  'storage/wal-crash',
+  'storage/wal/crash',
 ];
 
 tryMore();

@@ -10,10 +10,15 @@ import { describe, expect, test } from 'vitest';
  */
 const ORDER = `
   lib raft storage kv net server client client.ts node cluster index.ts
-  linearizability simulator time-travel harness simulate.ts lock-page fuzz data-tools
-  lessons tui page cli`
+  sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts lock-page sim/mutants sim/fuzz sim/script
+  demo/lessons demo/old-tui demo/old-web cli`
   .trim()
   .split(/\s+/);
+
+/** Returns the position in `ORDER` of the folder that holds a file, or -1. */
+function findLayer(path: string): number {
+  return ORDER.findIndex((name) => `${path}/`.startsWith(`src/${name}/`));
+}
 
 /** The top of the repository, besides the files of git, npm and the linters. */
 const TOP =
@@ -22,10 +27,10 @@ const TOP =
 /** Where programs begin: the package, the pages that browsers load, and the build. All other files are imported. */
 const ENTRIES: ReadonlySet<string> = new Set([
   'src/index.ts',
-  'src/page/browser/lock.ts',
-  'src/page/browser/main.ts',
-  'src/page/browser/node.ts',
-  'src/page/build.ts',
+  'src/demo/old-web/browser/lock.ts',
+  'src/demo/old-web/browser/main.ts',
+  'src/demo/old-web/browser/node.ts',
+  'src/demo/old-web/build.ts',
 ]);
 
 const root = new URL('..', import.meta.url);
@@ -89,10 +94,10 @@ function undocumented(path: string, text: string): readonly string[] {
 describe('the sources', () => {
   test('import only folders that come before their own', () => {
     const wrong = [...sources.keys()].flatMap((path) => {
-      const place = ORDER.indexOf(path.split('/')[1] ?? '');
+      const place = findLayer(path);
       if (!path.startsWith('src/')) return [];
       expect(place, `${path} has no place in the order`).not.toBe(-1);
-      const later = importsOf(path).filter((target) => ORDER.indexOf(target.split('/')[1] ?? '') > place);
+      const later = importsOf(path).filter((target) => findLayer(target) > place);
       return later.map((target) => `${path} imports ${target}`);
     });
     expect(wrong).toEqual([]);

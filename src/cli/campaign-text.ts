@@ -1,7 +1,7 @@
 /** Reports a campaign of simulated seeds, for people and programs. */
-import type { ProfileName } from '../fuzz/report.ts';
-import type { Shrunk } from '../fuzz/shrink.ts';
-import type { SeedFailure, Totals } from '../fuzz/tally.ts';
+import type { ProfileName } from '../sim/fuzz/report.ts';
+import type { Shrunk } from '../sim/fuzz/shrink.ts';
+import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
 
 /** At most this many seeds are listed in a summary. */
 const NAMES_MAX = 12;

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { OxideError, messageOf } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
-import { expiryProblem } from '../net/expiry.ts';
+import { expiryProblem } from '../net/cert-expiry.ts';
 import { type Certificates, checkCertificates } from '../net/tls.ts';
 import type { Args, Options } from './args.ts';
 import type { CliOutput } from './output.ts';

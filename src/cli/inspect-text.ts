@@ -1,13 +1,7 @@
-/** Prints the report of data-tools/inspect.ts about a data directory, as text or JSON. */
+/** Prints the report of cli/offline/inspect.ts about a data directory, as text or JSON. */
 import { displayText, fromLatin1 } from '../lib/bytes.ts';
-import { jsonOfBytes } from '../lib/json-bytes.ts';
-import type {
-  LogReport,
-  NodeReport,
-  SegmentReport,
-  SnapshotReport,
-  TreeReport,
-} from '../data-tools/report.ts';
+import { jsonOfBytes } from '../lib/codec/json-bytes.ts';
+import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from './offline/report.ts';
 import { type Holder, holderText } from '../cluster/directory-lock.ts';
 import { bytesText, counted } from './units.ts';
 

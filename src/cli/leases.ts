@@ -1,7 +1,7 @@
 /** Reads the remaining time of leases from a running cluster, for exports, backups and scans. */
 import type { StoreScan } from '../client/scan.ts';
-import { refusal } from '../net/refusal.ts';
-import type { PortableLease } from '../data-tools/portable.ts';
+import { refusal } from '../net/rejection.ts';
+import type { PortableLease } from './offline/portable.ts';
 
 /** Every key with a time to live has a lease of its own: there may be 100,000. */
 const LEASES_AT_ONCE = 1000;

@@ -1,6 +1,6 @@
 /** Options for the look of the demo, and for browsers. */
-import type { Room } from '../page/room.ts';
-import { THEME_NAMES, type ThemeName } from '../tui/theme.ts';
+import type { Room } from '../demo/old-web/room.ts';
+import { THEME_NAMES, type ThemeName } from '../demo/old-tui/theme.ts';
 import type { Args, Options } from './args.ts';
 import { parseHost } from './addresses.ts';
 import { orStartFailure, UsageError } from './failure.ts';
@@ -42,7 +42,7 @@ export function wantsWeb(args: Args): boolean {
 
 /** Serves the cluster to browsers while `run` shows it. @returns what `run` returns */
 export async function withRoom(args: Args, run: (room: Room) => Promise<number>): Promise<number> {
-  const { Room: Opened } = await import('../page/room.ts');
+  const { Room: Opened } = await import('../demo/old-web/room.ts');
   const name = args.text('web-name');
   const options = {
     host: parseHost(args.text('web-host') ?? '127.0.0.1', 'Option --web-host'),

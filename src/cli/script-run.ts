@@ -1,12 +1,12 @@
 /** `oxide-kv demo --script FILE`: runs a script without a screen, and prints its lines and events. */
 import { createReadStream } from 'node:fs';
-import type { ShownCluster } from '../time-travel/api.ts';
+import type { ShownCluster } from '../sim/time-travel/api.ts';
 import { isWorthALine } from '../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../cluster/view.ts';
 import { messageOf } from '../lib/errors.ts';
-import { readScript, runScript, ScriptFailure, type ScriptLine } from '../lessons/script.ts';
-import { seconds } from '../tui/panels/format.ts';
-import { jsonLine, plainLine } from '../tui/plain.ts';
+import { readScript, runScript, ScriptFailure, type ScriptLine } from '../sim/script/script.ts';
+import { seconds } from '../demo/old-tui/panels/format.ts';
+import { jsonLine, plainLine } from '../demo/old-tui/plain.ts';
 import type { Context } from './command.ts';
 import { readAll } from './context.ts';
 import { CommandError, UsageError } from './failure.ts';

@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { isAbsolute, join } from 'node:path';
-import type { SolvedKeeper } from '../tui/session.ts';
+import type { SolvedKeeper } from '../demo/old-tui/session.ts';
 
 /** A longer file is certainly another one. */
 const BYTES_MAX = 1000;

@@ -1,6 +1,6 @@
 /** Calls that end with the `AbortSignal` of their caller. */
 import { unlessExpected } from '../lib/errors.ts';
-import { isAbortSignal, valueAt } from '../lib/shape.ts';
+import { isAbortSignal, valueAt } from '../lib/validate.ts';
 
 /** The calls that a signal ends. They share one listener: Node.js reports more than ten on a signal as a leak. */
 class Ended {

@@ -2,7 +2,7 @@
 import { isBytes, latin1, latin1OfText, textOf } from '../lib/bytes.ts';
 import { OxideError, messageOf } from '../lib/errors.ts';
 import { type OptionShapes, checkOptions } from '../lib/options.ts';
-import { number } from '../lib/shape.ts';
+import { number } from '../lib/validate.ts';
 import type { Data, SetOptions } from './api.ts';
 import { LEASE_TTL_SECONDS_MAX, type Put, casOf, leaseFor, putOf } from '../kv/operation.ts';
 

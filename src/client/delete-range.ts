@@ -2,7 +2,7 @@
 import { PAGE_ROWS_MAX, type Query, type QueryResult } from '../kv/operation.ts';
 import { OxideError, hadNoEffect } from '../lib/errors.ts';
 import type { KeyRange } from '../lib/key-range.ts';
-import { refusal } from '../net/refusal.ts';
+import { refusal } from '../net/rejection.ts';
 
 /**
  * Deletes a range atomically. If the store rejects that as too large, the keys are deleted page by page, in key order.

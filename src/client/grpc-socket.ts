@@ -6,8 +6,8 @@ import type { Socket } from 'node:net';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { displayText } from '../lib/bytes.ts';
 import { codeOf } from '../lib/errors.ts';
-import { shown } from '../lib/shape.ts';
-import { Http2Connection } from '../net/http2.ts';
+import { shown } from '../lib/validate.ts';
+import { Http2Connection } from '../net/http2/connection.ts';
 import { dial } from '../net/tls.ts';
 import { type ConnectionOptions, ForeignError, SilenceError } from './node-connection.ts';
 

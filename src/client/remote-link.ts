@@ -12,7 +12,7 @@ import { type Certificates, TlsError } from '../net/tls.ts';
 import type { Answer, Attempt, Ending, Link, LinkListener, LinkWatch } from './link.ts';
 import { ForeignError, type NodeConnection, type OpenConnection, SilenceError } from './node-connection.ts';
 import { type StatusDocument, clusterIn, differentClustersText, membersIn } from './status-document.ts';
-import { TalkConnection } from './talk-connection.ts';
+import { TalkConnection } from './grpc-connection.ts';
 
 /** Hints followed without backoff: nodes may point at each other until there is a leader. */
 const HOPS_MAX = 3;

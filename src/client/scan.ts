@@ -2,7 +2,7 @@
 import { fromLatin1, ownBytes, ownLatin1 } from '../lib/bytes.ts';
 import { keysWith } from '../lib/key-range.ts';
 import { type OptionShapes, checkOptions } from '../lib/options.ts';
-import { natural } from '../lib/shape.ts';
+import { natural } from '../lib/validate.ts';
 import {
   type KeyValue,
   PAGE_ROWS_MAX,
@@ -11,7 +11,7 @@ import {
   type QueryResult,
   factsOf,
 } from '../kv/operation.ts';
-import { refusal } from '../net/refusal.ts';
+import { refusal } from '../net/rejection.ts';
 import type { Data, Row, Scan, ScanOptions } from './api.ts';
 import { latin1Of } from './data.ts';
 

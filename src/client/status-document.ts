@@ -1,8 +1,8 @@
 /** A node's status as its server sends it. */
-import { isObject } from '../lib/shape.ts';
+import { isObject } from '../lib/validate.ts';
 import type { MemberStatus } from '../net/protocol.ts';
 
-/** Names are in snake_case, see server/json-replies.ts. */
+/** Names are in snake_case, see server/json-lines/replies.ts. */
 export type StatusDocument = Readonly<Record<string, unknown>>;
 
 /** A member in a status; another version may know other standings. */

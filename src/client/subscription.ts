@@ -5,7 +5,7 @@
 import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { WatchEvent, WatchRequest } from '../net/protocol.ts';
-import { refusal } from '../net/refusal.ts';
+import { refusal } from '../net/rejection.ts';
 import { type Clock, pause } from './clock.ts';
 import type { Link, LinkWatch } from './link.ts';
 

@@ -9,7 +9,7 @@ import { displayText, fromLatin1, isBytes, latin1, ownBytes, ownLatin1 } from '.
 import { OxideError } from '../lib/errors.ts';
 import { contains, keyOnly, type KeyRange, keysWith } from '../lib/key-range.ts';
 import { type NoOptions, checkArgument, checkFunction, checkNoOptions, checked } from '../lib/options.ts';
-import { type Shape, misfit, shown } from '../lib/shape.ts';
+import { type Shape, misfit, shown } from '../lib/validate.ts';
 import {
   ALL_ROWS,
   type Compare,
@@ -31,8 +31,8 @@ import { type Clock, pause } from './clock.ts';
 import { latin1Of, putFrom, textOfValue } from './data.ts';
 import { demandFit } from './dispatcher.ts';
 import { limitExceeded } from '../net/limits.ts';
-import { refusal } from '../net/refusal.ts';
-import type { Turns } from './turns.ts';
+import { refusal } from '../net/rejection.ts';
+import type { Turns } from './key-queue.ts';
 
 export interface TransactionHost {
   readonly query: (query: Query) => Promise<QueryResult>;

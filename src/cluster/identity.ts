@@ -6,7 +6,7 @@
  */
 import { utf8 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError, StorageError } from '../lib/errors.ts';
-import { ifValid, listOf, natural, object, oneOf, parseJson, objectOf, text } from '../lib/shape.ts';
+import { ifValid, listOf, natural, object, oneOf, parseJson, objectOf, text } from '../lib/validate.ts';
 import { readIdentity } from '../storage/data-directory.ts';
 import { laterFormat, readTextFile, replaceFile } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';

@@ -1,7 +1,7 @@
 /** Checks and defaults of the options of a cluster in this process. */
 import { OxideError } from '../lib/errors.ts';
 import { type OptionShapes, checkOptions, given } from '../lib/options.ts';
-import { flag, misfit, natural, number, oneOf, shown, text } from '../lib/shape.ts';
+import { flag, misfit, natural, number, oneOf, shown, text } from '../lib/validate.ts';
 import type {
   AddNodeOptions,
   ChangeOptions,

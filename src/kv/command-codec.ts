@@ -12,10 +12,10 @@
  * The opening of a session is 0x14, a byte that says whether an id follows, and the id.
  */
 import { assert } from '../lib/assert.ts';
-import type { BinaryReader } from '../lib/binary.ts';
+import type { BinaryReader } from '../lib/codec/reader-writer.ts';
 import { concatBytes, uint32At, writeUint64 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../lib/errors.ts';
-import { type BinaryForm, binaryFormOf } from '../lib/binary-form.ts';
+import { type BinaryForm, binaryFormOf } from '../lib/codec/binary.ts';
 import {
   type Codec,
   type Layout,
@@ -25,7 +25,7 @@ import {
   natural,
   objectOf,
   possible,
-} from '../lib/layout.ts';
+} from '../lib/codec/schema.ts';
 import { BUDGET, type Budget } from './budget.ts';
 import type { Command, CommandSession } from './command.ts';
 import { BUDGETED_CODES, CODE_DELETE_RANGE, operation } from './operation-codec.ts';

@@ -3,9 +3,9 @@
  * bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. Its value is the message `mvccpb.KeyValue`. A lease's key is its id,
  * and its value the message `leasepb.Lease`.
  */
-import { bigInteger, latin1, natural, nearestInteger, objectOf } from '../lib/layout.ts';
+import { bigInteger, latin1, natural, nearestInteger, objectOf } from '../lib/codec/schema.ts';
 import { refuse } from '../lib/errors.ts';
-import { protobufOf } from '../lib/protobuf-form.ts';
+import { protobufOf } from '../lib/codec/protobuf.ts';
 import type { Version } from '../storage/version-engine.ts';
 import { KEY_LEASES_END } from './operation.ts';
 

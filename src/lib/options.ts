@@ -1,7 +1,7 @@
 /** Checks arguments and options of the public API, and reports the first mistake in one sentence. */
 import { OxideError, messageOf } from './errors.ts';
 import { nearest } from './nearest.ts';
-import { type Shape, shown } from './shape.ts';
+import { type Shape, shown } from './validate.ts';
 
 /** The shape of each option of `T`. The compiler requires all of them. */
 export type OptionShapes<T> = { readonly [Name in keyof T]-?: Shape<Exclude<T[Name], undefined>> };

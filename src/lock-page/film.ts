@@ -1,6 +1,6 @@
 /** Describes how a write got lost: in a sentence, and line by line. Pure. */
 import type { Access, LostWrite } from './lost-write.ts';
-import { type LoggedEvent, textOf } from '../harness/event-log.ts';
+import { type LoggedEvent, textOf } from '../sim/harness/event-log.ts';
 
 /** A pause of a server. */
 export interface Pause {

@@ -3,16 +3,16 @@
  * server waits, with that server paused there.
  */
 import { messageOf } from '../lib/errors.ts';
-import { singleFaults } from '../harness/faults.ts';
+import { singleFaults } from '../sim/harness/faults.ts';
 import { type SideEffect, type FilmLine, type Pause, filmOf, sentenceOf, sentenceOfTwo } from './film.ts';
-import { simulateGlobals } from '../harness/globals.ts';
+import { simulateGlobals } from '../sim/harness/globals.ts';
 import { accessesIn, locksIn, lostWriteIn } from './lost-write.ts';
 import { NotSimulated } from './not-simulated.ts';
 import { isForNodeRedis } from './pasted.ts';
 import { type Harm, repairsOf } from './repair.ts';
-import { NODES, NODES_UNHARMED, type RunResult, play } from '../harness/run.ts';
+import { NODES, NODES_UNHARMED, type RunResult, play } from '../sim/harness/run.ts';
 import { limitMsFor, serve } from './servers.ts';
-import { type ProcessEvent, EventLog, TIMER } from '../harness/event-log.ts';
+import { type ProcessEvent, EventLog, TIMER } from '../sim/harness/event-log.ts';
 import { type SoundRun, soundRunOf, unjudged, verdictOn } from './verdict.ts';
 
 /** The result for a text. `unjudged`: its lock was not tested, or cannot be. */

@@ -2,7 +2,7 @@
 import { singleKeyOf } from '../lib/key-range.ts';
 import type { Operation, TxnStep } from '../kv/operation.ts';
 import { operationIn } from '../net/request-kinds.ts';
-import { type LoggedEvent, foundIn, isLook, isRefused, shown } from '../harness/event-log.ts';
+import { type LoggedEvent, foundIn, isLook, isRefused, shown } from '../sim/harness/event-log.ts';
 
 /** A read or a write of a program, with its position in the log. */
 export interface Access {

@@ -1,10 +1,10 @@
 /** Compiles pasted programs, for a page without modules. Each server compiles the text for itself. */
 import { type RemoteClient, connect } from '../client/connect.ts';
-import { isObject, valueAt } from '../lib/shape.ts';
-import { CALLER } from '../harness/globals.ts';
+import { isObject, valueAt } from '../lib/validate.ts';
+import { CALLER } from '../sim/harness/globals.ts';
 import { NotSimulated } from './not-simulated.ts';
 import { WatchError, redisOn } from './redis.ts';
-import { CHANCE } from '../harness/stand-ins.ts';
+import { CHANCE } from '../sim/harness/fakes.ts';
 
 /** The names that a text can use on a server. */
 export interface ServerScope {

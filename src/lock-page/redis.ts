@@ -2,12 +2,12 @@
 import type { RemoteClient } from '../client/connect.ts';
 import { StoreClient } from '../client/store-client.ts';
 import { type Attempt, type View, snapshotOf, transact } from '../client/transaction.ts';
-import { Turns } from '../client/turns.ts';
+import { Turns } from '../client/key-queue.ts';
 import { ALL_ROWS, leaseFor, putOf } from '../kv/operation.ts';
 import { assert } from '../lib/assert.ts';
 import { displayText, isBytes, latin1OfText } from '../lib/bytes.ts';
 import { keyOnly } from '../lib/key-range.ts';
-import { isObject, valueAt } from '../lib/shape.ts';
+import { isObject, valueAt } from '../lib/validate.ts';
 import { type LuaValue, isStatus, luaProgram, textOfLua } from './lua.ts';
 import { NotSimulated } from './not-simulated.ts';
 import { COMMANDS, type Reply, integerOf, renamed, setWordsOf } from './redis-commands.ts';

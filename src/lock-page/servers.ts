@@ -1,13 +1,13 @@
 /** Runs a pasted text on servers, as in production: each runs it a few times, and once more during a pause of the other. */
 import { OxideError, messageOf } from '../lib/errors.ts';
-import type { ProcessContext, Simulation } from '../harness/api.ts';
+import type { ProcessContext, Simulation } from '../sim/harness/api.ts';
 import { type SideEffect, type Pause, textOfEffect } from './film.ts';
-import { CALLER } from '../harness/globals.ts';
+import { CALLER } from '../sim/harness/globals.ts';
 import { hasWritten, mostWritten } from './lost-write.ts';
 import type { NotSimulated } from './not-simulated.ts';
 import { compiled, mainOf, sleep } from './pasted.ts';
-import { SimProcess } from '../harness/process.ts';
-import type { EventLog } from '../harness/event-log.ts';
+import { SimProcess } from '../sim/harness/process.ts';
+import type { EventLog } from '../sim/harness/event-log.ts';
 
 const SERVERS = ['a', 'b'] as const;
 const TURNS = 2;

@@ -1,8 +1,8 @@
 /** The verdict on a text whose runs did not fail. It says "holds" only about the keys and side effects that were tested. Pure. */
 import type { SideEffect } from './film.ts';
-import type { Takeover } from '../harness/locks.ts';
+import type { Takeover } from '../sim/harness/locks.ts';
 import { type LockKey, accessesIn, locksIn, refusedKeys, uncheckedKeys, watchedKeys } from './lost-write.ts';
-import type { RunResult } from '../harness/run.ts';
+import type { RunResult } from '../sim/harness/run.ts';
 
 /** The evidence of a run without a failure. */
 export interface SoundRun {

@@ -1,8 +1,8 @@
 /**
  * The messages between clients and nodes: lists of requests, of replies, and of events of watches. codec.ts has their form between
- * threads, and client-call.ts between processes. Client-only programs load this file, so it must not import Raft.
+ * threads, and client-stream.ts between processes. Client-only programs load this file, so it must not import Raft.
  */
-import { type Layout, bytes, listOf, mark, natural, optional, text, variants } from '../lib/layout.ts';
+import { type Layout, bytes, listOf, mark, natural, optional, text, variants } from '../lib/codec/schema.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import {

@@ -21,8 +21,8 @@ import {
   oneOfOpen as oneOf,
   orUndefined,
   text,
-} from '../lib/layout.ts';
-import { message } from '../lib/message.ts';
+} from '../lib/codec/schema.ts';
+import { message } from '../lib/codec/message.ts';
 import { TXN_OPERATIONS_MAX } from '../kv/operation.ts';
 
 /** Items of a list in a request. It is above etcd's limits, so that a list that exceeds those gets etcd's error. */

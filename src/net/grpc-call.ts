@@ -1,10 +1,10 @@
 /** Unary gRPC calls, on the client side. */
 import { OxideError } from '../lib/errors.ts';
-import type { HeaderField } from '../lib/hpack.ts';
-import { Http2Code } from '../lib/http2-rules.ts';
+import type { HeaderField } from './http2/hpack.ts';
+import { Http2Code } from './http2/frames.ts';
 import { CODES } from './etcd-errors.ts';
 import { MessageSplitter, PREFIX_BYTES, endIn, setPrefix } from './grpc-frames.ts';
-import type { Http2Connection } from './http2.ts';
+import type { Http2Connection } from './http2/connection.ts';
 
 /** How a call ended. `unsent`: it was never sent, so it had no effect. `lost`: it was sent, and no answer will come. */
 export type CallEnd =

@@ -4,8 +4,8 @@
  */
 import { crc32 } from '../storage/checksum.ts';
 import { OxideError } from '../lib/errors.ts';
-import { type Layout, listOf, named, natural, objectOf } from '../lib/layout.ts';
-import { protobufOf } from '../lib/protobuf-form.ts';
+import { type Layout, listOf, named, natural, objectOf } from '../lib/codec/schema.ts';
+import { protobufOf } from '../lib/codec/protobuf.ts';
 import { envelope } from './codec.ts';
 import { PREFIX_BYTES, setPrefix } from './grpc-frames.ts';
 import type { Envelope } from './protocol.ts';

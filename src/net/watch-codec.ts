@@ -11,7 +11,7 @@ import {
   text,
   variants,
   via,
-} from '../lib/layout.ts';
+} from '../lib/codec/schema.ts';
 import { ERROR_CODES, type ErrorCode } from '../lib/errors.ts';
 import { changes, range } from '../kv/operation-codec.ts';
 import type { LeaderHint, WatchEvent, WatchRequest } from './protocol.ts';

@@ -6,7 +6,7 @@ import type { LogIndex, NodeId } from '../raft/entry.ts';
 import type { Rules } from '../raft/rules.ts';
 import type { CheckpointStore } from '../storage/checkpoint.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import type { Duties } from './duties.ts';
+import type { Duties } from './safety-hooks.ts';
 
 /** The interfaces through which a node reaches the outside. The simulator implements them too. */
 export interface NodeEnv {

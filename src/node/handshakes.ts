@@ -14,10 +14,10 @@ import { type Config, bootstrapConfig, isVoter, isWitness, membersOf } from '../
 import { majority } from '../raft/quorum.ts';
 import { defined } from '../lib/assert.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import { DUTIES, type Duties } from './duties.ts';
+import { DUTIES, type Duties } from './safety-hooks.ts';
 import type { NodeOptions } from './env.ts';
-import { Lives } from './lives.ts';
-import { PeerBook } from './peer-book.ts';
+import { Lives } from './boot-ids.ts';
+import { PeerBook } from './peer-store.ts';
 
 type Hello = EnvelopeOf<'hello'>;
 type Refusal = EnvelopeOf<'refusal'>;

@@ -7,17 +7,17 @@
  *   damaged/    the segments that were cut, as they were found
  */
 import { DiskDamageError, messageOf } from '../lib/errors.ts';
-import { natural, optional, objectOf } from '../lib/shape.ts';
+import { natural, optional, objectOf } from '../lib/validate.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { type Config, decodeConfig } from '../raft/membership.ts';
 import type { HardState, LogPosition, LostLog } from '../raft/messages.ts';
 import { RULES } from '../raft/rules.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import { segmentNumbers } from '../storage/recovery.ts';
+import { segmentNumbers } from '../storage/wal/recovery.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
-import { type WalDamage, type WalPlace, findDamage, setDamageAside } from '../storage/wal-damage.ts';
-import type { WalRecord } from '../storage/segment.ts';
-import { Wal, type WalOpening } from '../storage/wal.ts';
+import { type WalDamage, type WalPlace, findDamage, setDamageAside } from '../storage/wal/damage.ts';
+import type { WalRecord } from '../storage/wal/segment.ts';
+import { Wal, type WalOpening } from '../storage/wal/wal.ts';
 import {
   type LogRecord,
   type Replay,

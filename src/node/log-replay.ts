@@ -7,10 +7,10 @@
  *                    write in the next record, and is ignored: after a crash that record may be missing with its entries
  */
 import { CorruptionError } from '../lib/errors.ts';
-import { type Layout, codecOf, flag, integer, objectOf } from '../lib/layout.ts';
+import { type Layout, codecOf, flag, integer, objectOf } from '../lib/codec/schema.ts';
 import { type Entry, type LogIndex, decodeEntries, encodeEntries } from '../raft/entry.ts';
 import type { HardState, LogPosition, Write } from '../raft/messages.ts';
-import type { WalRecord } from '../storage/segment.ts';
+import type { WalRecord } from '../storage/wal/segment.ts';
 
 /** A record of one write of the core. */
 export const WRITE = 1;

@@ -8,10 +8,10 @@ import type { Entry, LogIndex } from '../raft/entry.ts';
 import type { HardState, LogPosition, LostLog, Write } from '../raft/messages.ts';
 import { RULES } from '../raft/rules.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import type { WalCut } from '../storage/recovery.ts';
-import type { Wal } from '../storage/wal.ts';
-import type { Checkpoints } from './checkpoints.ts';
-import type { Duties } from './duties.ts';
+import type { WalCut } from '../storage/wal/recovery.ts';
+import type { Wal } from '../storage/wal/wal.ts';
+import type { Checkpoints } from './snapshot/checkpoints.ts';
+import type { Duties } from './safety-hooks.ts';
 import {
   type LogOpening,
   type LogOptions,

@@ -1,13 +1,13 @@
 /**
  * The peers of a node and the messages between them besides Raft: handshakes (handshakes.ts), alarms, and audits of their states
- * (state-audit.ts).
+ * (corruption-check.ts).
  */
 import type { Envelope, EnvelopeOf, LeaderHint } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { type Config, holdersIn } from '../raft/membership.ts';
 import type { Contact } from './env.ts';
 import type { Replica } from './replica.ts';
-import { StateAudit } from './state-audit.ts';
+import { StateAudit } from './corruption-check.ts';
 
 /** After this time without another attempt, a refused connection is no longer a problem. */
 const REFUSED_CONNECTION_MS = 10_000;

@@ -5,11 +5,11 @@
 import { DiskDamageError, messageOf } from '../lib/errors.ts';
 import { StateMachine } from '../kv/state-machine.ts';
 import type { CheckpointStore } from '../storage/checkpoint.ts';
-import { Checkpoints } from './checkpoints.ts';
-import type { Duties } from './duties.ts';
+import { Checkpoints } from './snapshot/checkpoints.ts';
+import type { Duties } from './safety-hooks.ts';
 import type { LogOptions } from './log-damage.ts';
 import { LogStore, type Recovered, describeRecovery } from './log-store.ts';
-import { refuseContradiction } from './contradiction.ts';
+import { refuseContradiction } from './corruption-alarm.ts';
 import { notedDamage, setDataAside } from './state-loss.ts';
 
 export interface OpeningOptions extends LogOptions {

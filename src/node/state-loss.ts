@@ -8,7 +8,7 @@
  *   damaged-data/   the data files of the most recent damage
  *   damaged/        the log, see log-damage.ts
  */
-import { objectOf, text } from '../lib/shape.ts';
+import { objectOf, text } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 import { type LogOptions, giveUpLog } from './log-damage.ts';

@@ -15,7 +15,7 @@ import {
   objectOf,
   text,
   via,
-} from '../lib/shape.ts';
+} from '../lib/validate.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 
 /**

@@ -1,14 +1,14 @@
 /** A client that speaks HTTP/1.1, such as curl or a client of etcd's JSON gateway. Node.js parses the requests. */
 import { type IncomingMessage, type ServerResponse, createServer } from 'node:http';
 import { Deque } from '../lib/deque.ts';
-import { FIELDS_BYTES_MAX } from '../lib/hpack.ts';
+import { FIELDS_BYTES_MAX } from '../net/http2/hpack.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
 import { type Client, overloadIn } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
 import { UNFINISHED } from './etcd/errors.ts';
 import { type HttpAnswer, type HttpListener, refuseHttp, serveHttp } from './etcd/gateway.ts';
-import { Gates } from './gate.ts';
-import { Pace } from './pace.ts';
+import { Gates } from './admission.ts';
+import { Pace } from './idle-timeout.ts';
 import type { FairSocket } from './turns.ts';
 
 /** A long answer leaves in pieces, between which the node does other work. */

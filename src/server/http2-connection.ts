@@ -1,17 +1,17 @@
 /** A client that speaks HTTP/2: gRPC, or the JSON gateway. */
-import { type HeaderField, encodeFields } from '../lib/hpack.ts';
-import { Http2Code } from '../lib/http2-rules.ts';
-import { TALK } from '../net/client-call.ts';
-import { Http2Connection, type Http2Stream, type StreamListener } from '../net/http2.ts';
+import { type HeaderField, encodeFields } from '../net/http2/hpack.ts';
+import { Http2Code } from '../net/http2/frames.ts';
+import { TALK } from '../net/client-stream.ts';
+import { Http2Connection, type Http2Stream, type StreamListener } from '../net/http2/connection.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
 import type { Client } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
 import { type HttpAnswer, type HttpListener, serveHttp } from './etcd/gateway.ts';
 import { UNFINISHED } from './etcd/errors.ts';
 import { GrpcCall, whenSent } from './etcd/grpc.ts';
-import { Gates } from './gate.ts';
-import { Pace } from './pace.ts';
-import { TalkCall } from './talk-call.ts';
+import { Gates } from './admission.ts';
+import { Pace } from './idle-timeout.ts';
+import { TalkCall } from './native/stream.ts';
 import type { FairSocket } from './turns.ts';
 
 /** How long calls that require a leader go on without one: three of etcd's election timeouts. */

@@ -1,6 +1,6 @@
 /** A strict JSON parser (RFC 8259): refuses duplicate names, deep nesting, lone surrogates, and numbers out of range. */
 import { OxideError } from '../lib/errors.ts';
-import { parseJson as parseJsonText, shown } from '../lib/shape.ts';
+import { parseJson as parseJsonText, shown } from '../lib/validate.ts';
 
 /** A JSON value. In objects `__proto__` is an ordinary name. */
 export type JsonValue =

@@ -1,6 +1,6 @@
 /**
  * The memory that all clients of a server may use together. It is divided among requests, responses and streams, so that clients
- * that exhaust one part do not block the others. gate.ts reserves from it for one connection.
+ * that exhaust one part do not block the others. admission.ts reserves from it for one connection.
  */
 import type { ServerLimits } from './connection.ts';
 

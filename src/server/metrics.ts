@@ -7,7 +7,7 @@ import { type Exchanged, NOTHING_EXCHANGED } from '../net/peer-traffic.ts';
 import { type NodeFigures, type NodeStatus, isLearner } from '../net/protocol.ts';
 import type { CallOutcome } from './etcd/errors.ts';
 import { ETCD_VERSION, METHODS } from './etcd/methods.ts';
-import type { ServerFigures } from './figures.ts';
+import type { ServerFigures } from './counters.ts';
 
 /** The content type of the page. */
 export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';

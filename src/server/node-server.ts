@@ -1,16 +1,16 @@
 /**
  * The server of a node: one TCP port in its thread, for clients of every protocol. Limits connections and their idle time;
- * any-connection.ts serves them.
+ * mux.ts serves them.
  */
 import { type Server, type Socket, createServer } from 'node:net';
 import { type Address, ListenError } from '../net/address.ts';
 import { listenOn } from '../net/listen.ts';
 import { type ErrorReply, type NodeService, failed } from '../net/protocol.ts';
 import type { Certificates } from '../net/tls.ts';
-import { AnyConnection } from './any-connection.ts';
+import { AnyConnection } from './mux.ts';
 import { type Connection, type ConnectionHost, SERVER_LIMITS, type ServerLimits } from './connection.ts';
-import { ServerFigures } from './figures.ts';
-import { JsonConnection } from './json-connection.ts';
+import { ServerFigures } from './counters.ts';
+import { JsonConnection } from './json-lines/connection.ts';
 import { MemoryBudget } from './memory-budget.ts';
 import { ProbePort } from './probes.ts';
 import { Handshaker } from './secure-connection.ts';

@@ -2,14 +2,14 @@
  * Refuses a client that sends plain text to a port for TLS. Such a client is not authenticated, so it gets one fixed reply in its
  * own protocol and never reaches the code that serves requests.
  */
-import { FieldReader, encodeFields } from '../lib/hpack.ts';
-import { Flag, Frame, Http2Code, Http2Error, unwrap } from '../lib/http2-rules.ts';
-import { refusalFields } from '../net/client-call.ts';
+import { FieldReader, encodeFields } from '../net/http2/hpack.ts';
+import { Flag, Frame, Http2Code, Http2Error, unwrap } from '../net/http2/frames.ts';
+import { refusalFields } from '../net/client-stream.ts';
 import { CODES } from '../net/etcd-errors.ts';
-import { FrameWriter } from '../net/http2-writer.ts';
+import { FrameWriter } from '../net/http2/writer.ts';
 import { failed } from '../net/protocol.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
-import { encodeReply } from './json-replies.ts';
+import { encodeReply } from './json-lines/replies.ts';
 import type { FairSocket } from './turns.ts';
 
 const MESSAGE =

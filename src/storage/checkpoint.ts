@@ -5,7 +5,7 @@
  *
  * `memory-store.ts` writes checkpoints to human-readable files; `lsm/lsm-store.ts` uses the tables of its tree.
  */
-import { hex32 } from './record.ts';
+import { hex32 } from './wal/record.ts';
 import type { SnapshotFields, SnapshotVerdict } from './snapshot-file.ts';
 import type { VersionEngine } from './version-engine.ts';
 

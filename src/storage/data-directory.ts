@@ -10,7 +10,7 @@
  *   lsm/          the engine `lsm`: lsm/lsm-store.ts
  */
 import { StorageError, codeOf } from '../lib/errors.ts';
-import { flag, natural, oneOf, optional, objectOf, text } from '../lib/shape.ts';
+import { flag, natural, oneOf, optional, objectOf, text } from '../lib/validate.ts';
 import { TEMPORARY_SUFFIX, parentOf } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { readSealedJson, writeSealedJson } from './sealed-json.ts';

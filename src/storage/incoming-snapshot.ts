@@ -10,7 +10,7 @@ import { assert, defined } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
 import { type IncomingCheckpoint, type SnapshotIdentity, incomingStem, newBytesOf } from './checkpoint.ts';
 import type { File, FileSystem } from './fs.ts';
-import { hex32 } from './record.ts';
+import { hex32 } from './wal/record.ts';
 import { type SnapshotFields, SnapshotFile, type SnapshotVerdict } from './snapshot-file.ts';
 import type { Version } from './version-engine.ts';
 import { readVersions } from './version-lines.ts';

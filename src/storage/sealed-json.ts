@@ -6,10 +6,10 @@
 import { latin1, textOf, utf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
-import { type Shape, ifValid, object, parseJson } from '../lib/shape.ts';
+import { type Shape, ifValid, object, parseJson } from '../lib/validate.ts';
 import { laterFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
-import { hex32 } from './record.ts';
+import { hex32 } from './wal/record.ts';
 
 /** The format of all these files. */
 export const SEALED_FORMAT = 3;

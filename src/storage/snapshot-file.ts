@@ -14,9 +14,9 @@ import { assert, at, defined } from '../lib/assert.ts';
 import { concatBytes, textOf } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../lib/errors.ts';
-import { ifValid, isNatural, object, parseJson } from '../lib/shape.ts';
+import { ifValid, isNatural, object, parseJson } from '../lib/validate.ts';
 import type { File } from './fs.ts';
-import { hex32 } from './record.ts';
+import { hex32 } from './wal/record.ts';
 
 /** The fields that every header has. */
 export interface SnapshotMeta {

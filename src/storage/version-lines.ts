@@ -9,8 +9,8 @@
  * to 2^53. Each version has exactly one valid form.
  */
 import { CorruptionError } from '../lib/errors.ts';
-import { bytesOfJson, jsonOfBytes } from '../lib/json-bytes.ts';
-import { isNatural, isObject, parseJson } from '../lib/shape.ts';
+import { bytesOfJson, jsonOfBytes } from '../lib/codec/json-bytes.ts';
+import { isNatural, isObject, parseJson } from '../lib/validate.ts';
 import { type Version, compareVersions } from './version-engine.ts';
 
 /** What {@link versionLine} writes for nearly all versions: plain text, and no lease. */

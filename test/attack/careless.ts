@@ -1,6 +1,6 @@
 /** A product with every fault that the attacks look for: that they find them shows that they look. */
 import { textOf, utf8 } from '../../src/lib/bytes.ts';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readFile } from '../../src/storage/files.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import type { FlipTarget } from './flip-attack.ts';

@@ -1,5 +1,5 @@
 /** Scenarios of both checkpoint stores. Their contents are the newest checkpoint and all versions. */
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import type { Checkpoint, CheckpointStore, IncomingCheckpoint } from '../../src/storage/checkpoint.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';

@@ -3,7 +3,7 @@
  * left is restarted. Some restarts are attacked in the same way.
  */
 import { Random } from '../../src/lib/random.ts';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { crashStates } from './crash-states.ts';
 import { RecordingFileSystem } from './effects.ts';
 import { type Image, diskOf, hashOf, imageOf } from './images.ts';

@@ -1,6 +1,6 @@
 /** Scenarios of the data directory and of the small files in it. */
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
-import { PeerBook } from '../../src/node/peer-book.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
+import { PeerBook } from '../../src/node/peer-store.ts';
 import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { type Scenario, type Story, Violation } from './story.ts';

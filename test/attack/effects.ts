@@ -1,5 +1,5 @@
 /** What the calls of a program do to a disk, written down one by one, and what was promised in between. */
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
 import { directoryOf, normal } from './images.ts';
 import type { Legal } from './story.ts';

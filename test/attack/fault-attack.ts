@@ -3,7 +3,7 @@
  * recover; it never gives a wrong answer, never fails in another way, and loses nothing that it has acknowledged ("Anomaly
  * testing" of SQLite).
  */
-import { type Call, type CrashFileSystem, type Fault, type Intercept } from '../../src/simulator/disk.ts';
+import { type Call, type CrashFileSystem, type Fault, type Intercept } from '../../src/sim/engine/disk.ts';
 import { Random } from '../../src/lib/random.ts';
 import { preparedImage } from './crash-attack.ts';
 import { type Image, diskOf } from './images.ts';

@@ -1,14 +1,14 @@
 /** Files of about 4 KiB, one of each kind that the storage writes, for {@link attackByFlips}. */
 import { utf8 } from '../../src/lib/bytes.ts';
-import { PeerBook } from '../../src/node/peer-book.ts';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { PeerBook } from '../../src/node/peer-store.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import { type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { Wal } from '../../src/storage/wal.ts';
+import { Wal } from '../../src/storage/wal/wal.ts';
 import type { FlipTarget } from './flip-attack.ts';
 import { imageOf } from './images.ts';
 import { exampleNode } from './node-scenarios.ts';

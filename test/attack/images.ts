@@ -1,6 +1,6 @@
 /** What a disk holds, as data: paths and bytes, and the simulated disk with exactly that. */
 import { createHash } from 'node:crypto';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 
 /** All files and directories of a disk. Nobody changes the bytes. Paths have no leading or trailing slash. */
 export interface Image {

@@ -1,8 +1,8 @@
 /** Scenarios of the write-ahead log. Its contents are the texts of its records. */
 import { utf8 } from '../../src/lib/bytes.ts';
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
-import { Wal } from '../../src/storage/wal.ts';
+import { Wal } from '../../src/storage/wal/wal.ts';
 import { type Scenario, type Story, Violation } from './story.ts';
 
 const DIRECTORY = 'wal';

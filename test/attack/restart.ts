@@ -1,7 +1,7 @@
 /** What restarts make of a disk: the same every time, whatever power cuts come between them. */
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { hashOf, imageOf } from './images.ts';
 import { type Scenario, Violation } from './story.ts';
 

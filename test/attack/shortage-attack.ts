@@ -10,7 +10,7 @@ import type { Envelope } from '../../src/net/protocol.ts';
 import { type Entry, stubsOf } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
-import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/simulator/disk.ts';
+import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/sim/engine/disk.ts';
 import { type MessageBody, Solo, newDisk, setEntries, snapshotPart } from '../node/solo.ts';
 import { MEMORY, TREE } from './node-scenarios.ts';
 import { Violation } from './story.ts';

@@ -3,7 +3,7 @@
  * may bring them about, and settled when the product has said that they are durable.
  */
 import { StorageError } from '../../src/lib/errors.ts';
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 
 /** Something that must not be, found by an attack. */

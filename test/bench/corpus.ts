@@ -2,16 +2,16 @@
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { BREAKABLE } from '../../src/lessons/breaker.ts';
-import { simulate } from '../../src/lessons/simulate.ts';
-import type { ProfileName } from '../../src/fuzz/report.ts';
-import { parseSeeds } from '../../src/fuzz/seeds.ts';
+import { BREAKABLE } from '../../src/sim/mutants/index.ts';
+import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
+import type { ProfileName } from '../../src/sim/fuzz/report.ts';
+import { parseSeeds } from '../../src/sim/fuzz/seeds.ts';
 import { type CorpusEntry, UNSEEN, corpusLine, parseCorpus } from '../support/corpus.ts';
 import { profilesOf } from './hunt.ts';
 
 const HELP = `Usage: npm run sim:corpus -- [options]
 
-Keeps test/fuzz/corpus.jsonl, the seeds that the tests replay.
+Keeps test/sim/fuzz/corpus.jsonl, the seeds that the tests replay.
 
   --find              for everything that can be broken and is not caught (any more): the first seed that catches it
   --rare PROFILE      add the seeds of --seeds that reach the paths that fewest of them reach

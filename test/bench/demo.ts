@@ -2,8 +2,8 @@
  * `npm run bench -- demo`: how fast virtual time goes under the load of the demo, what that costs, and how long it takes to go back.
  * The processor time of all threads tells on a busy machine, too.
  */
-import { VirtualCluster } from '../../src/time-travel/virtual-cluster.ts';
-import { Stage } from '../../src/lessons/stage.ts';
+import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { Stage } from '../../src/sim/script/executor.ts';
 
 const LAP_MS = 20_000;
 const LAPS = 9;

@@ -3,9 +3,9 @@
  * that misses one proves nothing by finding nothing.
  */
 import { cpus } from 'node:os';
-import { BROKEN_DUTIES } from '../../src/lessons/broken-duties.ts';
-import { shrinkFailure, simulate } from '../../src/lessons/simulate.ts';
-import type { ProfileName } from '../../src/fuzz/report.ts';
+import { BROKEN_DUTIES } from '../../src/sim/mutants/node.ts';
+import { shrinkFailure, simulate } from '../../src/sim/fuzz/run-seeds.ts';
+import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 
 /** What it took to catch one. */
 export interface Catch {

@@ -1,6 +1,6 @@
 /** `npm run mutants`: a table of every broken rule and duty, and what it took to catch it. */
 import { parseArgs } from 'node:util';
-import { BREAKABLE } from '../../src/lessons/breaker.ts';
+import { BREAKABLE } from '../../src/sim/mutants/index.ts';
 import { UNSEEN } from '../support/corpus.ts';
 import { runHunts } from './hunt.ts';
 

@@ -5,8 +5,8 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { simulate } from '../../src/lessons/simulate.ts';
-import type { ProfileName } from '../../src/fuzz/report.ts';
+import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
+import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 import { nodeOf } from '../support/npm-packages.ts';
 
 const SEEDS: readonly { readonly profile: ProfileName; readonly count: number }[] = [

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { fillDirectory } from '../data-tools/support.ts';
+import { fillDirectory } from './offline/support.ts';
 import { type Ended, runHere } from './fake-context.ts';
 
 let folder = '';

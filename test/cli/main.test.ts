@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import type { Args } from '../../src/cli/args.ts';
 import { readArgs } from '../../src/cli/args.ts';
 import { jsonField, readKey, readValue, shown } from '../../src/cli/data.ts';
-import type { SingleNodeOptions } from '../../src/cluster/single.ts';
+import type { SingleNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { readPlan } from '../../src/cli/commands/node.ts';
 import { command as node } from '../../src/cli/commands/node.ts';
 import { command as set } from '../../src/cli/commands/set.ts';

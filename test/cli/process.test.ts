@@ -8,7 +8,7 @@ import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
-import { nextWith, viewsOf } from '../page/watching.ts';
+import { nextWith, viewsOf } from '../demo/old-web/watching.ts';
 import { FakeService, isOpening } from '../server/fake-service.ts';
 import { freePorts } from '../support/ports.ts';
 import { runHere } from './fake-context.ts';

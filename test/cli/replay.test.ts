@@ -1,7 +1,7 @@
 /** `replay` without a screen: the same run again, or why it cannot be. */
 import { beforeAll, expect, test } from 'vitest';
-import { runOfText, textOfRun } from '../../src/time-travel/run-text.ts';
-import { VirtualCluster } from '../../src/time-travel/virtual-cluster.ts';
+import { runOfText, textOfRun } from '../../src/sim/time-travel/run-text.ts';
+import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { onOneThread } from '../support/one-thread.ts';
 import { type Ended, runHere } from './fake-context.ts';
 

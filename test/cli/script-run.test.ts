@@ -1,4 +1,4 @@
-/** `demo --script`: what it prints, and how it ends. The stories are in test/lessons. */
+/** `demo --script`: what it prints, and how it ends. The stories are in test/demo/lessons. */
 import { expect, test } from 'vitest';
 import { type Ended, runHere } from './fake-context.ts';
 

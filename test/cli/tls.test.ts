@@ -8,7 +8,7 @@ import { text as wholeOf } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { readArgs } from '../../src/cli/args.ts';
 import { command as node, readPlan } from '../../src/cli/commands/node.ts';
-import type { SingleNodeOptions } from '../../src/cluster/single.ts';
+import type { SingleNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { AUTHORITY, ELSEWHERE, EXPIRED, NODE } from '../support/certificates.ts';
 import { Cli, cli } from './processes.ts';
 

@@ -1,7 +1,7 @@
 /** The real budget on real nodes: every protocol reports it, and the clients delete more than it allows in batches. */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
-import { sharded } from '../../src/client/sharded.ts';
+import { sharded } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { BUDGET, BUDGET_MESSAGES } from '../../src/kv/budget.ts';
 import { putOf, txnOf } from '../../src/kv/operation.ts';

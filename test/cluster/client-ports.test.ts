@@ -1,7 +1,7 @@
 /** The JSON-lines servers of real nodes, and nodes that talk over TCP as processes do. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
-import { type SingleNode, startSingleNode } from '../../src/cluster/single.ts';
+import { type SingleNode, startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { freePorts } from '../support/ports.ts';
 import { followersOf, say, sharedCluster, sleep, started, temporaryDirectory, until } from './support.ts';

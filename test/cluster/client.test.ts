@@ -1,9 +1,9 @@
 /** The client of a cluster in this process: its five operations, hostile keys, and linearizable reads on every node. */
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { Cluster as StillCluster } from '../../src/harness/cluster.ts';
+import { Cluster as StillCluster } from '../../src/sim/harness/cluster.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import type { Ending } from '../../src/client/link.ts';
-import { TalkConnection } from '../../src/client/talk-connection.ts';
+import { TalkConnection } from '../../src/client/grpc-connection.ts';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { startSingleNode } from '../../src/cluster/single.ts';
+import { startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { ThreadCompactor } from '../../src/cluster/thread-compactor.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';

@@ -2,7 +2,7 @@
 import { cpSync, readdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { livesIn } from '../../src/node/lives.ts';
+import { livesIn } from '../../src/node/boot-ids.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { converged, runProgram, sharedCluster, started, temporaryDirectory, until } from './support.ts';
 

@@ -1,10 +1,10 @@
 /** What holders of locks can rely on: on a real store, and in virtual time where it takes long. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { pause } from '../../src/client/clock.ts';
-import { VirtualCluster } from '../../src/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
-import { warningsOf } from '../harness/failure.ts';
+import { warningsOf } from '../sim/harness/failure.ts';
 import { linksTo } from '../support/links.ts';
 import { onOneThread } from '../support/one-thread.ts';
 import { codeOf, say, sleep } from './support.ts';

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
-import { sharded } from '../../src/client/sharded.ts';
+import { sharded } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { sharedCluster, storeClient } from './support.ts';

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 
 import { InterruptedError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { type CrashFileSystem, type Fault, PowerCut, nthCall } from '../../src/simulator/disk.ts';
+import { type CrashFileSystem, type Fault, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import {
   type Contents,

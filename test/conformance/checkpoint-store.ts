@@ -6,7 +6,7 @@ import { crc32 } from '../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
-import { type CrashFileSystem, nthCall } from '../../src/simulator/disk.ts';
+import { type CrashFileSystem, nthCall } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import {
   DIRECTORY,

@@ -3,7 +3,7 @@ import { beforeEach, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Operation, putOf } from '../../src/kv/operation.ts';
 import { keyOnly } from '../../src/lib/key-range.ts';
-import { valueAt } from '../../src/lib/shape.ts';
+import { valueAt } from '../../src/lib/validate.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 

@@ -25,7 +25,7 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import { concatBytes, equalBytes, utf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../src/lib/errors.ts';
 import { keyOnly, singleKeyOf } from '../../src/lib/key-range.ts';
-import { type Codec, codecOf } from '../../src/lib/layout.ts';
+import { type Codec, codecOf } from '../../src/lib/codec/schema.ts';
 import { Random } from '../../src/lib/random.ts';
 import { drawOperation, drawRangeQuery, drawTxn } from '../support/kv-draw.ts';
 import { ModelEngine } from '../support/model-engine.ts';

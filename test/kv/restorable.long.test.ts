@@ -17,7 +17,7 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import { EVERYTHING } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';

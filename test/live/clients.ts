@@ -4,7 +4,7 @@ import { at, unreachable } from '../../src/lib/assert.ts';
 import { textOf } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import type { Action, Step } from '../../src/linearizability/history.ts';
+import type { Action, Step } from '../../src/sim/linearizability/history.ts';
 import type { Group, Recorder } from './recorder.ts';
 
 /** Between two operations of one client, at most: otherwise clients leave the nodes no processor. */

@@ -1,6 +1,6 @@
 /** Judges the histories of a campaign, group after group of keys, and tells the story of one that has no order. */
-import { type Operation, formatOperation } from '../../src/linearizability/history.ts';
-import { type Verdict, judgeHistory } from '../../src/linearizability/judge.ts';
+import { type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
+import { type Verdict, judgeHistory } from '../../src/sim/linearizability/check.ts';
 import type { Group } from './recorder.ts';
 
 /** So that judging never keeps the clients of the same thread waiting for long. */

@@ -12,7 +12,7 @@ import {
   type Operation,
   type Outcome,
   formatOperation,
-} from '../../src/linearizability/history.ts';
+} from '../../src/sim/linearizability/history.ts';
 
 /** Before every key that is recorded. */
 export const HISTORY_PREFIX = 'history/';

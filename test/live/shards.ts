@@ -1,6 +1,6 @@
 /** `npm run shards`: see the help text. */
 import type { ClusterClient } from '../../src/client/api.ts';
-import { ShardedClient, storesOf } from '../../src/client/sharded.ts';
+import { ShardedClient, storesOf } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';

@@ -12,7 +12,7 @@ lost, and whether all that clients saw has an order (linearizability). Exit code
   process    "oxide-kv serve" in a process of its own: kill -9 of the whole cluster
   threads    the cluster of the JS API: threads terminated or frozen
 
-What clients did is written down as JSON lines (src/linearizability/history.ts has the format), for judges from elsewhere.`;
+What clients did is written down as JSON lines (src/sim/linearizability/history.ts has the format), for judges from elsewhere.`;
 
 const STATUS_CHARACTERS_MAX = 200;
 /** One Ctrl-C may arrive twice: from the terminal, and from npm. */

@@ -1,6 +1,6 @@
 /** Pasted locks on two simulated servers: wrong ones are broken, right ones are never blamed, and what was not tested is not praised. */
 import { expect, test } from 'vitest';
-import { LOCK_EXAMPLES } from '../../src/page/lock-examples.ts';
+import { LOCK_EXAMPLES } from '../../src/demo/old-web/lock-examples.ts';
 import { hunt, repairOf } from '../../src/lock-page/hunt.ts';
 import { LOCKS, judgesRightly } from './pasted-texts.ts';
 

@@ -3,7 +3,7 @@
  * Each counts in `n`, or does something that must happen only once.
  */
 import { expect } from 'vitest';
-import { LOCK_EXAMPLES } from '../../src/page/lock-examples.ts';
+import { LOCK_EXAMPLES } from '../../src/demo/old-web/lock-examples.ts';
 import { hunt } from '../../src/lock-page/hunt.ts';
 
 /** The first examples are wrong, and the last ones right. */

@@ -1,8 +1,8 @@
 /** What simulated clients of Redis answer: as Redis does, or with an error that it is not simulated. Never a guess. */
 import { expect, test } from 'vitest';
 import { redisOn } from '../../src/lock-page/redis.ts';
-import { play } from '../../src/harness/run.ts';
-import { EventLog } from '../../src/harness/event-log.ts';
+import { play } from '../../src/sim/harness/run.ts';
+import { EventLog } from '../../src/sim/harness/event-log.ts';
 import { programOf } from '../support/readme.ts';
 
 const NOT_KNOWN: unknown = expect.stringContaining('is not simulated');

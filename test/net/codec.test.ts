@@ -3,7 +3,7 @@ import { MEMBERS_MAX, bootstrapConfig } from '../../src/raft/membership.ts';
 import { describe, expect, it } from 'vitest';
 import { equalBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
 import type { ErrorCode } from '../../src/lib/errors.ts';
-import { BinaryWriter } from '../../src/lib/binary.ts';
+import { BinaryWriter } from '../../src/lib/codec/reader-writer.ts';
 import { keysWith } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { ClientItem, NodeItem } from '../../src/net/client-messages.ts';

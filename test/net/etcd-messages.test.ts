@@ -1,9 +1,9 @@
 /** etcd's messages in Protobuf and JSON: as etcd has them, there and back, and against whatever a stranger may send. */
 import { describe, expect, test } from 'vitest';
 import { OxideError } from '../../src/lib/errors.ts';
-import type { Declaration } from '../../src/lib/declaration.ts';
-import type { JsonCodec } from '../../src/lib/json-form.ts';
-import type { ProtobufCodec } from '../../src/lib/protobuf-form.ts';
+import type { Declaration } from '../../src/lib/codec/declaration.ts';
+import type { JsonCodec } from '../../src/lib/codec/json.ts';
+import type { ProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import { Random } from '../../src/lib/random.ts';
 import * as messages from '../../src/net/etcd-messages.ts';
 import { anyValueOf } from '../support/any-value.ts';

@@ -4,7 +4,7 @@ import { deletionOf, putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { Solo, newDisk } from './solo.ts';

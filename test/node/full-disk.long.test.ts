@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
-import type { Call } from '../../src/simulator/disk.ts';
+import type { Call } from '../../src/sim/engine/disk.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, said, setEntries, snapshotPart } from './solo.ts';

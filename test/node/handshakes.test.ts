@@ -14,7 +14,7 @@ import {
 } from '../../src/raft/membership.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { stride } from '../support/often.ts';
 import { helloOf, newDisk } from './solo.ts';
 

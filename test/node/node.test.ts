@@ -3,7 +3,7 @@ import { getOf, valueIn } from '../support/requests.ts';
 import { putOf, leaseFor } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
-import type { Intercept } from '../../src/simulator/disk.ts';
+import type { Intercept } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, helloOf, said, setEntries, snapshotPart } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';

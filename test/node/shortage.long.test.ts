@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
-import type { Call } from '../../src/simulator/disk.ts';
+import type { Call } from '../../src/sim/engine/disk.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';

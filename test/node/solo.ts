@@ -7,14 +7,14 @@ import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { EngineKind, Envelope, Reply, Request } from '../../src/net/protocol.ts';
 import type { NodeEnv } from '../../src/node/env.ts';
-import { Checkpoints } from '../../src/node/checkpoints.ts';
+import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
 import { Node } from '../../src/node/node.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import type { LogPosition, Message } from '../../src/raft/messages.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 
 const DIRECTORY = 'data';
 /** In a hello: the peer has confirmed the present run, whose number only the node knows. */

@@ -11,7 +11,7 @@ import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { RULES } from '../../src/raft/rules.ts';
-import { type CrashFileSystem, PowerCut, nthCall } from '../../src/simulator/disk.ts';
+import { type CrashFileSystem, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
 import { manifestName } from '../../src/storage/lsm/file-names.ts';
 import { findManifest } from '../../src/storage/lsm/manifest.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';

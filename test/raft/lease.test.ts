@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import type { Input, Message, Output } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
-import { InvariantViolation } from '../../src/fuzz/violation.ts';
+import { InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 
 /**

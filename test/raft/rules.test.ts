@@ -3,7 +3,7 @@
  * caught there, by the named invariant or by an expectation of the script.
  */
 import { describe, expect, it } from 'vitest';
-import { BROKEN_RULES } from '../../src/lessons/broken-rules.ts';
+import { BROKEN_RULES } from '../../src/sim/mutants/raft.ts';
 import { RULES } from '../../src/raft/rules.ts';
 import { type Catch, catchOf, differing } from '../support/breaking.ts';
 

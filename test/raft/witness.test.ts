@@ -1,5 +1,5 @@
 /** Witnesses in the parts of the core: what they are sent, what they refuse, and configurations that know of none. */
-import { ifValid } from '../../src/lib/shape.ts';
+import { ifValid } from '../../src/lib/validate.ts';
 import { describe, expect, it } from 'vitest';
 import { textOf, utf8 } from '../../src/lib/bytes.ts';
 import {

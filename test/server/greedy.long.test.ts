@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import { Random } from '../../src/lib/random.ts';
-import { valueAt } from '../../src/lib/shape.ts';
+import { valueAt } from '../../src/lib/validate.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { pick } from '../support/kv-draw.ts';
 import { freePorts } from '../support/ports.ts';

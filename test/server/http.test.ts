@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { protocolOf } from '../../src/server/any-connection.ts';
+import { protocolOf } from '../../src/server/mux.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';

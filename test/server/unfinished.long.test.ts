@@ -1,6 +1,6 @@
 /** Requests that are never completed, in every language of the server: each has a deadline, and all together have a limit. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { encodeFields } from '../../src/lib/hpack.ts';
+import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';

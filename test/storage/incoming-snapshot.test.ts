@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { equalBytes } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { CrashFileSystem, nthCall } from '../../src/simulator/disk.ts';
+import { CrashFileSystem, nthCall } from '../../src/sim/engine/disk.ts';
 import { IncomingSnapshot, UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
 import { identityOf, slicesOf, snapshotBytes } from '../support/snapshots.ts';

@@ -6,12 +6,12 @@ import { join } from 'node:path';
 import { ClusterIdentity } from '../../src/cluster/identity.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
-import { object } from '../../src/lib/shape.ts';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { object } from '../../src/lib/validate.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../../src/storage/sealed-json.ts';
-import { encodeSegmentHeader } from '../../src/storage/segment.ts';
-import { Wal } from '../../src/storage/wal.ts';
+import { encodeSegmentHeader } from '../../src/storage/wal/segment.ts';
+import { Wal } from '../../src/storage/wal/wal.ts';
 
 /** Opens a cluster whose record is of this format. */
 function openCluster(format: number): void {

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointWriter } from '../../src/storage/checkpoint.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { checkpointStoreConformance } from '../conformance/checkpoint-store.ts';

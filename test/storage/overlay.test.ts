@@ -1,7 +1,7 @@
 /** The overlay: a file system like any other, and the one below it never changes. */
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readTextFile, replaceFile } from '../../src/storage/files.ts';
 import { OverlayFileSystem } from '../../src/storage/overlay.ts';
 import { fileSystemConformance } from '../conformance/file-system.ts';

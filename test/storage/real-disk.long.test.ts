@@ -10,8 +10,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { messageOf } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { Wal } from '../../src/storage/wal.ts';
-import { put, texts } from './wal-support.ts';
+import { Wal } from '../../src/storage/wal/wal.ts';
+import { put, texts } from './wal/support.ts';
 
 /** EXT4_IOC_SHUTDOWN without flushing the journal. */
 const SHUT_DOWN = `import fcntl, os, struct, sys

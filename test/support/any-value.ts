@@ -1,6 +1,6 @@
 /** Values by chance for whatever layout.ts declares: every declaration is data, so no test needs to know its fields. */
-import { type Declaration, type Fields, compilerOf } from '../../src/lib/declaration.ts';
-import type { Layout } from '../../src/lib/layout.ts';
+import { type Declaration, type Fields, compilerOf } from '../../src/lib/codec/declaration.ts';
+import type { Layout } from '../../src/lib/codec/schema.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';

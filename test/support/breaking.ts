@@ -1,10 +1,10 @@
 /** Runs scripts of both languages with something broken, and says what caught it. */
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { breaker } from '../../src/lessons/breaker.ts';
+import { breaker } from '../../src/sim/mutants/index.ts';
 import { nodeScript } from './node-script.ts';
-import { type InvariantName, InvariantViolation } from '../../src/fuzz/violation.ts';
-import { ExpectationFailure } from '../../src/simulator/script-words.ts';
+import { type InvariantName, InvariantViolation } from '../../src/sim/fuzz/violation.ts';
+import { ExpectationFailure } from '../../src/sim/engine/selectors.ts';
 import { commandsOf } from './words.ts';
 import { raftScript } from './raft-script.ts';
 

@@ -3,7 +3,7 @@ import { expect } from 'vitest';
 
 import { utf8 } from '../../src/lib/bytes.ts';
 import type { Random } from '../../src/lib/random.ts';
-import { CrashFileSystem } from '../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type {
   Checkpoint,
   CheckpointStore,

@@ -1,10 +1,10 @@
 /**
- * Seeds that are replayed by every run of the tests: one line of JSON each, in test/fuzz/corpus.jsonl. An entry outlives
+ * Seeds that are replayed by every run of the tests: one line of JSON each, in test/sim/fuzz/corpus.jsonl. An entry outlives
  * changes of what a seed draws as far as it can: one with a broken rule must be caught, by whatever invariant and if need be
  * by a seed soon after it; one without must hold, whatever it meets.
  */
-import { simulate } from '../../src/lessons/simulate.ts';
-import { PROFILES, type ProfileName } from '../../src/fuzz/report.ts';
+import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
+import { PROFILES, type ProfileName } from '../../src/sim/fuzz/report.ts';
 
 /** One seed, and what it once showed. */
 export interface CorpusEntry {

@@ -6,22 +6,22 @@ import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { InFlight } from '../../src/lib/in-flight.ts';
 import type { Reply, Request, SubmitOptions } from '../../src/net/protocol.ts';
-import { DUTIES, type Duties } from '../../src/node/duties.ts';
+import { DUTIES, type Duties } from '../../src/node/safety-hooks.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { NodeEvent } from '../../src/node/events.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
-import { Answers } from '../../src/fuzz/answers.ts';
-import type { CrashFileSystem, CrashMode } from '../../src/simulator/disk.ts';
-import type { HostResult, NodePlan } from '../../src/simulator/host.ts';
-import type { MessageControl } from '../../src/simulator/message-control.ts';
-import { FAULTLESS, type LinkQuality } from '../../src/simulator/network.ts';
-import { Invariants } from '../../src/fuzz/invariants.ts';
-import { type Answer, Scheduler } from '../../src/simulator/scheduler.ts';
-import type { InFlightMessage } from '../../src/simulator/in-flight-message.ts';
-import { InProcessHost } from '../../src/simulator/in-process-host.ts';
-import type { SimNode } from '../../src/simulator/sim-node.ts';
+import { Answers } from '../../src/sim/fuzz/answers.ts';
+import type { CrashFileSystem, CrashMode } from '../../src/sim/engine/disk.ts';
+import type { HostResult, NodePlan } from '../../src/sim/engine/host.ts';
+import type { MessageControl } from '../../src/sim/engine/message-control.ts';
+import { FAULTLESS, type LinkQuality } from '../../src/sim/engine/network.ts';
+import { Invariants } from '../../src/sim/fuzz/invariants.ts';
+import { type Answer, Scheduler } from '../../src/sim/engine/scheduler.ts';
+import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
+import { InProcessHost } from '../../src/sim/engine/in-process-host.ts';
+import type { SimNode } from '../../src/sim/engine/sim-node.ts';
 
 /** By default all nodes are voters with the engine in memory. */
 export interface NodeNetworkOptions extends Partial<Omit<NodePlan, 'id' | 'seed'>> {

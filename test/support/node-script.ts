@@ -28,13 +28,13 @@ import { putOf, deletionOf } from '../../src/kv/operation.ts';
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import type { Request } from '../../src/net/protocol.ts';
-import type { Duties } from '../../src/node/duties.ts';
+import type { Duties } from '../../src/node/safety-hooks.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { Rules } from '../../src/raft/rules.ts';
-import type { Fault } from '../../src/simulator/disk.ts';
+import type { Fault } from '../../src/sim/engine/disk.ts';
 import { type TestNode, NodeNetwork, type NodeNetworkOptions, type Submission } from './node-network.ts';
-import type { InFlightMessage } from '../../src/simulator/in-flight-message.ts';
-import { ExpectationFailure, envelopeWord } from '../../src/simulator/script-words.ts';
+import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
+import { ExpectationFailure, envelopeWord } from '../../src/sim/engine/selectors.ts';
 import { change, crashMode, faultOf, id, isCallKind, milliseconds, option, raftConfigOf } from './words.ts';
 import {
   dataText,
@@ -49,7 +49,7 @@ import {
   statusText,
 } from './node-trace.ts';
 import { type Cast, type Commands, RUN_MS_MAX, Script, type Words } from './script.ts';
-import { scanSegment, segmentNumber } from '../../src/storage/segment.ts';
+import { scanSegment, segmentNumber } from '../../src/storage/wal/segment.ts';
 import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
 
 /** What is not told unless it is asked for. */

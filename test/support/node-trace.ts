@@ -3,10 +3,10 @@ import { valueIn } from './requests.ts';
 import { unreachable } from '../../src/lib/assert.ts';
 import { fromLatin1, latin1, textOf } from '../../src/lib/bytes.ts';
 import type { Reply } from '../../src/net/protocol.ts';
-import type { CrashFileSystem } from '../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { TestNode } from './node-network.ts';
-import type { InFlightMessage } from '../../src/simulator/in-flight-message.ts';
-import { envelopeWord } from '../../src/simulator/script-words.ts';
+import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
+import { envelopeWord } from '../../src/sim/engine/selectors.ts';
 import { fieldsOf, mismatchOf } from './words.ts';
 
 /** An answer in words. */

@@ -16,18 +16,18 @@ import {
 } from '../../src/raft/entry.ts';
 import type { Event, Input, Message, ReadMode } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
-import { DUTIES } from '../../src/node/duties.ts';
+import { DUTIES } from '../../src/node/safety-hooks.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
-import { type Choice, MessageControl } from '../../src/simulator/message-control.ts';
-import { ExpectationFailure, type Groups } from '../../src/simulator/script-words.ts';
-import { type ModelSnapshot, commandOf } from '../../src/fuzz/core/model-log.ts';
-import type { Replica } from '../../src/fuzz/core/replica.ts';
-import type { CorePlan } from '../../src/fuzz/core/plan.ts';
-import type { Request } from '../../src/fuzz/core/requests.ts';
-import { outcomeText } from '../../src/fuzz/core/trace.ts';
+import { type Choice, MessageControl } from '../../src/sim/engine/message-control.ts';
+import { ExpectationFailure, type Groups } from '../../src/sim/engine/selectors.ts';
+import { type ModelSnapshot, commandOf } from '../../src/sim/fuzz/core/model-log.ts';
+import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
+import type { CorePlan } from '../../src/sim/fuzz/core/plan.ts';
+import type { Request } from '../../src/sim/fuzz/core/requests.ts';
+import { outcomeText } from '../../src/sim/fuzz/core/trace.ts';
 import { packetLine, text, writeText } from './raft-trace.ts';
-import type { ScriptHooks } from '../../src/fuzz/core/observers.ts';
-import { CoreCluster } from '../../src/fuzz/core/core-cluster.ts';
+import type { ScriptHooks } from '../../src/sim/fuzz/core/observers.ts';
+import { CoreCluster } from '../../src/sim/fuzz/core/core-cluster.ts';
 
 /** A message, snapshot or report in flight. A `report` tells the sender of a snapshot its result, and may be late like a message. */
 export type Packet = {

@@ -4,9 +4,9 @@ import { displayText } from '../../src/lib/bytes.ts';
 import { decodeConfig, describeConfig } from '../../src/raft/membership.ts';
 import type { Entry } from '../../src/raft/entry.ts';
 import type { Write } from '../../src/raft/messages.ts';
-import type { Replica } from '../../src/fuzz/core/replica.ts';
-import { wordOf } from '../../src/simulator/script-words.ts';
-import { at, messageLine } from '../../src/fuzz/core/trace.ts';
+import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
+import { wordOf } from '../../src/sim/engine/selectors.ts';
+import { at, messageLine } from '../../src/sim/fuzz/core/trace.ts';
 import type { Packet } from './raft-network.ts';
 
 /** A packet with an arrow: `→` sent, `⇥` lost. */

@@ -19,7 +19,7 @@
  */
 import { defined } from '../../src/lib/assert.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
-import type { Choice, MessageControl } from '../../src/simulator/message-control.ts';
+import type { Choice, MessageControl } from '../../src/sim/engine/message-control.ts';
 import {
   ExpectationFailure,
   type Groups,
@@ -27,7 +27,7 @@ import {
   groupsOf,
   selectorOf,
   selects,
-} from '../../src/simulator/script-words.ts';
+} from '../../src/sim/engine/selectors.ts';
 import { id, milliseconds, option } from './words.ts';
 
 /** Simulated time after which a `run until` without `within`, and any wait for an answer, gives up. */

@@ -4,9 +4,9 @@ import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { RaftStatus } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
-import type { CallKind, CrashMode, Fault } from '../../src/simulator/disk.ts';
+import type { CallKind, CrashMode, Fault } from '../../src/sim/engine/disk.ts';
 import { durationOf } from '../../src/lib/duration.ts';
-import { nodeOf } from '../../src/simulator/script-words.ts';
+import { nodeOf } from '../../src/sim/engine/selectors.ts';
 
 /** A block of a script: its comments and commands as they stand, and the commands alone. */
 interface Block {

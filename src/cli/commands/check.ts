@@ -8,8 +8,8 @@ import {
   HistoryError,
   HistoryReader,
   type Operation,
-} from '../../linearizability/history.ts';
-import { judgeHistory, STEPS_MAX, type Verdict } from '../../linearizability/judge.ts';
+} from '../../sim/linearizability/history.ts';
+import { judgeHistory, STEPS_MAX, type Verdict } from '../../sim/linearizability/check.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';

@@ -1,9 +1,9 @@
 /** `oxide-kv demo`: a cluster in a terminal UI, or as plain lines without a terminal. */
 import { resolve } from 'node:path';
 import type { ClusterOptions } from '../../cluster/api.ts';
-import type { ShownCluster } from '../../time-travel/api.ts';
-import { isStart, START, TOUR } from '../../lessons/tour.ts';
-import type { Place } from '../../lessons/lesson.ts';
+import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import { isStart, START, TOUR } from '../../demo/lessons/tour.ts';
+import type { Place } from '../../demo/lessons/lesson.ts';
 import { at } from '../../lib/assert.ts';
 import { nearest } from '../../lib/nearest.ts';
 import { CLIENT_PORT_OPTION, clientPortOf } from '../addresses.ts';
@@ -98,8 +98,8 @@ async function levelOf(args: Args): Promise<Place | undefined> {
   if (name === undefined) return undefined;
   if (args.has('tour'))
     throw new UsageError('A level is not part of the tour', 'Leave out --tour or --level');
-  const { LEVELS } = await import('../../lessons/levels.ts');
-  const { PLACES } = await import('../../lessons/address.ts');
+  const { LEVELS } = await import('../../demo/lessons/levels.ts');
+  const { PLACES } = await import('../../demo/lessons/address.ts');
   const names = LEVELS.map((level) => level.name);
   const found = names.includes(name) ? PLACES.get(name) : undefined;
   if (found !== undefined) return found;
@@ -109,7 +109,7 @@ async function levelOf(args: Args): Promise<Place | undefined> {
 }
 
 async function listLevels({ out }: Context): Promise<number> {
-  const { LEVELS } = await import('../../lessons/levels.ts');
+  const { LEVELS } = await import('../../demo/lessons/levels.ts');
   const width = Math.max(...LEVELS.map(({ name }) => name.length));
   for (const { name, title } of LEVELS) out.line(`${name.padEnd(width)}  ${title}`);
   return EXIT.ok;
@@ -162,8 +162,8 @@ async function runScriptFile(
 }
 
 async function startVirtual(options: ClusterOptions, eager: readonly number[] = []): Promise<ShownCluster> {
-  const { VirtualCluster } = await import('../../time-travel/virtual-cluster.ts');
-  const { breaker } = await import('../../lessons/breaker.ts');
+  const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
+  const { breaker } = await import('../../sim/mutants/index.ts');
   return await VirtualCluster.start({ ...options, seed: options.seed ?? SEED, eager, breaker });
 }
 

@@ -2,9 +2,9 @@
 import { statSync } from 'node:fs';
 import { type Holder, holderOf } from '../../cluster/directory-lock.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
-import { bytesToRead, inspect, nodeDirectories } from '../../data-tools/inspect.ts';
-import type { NodeReport } from '../../data-tools/report.ts';
-import { openRows } from '../../data-tools/rows.ts';
+import { bytesToRead, inspect, nodeDirectories } from '../offline/inspect.ts';
+import type { NodeReport } from '../offline/report.ts';
+import { openRows } from '../offline/rows.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { jsonField, readKey } from '../data.ts';

@@ -1,6 +1,6 @@
 /** `oxide-kv lesson`: plays a level from a file, or checks it. */
-import type { Level } from '../../lessons/level.ts';
-import type { ShownCluster } from '../../time-travel/api.ts';
+import type { Level } from '../../demo/lessons/level.ts';
+import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { SCREEN_OPTIONS } from '../screen-options.ts';
@@ -15,7 +15,7 @@ export const command: CliCommand = {
   name: 'lesson',
   positionals: ['[check|link]', '[FILE]'],
   description: [
-    'FILE: plays a level that you have written, in the terminal UI of "oxide-kv demo". A level is a text of some twenty lines: src/lessons/README.md shows one, and explains it.',
+    'FILE: plays a level that you have written, in the terminal UI of "oxide-kv demo". A level is a text of some twenty lines: src/demo/lessons/README.md shows one, and explains it.',
     'link FILE: prints a link that contains the level, for oxide-kv.html. For a class, append its fragment ("#" and the rest) to the /own address of "oxide-kv demo --web".',
     'check FILE: tests a level by playing it. The solution must solve the level. It must fail if any one act is left out, and also if the broken rule is restored. The first tries that the file lists must fail, too. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
   ],
@@ -35,7 +35,7 @@ export const command: CliCommand = {
     const path = args.positional(verb === undefined ? 0 : 1);
     if (path === '')
       throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
-    const { readLevel } = await import('../../lessons/level.ts');
+    const { readLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(
       'level',
       path,
@@ -49,14 +49,14 @@ export const command: CliCommand = {
         'A level needs a terminal',
         `To check it without one: oxide-kv lesson check ${path}`,
       );
-    const { writtenLevel } = await import('../../tui/model.ts');
+    const { writtenLevel } = await import('../../demo/old-tui/model.ts');
     const place = writtenLevel(level, args.has('ascii'));
     return await showCluster({ nodes: level.nodes, start: () => start(level), place }, args, context);
   },
 };
 
 async function link(source: string, json: boolean, { out }: Context): Promise<number> {
-  const { levelAddress } = await import('../../page/level-link.ts');
+  const { levelAddress } = await import('../../demo/old-web/level-link.ts');
   const address = `oxide-kv.html#${await levelAddress(source)}`;
   if (json) out.json({ link: address });
   else out.line(address);
@@ -65,9 +65,9 @@ async function link(source: string, json: boolean, { out }: Context): Promise<nu
 
 /** Starts a cluster as the page does: without threads, directories and ports. */
 async function start({ nodes, seed, eager }: Level): Promise<ShownCluster> {
-  const { VirtualCluster } = await import('../../time-travel/virtual-cluster.ts');
-  const { MEMORY_PLATFORM } = await import('../../time-travel/memory-platform.ts');
-  const { breaker } = await import('../../lessons/breaker.ts');
+  const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
+  const { MEMORY_PLATFORM } = await import('../../sim/time-travel/memory-platform.ts');
+  const { breaker } = await import('../../sim/mutants/index.ts');
   return await VirtualCluster.start({ nodes, seed, eager, platform: MEMORY_PLATFORM, breaker });
 }
 
@@ -91,8 +91,8 @@ async function printFindings(
   json: boolean,
   { out, err }: Context,
 ): Promise<number> {
-  const { checkLevel } = await import('../../lessons/level-check.ts');
-  const { Stage } = await import('../../lessons/stage.ts');
+  const { checkLevel } = await import('../../demo/lessons/level-check.ts');
+  const { Stage } = await import('../../sim/script/executor.ts');
   const stage = new Stage(cluster);
   const counts = { good: 0, bad: 0 };
   try {

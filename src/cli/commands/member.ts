@@ -1,7 +1,7 @@
 /** `oxide-kv member`: shows and changes the members of the cluster. */
 import { type StatusDocument, clusterIn, membersIn } from '../../client/status-document.ts';
 import { codeOf } from '../../lib/errors.ts';
-import { valueAt } from '../../lib/shape.ts';
+import { valueAt } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { addressText } from '../../net/address.ts';
 import { nodeId, parseAddress } from '../addresses.ts';

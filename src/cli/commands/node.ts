@@ -1,6 +1,6 @@
 /** `oxide-kv node`: runs one node of a cluster whose nodes are separate processes, on one machine or several. */
 import { resolve } from 'node:path';
-import type { SingleNodeOptions } from '../../cluster/single.ts';
+import type { SingleNodeOptions } from '../../cluster/standalone-node.ts';
 import { given } from '../../lib/options.ts';
 import { type Address, addressText } from '../../net/address.ts';
 import {
@@ -260,7 +260,7 @@ async function runNode(
   warnOfExpiry(plan.tls, err);
   for (const address of [listen, clientListen])
     if (!(await isKnownInTime(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;
-  const { startSingleNode } = await import('../../cluster/single.ts');
+  const { startSingleNode } = await import('../../cluster/standalone-node.ts');
   const startedMs = Date.now();
   const node = await orStartFailure(startSingleNode(plan));
   try {

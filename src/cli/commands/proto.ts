@@ -1,5 +1,5 @@
 /** `oxide-kv proto`: prints the messages between nodes as a .proto file. */
-import { protobufText } from '../../lib/protobuf-text.ts';
+import { protobufText } from '../../lib/codec/protobuf-text.ts';
 import { batch } from '../../net/peer-messages.ts';
 import type { CliCommand } from '../command.ts';
 import { EXIT } from '../failure.ts';

@@ -179,7 +179,7 @@ async function serveTests(args: Args, host: string, context: Context): Promise<n
     );
   const basePort = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
   const signal = context.watchSignals();
-  const { TestStore } = await import('../../lessons/test-store.ts');
+  const { TestStore } = await import('../../sim/script/test-server.ts');
   const store = await orStartFailure(
     TestStore.start({
       nodes: args.integer('nodes', { min: 1, max: 9 }, 3),

@@ -1,12 +1,12 @@
 /** `oxide-kv sim`: runs clusters in virtual time with injected faults, and checks all invariants. */
 import { availableParallelism, cpus, platform } from 'node:os';
 import { OxideError, messageOf } from '../../lib/errors.ts';
-import { BREAKABLE } from '../../lessons/breaker.ts';
-import { type Batch, DOUBLED_EVERY, shrinkFailure, simulate } from '../../lessons/simulate.ts';
+import { BREAKABLE } from '../../sim/mutants/index.ts';
+import { type Batch, DOUBLED_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
 import { openPool } from '../../cluster/thread-pool.ts';
-import { PROFILES, type ProfileName, type RunOptions } from '../../fuzz/report.ts';
-import { SEEDS_MAX, type SeedRange, countSeeds, inBatches, parseSeeds } from '../../fuzz/seeds.ts';
-import { NO_TOTALS, type SeedFailure, type Totals, add } from '../../fuzz/tally.ts';
+import { PROFILES, type ProfileName, type RunOptions } from '../../sim/fuzz/report.ts';
+import { SEEDS_MAX, type SeedRange, countSeeds, inBatches, parseSeeds } from '../../sim/fuzz/seeds.ts';
+import { NO_TOTALS, type SeedFailure, type Totals, add } from '../../sim/fuzz/totals.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';

@@ -8,7 +8,7 @@ import {
   membersIn,
 } from '../../client/status-document.ts';
 import { messageOf } from '../../lib/errors.ts';
-import { valueAt } from '../../lib/shape.ts';
+import { valueAt } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { addressFrom, addressOf, connectFailure } from '../../net/address.ts';
 import { isLoopback } from '../addresses.ts';

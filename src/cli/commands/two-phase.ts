@@ -1,11 +1,11 @@
 /** `oxide-kv two-phase`: explains two-phase commit, step by step, on two real clusters. */
 import type { Row } from '../../client/api.ts';
 import { WORLD_CLOCK } from '../../client/clock.ts';
-import { lockIn } from '../../client/key-locks.ts';
-import { storesOf } from '../../client/sharded.ts';
+import { lockIn } from '../../client/sharding/key-locks.ts';
+import { storesOf } from '../../client/sharding/sharded.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import type { Attempt, TransactionHost } from '../../client/transaction.ts';
-import { TwoPhaseCommit } from '../../client/two-phase.ts';
+import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { at } from '../../lib/assert.ts';
 import { latin1 } from '../../lib/bytes.ts';

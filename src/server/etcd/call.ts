@@ -1,6 +1,6 @@
 /** One call of a method, by gRPC or by the JSON gateway: its request goes through the client's gate, and its errors become answers. */
 import { Deque } from '../../lib/deque.ts';
-import { type Gates, Pass } from '../gate.ts';
+import { type Gates, Pass } from '../admission.ts';
 import { type Context, type Input, type Method, type Output, isOpenEnded } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import { type CallOutcome, TOO_MANY_CLIENTS, TOO_MANY_REQUESTS, errorFor } from './errors.ts';

@@ -1,6 +1,6 @@
 /** etcd's services for locks and elections, for clients that do not build them from keys themselves. */
 import { KEY_LEASES_END, deletionOf, isHeldWith, putOf, txnOf } from '../../kv/operation.ts';
-import type { Sparse, TypeOf } from '../../lib/layout.ts';
+import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, answer, unary } from './context.ts';
 import { EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
 import { NO_KEY, secondHand } from './errors.ts';

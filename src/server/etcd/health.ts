@@ -1,5 +1,5 @@
 /** gRPC's health checks, as Kubernetes and clients that choose a server make them. */
-import type { TypeOf } from '../../lib/layout.ts';
+import type { TypeOf } from '../../lib/codec/schema.ts';
 import type { NodeService, Reply, Request as NodeRequest } from '../../net/protocol.ts';
 import { type Context, type Input, type Output, answer, unary } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';

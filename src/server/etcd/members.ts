@@ -1,5 +1,5 @@
 /** etcd's service for the members of a cluster, with the changes that `oxide-kv member` makes. */
-import type { TypeOf } from '../../lib/layout.ts';
+import type { TypeOf } from '../../lib/codec/schema.ts';
 import { addressOf, addressText } from '../../net/address.ts';
 import {
   type ErrorReply,

@@ -4,9 +4,9 @@
  */
 import { type KeyValue, type RangeQuery, rowsIn } from '../../kv/operation.ts';
 import { keyOnly, keysWith } from '../../lib/key-range.ts';
-import type { TypeOf } from '../../lib/layout.ts';
+import type { TypeOf } from '../../lib/codec/schema.ts';
 import { ENDED_WATCH, type WatchEvent } from '../../net/protocol.ts';
-import { Pass } from '../gate.ts';
+import { Pass } from '../admission.ts';
 import { bytesOf } from '../response-bytes.ts';
 import type { Context, Input, Output } from './context.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY } from './errors.ts';

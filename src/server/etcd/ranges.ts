@@ -3,7 +3,7 @@
  * one revision. The next page is read when the client has taken the last one, so a list of any length needs the memory of one page.
  */
 import { PAGE_ROWS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
-import type { Sparse, TypeOf } from '../../lib/layout.ts';
+import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { Caller, Context, Output } from './context.ts';
 import { REFUSALS } from '../../net/etcd-errors.ts';
 import type { RangeResponse } from '../../net/etcd-messages.ts';

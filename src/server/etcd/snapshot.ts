@@ -4,11 +4,11 @@
  */
 import { createHash } from 'node:crypto';
 import { NEWEST_REVISION } from '../../kv/operation.ts';
-import type { TypeOf } from '../../lib/layout.ts';
+import type { TypeOf } from '../../lib/codec/schema.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import type { SnapshotResponse } from '../../net/etcd-messages.ts';
 import type { Backup, BackupPart } from '../../net/protocol.ts';
-import { Pass } from '../gate.ts';
+import { Pass } from '../admission.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
 import { failureOf } from './errors.ts';
 

@@ -15,8 +15,8 @@ import { crc32 } from '../checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { laterFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
-import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord, hex32 } from '../record.ts';
-import { judgeTail } from '../segment.ts';
+import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord, hex32 } from '../wal/record.ts';
+import { judgeTail } from '../wal/segment.ts';
 import { manifestName } from './file-names.ts';
 import {
   EMPTY_STATE,

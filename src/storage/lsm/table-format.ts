@@ -2,7 +2,15 @@
  * The shared types of the tree. Tables are immutable sorted files of versions: `table-writer.ts` writes them and describes
  * their format, and `table.ts` reads them.
  */
-import { type Codec, type Layout, codecOf, custom, latin1, natural, objectOf } from '../../lib/layout.ts';
+import {
+  type Codec,
+  type Layout,
+  codecOf,
+  custom,
+  latin1,
+  natural,
+  objectOf,
+} from '../../lib/codec/schema.ts';
 import type { Shortage } from '../../lib/errors.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';
 

@@ -3,7 +3,7 @@ import { laterFormat } from '../files.ts';
 import { equalBytes, readUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File } from '../fs.ts';
-import { hex32 } from '../record.ts';
+import { hex32 } from '../wal/record.ts';
 import { type BlockHandle, blockChecksum, damaged, inconsistent } from './block.ts';
 import type { Properties } from './table-format.ts';
 import { FOOTER_BYTES, TABLE_FORMAT, TABLE_MAGIC } from './table-writer.ts';

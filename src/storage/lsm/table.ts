@@ -6,7 +6,7 @@ import { assert, at } from '../../lib/assert.ts';
 import { shortageOf } from '../../lib/errors.ts';
 import { EVERYTHING, type KeyRange } from '../../lib/key-range.ts';
 import type { File, FileSystem } from '../fs.ts';
-import { hex32 } from '../record.ts';
+import { hex32 } from '../wal/record.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 import { type BlockCache, CacheSlots } from './block-cache.ts';

@@ -7,7 +7,7 @@ import { assert, at, defined } from '../../lib/assert.ts';
 import { DiskDamageError } from '../../lib/errors.ts';
 import type { SnapshotSource } from '../checkpoint.ts';
 import type { File } from '../fs.ts';
-import { hex32 } from '../record.ts';
+import { hex32 } from '../wal/record.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../snapshot-file.ts';
 import { crc32 } from '../checksum.ts';
 import { type StreamFile, encodeHeader, filesOf, streamChecksum } from './checkpoint-stream.ts';

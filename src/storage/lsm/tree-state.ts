@@ -13,7 +13,7 @@ import {
   objectOf,
   text,
   via,
-} from '../../lib/shape.ts';
+} from '../../lib/validate.ts';
 import { EMPTY_LEVELS, type Levels, type PlacedTable, allTables, editLevels } from './levels.ts';
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
 

@@ -1,6 +1,6 @@
 /** Requests that make no sense, and cut or damaged ones, by the hundred thousand: each is answered, for an exception would end the node. */
 import { expect, test } from 'vitest';
-import { isObject } from '../../../src/lib/shape.ts';
+import { isObject } from '../../../src/lib/validate.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { type CallOutput, type Client, openCall } from '../../../src/server/etcd/call.ts';
@@ -8,7 +8,7 @@ import { Context, isOpenEnded } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/etcd-errors.ts';
 import { errorFor } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
-import { Gates } from '../../../src/server/gate.ts';
+import { Gates } from '../../../src/server/admission.ts';
 import { often } from '../../support/often.ts';
 import { StoreService } from './store-service.ts';
 

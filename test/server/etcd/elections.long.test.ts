@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { isObject, valueAt } from '../../../src/lib/shape.ts';
+import { isObject, valueAt } from '../../../src/lib/validate.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { Etcd, etcdVersion } from '../../bench/etcd.ts';
 import { play } from '../../support/words.ts';

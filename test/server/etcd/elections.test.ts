@@ -2,7 +2,7 @@
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
-import { valueAt } from '../../../src/lib/shape.ts';
+import { valueAt } from '../../../src/lib/validate.ts';
 import { failed } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';

@@ -1,7 +1,7 @@
 /** Long answers and lost leaders: what etcd's API gives its clients then. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
-import { valueAt } from '../../../src/lib/shape.ts';
+import { valueAt } from '../../../src/lib/validate.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';

@@ -3,12 +3,12 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
-import { valueAt } from '../../../src/lib/shape.ts';
+import { valueAt } from '../../../src/lib/validate.ts';
 import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { Gates, Pass } from '../../../src/server/gate.ts';
+import { Gates, Pass } from '../../../src/server/admission.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 

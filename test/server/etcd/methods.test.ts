@@ -1,7 +1,7 @@
 /** Every method of etcd's API, by gRPC and by the JSON gateway: the same request has the same answer. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { leaseFor, putOf } from '../../../src/kv/operation.ts';
-import { valueAt } from '../../../src/lib/shape.ts';
+import { valueAt } from '../../../src/lib/validate.ts';
 import { failed } from '../../../src/net/protocol.ts';
 import { NO_LEADER, TIMED_OUT } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';

@@ -1,9 +1,9 @@
 /** `Snapshot` sends the pieces of a backup as its client reads them, and its SHA-256 only behind a whole one. */
 import { createHash } from 'node:crypto';
 import { afterEach, expect, test } from 'vitest';
-import { isObject } from '../../../src/lib/shape.ts';
+import { isObject } from '../../../src/lib/validate.ts';
 import { type Backup, failed } from '../../../src/net/protocol.ts';
-import { STREAM_WINDOW_BYTES } from '../../../src/net/http2-stream.ts';
+import { STREAM_WINDOW_BYTES } from '../../../src/net/http2/stream.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';

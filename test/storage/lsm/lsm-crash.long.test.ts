@@ -9,7 +9,7 @@ import {
   type Intercept,
   PowerCut,
   nthCall,
-} from '../../../src/simulator/disk.ts';
+} from '../../../src/sim/engine/disk.ts';
 import type { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import type { LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import {

@@ -4,7 +4,7 @@ import { EVERYTHING } from '../../../src/lib/key-range.ts';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import type { CrashFileSystem } from '../../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { manifestName } from '../../../src/storage/lsm/file-names.ts';
 import { findManifest } from '../../../src/storage/lsm/manifest.ts';
 import { contentsOf, save } from '../../support/checkpoints.ts';

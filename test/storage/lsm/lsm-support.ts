@@ -2,7 +2,7 @@
 import { expect } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { CrashFileSystem } from '../../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { compactNow } from '../../../src/storage/lsm/compaction.ts';
 import { allTables } from '../../../src/storage/lsm/levels.ts';
 import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';

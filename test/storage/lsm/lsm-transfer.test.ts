@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { nthCall } from '../../../src/simulator/disk.ts';
+import { nthCall } from '../../../src/sim/engine/disk.ts';
 import {
   contentsOf,
   deliver,

@@ -9,7 +9,7 @@ import type { TableMeta } from '../../../src/storage/lsm/table-format.ts';
 import type { Table } from '../../../src/storage/lsm/table.ts';
 import type { File } from '../../../src/storage/fs.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
-import type { CrashFileSystem } from '../../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { below, newDirectory, openTable, plain, put, writeVersions } from './table-support.ts';
 
 /** Makes tables known. */

@@ -1,6 +1,6 @@
 /** Shared by the tests of tables: versions in short form, random runs, and the naive answers to compare with. */
 import type { Random } from '../../../src/lib/random.ts';
-import { CrashFileSystem } from '../../../src/simulator/disk.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';
 import type { TableMeta } from '../../../src/storage/lsm/table-format.ts';
 import { TableFileWriter } from '../../../src/storage/lsm/table-writer.ts';

@@ -2,10 +2,10 @@
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { StorageError } from '../../../src/lib/errors.ts';
-import type { Call } from '../../../src/simulator/disk.ts';
+import type { Call } from '../../../src/sim/engine/disk.ts';
 import { TableFileWriter } from '../../../src/storage/lsm/table-writer.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
-import type { CrashFileSystem } from '../../../src/simulator/disk.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { newDirectory, openTable, plain, put, tombstone, writeVersions } from './table-support.ts';
 
 function writer(fs: CrashFileSystem): TableFileWriter {

@@ -1,0 +1,160 @@
+/**
+ * Reads a file of `etcdctl snapshot save`, from this store or from an etcd: a bbolt database (storage/bolt-file.ts), followed
+ * by its SHA-256. The file `member/snap/db` of an etcd is the same without the SHA-256. A restore needs only the newest version of each key.
+ */
+// oxlint-disable-next-line no-restricted-imports -- SHA-256, which depends on its input alone
+import { createHash } from 'node:crypto';
+import { bigEndian, leaseIdOf, leaseOfRow, revisionKey, versionOfRow } from '../../kv/etcd-rows.ts';
+import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
+import { equalBytes, latin1 } from '../../lib/bytes.ts';
+import { CorruptionError, OxideError, refuse } from '../../lib/errors.ts';
+import { BoltReader, type PlacedRow } from '../../storage/bolt-reader.ts';
+import type { Version } from '../../storage/version-engine.ts';
+import type { KeyPosition, PortableLease, PortableSnapshot, Readable } from './portable.ts';
+import type { ReadProgress } from './report.ts';
+
+const CHUNK_BYTES = 1_048_576;
+const SHA256_BYTES = 32;
+const ROWS_A_STEP = 2000;
+/** A database consists of whole pages, whose size is a multiple of this. etcd recognizes the SHA-256 in the same way. */
+const SECTOR_BYTES = 512;
+/** A higher revision would leave a restored store too few safe integers. */
+const REVISION_MAX = 2 ** 52;
+
+/** The formats in which backups are often kept: each has a name, and magic bytes at an offset. */
+const ARCHIVES = [
+  ['gzip', 0, '\x1f\x8b'],
+  ['zstd', 0, '\x28\xb5\x2f\xfd'],
+  ['xz', 0, '\xfd7zXZ'],
+  ['bzip2', 0, 'BZh'],
+  ['lz4', 0, '\x04\x22\x4d\x18'],
+  ['zip', 0, 'PK\x03\x04'],
+  ['tar', 257, 'ustar\0'],
+  ['tar', 257, 'ustar  \0'],
+] as const;
+
+/** @throws CorruptionError when the file is compressed or an archive */
+export function rejectArchive(file: Readable, path: string): void {
+  const head = latin1(file.read(0, SECTOR_BYTES));
+  const [name] = ARCHIVES.find(([, offset, magic]) => head.startsWith(magic, offset)) ?? [];
+  if (name !== undefined)
+    throw refused(
+      path,
+      `it is ${name === 'tar' ? 'an archive made' : 'compressed'} with ${name}; unpack it first`,
+    );
+}
+
+/** Reads and checks all of a file. @throws CorruptionError when it is damaged or inconsistent */
+export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadProgress, PortableSnapshot> {
+  const reader = new BoltReader(file, path);
+  const lacksChecksum = file.size() % SECTOR_BYTES === 0;
+  if (!lacksChecksum) yield* verifyHash(file, path);
+  if (!reader.hasBucket('key')) throw refused(path, 'it is a bbolt database, but not one of etcd');
+  const leases = new Map<bigint, PortableLease>();
+  for (const row of reader.rows('lease')) {
+    const lease = readRow(parseLease, row, path);
+    leases.set(lease.id, lease);
+  }
+  const keys = new Map<string, KeyPosition & { readonly lease: bigint }>();
+  let revision = 1;
+  let number = 0;
+  for (const row of reader.rows('key')) {
+    const { key, version, lease, revision: changed } = readRow(parseVersion, row, path);
+    revision = changed;
+    number += 1;
+    // Deleted first, so that the map is in the order of revisions.
+    keys.delete(key);
+    if (version > 0) keys.set(key, { revision, offset: row.offset, bytes: row.value.length, number, lease });
+    if (number % ROWS_A_STEP === 0) yield { file: path, bytes: 0 };
+  }
+  // A key without its lease expires at once. Without a checksum, damage is the more likely reason for the missing lease.
+  for (const { lease, offset } of lacksChecksum ? keys.values() : [])
+    if (lease !== 0n && !leases.has(lease)) throw refused(path, `the row at ${offset}: its lease is missing`);
+  // A compaction may have removed the newest changes, if they were deletions.
+  for (const row of reader.rows('meta')) {
+    if (latin1(row.key) === 'finishedCompactRev')
+      revision = Math.max(revision, readRow(parseCompacted, row, path));
+  }
+  const hadUsers = Array.from(reader.rows('auth')).some(
+    ({ key, value }) => latin1(key) === 'authEnabled' && value[0] === 1,
+  );
+  return {
+    revision,
+    keys: [...keys.values()],
+    leases,
+    ...(hadUsers && { hadUsers }),
+    ...(lacksChecksum && { lacksChecksum }),
+    versionAt: (position) => versionAt(file, position),
+  };
+}
+
+function* verifyHash(file: Readable, path: string): Generator<ReadProgress, void> {
+  const bytes = file.size() - SHA256_BYTES;
+  if (bytes % SECTOR_BYTES !== 0)
+    throw refused(
+      path,
+      'it ends neither with a whole page nor with a SHA-256, so it was truncated or extended',
+    );
+  const hash = createHash('sha256');
+  for (let offset = 0; offset < bytes; offset += CHUNK_BYTES) {
+    const chunk = file.read(offset, Math.min(CHUNK_BYTES, bytes - offset));
+    hash.update(chunk);
+    yield { file: path, bytes: chunk.length };
+  }
+  if (!equalBytes(hash.digest(), file.read(bytes, SHA256_BYTES))) throw refused(path, 'its SHA-256 is wrong');
+}
+
+/** Parses a row of the bucket `key`. @throws OxideError unless a store can hold the version */
+function parseVersion(row: PlacedRow): Version {
+  const parsed = versionOfRow(row);
+  const { revision, created, version } = parsed;
+  if (revision < 1 || revision > REVISION_MAX) refuse(`its revision ${revision} is out of range`);
+  if (version === 0) return parsed;
+  if (created < 1 || created > revision || version > REVISION_MAX)
+    refuse(
+      `its revision is ${revision}, but it claims to be version ${version} of a key created at ${created}`,
+    );
+  return { ...parsed, lease: convertLeaseId(parsed.lease) };
+}
+
+function parseCompacted({ value }: PlacedRow): number {
+  const revision = value.length < 8 ? Infinity : Number(Buffer.from(value).readBigUint64BE());
+  return revision > REVISION_MAX ? refuse('the compacted revision is out of range') : revision;
+}
+
+function convertLeaseId(id: bigint): bigint {
+  const converted = leaseIdOf(id);
+  return BigInt.asIntN(64, converted) === converted
+    ? converted
+    : refuse(`its lease id ${id} is out of range`);
+}
+
+/** The version at a position, without its place among the changes of its revision. */
+function versionAt(file: Readable, { revision, offset, bytes }: KeyPosition): Version {
+  const version = versionOfRow({ key: revisionKey(revision, 0), value: file.read(offset, bytes) });
+  return { ...version, lease: leaseIdOf(version.lease) };
+}
+
+/** Parses a row of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
+function parseLease(row: PlacedRow): PortableLease {
+  const { id, ttlSeconds, remainingSeconds } = leaseOfRow(row);
+  if (id === 0n || !equalBytes(row.key, bigEndian(id)))
+    refuse(`its lease id ${id} is 0, or differs from its key`);
+  const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
+  const leftSeconds =
+    remainingSeconds > 0 ? Math.min(remainingSeconds, grantedTtlSeconds) : grantedTtlSeconds;
+  return { id: convertLeaseId(id), ttlMs: 1000 * leftSeconds, grantedTtlSeconds };
+}
+
+function readRow<T>(read: (row: PlacedRow) => T, row: PlacedRow, path: string): T {
+  try {
+    return read(row);
+  } catch (error) {
+    if (!(error instanceof OxideError)) throw error;
+    throw refused(path, `the row at ${row.offset}: ${error.message}`);
+  }
+}
+
+function refused(path: string, why: string): CorruptionError {
+  return new CorruptionError(`Cannot restore "${path}": ${why}`);
+}

@@ -1,0 +1,29 @@
+/** Collects the problems of a data directory, so that one does not hide the next. */
+import { CorruptionError, StorageError } from '../../lib/errors.ts';
+import type { Finding } from './report.ts';
+
+export class Findings {
+  readonly list: Finding[] = [];
+
+  /** @param file relative to the data directory */
+  add(file: string, kind: Finding['kind'], message: string): void {
+    this.list.push({ file, kind, message });
+  }
+
+  /** Returns the result of `read`; undefined if the data are damaged or unreadable, which becomes a finding. Rethrows bugs. */
+  attempt<T>(file: string, read: () => T): T | undefined {
+    try {
+      return read();
+    } catch (error) {
+      this.fail(file, error);
+      return undefined;
+    }
+  }
+
+  /** Adds a finding for a storage error. Rethrows any other error. */
+  fail(file: string, error: unknown): void {
+    if (error instanceof CorruptionError) this.add(file, 'damaged', error.message);
+    else if (error instanceof StorageError) this.add(file, 'unreadable', error.message);
+    else throw error;
+  }
+}

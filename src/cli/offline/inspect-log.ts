@@ -1,0 +1,137 @@
+/**
+ * Reads the write-ahead log of a data directory without changing it. Unlike recovery it continues after damage, so that all damage is
+ * reported.
+ */
+import { at } from '../../lib/assert.ts';
+import { decodeLogRecord, emptyReplay, type Replay, replayRecord } from '../../node/log-replay.ts';
+import { readFile } from '../../storage/files.ts';
+import type { FileSystem } from '../../storage/fs.ts';
+import { type WalRecord, readSegment, segmentName, segmentNumber } from '../../storage/wal/segment.ts';
+import type { Findings } from './findings.ts';
+import type { LogReport, ReadProgress, SegmentReport, ShardEntries } from './report.ts';
+
+/** The report on the log, and the state after its replay. */
+export interface LogContents {
+  readonly report: LogReport;
+  readonly replay: Replay;
+}
+
+interface Reading {
+  readonly segments: SegmentReport[];
+  readonly replay: Replay;
+  /** A record that does not fit to those before it was found. Only the first is reported, since all later ones would not fit either. */
+  isBroken: boolean;
+  hasRecords: boolean;
+}
+
+/** Reads all segments in `directory`/wal, oldest first. */
+export function* inspectLog(
+  fs: FileSystem,
+  directory: string,
+  findings: Findings,
+): Generator<ReadProgress, LogContents> {
+  const reading: Reading = { segments: [], replay: emptyReplay(), isBroken: false, hasRecords: false };
+  const numbers = segmentNumbers(fs, `${directory}/wal`, findings);
+  let previous: { readonly number: number; readonly bytes: number } | undefined;
+  for (const [position, number] of numbers.entries()) {
+    const name = segmentName(number);
+    const bytes = findings.attempt(`wal/${name}`, () => readFile(fs, `${directory}/wal/${name}`));
+    if (bytes === undefined) {
+      reading.isBroken = true;
+      continue;
+    }
+    const found = readSegment(bytes, number, { previous, isLast: position === numbers.length - 1 });
+    previous = { number, bytes: found.bytes };
+    for (const { segment, offset, why, isLater } of found.faults) {
+      findings.add(
+        `wal/${segmentName(segment)}`,
+        isLater ? 'unreadable' : 'damaged',
+        `offset ${offset}: ${why}`,
+      );
+    }
+    reading.segments.push({
+      name,
+      bytes: found.bytes,
+      records: found.records.length,
+      shards: shardsOf(found.records),
+      tornBytes: found.isTorn ? found.bytes - found.end : 0,
+    });
+    // These are the records before the damage, if there is any.
+    for (const record of found.records) replay(reading, `wal/${name}`, record, findings);
+    if (found.faults.some(({ segment }) => segment === number)) reading.isBroken = true;
+    yield { file: `wal/${name}`, bytes: bytes.length };
+  }
+  return { report: reportOf(reading), replay: reading.replay };
+}
+
+function replay(reading: Reading, file: string, record: WalRecord, findings: Findings): void {
+  if (reading.isBroken) return;
+  const decoded = decodeLogRecord(record.type, record.payload);
+  const why = typeof decoded === 'string' ? decoded : replayRecord(reading.replay, decoded);
+  reading.hasRecords = true;
+  if (why === undefined) return;
+  findings.add(file, 'damaged', why);
+  reading.isBroken = true;
+}
+
+function shardsOf(records: readonly WalRecord[]): readonly ShardEntries[] {
+  const shards = new Map<number, ShardEntries>();
+  for (const { type, shard, payload } of records) {
+    const before = shards.get(shard) ?? {
+      shard,
+      records: 0,
+      entries: 0,
+      firstIndex: 0,
+      lastIndex: 0,
+      firstTerm: 0,
+      lastTerm: 0,
+    };
+    const decoded = decodeLogRecord(type, payload);
+    const entries = typeof decoded === 'string' || decoded.kind === 'restart' ? [] : (decoded.entries ?? []);
+    const [first] = entries;
+    const last = entries.at(-1);
+    shards.set(shard, {
+      shard,
+      records: before.records + 1,
+      entries: before.entries + entries.length,
+      // An index may be repeated: a new leader replaces uncommitted entries.
+      firstIndex:
+        first === undefined ? before.firstIndex : Math.min(before.firstIndex || first.index, first.index),
+      lastIndex: Math.max(before.lastIndex, last?.index ?? 0),
+      firstTerm: before.firstTerm === 0 ? (first?.term ?? 0) : before.firstTerm,
+      lastTerm: last?.term ?? before.lastTerm,
+    });
+  }
+  return [...shards.values()].toSorted((a, b) => a.shard - b.shard);
+}
+
+function reportOf({ segments, replay: { hard, entries }, hasRecords }: Reading): LogReport {
+  const [first] = entries;
+  const last = entries.at(-1);
+  return {
+    segments,
+    hard: hasRecords ? hard : undefined,
+    firstIndex: first?.index ?? 0,
+    lastIndex: last?.index ?? 0,
+    firstTerm: first?.term ?? 0,
+    lastTerm: last?.term ?? 0,
+  };
+}
+
+function segmentNumbers(fs: FileSystem, directory: string, findings: Findings): readonly number[] {
+  const names = findings.attempt('wal', () => fs.list(directory)) ?? [];
+  const numbers: number[] = [];
+  for (const name of names) {
+    if (name.startsWith('.')) continue;
+    const number = segmentNumber(name);
+    if (number === undefined)
+      findings.add(`wal/${name}`, 'unreadable', 'it does not belong there; move it away');
+    else numbers.push(number);
+  }
+  numbers.sort((a, b) => a - b);
+  for (let i = 1; i < numbers.length; i++) {
+    for (let missing = at(numbers, i - 1) + 1; missing < at(numbers, i); missing++)
+      findings.add(`wal/${segmentName(missing)}`, 'damaged', 'it is missing');
+  }
+  return numbers;
+}

@@ -1,0 +1,147 @@
+/** Reads the snapshot files of a data directory without changing them. */
+import { textOf } from '../../lib/bytes.ts';
+import { ifValid, isNatural, object, parseJson } from '../../lib/validate.ts';
+import { configOfSnapshot } from '../../node/snapshot/checkpoints.ts';
+import type { Config } from '../../raft/membership.ts';
+import { TEMPORARY_SUFFIX } from '../../storage/files.ts';
+import type { File, FileSystem } from '../../storage/fs.ts';
+import { incomingIndexOf } from '../../storage/incoming-snapshot.ts';
+import { SNAPSHOT_FORMAT, SnapshotFile, type SnapshotFields } from '../../storage/snapshot-file.ts';
+import { readVersions } from '../../storage/version-lines.ts';
+import type { Findings } from './findings.ts';
+import type { ReadProgress, SnapshotReport } from './report.ts';
+
+/** Limits of the first and the last line of a snapshot. */
+const HEADER_BYTES_MAX = 65_536;
+const END_BYTES_MAX = 256;
+const NEWLINE = 0x0a;
+/** About as much as {@link SnapshotFile.verify} reads in a step. */
+const STEP_BYTES = 1_048_576;
+
+/** The snapshots, and the configuration in the newest one. */
+export interface SnapshotContents {
+  readonly reports: readonly SnapshotReport[];
+  readonly config: Config | undefined;
+  readonly leftovers: readonly string[];
+}
+
+/** Reads the first and last lines of all snapshots, from the oldest; with `verify` their whole contents. */
+export function* inspectSnapshots(
+  fs: FileSystem,
+  directory: string,
+  options: { readonly verify: boolean; readonly findings: Findings },
+): Generator<ReadProgress, SnapshotContents> {
+  const { verify, findings } = options;
+  const reports: SnapshotReport[] = [];
+  const leftovers: string[] = [];
+  let config: Config | undefined;
+  for (const name of namesIn(fs, `${directory}/snapshots`, findings)) {
+    const file = `snapshots/${name}`;
+    const index = Number(/^snapshot-(\d{20})\.jsonl$/.exec(name)?.[1]);
+    if (name.startsWith('.')) continue;
+    if (name.endsWith(TEMPORARY_SUFFIX) || incomingIndexOf(name) !== undefined) {
+      leftovers.push(file);
+    } else if (!Number.isSafeInteger(index)) {
+      findings.add(file, 'unreadable', 'it does not belong there; move it away');
+    } else {
+      const path = `${directory}/${file}`;
+      const found = yield* inspectSnapshot(fs, path, { name: file, index, verify, findings });
+      if (found === undefined) continue;
+      reports.push(found.report);
+      config = findings.attempt(file, () => configOfSnapshot(found.meta)) ?? config;
+    }
+  }
+  return { reports, config, leftovers };
+}
+
+/** The directory may be missing: the first start may have been interrupted before it was created. */
+function namesIn(fs: FileSystem, directory: string, findings: Findings): readonly string[] {
+  if (!fs.exists(directory)) return [];
+  return findings.attempt('snapshots', () => fs.list(directory)) ?? [];
+}
+
+/**
+ * Reads a file in the format of snapshot-file.ts.
+ *
+ * @param options.index the index in its name; undefined if there is none
+ * @returns undefined, and a finding, when it cannot be read at all
+ */
+export function* inspectSnapshot(
+  fs: FileSystem,
+  path: string,
+  options: {
+    readonly name: string;
+    readonly index?: number;
+    readonly verify: boolean;
+    readonly findings: Findings;
+  },
+): Generator<ReadProgress, { readonly report: SnapshotReport; readonly meta: SnapshotFields } | undefined> {
+  const { name, index, verify, findings } = options;
+  const file = findings.attempt(name, () => fs.open(path, 'read'));
+  if (file === undefined) return undefined;
+  try {
+    if (verify) yield* verifySnapshot(file, { name, index, findings });
+    return findings.attempt(name, () => peek(file, name, { verify, findings }));
+  } finally {
+    file.close();
+  }
+}
+
+/** Reads the whole file, and checks it. */
+function* verifySnapshot(
+  file: File,
+  options: { readonly name: string; readonly index: number | undefined; readonly findings: Findings },
+): Generator<ReadProgress, void> {
+  const { name, index, findings } = options;
+  const expected = index === undefined ? {} : { index };
+  const snapshot = new SnapshotFile(file, { action: 'Cannot read it', expected });
+  let left = snapshot.totalBytes;
+  for (;;) {
+    const verdict = findings.attempt(name, () => snapshot.verify());
+    const step = Math.min(left, STEP_BYTES);
+    left -= step;
+    if (step > 0) yield { file: name, bytes: step };
+    if (verdict?.kind === 'more') continue;
+    if (verdict?.kind === 'damaged') findings.add(name, 'damaged', verdict.why);
+    if (verdict?.kind === 'newer') findings.add(name, 'unreadable', verdict.why);
+    if (verdict?.kind === 'whole') findings.attempt(name, () => checkVersions(snapshot));
+    return;
+  }
+}
+
+/** Throws CorruptionError for a line that is not a version where one should be. */
+function checkVersions(snapshot: SnapshotFile): void {
+  for (const _ of readVersions(snapshot.lines(), snapshot.stateLines, []));
+}
+
+/** Reads only the first and the last line. */
+function peek(
+  file: File,
+  name: string,
+  how: { readonly verify: boolean; readonly findings: Findings },
+): { readonly report: SnapshotReport; readonly meta: SnapshotFields } | undefined {
+  const bytes = file.size();
+  const head = fieldsOf(file.read(0, Math.min(bytes, HEADER_BYTES_MAX)), 'first');
+  const tailBytes = Math.min(bytes, END_BYTES_MAX);
+  const tail = fieldsOf(file.read(bytes - tailBytes, tailBytes), 'last');
+  const { format, index, term, stateLines } = head ?? {};
+  const { end, lines } = tail ?? {};
+  if (!isNatural(format) || !isNatural(index) || !isNatural(term) || end !== true || !isNatural(lines)) {
+    // The verification has reported the reason.
+    if (!how.verify)
+      how.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
+    return undefined;
+  }
+  const rows = format === SNAPSHOT_FORMAT && isNatural(stateLines) ? lines - stateLines : undefined;
+  return {
+    report: { name, bytes, format, index, term, rows, verified: how.verify },
+    meta: { ...head, index, term },
+  };
+}
+
+function fieldsOf(bytes: Uint8Array, which: 'first' | 'last'): Readonly<Record<string, unknown>> | undefined {
+  if (which === 'last' && bytes.at(-1) !== NEWLINE) return undefined;
+  const newline = which === 'first' ? bytes.indexOf(NEWLINE) : bytes.subarray(0, -1).lastIndexOf(NEWLINE);
+  const line = which === 'first' ? bytes.subarray(0, Math.max(0, newline)) : bytes.subarray(newline + 1);
+  return ifValid(object, parseJson(textOf(line)));
+}

@@ -1,0 +1,123 @@
+/** The report on a data directory: plain data, for people and for JSON. */
+import type { EngineKind } from '../../storage/version-engine.ts';
+
+/** A problem that keeps a node from starting, or would lose data, with file and offset. */
+export interface Finding {
+  /** The file or directory, relative to the data directory. */
+  readonly file: string;
+  /** `damaged`: the contents have changed; `unreadable`: a later format, a foreign file, or an error of the system. */
+  readonly kind: 'damaged' | 'unreadable';
+  readonly message: string;
+}
+
+/** Entries of one shard in one segment. */
+export interface ShardEntries {
+  readonly shard: number;
+  readonly records: number;
+  readonly entries: number;
+  /** Zeros without entries. */
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  readonly firstTerm: number;
+  readonly lastTerm: number;
+}
+
+/** One file of the write-ahead log. */
+export interface SegmentReport {
+  readonly name: string;
+  readonly bytes: number;
+  readonly records: number;
+  readonly shards: readonly ShardEntries[];
+  /** Size of the torn write at the end, which the next start truncates. */
+  readonly tornBytes: number;
+}
+
+/** The log as a node would read it. */
+export interface LogReport {
+  readonly segments: readonly SegmentReport[];
+  /** Term, vote and commit index in the last record; undefined without a record. */
+  readonly hard: { readonly term: number; readonly vote: number; readonly commit: number } | undefined;
+  /** The range of entries, without those that were replaced; zeros when there is none. */
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  readonly firstTerm: number;
+  readonly lastTerm: number;
+}
+
+/** One snapshot file, or the checkpoint of an LSM tree. */
+export interface SnapshotReport {
+  readonly name: string;
+  readonly bytes: number;
+  readonly format: number;
+  readonly index: number;
+  readonly term: number;
+  /** Number of versions of keys; undefined for a later format. */
+  readonly rows: number | undefined;
+  /** Whether the checksum of the whole file was compared. */
+  readonly verified: boolean;
+}
+
+/** A level of the LSM tree. */
+export interface LevelReport {
+  readonly level: number;
+  readonly tables: number;
+  readonly bytes: number;
+  readonly versions: number;
+  /** As latin-1 strings, one character a byte. */
+  readonly firstKey: string;
+  readonly lastKey: string;
+  readonly revisionMin: number;
+  readonly revisionMax: number;
+}
+
+/** The LSM tree. */
+export interface TreeReport {
+  readonly manifest: string;
+  readonly horizon: number;
+  readonly checkpoint: SnapshotReport | undefined;
+  /** The levels that have tables. */
+  readonly levels: readonly LevelReport[];
+}
+
+/** The newest configuration in this directory. */
+export interface MembersReport {
+  /** Its index in the log, or the index of the checkpoint that contains it. */
+  readonly index: number;
+  readonly text: string;
+}
+
+/** A node's data directory. */
+export interface NodeReport {
+  readonly path: string;
+  /** Format of `node.json`; undefined when that cannot be read. */
+  readonly format: number | undefined;
+  readonly identity:
+    | {
+        readonly cluster: string | undefined;
+        readonly nodeId: number;
+        readonly incarnation: string;
+        readonly witness: boolean;
+        readonly engine: EngineKind;
+      }
+    | undefined;
+  /** Undefined when `node.json` cannot be read. */
+  readonly engine: EngineKind | undefined;
+  readonly founders: readonly number[] | undefined;
+  readonly members: MembersReport | undefined;
+  readonly log: LogReport | undefined;
+  readonly snapshots: readonly SnapshotReport[];
+  readonly tree: TreeReport | undefined;
+  /** Files that the next start removes: incomplete or unreferenced ones. */
+  readonly leftovers: readonly string[];
+  readonly files: number;
+  readonly bytes: number;
+  /** Whether every byte was read and compared with its checksum. */
+  readonly verified: boolean;
+  readonly findings: readonly Finding[];
+}
+
+/** The file that is being read, for a progress bar. `bytes` were read since the last report. */
+export interface ReadProgress {
+  readonly file: string;
+  readonly bytes: number;
+}

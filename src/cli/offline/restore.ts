@@ -1,0 +1,209 @@
+/**
+ * Creates data directories from a portable snapshot. Each node of the new cluster gets the same checkpoint at the same position, with no
+ * log before it. So they agree as if a leader had sent it to them, and elect a leader that continues from there.
+ */
+import { assert } from '../../lib/assert.ts';
+import { given } from '../../lib/options.ts';
+import { RowSetHash } from '../../kv/row-hash.ts';
+import { countersLine, leaseLines } from '../../kv/state-lines.ts';
+import { StateMachine } from '../../kv/state-machine.ts';
+import { bootstrapConfig, plainConfig } from '../../raft/membership.ts';
+import { isBoltFile } from '../../storage/bolt-reader.ts';
+import type { CheckpointStore } from '../../storage/checkpoint.ts';
+import { openDataDirectory } from '../../storage/data-directory.ts';
+import type { FileSystem } from '../../storage/fs.ts';
+import { NodeFileSystem } from '../../storage/fs.ts';
+import { openStore } from '../../storage/open-store.ts';
+import type { SnapshotFields } from '../../storage/snapshot-file.ts';
+import type { EngineKind } from '../../storage/version-engine.ts';
+import { type KeyPosition, type PortableSnapshot, type Readable, verifyPortable } from './portable.ts';
+import { rejectArchive, verifyEtcdBackup } from './etcd-backup.ts';
+import type { ReadProgress } from './report.ts';
+
+/** The term of the checkpoint, lower than that of any election. */
+const TERM = 1;
+const KEYS_A_STEP = 500;
+
+/** The time from which the revisions of restored stores count: 2025-01-01T00:00:00Z. */
+const REVISION_EPOCH_MS = 1_735_689_600_000;
+/** No store sustains 100,000 writes a second. At this rate the revisions reach 10^14 in the year 2056. */
+const REVISIONS_PER_MS = 100;
+/** Normally more than the old store has written after the snapshot. */
+const REVISIONS_SKIPPED = 1_000_000_000;
+
+/**
+ * Chooses the first revision of a restored store from the time of the restore. The result grows faster than a store writes, so it
+ * is above all earlier revisions, including those of earlier restores. Hence fencing tokens of locks keep increasing, and a watch that
+ * resumes from a revision of the old store is refused. It has at most 14 digits, because clients in Lua round longer numbers.
+ *
+ * @param saved the revision of the snapshot
+ * @param epochMs the time of the restore
+ */
+export function revisionOfRestore(saved: number, epochMs: number): number {
+  const elapsedMs = Math.max(0, epochMs - REVISION_EPOCH_MS);
+  const byClock = elapsedMs * REVISIONS_PER_MS;
+  // A snapshot is ahead of the clock if the clock is wrong, or if an etcd's revision was raised. The time is still added, so that
+  // a later restore of the same file begins at a higher revision.
+  return byClock > saved ? byClock : saved + REVISIONS_SKIPPED + elapsedMs;
+}
+
+/** A node of the new cluster. */
+export interface RestoreTarget {
+  /** Does not exist yet. */
+  readonly directory: string;
+  readonly nodeId: number;
+  /** Every node of the new cluster. */
+  readonly founders: readonly number[];
+  /** A name that no cluster has had, so that members of the old one are refused. */
+  readonly cluster: string;
+  readonly engine: EngineKind;
+  /** The time of the restore, the same for all nodes. */
+  readonly epochMs: number;
+  readonly newIncarnation: () => string;
+}
+
+/** A snapshot file, verified and open. */
+export class SnapshotToRestore {
+  readonly totalBytes: number;
+  readonly #fs: FileSystem;
+  readonly #file: Readable & { close(): void };
+  readonly #path: string;
+  #snapshot: PortableSnapshot | undefined;
+
+  /**
+   * @param bytes its contents, if it can be read only once, such as a pipe
+   * @throws StorageError when it cannot be opened
+   */
+  constructor(path: string, fs: FileSystem = new NodeFileSystem(), bytes?: Uint8Array) {
+    this.#fs = fs;
+    this.#path = path;
+    this.#file = bytes === undefined ? fs.open(path, 'read') : inMemory(bytes);
+    this.totalBytes = this.#file.size();
+  }
+
+  /** Must be called first. @throws CorruptionError for a damaged file, StorageError for a later format */
+  *verify(): Generator<
+    ReadProgress,
+    Pick<PortableSnapshot, 'revision' | 'hadUsers' | 'lacksChecksum'> & {
+      readonly keys: number;
+      readonly leases: number;
+    }
+  > {
+    rejectArchive(this.#file, this.#path);
+    const verify = isBoltFile(this.#file) ? verifyEtcdBackup : verifyPortable;
+    const snapshot = yield* verify(this.#file, this.#path);
+    this.#snapshot = snapshot;
+    const { revision, keys, leases, hadUsers, lacksChecksum } = snapshot;
+    return { revision, keys: keys.length, leases: leases.size, ...given({ hadUsers, lacksChecksum }) };
+  }
+
+  /** Creates the data directory of a node. After a failure it is incomplete. */
+  *restore(target: RestoreTarget): Generator<ReadProgress, void> {
+    const snapshot = this.#snapshot;
+    assert(snapshot !== undefined, 'A snapshot is verified before it is restored');
+    const { directory: path, nodeId, cluster, engine, newIncarnation } = target;
+    const fs = this.#fs;
+    assert(!fs.exists(path), 'The directory must not exist');
+    openDataDirectory({ fs, path, cluster, nodeId, engine, newIncarnation });
+    const store = openStore({ fs, directory: path, choice: { kind: engine } });
+    try {
+      yield* this.#fill(store, snapshot, target);
+    } finally {
+      store.close();
+    }
+  }
+
+  close(): void {
+    this.#file.close();
+  }
+
+  *#fill(
+    store: CheckpointStore,
+    snapshot: PortableSnapshot,
+    target: RestoreTarget,
+  ): Generator<ReadProgress, void> {
+    const config = plainConfig(bootstrapConfig(target.founders));
+    const tally = new Tally(snapshot);
+    let index = 1;
+    let sinceReport = 0;
+    for (const [done, position] of snapshot.keys.entries()) {
+      const version = { ...snapshot.versionAt(position), sub: tally.subOf(position) };
+      store.engine.put(version);
+      tally.add(version.key, version.value.length, version.lease);
+      tally.hash.addVersion(version);
+      sinceReport += position.bytes;
+      if ((done + 1) % KEYS_A_STEP > 0) continue;
+      if (store.isDue) {
+        write(store, { index, term: TERM, config }, []);
+        index += 1;
+        while (store.engine.work());
+      }
+      yield { file: target.directory, bytes: sinceReport };
+      sinceReport = 0;
+    }
+    const lines = tally.stateLines(revisionOfRestore(snapshot.revision, target.epochMs));
+    // Fails now for a state that the node would refuse when it starts.
+    new StateMachine(store.engine).restore(index, lines);
+    write(store, { index, term: TERM, config }, lines);
+    yield { file: target.directory, bytes: sinceReport };
+  }
+}
+
+function inMemory(bytes: Uint8Array): Readable & { close(): void } {
+  return {
+    size: () => bytes.length,
+    read: (offset, length) => bytes.subarray(offset, offset + length),
+    close: () => undefined,
+  };
+}
+
+function write(store: CheckpointStore, meta: SnapshotFields, state: readonly string[]): void {
+  const writer = store.begin(meta, state);
+  while (!writer.advance());
+}
+
+/** Computes the counters and leases that the state machine has for its versions. */
+class Tally {
+  readonly hash = new RowSetHash();
+  readonly #snapshot: PortableSnapshot;
+  readonly #keysOf = new Map<bigint, Set<string>>();
+  #count = 0;
+  #bytes = 0;
+  #revision = 0;
+  #sub = 0;
+
+  constructor(snapshot: PortableSnapshot) {
+    this.#snapshot = snapshot;
+    for (const id of snapshot.leases.keys()) this.#keysOf.set(id, new Set());
+  }
+
+  /** The position of the next key within its revision. */
+  subOf({ revision }: KeyPosition): number {
+    this.#sub = revision === this.#revision ? this.#sub + 1 : 0;
+    this.#revision = revision;
+    return this.#sub;
+  }
+
+  add(key: string, valueBytes: number, lease: bigint): void {
+    this.#count += 1;
+    this.#bytes += key.length + valueBytes;
+    if (lease === 0n) return;
+    const keys = this.#keysOf.get(lease) ?? new Set();
+    this.#keysOf.set(lease, keys.add(key));
+  }
+
+  /** Leases continue with their remaining time. One that is missing in the snapshot was revoked while it was saved, and expires at once. */
+  stateLines(revision: number): readonly string[] {
+    const { leases } = this.#snapshot;
+    const counters = { count: this.#count, bytes: this.#bytes, historyBytes: 0, hash: this.hash.hex() };
+    // No older revision can be read.
+    const lines = [countersLine({ revision, compactedRevision: revision, ...counters })];
+    const ids = [...this.#keysOf.keys()].toSorted((a, b) => (a < b ? -1 : 1));
+    for (const id of ids) {
+      const { ttlMs: endsAtMs, grantedTtlSeconds } = leases.get(id) ?? { ttlMs: 1, grantedTtlSeconds: 1 };
+      const keys = this.#keysOf.get(id) ?? new Set<string>();
+      lines.push(...leaseLines({ id, ttlMs: 1000 * grantedTtlSeconds, begunAt: 0, endsAtMs, keys }));
+    }
+    return lines;
+  }
+}

@@ -1,0 +1,101 @@
+/**
+ * Reads the keys in a data directory without a node: the newest checkpoint, with all entries of the log applied. Whether the last entries
+ * are committed is unknown here, but a client may have received an acknowledgement for them. It works on an overlay, so that nothing is
+ * written.
+ */
+import { prefixEnd } from '../../lib/bytes.ts';
+import { StorageError } from '../../lib/errors.ts';
+import { StateMachine } from '../../kv/state-machine.ts';
+import type { Entry } from '../../raft/entry.ts';
+import type { FileSystem } from '../../storage/fs.ts';
+import { NodeFileSystem } from '../../storage/fs.ts';
+import { openStore } from '../../storage/open-store.ts';
+import { OverlayFileSystem } from '../../storage/overlay.ts';
+import type { EngineKind, Version } from '../../storage/version-engine.ts';
+import { Findings } from './findings.ts';
+import { inspectLog } from './inspect-log.ts';
+
+/** The newest rows. */
+export interface StoredRows {
+  /** The last applied entry; a running cluster may have committed more. */
+  readonly index: number;
+  /** Known to be committed up to here. The cluster may have dropped later entries, if no client got an acknowledgement for them. */
+  readonly committed: number;
+  readonly revision: number;
+  /** The first damage in the log, if any: only entries before it are applied. */
+  readonly damage: string | undefined;
+  /** In key order, read on demand. */
+  readonly rows: IterableIterator<Version>;
+  /** The remaining time to live of a row, never too short; undefined if it does not expire. */
+  readonly ttlMsOf: (row: Version) => number | undefined;
+  /** Closes the files. */
+  close(): void;
+}
+
+/**
+ * Opens a data directory to read the keys that begin with `prefix`, a latin-1 string.
+ *
+ * @throws CorruptionError when the checkpoint is damaged, StorageError when checkpoint and log are unreadable or do not match
+ */
+export function openRows(options: {
+  readonly fs?: FileSystem;
+  readonly path: string;
+  readonly engine: EngineKind;
+  readonly prefix: string;
+}): StoredRows {
+  const { path, engine, prefix } = options;
+  const fs = new OverlayFileSystem(options.fs ?? new NodeFileSystem());
+  const store = openStore({ fs, directory: path, choice: { kind: engine } });
+  try {
+    const machine = new StateMachine(store.engine);
+    const { newest } = store;
+    if (newest !== undefined) machine.restore(newest.meta.index, newest.state);
+    const log = readEntries(fs, path);
+    applyAll(machine, log);
+    const { applied: index } = machine;
+    const { revision } = machine.store;
+    const range = { start: prefix, end: prefixEnd(prefix) };
+    const committed = Math.min(index, Math.max(log.commit, newest?.meta.index ?? 0));
+    const rows = store.engine.scan(range, revision);
+    const ttlMsOf = ({ lease: id }: Version): number | undefined => {
+      const lease = machine.leases.get(id);
+      return lease && Math.max(1, machine.leases.remainingMs(lease));
+    };
+    const { damage } = log;
+    return { index, committed, revision, damage, rows, ttlMsOf, close: () => store.close() };
+  } catch (error) {
+    store.close();
+    throw error;
+  }
+}
+
+interface LogEntries extends Pick<StoredRows, 'damage'> {
+  readonly entries: readonly Entry[];
+  readonly commit: number;
+}
+
+function readEntries(fs: FileSystem, path: string): LogEntries {
+  const findings = new Findings();
+  const work = inspectLog(fs, path, findings);
+  for (;;) {
+    const step = work.next();
+    if (step.done !== true) continue;
+    const unreadable = findings.list.find(({ kind }) => kind === 'unreadable');
+    if (unreadable !== undefined)
+      throw new StorageError(`Cannot read keys of "${path}": ${unreadable.file}: ${unreadable.message}`);
+    const [found] = findings.list;
+    const { entries, hard } = step.value.replay;
+    return { entries, commit: hard.commit, damage: found && `${found.file}: ${found.message}` };
+  }
+}
+
+function applyAll(machine: Readonly<StateMachine>, { entries, damage }: LogEntries): void {
+  for (const { kind, index, payload } of entries) {
+    if (index <= machine.applied) continue;
+    if (index !== machine.applied + 1 && damage !== undefined) return;
+    if (index !== machine.applied + 1)
+      throw new StorageError(`Cannot read keys: the log has no entry ${machine.applied + 1}`);
+    if (kind === 'command') machine.apply(index, payload);
+    else machine.noop(index);
+  }
+}

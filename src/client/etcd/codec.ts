@@ -1,0 +1,301 @@
+/**
+ * Translates requests into etcd calls, and etcd's responses into a node's answers: the inverse of server/etcd/operations.ts. All
+ * reads and writes of keys are sent as transactions, so that one encoding covers them.
+ */
+import { decodeCommand } from '../../kv/command-codec.ts';
+import {
+  type Compare,
+  type KeyValue,
+  type Operation,
+  type OperationResult,
+  type PageQuery,
+  type Query,
+  type QueryResult,
+  type RangeQuery,
+  type Txn,
+  type TxnResult,
+  type TxnStep,
+  type TxnStepResult,
+  NEWEST_REVISION,
+  hasValue,
+  rowsIn,
+  txnOf,
+} from '../../kv/operation.ts';
+import { at, unreachable } from '../../lib/assert.ts';
+import { OxideError } from '../../lib/errors.ts';
+import { type KeyRange, keyOnly, singleKeyOf } from '../../lib/key-range.ts';
+import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
+import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
+import * as m from '../../net/etcd-messages.ts';
+import type { ReadRequest, WriteRequest } from '../../net/protocol.ts';
+import type { Answer } from '../link.ts';
+
+/** A unary call of etcd's API, with the decoder of its response. */
+export interface Call<T> {
+  readonly path: string;
+  readonly message: (reservedBytes: number) => Uint8Array;
+  readonly read: (answer: Uint8Array) => T;
+}
+
+function method<Q, A>(path: string, request: ProtobufCodec<Q>, response: ProtobufCodec<A>) {
+  return <T>(value: Sparse<Q>, read: (answer: A) => T): Call<T> => ({
+    path: `/etcdserverpb.${path}`,
+    message: (reservedBytes) => request.encode(value, reservedBytes),
+    read: (answer) => read(response.decode(answer)),
+  });
+}
+
+const txn = method('KV/Txn', m.TxnRequest, m.TxnResponse);
+const leaseGrant = method('Lease/LeaseGrant', m.LeaseGrantRequest, m.LeaseGrantResponse);
+const leaseRevoke = method('Lease/LeaseRevoke', m.LeaseRequest, m.HeaderOnly);
+const timeToLive = method('Lease/LeaseTimeToLive', m.LeaseTimeToLiveRequest, m.LeaseTimeToLiveResponse);
+const leases = method('Lease/LeaseLeases', m.Empty, m.LeaseLeasesResponse);
+/** The path of {@link tokenFor}. */
+export const TOKEN_PATH = '/etcdserverpb.Auth/Authenticate';
+const authenticate = method('Auth/Authenticate', m.AuthenticateRequest, m.AuthenticateResponse);
+
+/** The members of the cluster. */
+export const MEMBERS: Call<TypeOf<typeof m.MembersResponse>> = method(
+  'Cluster/MemberList',
+  m.Empty,
+  m.MembersResponse,
+)({}, (answer) => answer);
+/** The state of the node that answers. */
+export const STATUS: Call<TypeOf<typeof m.StatusResponse>> = method(
+  'Maintenance/Status',
+  m.Empty,
+  m.StatusResponse,
+)({}, (answer) => answer);
+
+/** Asks for the token of a user. */
+export function tokenFor(name: string, password: string): Call<string> {
+  return authenticate({ name, password }, ({ token }) => token);
+}
+
+/** The operation of a write. @throws OxideError for session commands, which etcd lacks */
+export function operationOf({ command }: WriteRequest): Operation {
+  const decoded = decodeCommand(command);
+  if (decoded.kind === 'operation') return decoded.operation;
+  throw new OxideError('bad_request', 'An etcd has no sessions');
+}
+
+function doneWith(result: OperationResult): Answer {
+  return { kind: 'done', index: 0, result };
+}
+
+function readWith(result: QueryResult): Answer {
+  return { kind: 'read', index: 0, result };
+}
+
+/** The call for an operation. @throws OxideError `bad_request` for a query that an etcd does not support */
+export function writeCall(operation: Operation): Call<Answer> {
+  switch (operation.kind) {
+    case 'put':
+    case 'deleteRange':
+      return txnCall(txnOf([], [operation]), (result) => doneWith(writtenBy(result)));
+    case 'txn':
+      return txnCall(operation, doneWith);
+    case 'leaseGrant':
+      return leaseGrant({ ID: operation.id, TTL: operation.ttlSeconds }, ({ header, ID, TTL }) =>
+        doneWith({ kind: 'leaseGrant', revision: revisionOf(header), id: ID, ttlSeconds: TTL }),
+      );
+    case 'leaseRevoke':
+      return leaseRevoke({ ID: operation.id }, ({ header }) =>
+        doneWith({ kind: 'leaseRevoke', revision: revisionOf(header), id: operation.id }),
+      );
+    case 'compact':
+    case 'compactAtZero':
+    case 'leaseKeepAlive':
+    case 'leaseClock':
+      return refuse(operation.kind);
+    default:
+      return unreachable(operation);
+  }
+}
+
+/**
+ * The call for a query. A query for the current revision reads no key, since the user may lack permission for it. The answer may
+ * then come from a member that lags a little, so that a watch reports some changes from just before it began.
+ *
+ * @param rowsMax the row limit of a page: etcd has no byte limit for it
+ * @throws OxideError as {@link writeCall}
+ */
+export function readCall({ query }: ReadRequest, rowsMax = Infinity): Call<Answer> {
+  switch (query.kind) {
+    case 'row':
+      return rangeCall(rowsIn(keyOnly(query.key)), ({ revision, rows: [row] }) =>
+        readWith({ kind: 'row', revision, row }),
+      );
+    case 'range':
+      return query === NEWEST_REVISION ? txnCall(txnOf([], []), readWith) : rangeCall(query, readWith);
+    case 'page':
+      return rangeCall(pageOf(query, rowsMax), ({ revision, rows, more }) =>
+        readWith({ kind: 'page', revision: query.revision > 0 ? query.revision : revision, rows, more }),
+      );
+    case 'txn':
+      return txnCall(query, readWith);
+    case 'leaseTimeToLive':
+      return timeToLive({ ID: query.id, keys: query.keys }, ({ header, TTL, grantedTTL, keys }) => {
+        const lease = { grantedTtlSeconds: grantedTTL, remainingMs: 1000 * TTL, keys };
+        const revision = revisionOf(header);
+        return readWith({ kind: query.kind, revision, id: query.id, lease: TTL < 0 ? undefined : lease });
+      });
+    case 'leases':
+      return leases({}, ({ header, leases: found }) =>
+        readWith({ kind: 'leases', revision: revisionOf(header), ids: found.map(({ ID }) => ID) }),
+      );
+    case 'hash':
+    case 'changes':
+      return refuse(query.kind);
+    default:
+      return unreachable(query);
+  }
+}
+
+function refuse(what: Operation['kind'] | Query['kind']): never {
+  throw new OxideError('bad_request', `This client cannot send "${what}" to an etcd: use etcdctl`);
+}
+
+function pageOf({ range, revision, limit }: PageQuery, rowsMax: number): RangeQuery {
+  return { ...rowsIn(range), revision, limit: Math.min(limit, rowsMax) };
+}
+
+function rangeCall(
+  query: RangeQuery,
+  read: (result: Extract<TxnStepResult, { kind: 'range' }>) => Answer,
+): Call<Answer> {
+  return txnCall(txnOf([], [query]), ({ responses: [only] }) =>
+    only?.kind === 'range' ? read(only) : malformed(),
+  );
+}
+
+function txnCall(request: Txn, read: (result: TxnResult) => Answer): Call<Answer> {
+  return txn(requestOf(request), (answer) => read(resultOf(request, answer, revisionOf(answer.header))));
+}
+
+/** The result of the one step. */
+function writtenBy({ responses: [only] }: TxnResult): OperationResult {
+  return only === undefined || only.kind === 'range' ? malformed() : only;
+}
+
+function malformed(): never {
+  throw new OxideError('unknown', 'The response from etcd is incomplete');
+}
+
+function revisionOf(header: TypeOf<typeof m.Header> | undefined): number {
+  return header?.revision ?? 0;
+}
+
+/** A range in etcd's form. etcd has no empty key: it rejects a request for that key, and open ranges start at `\0`. */
+export function rangeIn(range: KeyRange): { readonly key: string; readonly range_end: string } {
+  const { start, end = '\0' } = range;
+  if (singleKeyOf(range) !== undefined) return { key: start, range_end: '' };
+  return { key: start === '' ? '\0' : start, range_end: end };
+}
+
+const ORDERS = { none: 'NONE', ascending: 'ASCEND', descending: 'DESCEND' } as const;
+const TARGETS = {
+  key: 'KEY',
+  version: 'VERSION',
+  createRevision: 'CREATE',
+  modRevision: 'MOD',
+  value: 'VALUE',
+} as const;
+const RESULTS = { equal: 'EQUAL', greater: 'GREATER', less: 'LESS', notEqual: 'NOT_EQUAL' } as const;
+
+function requestOf({ compares, success, failure }: Txn): Sparse<m.TxnRequestOf> {
+  return { compare: compares.map(compareOf), success: success.map(stepOf), failure: failure.map(stepOf) };
+}
+
+function stepOf(step: TxnStep): Sparse<m.RequestOpOf> {
+  switch (step.kind) {
+    case 'range':
+      return {
+        request_range: {
+          ...rangeIn(step.range),
+          revision: step.revision,
+          limit: step.limit,
+          sort_order: ORDERS[step.sortOrder],
+          sort_target: TARGETS[step.sortTarget],
+          min_mod_revision: step.minModRevision,
+          max_mod_revision: step.maxModRevision,
+          min_create_revision: step.minCreateRevision,
+          max_create_revision: step.maxCreateRevision,
+          keys_only: step.keysOnly,
+          count_only: step.countOnly,
+        },
+      };
+    case 'put': {
+      const { onlyIf, ...put } = step;
+      if (onlyIf !== undefined)
+        return { request_txn: requestOf(txnOf([hasValue(step.key, onlyIf.value)], [put])) };
+      const { key, value, lease, prevKv, ignoreValue, ignoreLease } = step;
+      const flags = { prev_kv: prevKv, ignore_value: ignoreValue, ignore_lease: ignoreLease };
+      return { request_put: { key, value, lease, ...flags } };
+    }
+    case 'deleteRange':
+      return { request_delete_range: { ...rangeIn(step.range), prev_kv: step.prevKv } };
+    case 'txn':
+      return { request_txn: requestOf(step) };
+    default:
+      return unreachable(step);
+  }
+}
+
+function compareOf(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
+  const of = { ...rangeIn(compare.range), result: RESULTS[compare.result] };
+  switch (compare.kind) {
+    case 'version':
+      return { ...of, target: 'VERSION', version: compare.operand };
+    case 'createRevision':
+      return { ...of, target: 'CREATE', create_revision: compare.operand };
+    case 'modRevision':
+      return { ...of, target: 'MOD', mod_revision: compare.operand };
+    case 'value':
+      return { ...of, target: 'VALUE', value: compare.operand };
+    case 'lease':
+      return { ...of, target: 'LEASE', lease: compare.operand };
+    default:
+      return unreachable(compare);
+  }
+}
+
+/** A row of an answer. */
+export function rowOf(row: TypeOf<typeof m.KeyValue>): KeyValue {
+  return {
+    key: row.key,
+    createRevision: row.create_revision,
+    modRevision: row.mod_revision,
+    version: row.version,
+    lease: row.lease,
+    value: row.value,
+  };
+}
+
+/** @param revision that of the whole: within a transaction not every answer has one */
+function resultOf(of: Txn, { succeeded, responses }: m.TxnResponseOf, revision: number): TxnResult {
+  const steps = succeeded ? of.success : of.failure;
+  if (responses.length !== steps.length) malformed();
+  const results = steps.map((step, i) => stepResult(step, at(responses, i), revision));
+  return { kind: 'txn', revision, succeeded, responses: results };
+}
+
+function stepResult(step: TxnStep, answer: m.ResponseOpOf, revision: number): TxnStepResult {
+  const {
+    response_range: read,
+    response_put: put,
+    response_delete_range: deleted,
+    response_txn: inner,
+  } = answer;
+  if (read !== undefined)
+    return { kind: 'range', revision, rows: read.kvs.map(rowOf), more: read.more, count: read.count };
+  if (put !== undefined) return { kind: 'put', revision, previous: put.prev_kv && rowOf(put.prev_kv) };
+  if (deleted !== undefined)
+    return { kind: 'deleteRange', revision, deleted: deleted.deleted, previous: deleted.prev_kvs.map(rowOf) };
+  if (inner === undefined) return malformed();
+  if (step.kind === 'txn') return resultOf(step, inner, revision);
+  // A put with a condition.
+  const [only] = inner.responses;
+  if (inner.succeeded && only !== undefined) return stepResult(step, only, revision);
+  return { kind: 'put', revision, previous: undefined, isUnmet: true };
+}

@@ -1,0 +1,138 @@
+/** One connection to a member of an etcd, with a call for each request. Never retries. */
+import { OxideError } from '../../lib/errors.ts';
+import { InFlight } from '../../lib/in-flight.ts';
+import { CODES } from '../../net/etcd-errors.ts';
+import type { Failure } from '../../net/grpc-call.ts';
+import { type ErrorReply, type WatchEvent, type WatchRequest, failed } from '../../net/protocol.ts';
+import { EtcdCalls, type Login } from './calls.ts';
+import { isRejected } from './failures.ts';
+import { EtcdRequests, statusBy } from './requests.ts';
+import { EtcdWatches } from './watches.ts';
+import { GrpcSocket } from '../grpc-socket.ts';
+import type { Attempt, Ending, LinkWatch } from '../link.ts';
+import {
+  type ConnectionOptions,
+  ForeignError,
+  type NodeConnection,
+  SilenceError,
+} from '../node-connection.ts';
+import { clusterIn } from '../status-document.ts';
+
+const GONE = failed('unavailable', 'The node does not answer');
+
+export class EtcdConnection implements NodeConnection {
+  readonly #options: ConnectionOptions;
+  readonly #socket: GrpcSocket;
+  readonly #watches: EtcdWatches;
+  #calls: EtcdCalls | undefined;
+  /** From when the member has identified itself. */
+  #requests: EtcdRequests | undefined;
+  /** Until then. */
+  #waiting: Attempt[] = [];
+  /** Sent and unanswered. */
+  readonly #sent: InFlight<true> = new InFlight();
+  #failure: Error | undefined;
+  #why: ErrorReply = GONE;
+
+  /** @param login undefined for an etcd without users, and where a certificate names the user */
+  constructor(options: ConnectionOptions, login?: Login) {
+    this.#options = options;
+    this.#watches = new EtcdWatches(() => (this.#requests ? this.#calls : undefined));
+    this.#socket = new GrpcSocket(options, {
+      ready: (http2) => {
+        this.#calls = new EtcdCalls(http2, login, this.#socket);
+        void this.#begin(this.#calls);
+      },
+      foreign: () => undefined,
+      closed: (reason) => this.#closed(this.#inWords(reason)),
+    });
+  }
+
+  get watchCount(): number {
+    return this.#watches.size;
+  }
+
+  send(attempts: readonly Attempt[]): void {
+    for (const attempt of attempts) {
+      if (this.#failure !== undefined)
+        this.#options.ended(attempt.id, { kind: 'unsent', cause: this.#failure });
+      else if (this.#requests !== undefined) void this.#serve(this.#requests, attempt);
+      else this.#waiting.push(attempt);
+    }
+  }
+
+  has(id: number): boolean {
+    return this.#sent.has(id) || this.#waiting.some((attempt) => attempt.id === id);
+  }
+
+  forget(id: number): boolean {
+    if (this.#sent.delete(id)) return true;
+    this.#waiting = this.#waiting.filter((attempt) => attempt.id !== id);
+    return false;
+  }
+
+  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch {
+    return this.#watches.add(request, onEvent);
+  }
+
+  close(reason: Error, why?: ErrorReply): void {
+    if (why !== undefined) this.#why = why;
+    this.#socket.close(reason);
+  }
+
+  /** An etcd answers no request before it has its first leader. */
+  #inWords(reason: Error): Error {
+    if (!(reason instanceof SilenceError) || this.#requests !== undefined) return reason;
+    return new SilenceError(`${reason.message}: does a majority of the etcd's members run?`);
+  }
+
+  #closed(reason: Error): void {
+    this.#failure = reason;
+    this.#calls?.close();
+    this.#options.closed(reason);
+    const [sent, waiting] = [[...this.#sent], this.#waiting];
+    this.#waiting = [];
+    for (const [id] of sent) this.#end(id, { kind: 'lost', cause: reason });
+    for (const { id } of waiting) this.#options.ended(id, { kind: 'unsent', cause: reason });
+    this.#watches.end(this.#why);
+  }
+
+  /** No other request is sent before the member has proved its cluster and accepted this user. */
+  async #begin(calls: EtcdCalls): Promise<void> {
+    const token = await calls.renew();
+    if (token.kind === 'failed' && isRejected(token))
+      return this.close(new ForeignError('it does not accept this user and password'));
+    const status = await statusBy(calls);
+    if (status.kind === 'failed') return this.close(foreignIn(status));
+    if (status.kind !== 'answered') return this.close(new Error('it hung up without an answer'));
+    const { expected } = this.#options;
+    if (expected !== undefined && clusterIn(status.answer) !== expected.cluster)
+      return this.close(new OxideError('other_cluster', expected.mismatch));
+    this.#requests = new EtcdRequests(calls);
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    this.send(waiting);
+    this.#watches.begin();
+  }
+
+  async #serve(requests: EtcdRequests, { id, request }: Attempt): Promise<void> {
+    this.#sent.set(id, true);
+    try {
+      this.#end(id, await requests.answerTo(request));
+    } catch (error) {
+      if (!(error instanceof OxideError)) throw error;
+      this.#end(id, { kind: 'answered', answer: failed(error.code, error.message) });
+    }
+  }
+
+  /** Ends a request, unless it was given up. */
+  #end(id: number, ending: Ending): void {
+    if (this.#sent.delete(id)) this.#options.ended(id, ending);
+  }
+}
+
+function foreignIn({ code, text }: Failure): Error {
+  return code === CODES.unimplemented.grpc
+    ? new ForeignError(`another program listens there, which answers "${text}"`)
+    : new Error(text);
+}

@@ -1,0 +1,85 @@
+/** Maps etcd's errors to a refusal of the store, or to one of our error codes with a remedy. */
+import type { RefusalReason } from '../../kv/operation.ts';
+import type { ErrorCode } from '../../lib/errors.ts';
+import { CODES, REFUSALS } from '../../net/etcd-errors.ts';
+import type { Failure } from '../../net/grpc-call.ts';
+import { type ErrorReply, failed } from '../../net/protocol.ts';
+
+const REASONS: ReadonlyMap<string, RefusalReason> = new Map(
+  Object.keys(REFUSALS)
+    .filter((name): name is RefusalReason => name in REFUSALS)
+    .map((reason) => [REFUSALS[reason].message, reason]),
+);
+
+interface Meaning {
+  readonly code: ErrorCode;
+  /** In place of etcd's words: what to do about it. */
+  readonly remedy?: string;
+}
+
+/** The errors that say more than their code of gRPC. After all of them the call certainly had no effect. */
+const MEANINGS: ReadonlyMap<string, Meaning> = new Map([
+  [
+    'no leader',
+    { code: 'unavailable', remedy: 'The etcd has no leader: a majority of its members must run' },
+  ],
+  ['raft proposal dropped', { code: 'unavailable' }],
+  ['too many requests', { code: 'overloaded' }],
+  ['invalid auth token', { code: 'unavailable' }],
+  ['request is too large', { code: 'too_large' }],
+  ['key is not provided', { code: 'bad_request', remedy: 'An etcd has no empty key' }],
+  [
+    'mvcc: database space exceeded',
+    {
+      code: 'storage_full',
+      remedy: 'The etcd has reached its quota: compact and defragment it, then run "etcdctl alarm disarm"',
+    },
+  ],
+  [
+    'user name is empty',
+    {
+      code: 'bad_request',
+      remedy:
+        'This etcd requires authentication: pass user and password to connect(), or --user NAME:PASSWORD to a command',
+    },
+  ],
+  [
+    'permission denied',
+    {
+      code: 'bad_request',
+      remedy: 'This etcd user has no permission for these keys: see "etcdctl role grant-permission"',
+    },
+  ],
+]);
+
+/** Codes of gRPC after which a call certainly had no effect, and never will. */
+const FINAL: ReadonlySet<number> = new Set(
+  [
+    CODES.invalidArgument,
+    CODES.notFound,
+    CODES.permissionDenied,
+    CODES.failedPrecondition,
+    CODES.outOfRange,
+    CODES.unimplemented,
+  ].map(({ grpc }) => grpc),
+);
+
+/** Why a call has failed. @param isRead it had no effect in any case, so that it may be repeated */
+export function failureOf({ code, text }: Failure, isRead: boolean): RefusalReason | ErrorReply {
+  const reason = REASONS.get(text);
+  if (reason !== undefined) return reason;
+  if (text.startsWith('grpc: received message larger')) return 'rangeTooLarge';
+  const { code: known, remedy = text } = MEANINGS.get(text.replace(/^etcdserver: /, '')) ?? {};
+  if (known !== undefined) return failed(known, remedy);
+  return failed(FINAL.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown', text);
+}
+
+/** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */
+export function needsToken({ text }: Failure): boolean {
+  return /^etcdserver: (?:invalid auth token|user name is empty|auth: revision .* is old)$/.test(text);
+}
+
+/** Whether etcd has rejected the user name or password. */
+export function isRejected({ code, text }: Failure): boolean {
+  return code === CODES.invalidArgument.grpc && text.includes('authentication failed');
+}

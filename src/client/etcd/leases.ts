@@ -1,0 +1,72 @@
+/**
+ * Keys with a time to live on an etcd, where a lease must be granted before a key can be attached to it. Each key gets its own
+ * lease. When the key gets a new lease, the old one is revoked: otherwise it would stay until it expires, and a key that is set
+ * often would leave thousands behind.
+ */
+import {
+  type LeaseGrant,
+  type Operation,
+  type OperationResult,
+  type TxnStep,
+  type TxnStepResult,
+  ttlMsIn,
+} from '../../kv/operation.ts';
+
+/** The upper half of the ids that are chosen here. No other lease is revoked, since its program may still need it. */
+const OWN = 0x4f78_4b56n;
+
+function newId(): bigint {
+  const [random = 0] = crypto.getRandomValues(new Uint32Array(1));
+  return (OWN << 32n) | BigInt(random);
+}
+
+/** The leases to grant before a write, and the write with their ids. */
+export interface Leased<O> {
+  readonly grants: readonly LeaseGrant[];
+  readonly operation: O;
+}
+
+/** Gives each key with a time to live a lease. etcd's TTLs are whole seconds. */
+export function withLeases<O extends Operation | TxnStep>(operation: O): Leased<O> {
+  if (operation.kind === 'txn') {
+    const [success, failure] = [operation.success.map(withLeases), operation.failure.map(withLeases)];
+    return {
+      grants: [...success, ...failure].flatMap(({ grants }) => grants),
+      operation: {
+        ...operation,
+        success: success.map((each) => each.operation),
+        failure: failure.map((each) => each.operation),
+      },
+    };
+  }
+  const ttlMs = operation.kind === 'put' ? ttlMsIn(operation.lease) : undefined;
+  if (ttlMs === undefined) return { grants: [], operation };
+  const id = newId();
+  const grant = { kind: 'leaseGrant', id, ttlSeconds: Math.ceil(ttlMs / 1000) } as const;
+  // The row before tells the lease that the key had.
+  return { grants: [grant], operation: { ...operation, lease: id, prevKv: true } };
+}
+
+/** The leases that a write leaves unused: those granted for branches that did not run, and the keys' previous leases. */
+export function leasesLeft(
+  { grants, operation }: Leased<Operation>,
+  result: OperationResult,
+): readonly bigint[] {
+  if (grants.length === 0) return [];
+  const left = new Set(grants.map(({ id }) => id));
+  follow(operation, result, left);
+  return [...left];
+}
+
+function follow(step: Operation | TxnStep, result: OperationResult | TxnStepResult, left: Set<bigint>): void {
+  if (step.kind === 'txn' && result.kind === 'txn') {
+    for (const [i, each] of (result.succeeded ? step.success : step.failure).entries()) {
+      const response = result.responses[i];
+      if (response !== undefined) follow(each, response, left);
+    }
+  } else if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
+    left.delete(step.lease);
+    const { lease = 0n } = result.previous ?? {};
+    if (lease >> 32n === OWN && !step.ignoreLease) left.add(lease);
+  }
+}

@@ -1,0 +1,36 @@
+/** Converts the status of an etcd member to the status format of this store. */
+import type { TypeOf } from '../../lib/codec/schema.ts';
+import type { MembersResponse, StatusResponse } from '../../net/etcd-messages.ts';
+import type { StatusDocument } from '../status-document.ts';
+
+/** Members are numbered in the order in which `etcdctl member list` shows them: their ids have more digits than a number can hold. */
+export function documentOf(
+  { members }: TypeOf<typeof MembersResponse>,
+  status: TypeOf<typeof StatusResponse>,
+): StatusDocument {
+  const ids = members.map(({ ID }) => ID).toSorted((a, b) => (a < b ? -1 : 1));
+  const numberOf = (id = 0n): number => ids.indexOf(id) + 1;
+  const all = members.map(({ ID, isLearner, peerURLs, clientURLs }) => ({
+    id: numberOf(ID),
+    standing: isLearner ? 'learner' : 'voter',
+    address: hostIn(peerURLs),
+    client: hostIn(clientURLs),
+  }));
+  const { header, leader, raftTerm: term, raftIndex: commit, raftAppliedIndex: applied } = status;
+  const [id, leaderId] = [numberOf(header?.member_id), numberOf(leader)];
+  const first = all.find((member) => member.id === leaderId);
+  return {
+    version: `etcd ${status.version}`,
+    cluster: (header?.cluster_id ?? 0n).toString(16),
+    raft: { id, role: id === leaderId ? 'leader' : 'follower', term, leader: leaderId, commit, applied },
+    members: all,
+    leader: first === undefined ? null : { id: first.id, client: first.client },
+    revision: header?.revision ?? 0,
+    problems: status.errors,
+  };
+}
+
+/** The first of these URLs, without `http://`. */
+function hostIn([url = '']: readonly string[]): string {
+  return url.replace(/^https?:\/\//, '');
+}

@@ -1,0 +1,146 @@
+/** One connection to a node of this store, with one gRPC call for all requests and watches: see net/client-stream.ts. */
+import { textOf } from '../lib/bytes.ts';
+import { OxideError, codeOf, isErrorCode } from '../lib/errors.ts';
+import type { HeaderField } from '../net/http2/hpack.ts';
+import { isObject, parseJson } from '../lib/validate.ts';
+import {
+  NODE_MESSAGE_BYTES_MAX,
+  callFields,
+  decodeNodeItems,
+  encodeClientItems,
+  refusalIn,
+} from '../net/client-stream.ts';
+import type { ClientItem } from '../net/client-messages.ts';
+import { MessageSplitter, endIn } from '../net/grpc-frames.ts';
+import type { Http2Stream } from '../net/http2/connection.ts';
+import { type ErrorReply, type WatchEvent, type WatchRequest, failed } from '../net/protocol.ts';
+import { GrpcSocket } from './grpc-socket.ts';
+import type { Attempt, LinkWatch } from './link.ts';
+import { type ConnectionOptions, ForeignError, type NodeConnection } from './node-connection.ts';
+import { NodeTalk } from './multiplexer.ts';
+
+/** `UNIMPLEMENTED` */
+const UNKNOWN_METHOD = 12;
+/** How a node of a version without this call begins to say so. */
+const OLD_WORDS = 'unknown method';
+const OLD =
+  'the node runs an earlier version of Oxide-KV, which this client cannot talk to: update the node, or use the client of its version';
+const FOREIGN = 'another program listens there, which';
+const ETCD_PERHAPS = `${FOREIGN} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
+const GONE = failed('unavailable', 'The node does not answer');
+
+export class TalkConnection implements NodeConnection {
+  readonly #options: ConnectionOptions;
+  readonly #socket: GrpcSocket;
+  readonly #talk: NodeTalk;
+  readonly #messages = new MessageSplitter(NODE_MESSAGE_BYTES_MAX, (message) =>
+    this.#talk.receive(decodeNodeItems(message)),
+  );
+  #call: Http2Stream | undefined;
+  /** The node's answer to every request. */
+  #refusal: ErrorReply | undefined;
+  #failure: Error | undefined;
+  /** The last event of watches, if the connection did not fail. */
+  #why: ErrorReply | undefined;
+
+  constructor(options: ConnectionOptions) {
+    this.#options = options;
+    this.#talk = new NodeTalk((items) => this.#post(items), options.ended);
+    this.#socket = new GrpcSocket(options, {
+      ready: (http2) => {
+        this.#call = http2.request(callFields(options.expected?.cluster), {
+          head: (fields) => this.#hearHead(fields),
+          data: (chunk) => this.#take(chunk),
+          end: () => undefined,
+          close: () => this.#socket.hungUp(),
+        });
+        this.#talk.open();
+      },
+      foreign: (said) => this.#hearLine(said),
+      closed: (reason) => this.#closed(reason),
+    });
+  }
+
+  get watchCount(): number {
+    return this.#talk.watchCount;
+  }
+
+  send(attempts: readonly Attempt[]): void {
+    this.#talk.send(attempts);
+    if (this.#failure !== undefined) this.#talk.shut(this.#failure);
+  }
+
+  has(id: number): boolean {
+    return this.#talk.has(id);
+  }
+
+  forget(id: number): boolean {
+    return this.#talk.forget(id);
+  }
+
+  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch {
+    return this.#talk.watch(request, onEvent);
+  }
+
+  close(reason: Error, why?: ErrorReply): void {
+    this.#why = why;
+    this.#socket.close(reason);
+  }
+
+  #post(items: readonly ClientItem[]): void {
+    for (const message of encodeClientItems(items)) this.#call?.write(message);
+    if (this.#talk.sentCount > 0) this.#socket.expect();
+  }
+
+  #take(chunk: Uint8Array): void {
+    try {
+      this.#messages.push(chunk);
+    } catch (error) {
+      if (!(error instanceof OxideError)) throw error;
+      return this.#socket.close(error);
+    }
+    if (this.#talk.sentCount > 0) this.#socket.heard();
+    else this.#socket.relax();
+  }
+
+  /** The fields with which the answer begins, or ends. */
+  #hearHead(fields: readonly HeaderField[]): void {
+    const end = endIn(fields);
+    const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
+    if (status !== '200') return this.#socket.close(new ForeignError(`${FOREIGN} answers HTTP ${status}`));
+    if (end === undefined || end.code === 0) return;
+    const refusal = refusalIn(fields);
+    if (refusal !== undefined) this.#socket.close(this.#refusedBy(refusal));
+    else if (end.code === UNKNOWN_METHOD)
+      this.#socket.close(new ForeignError(end.message.startsWith(OLD_WORDS) ? OLD : ETCD_PERHAPS));
+    else this.#socket.close(new Error(`the node has ended the call: ${end.message}`));
+  }
+
+  /** A node with too many clients answers a line of JSON, whatever the protocol. @returns undefined for any other text */
+  #hearLine(said: Uint8Array): Error | undefined {
+    const reply = parseJson(textOf(said));
+    const { code, message } = isObject(reply) ? reply : {};
+    return isErrorCode(code) ? this.#refusedBy(failed(code, String(message))) : undefined;
+  }
+
+  #refusedBy(refusal: ErrorReply): Error {
+    const { expected } = this.#options;
+    const isMismatch = refusal.code === 'other_cluster' && expected !== undefined;
+    if (!isMismatch) this.#refusal = refusal;
+    return new OxideError(refusal.code, isMismatch ? expected.mismatch : refusal.message);
+  }
+
+  #closed(reason: Error): void {
+    this.#failure = reason;
+    this.#options.closed(reason);
+    const refusal = this.#refusal;
+    const isUntouched = reason instanceof ForeignError || codeOf(reason) === 'other_cluster';
+    this.#talk.lose(
+      refusal === undefined
+        ? { kind: isUntouched ? 'unsent' : 'lost', cause: reason }
+        : { kind: 'answered', answer: refusal },
+    );
+    this.#talk.shut(reason);
+    this.#talk.endWatches(this.#why ?? refusal ?? GONE);
+  }
+}

@@ -1,0 +1,147 @@
+/**
+ * The locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same shard. Its value
+ * is a readable line of JSON, followed by the new value of `bob`, which may be any bytes.
+ *
+ * If the new value has a time to live, that runs from when the key is locked, not from when a client applies the write: the key
+ * `\0time\0bob` holds a lease, which `bob` takes over. If the lease has expired by then, so has `bob`.
+ */
+import { unreachable } from '../../lib/assert.ts';
+import { latin1, prefixEnd } from '../../lib/bytes.ts';
+import { OxideError } from '../../lib/errors.ts';
+import type { KeyRange } from '../../lib/key-range.ts';
+import {
+  flag,
+  ifValid,
+  natural,
+  objectOf,
+  oneOf,
+  optional,
+  parseJson,
+  shown,
+  text,
+} from '../../lib/validate.ts';
+import {
+  type Compare,
+  type KeyValue,
+  type Put,
+  type Txn,
+  type TxnStep,
+  deletionOf,
+  isAt,
+  isEmpty,
+  leaseFor,
+  putOf,
+  txnOf,
+} from '../../kv/operation.ts';
+import { LOCK, TIME } from './reserved-keys.ts';
+import type { Footprint } from '../transaction.ts';
+
+/** Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators. */
+export interface TransactionId {
+  readonly coordinator: string;
+  /** Counted from 1. A number is never reused. */
+  readonly number: number;
+  /** The shard with the coordinator's record. */
+  readonly home: number;
+}
+
+/** The first line of a lock. Behind it stands the new value. */
+const LOCK_LINE = objectOf({
+  coordinator: text(),
+  number: natural(1),
+  home: natural(),
+  /** `update`: a put that leaves the key the time that it has. */
+  does: oneOf('read', 'put', 'update', 'delete'),
+  /** Of the key when it was read; absent if it was not. */
+  revision: optional(natural()),
+  /** The time to live has a key of its own. */
+  isTimed: optional(flag),
+  /** As older clients wrote it: it runs from when the lock is carried out. */
+  ttlMs: optional(natural(1)),
+});
+
+export interface Lock extends ReturnType<typeof LOCK_LINE> {
+  readonly shard: number;
+  readonly key: string;
+  readonly value: string;
+  readonly lockedAt: number;
+}
+
+/** The key range that holds the locks on the keys in a range. */
+export function locksIn({ start, end }: KeyRange): KeyRange {
+  return { start: LOCK + start, end: end === undefined ? prefixEnd(LOCK) : LOCK + end };
+}
+
+/** The condition that nothing in a range is locked. */
+export function isFree(range: KeyRange): Compare {
+  return isEmpty(locksIn(range));
+}
+
+/** The put that holds the future lease of a key; none if the key will not expire. */
+export function timeFor(key: string, { writes }: Footprint): readonly Put[] {
+  const lease = writes.get(key)?.lease ?? 0n;
+  return lease === 0n ? [] : [putOf(TIME + key, '', lease)];
+}
+
+/** Locks a key for a transaction. */
+export function lockFor(id: TransactionId, key: string, { reads, writes }: Footprint): Put {
+  const { coordinator, number, home } = id;
+  const put = writes.get(key);
+  const does = !writes.has(key) ? 'read' : put === undefined ? 'delete' : put.ignoreLease ? 'update' : 'put';
+  const isTimed = put !== undefined && put.lease !== 0n ? true : undefined;
+  const line = JSON.stringify({ coordinator, number, home, does, revision: reads.get(key), isTimed });
+  return putOf(LOCK + key, `${line}\n${put?.value ?? ''}`);
+}
+
+/** Reads a lock. */
+export function lockIn(shard: number, key: string, value: string, lockedAt: number): Lock {
+  const end = value.indexOf('\n');
+  const line = ifValid(LOCK_LINE, parseJson(value.slice(0, Math.max(0, end)))) ?? foreign({ key });
+  return { ...line, shard, key: key.slice(LOCK.length), value: value.slice(end + 1), lockedAt };
+}
+
+/** The locks among these rows. */
+export function locksOf(shard: number, rows: readonly KeyValue[]): readonly Lock[] {
+  const locks = rows.filter(({ key }) => key.startsWith(LOCK));
+  return locks.map(({ key, value, modRevision }) => lockIn(shard, key, latin1(value), modRevision));
+}
+
+/**
+ * Releases a lock, unless it is gone.
+ *
+ * @param times undefined rolls the write back; to apply it, pass the rows of {@link timeFor} that have not expired
+ */
+export function endOf(lock: Lock, times: readonly KeyValue[] | undefined): Txn {
+  const time = lock.isTimed === true ? [deletionOf(TIME + lock.key)] : [];
+  const writes = times === undefined ? [] : writesOf(lock, times);
+  return txnOf([isAt(LOCK + lock.key, lock.lockedAt)], [deletionOf(LOCK + lock.key), ...writes, ...time]);
+}
+
+function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
+  const { does, key, value, revision = 0, isTimed = false, ttlMs } = lock;
+  switch (does) {
+    case 'read':
+      return [];
+    case 'delete':
+      return [deletionOf(key)];
+    case 'put': {
+      if (!isTimed) return [putOf(key, value, ttlMs === undefined ? 0n : leaseFor(ttlMs))];
+      const time = times.find((row) => row.key === TIME + key);
+      if (time === undefined) return [deletionOf(key)];
+      // It may expire before this arrives.
+      const inTime = txnOf([isAt(time.key, time.modRevision)], [putOf(key, value, time.lease)]);
+      return [{ ...inTime, failure: [deletionOf(key)] }];
+    }
+    case 'update':
+      // If the time of the key is over, so is that of its new value.
+      return [txnOf([isAt(key, revision)], [{ ...putOf(key, value), ignoreLease: true }])];
+    default:
+      return unreachable(does);
+  }
+}
+
+/** Throws for a lock or record that this protocol did not write: its meaning is unknown. */
+export function foreign({ key }: Pick<KeyValue, 'key'>): never {
+  const message = `Cannot read ${shown(key)}, which another program has written: delete it in its cluster`;
+  throw new OxideError('unavailable', message);
+}

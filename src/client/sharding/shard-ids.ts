@@ -1,0 +1,128 @@
+/**
+ * Marks a cluster as a shard. Each cluster stores its own shard number and the numbers of all shards, so that clients may list
+ * the clusters in any order, and a wrong cluster is rejected:
+ *
+ *   \0shard\0417   417 2903 8871
+ *
+ * The first transaction across the clusters writes this list (two-phase.ts), on all of them or on none. The list never changes
+ * afterwards, so while some clusters are down, the others know which shards are missing.
+ */
+import { at } from '../../lib/assert.ts';
+import { latin1 } from '../../lib/bytes.ts';
+import { OxideError, refuse, unlessExpected } from '../../lib/errors.ts';
+import { type KeyRange, keysWith } from '../../lib/key-range.ts';
+import { type OperationResult, type QueryResult, isEmpty, putOf, rowsIn, txnOf } from '../../kv/operation.ts';
+import { refusal } from '../../net/rejection.ts';
+import type { Clock } from '../clock.ts';
+import { MARK } from './reserved-keys.ts';
+import type { Attempt, TransactionHost } from '../transaction.ts';
+import { TwoPhaseCommit, rowsOf } from './two-phase.ts';
+
+export interface ShardHost extends TransactionHost {
+  /** Connects, unless it is connected. */
+  readonly open?: () => Promise<void>;
+}
+
+interface Mark {
+  readonly number: number;
+  /** The numbers of all shards; empty until they agree. */
+  readonly all: string;
+}
+
+const LOOK = rowsIn(keysWith(MARK));
+
+/**
+ * Maps shard numbers, in ascending order, to these clusters; an unreachable cluster maps to its error. Marks new clusters.
+ *
+ * @throws OxideError `bad_request` unless the clusters belong together; the error of an unreachable cluster if the marks of the
+ * others do not account for it
+ */
+export async function shardsAmong<T extends ShardHost>(
+  clusters: readonly T[],
+  clock: Clock,
+): Promise<ReadonlyMap<number, T | OxideError>> {
+  const looks = await Promise.all(clusters.map(markOf));
+  const marks = looks.map((look) => (look instanceof OxideError ? undefined : look));
+  const failures = looks.filter((look) => look instanceof OxideError);
+  if (failures.length > 0) return knownAmong(clusters, marks, failures);
+  const numbers = await Promise.all(
+    clusters.map(async (cluster, i) => marks[i]?.number ?? (await newNumber(cluster, i))),
+  );
+  if (new Set(numbers).size < numbers.length) refuseThem('one of them is given twice');
+  const order = numbers.toSorted((a, b) => a - b);
+  const shards = new Map(order.map((number) => [number, at(clusters, numbers.indexOf(number))]));
+  const protocol = new TwoPhaseCommit(shards, { shardOf: numberOfMark, clock });
+  try {
+    await protocol.transact((tx) => agree(tx, numbers, order.join(' ')));
+    return shards;
+  } catch (error) {
+    // A client that died with the same wrong list may have left locks, which no client with the right list could end.
+    await protocol.sweep().catch(unlessExpected);
+    throw error;
+  } finally {
+    await protocol.close().catch(unlessExpected);
+  }
+}
+
+/** The shards as the clusters that answer remember them. @throws the first failure if that does not fit: the reason needs all clusters */
+function knownAmong<T>(
+  clusters: readonly T[],
+  marks: readonly (Mark | undefined)[],
+  failures: readonly OxideError[],
+): ReadonlyMap<number, T | OxideError> {
+  const failure = at(failures, 0);
+  const all = marks.map((mark) => mark?.all ?? '').find((text) => text !== '') ?? '';
+  const known = marks.map((mark) => (mark?.all === all ? mark.number : undefined));
+  const numbers = all.split(' ').map(Number);
+  const shards = new Map(numbers.map((number) => [number, clusters[known.indexOf(number)] ?? failure]));
+  const missing = numbers.filter((number) => !known.includes(number));
+  if (numbers.length !== clusters.length || missing.length !== failures.length) throw failure;
+  return shards;
+}
+
+async function agree(tx: Attempt, numbers: readonly number[], all: string): Promise<void> {
+  const marks = await Promise.all(numbers.map((number) => tx.getText(MARK + number)));
+  const [unmarked, other] = [marks.indexOf(''), marks.findIndex((mark) => mark !== all)];
+  if (marks.every((mark) => mark === '')) for (const number of numbers) tx.set(MARK + number, all);
+  else if (unmarked >= 0) refuseThem(`cluster ${unmarked + 1} is not a shard, but others are`);
+  else if (other >= 0)
+    refuseThem(
+      `cluster ${other + 1} belongs to a different set of shards: list exactly the clusters of that set`,
+    );
+}
+
+/** The shard numbers that a cluster remembers, none if it is new; or why it does not answer. */
+async function markOf(cluster: ShardHost): Promise<Mark | OxideError | undefined> {
+  try {
+    await cluster.open?.();
+    return markIn(await cluster.query(txnOf([], [LOOK])));
+  } catch (error) {
+    if (error instanceof OxideError) return error;
+    throw error;
+  }
+}
+
+/** Gives a cluster without keys its number. @param i its place among those given */
+async function newNumber(cluster: ShardHost, i: number): Promise<number> {
+  const mark = putOf(`${MARK}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
+  const txn = { ...txnOf([isEmpty(keysWith(''))], [mark, LOOK]), failure: [LOOK] };
+  const found = markIn(await cluster.operate(txn));
+  return (
+    found?.number ??
+    refuseThem(`cluster ${i + 1} has keys of its own: \`export\` them, and \`import\` them into new shards`)
+  );
+}
+
+function markIn(result: QueryResult | OperationResult): Mark | undefined {
+  if (result.kind !== 'txn') throw refusal(result);
+  const [row] = rowsOf(result);
+  return row && { number: numberOfMark({ start: row.key }), all: latin1(row.value) };
+}
+
+function numberOfMark({ start }: Pick<KeyRange, 'start'>): number {
+  return Number(start.slice(MARK.length));
+}
+
+function refuseThem(why: string): never {
+  refuse(`These clusters are not shards of one store: ${why}`);
+}

@@ -1,0 +1,387 @@
+/** One client for several clusters, called shards: each key is on one shard, and transactions may span shards (two-phase.ts). */
+import type {
+  Change,
+  ClusterClient,
+  Data,
+  FencedClient,
+  LockOptions,
+  LockWork,
+  Scan,
+  ScanOptions,
+  SetOptions,
+  Transaction,
+  WatchOptions,
+} from '../api.ts';
+import { assert, at, defined } from '../../lib/assert.ts';
+import { fromLatin1, prefixEnd } from '../../lib/bytes.ts';
+import { crc32 } from '../../lib/crc32.ts';
+import { type OxideError, refuse, unlessExpected } from '../../lib/errors.ts';
+import { type KeyRange, keysWith, singleKeyOf } from '../../lib/key-range.ts';
+import { type NoOptions, checkFunction, checkNoOptions } from '../../lib/options.ts';
+import { untilAborted } from '../abort.ts';
+import { type Clock, settledIn } from '../clock.ts';
+import { casFrom, latin1Of, putFrom } from '../data.ts';
+import { deleteInBatches } from '../delete-range.ts';
+import { Locks, warnIfLockEnded } from '../lock.ts';
+import { asTheyCome, inOrder } from '../merge.ts';
+import { SHARDS_TAKE, fitsShards, forUsers } from './reserved-keys.ts';
+import { rethrow } from '../rethrow.ts';
+import { PagedScan, type StoreScan, rowsOf, scanned } from '../scan.ts';
+import { shardsAmong } from './shard-ids.ts';
+import { StoreClient } from '../store-client.ts';
+import { type Attempt, type Committed, type TransactionHost, adding } from '../transaction.ts';
+import { TwoPhaseCommit } from './two-phase.ts';
+import { checkWatch } from '../watch.ts';
+
+/** How often each client sweeps the locks and records of dead clients. */
+const SWEEP_MS = 300_000;
+/** How often a client with a watch looks for committed transactions that their clients have not finished. */
+const SETTLE_MS = 1000;
+const CLOSE_MS_MAX = 1000;
+/** The text in the first braces of a key decides its shard. */
+const TAG = /^[^{]*\{([^}]+)\}/;
+
+/**
+ * Combines the clients of several clusters into one sharded client. Closing it closes them too. While some clusters are down, the
+ * keys on the others stay available.
+ *
+ * @param clients one for each cluster, in any order, from `cluster.client()` or `connect()`
+ */
+export function sharded(clients: readonly ClusterClient[]): ClusterClient {
+  const stores = storesOf(clients);
+  if (stores.length < 2) refuse('sharded() takes two clients or more, from cluster.client() or connect()');
+  return new ShardedClient(stores);
+}
+
+/** The same clients, with their type checked. @throws OxideError `bad_request` for any other */
+export function storesOf(clients: readonly ClusterClient[]): readonly StoreClient[] {
+  return clients.map((client) =>
+    client instanceof StoreClient
+      ? client
+      : refuse('Each shard must be a client from cluster.client() or connect()'),
+  );
+}
+
+/** The clusters, and the protocol between them. */
+class Shards {
+  readonly clients: readonly StoreClient[];
+  readonly clock: Clock;
+  readonly protocol: TwoPhaseCommit;
+  /** By their numbers, in that order. Empty until they are open. One that has answered is its client. */
+  readonly #hosts: Map<number, TransactionHost> = new Map();
+  /** Shared by all calls that wait for it. */
+  #look: Promise<ReadonlyMap<number, StoreClient | OxideError>> | undefined;
+  /** The number of watches that wait for their next change. */
+  #waitingWatches = 0;
+  /** Whether the timer of {@link settleWhile} is running. */
+  #isSettleDue = false;
+  /** The shards on which the last {@link TwoPhaseCommit.settle} has not returned yet. */
+  readonly #settling: Set<number> = new Set();
+
+  constructor(clients: readonly StoreClient[]) {
+    this.clients = clients;
+    this.clock = at(clients, 0).clock;
+    const shardOf = (range: KeyRange): number => {
+      const [shard, second] = this.shardsOf(range);
+      return shard !== undefined && second === undefined
+        ? shard
+        : refuse('In a transaction over shards, scan() needs a prefix that contains a complete {tag}');
+    };
+    this.protocol = new TwoPhaseCommit(this.#hosts, { shardOf, clock: this.clock });
+  }
+
+  /** Checks that they belong together, before the first request. @param range its shards must have answered */
+  async open(range?: KeyRange): Promise<this> {
+    if (this.#hosts.size === 0) await this.#lookAtAll();
+    for (const shard of range === undefined ? [] : this.shardsOf(range))
+      if (!(this.#hosts.get(shard) instanceof StoreClient)) await this.#reach(shard);
+    return this;
+  }
+
+  #lookAtAll(): Promise<ReadonlyMap<number, StoreClient | OxideError>> {
+    const look = async (): Promise<ReadonlyMap<number, StoreClient | OxideError>> => {
+      const found = await shardsAmong(this.clients, this.clock);
+      for (const [shard, store] of found) {
+        if (store instanceof StoreClient) this.#hosts.set(shard, store);
+        else if (!this.#hosts.has(shard)) this.#hosts.set(shard, this.#awaited(shard));
+      }
+      return found;
+    };
+    this.#look ??= look().finally(() => (this.#look = undefined));
+    return this.#look.catch(rethrow);
+  }
+
+  /** Stands for a shard that does not answer. Another cluster may come up in its place, so all are looked at again. */
+  #awaited(shard: number): TransactionHost {
+    return {
+      query: async (query) => (await this.#reach(shard)).query(query),
+      operate: async (operation) => (await this.#reach(shard)).operate(operation),
+    };
+  }
+
+  /** @throws OxideError why the shard does not answer */
+  async #reach(shard: number): Promise<StoreClient> {
+    const found = defined((await this.#lookAtAll()).get(shard), 'shard');
+    return found instanceof StoreClient ? found : rethrow(found);
+  }
+
+  /**
+   * Finishes committed transactions at intervals, as long as a watch waits for `next`. If a client dies after its decision, its writes
+   * stay in their locks until another client applies them, and a watch would not see them. All watches share one timer.
+   */
+  settleWhile<T>(next: Promise<T>): Promise<T> {
+    this.#waitingWatches += 1;
+    if (!this.#isSettleDue) this.#settleLater();
+    return next.finally(() => (this.#waitingWatches -= 1));
+  }
+
+  #settleLater(): void {
+    this.#isSettleDue = true;
+    const settle = (): void => {
+      stop();
+      this.#isSettleDue = false;
+      for (const [shard, host] of this.#hosts) if (host instanceof StoreClient) void this.#settle(shard);
+      if (this.#waitingWatches > 0) this.#settleLater();
+    };
+    const stop = this.clock.every(SETTLE_MS, settle, false);
+  }
+
+  async #settle(shard: number): Promise<void> {
+    if (this.#settling.has(shard)) return;
+    this.#settling.add(shard);
+    await this.protocol.settle(shard, forUsers(keysWith(''))).catch(unlessExpected);
+    this.#settling.delete(shard);
+  }
+
+  /** The client of a shard that has answered. */
+  storeOf(shard: number): StoreClient {
+    const host = this.#hosts.get(shard);
+    assert(host instanceof StoreClient, 'The shard has answered');
+    return host;
+  }
+
+  /** The shards that may have keys of a range. @throws OxideError `bad_request` for keys of the protocol */
+  shardsOf(range: KeyRange): readonly number[] {
+    const { start, end } = range;
+    const key = singleKeyOf(range);
+    if (key === undefined ? start.startsWith('\0') : !fitsShards(key)) refuseKey();
+    const [tagged = '', tag] = TAG.exec(start) ?? [];
+    const isOfTag = end !== undefined && end <= (prefixEnd(tagged) ?? '');
+    const hashed = isOfTag ? tag : key;
+    const all = [...this.#hosts.keys()];
+    return hashed === undefined ? all : [at(all, crc32(fromLatin1(hashed)) % all.length)];
+  }
+}
+
+/** A lock that is held. */
+interface Fence {
+  readonly key: string;
+  readonly token: number;
+  readonly lose: () => OxideError;
+}
+
+/** Reads and writes keys. With a fence, writes take effect only while the lock is held. */
+class ShardedKeys implements FencedClient {
+  readonly #shards: Shards;
+  readonly #fence: Fence | undefined;
+
+  constructor(shards: Shards, fence?: Fence) {
+    this.#shards = shards;
+    this.#fence = fence;
+  }
+
+  /* Arguments are checked and copied at the call: an attempt must not see what the caller has done with its buffers meanwhile. */
+
+  async set(key: Data, value: Data, options?: SetOptions): Promise<number> {
+    const put = putFrom(keyFrom(key), value, options);
+    return (await this.#transact((tx) => tx.put(put))).revision;
+  }
+
+  async get(key: Data, options?: NoOptions): Promise<Buffer | undefined> {
+    checkNoOptions('get()', options);
+    const name = keyFrom(key);
+    return this.#run((tx) => tx.get(name));
+  }
+
+  async getText(key: Data, options?: NoOptions): Promise<string | undefined> {
+    checkNoOptions('getText()', options);
+    const name = keyFrom(key);
+    return this.#run((tx) => tx.getText(name));
+  }
+
+  async delete(key: Data, options?: NoOptions): Promise<boolean> {
+    checkNoOptions('delete()', options);
+    const name = keyFrom(key);
+    return this.#run(async (tx) => {
+      const isThere = (await tx.get(name)) !== undefined;
+      if (isThere) tx.delete(name);
+      return isThere;
+    });
+  }
+
+  async cas(
+    key: Data,
+    expected: Data | null | undefined,
+    value: Data,
+    options?: SetOptions,
+  ): Promise<boolean> {
+    const put = casFrom(keyFrom(key), expected, value, options);
+    return this.#run((tx) => tx.cas(put));
+  }
+
+  async increment(key: Data, by = 1, options?: NoOptions): Promise<number> {
+    return this.#run(adding(keyFrom(key), by, options));
+  }
+
+  async transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: NoOptions): Promise<T> {
+    checkNoOptions('transaction()', options);
+    checkFunction('transaction()', run);
+    return this.#run(run);
+  }
+
+  async #run<T>(run: (tx: Attempt) => T | Promise<T>): Promise<T> {
+    return (await this.#transact(run)).value;
+  }
+
+  async #transact<T>(run: (tx: Attempt) => T | Promise<T>): Promise<Committed<T>> {
+    warnIfLockEnded();
+    const fence = this.#fence;
+    const { protocol } = await this.#shards.open();
+    return protocol.transact(async (tx) => {
+      const value = await run(tx);
+      if (fence !== undefined && tx.hasWrites && (await tx.revisionOf(fence.key)) !== fence.token)
+        throw fence.lose();
+      return value;
+    });
+  }
+
+  async clear(prefix: Data, options?: NoOptions): Promise<number> {
+    warnIfLockEnded();
+    checkNoOptions('clear()', options);
+    const range = forUsers(keysWith(latin1Of(prefix, 'prefix')));
+    if (this.#fence !== undefined)
+      refuse('A sharded client cannot clear() within a lock: delete keys in transactions');
+    const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
+    this.#shards.protocol.demandApart(deletion);
+    const shards = await this.#shards.open();
+    const cleared = shards.shardsOf(range).map((shard) =>
+      deleteInBatches(
+        range,
+        (query) => shards.storeOf(shard).query(query),
+        async (batch) => {
+          const result = await shards.protocol.write(shard, batch, { ...deletion, range: batch });
+          return result.kind === 'deleteRange' ? result.deleted : 0;
+        },
+      ),
+    );
+    return (await Promise.all(cleared)).reduce((sum, count) => sum + count, 0);
+  }
+
+  scan(prefix: Data, options: ScanOptions = {}): Scan {
+    warnIfLockEnded();
+    const given = scanned(prefix, options);
+    const scans = (): ReturnType<ShardedKeys['scans']> => this.scans(given().range, given().limit);
+    return new PagedScan(async function* merged() {
+      let left = given().limit ?? Infinity;
+      for await (const row of inOrder(
+        (await scans()).map(({ pages }) => rowsOf(pages)),
+        ({ key }) => key,
+      )) {
+        yield { revision: 0, rows: [row] };
+        if (--left === 0) return;
+      }
+    });
+  }
+
+  /** See {@link StoreClient.scans}: one for each shard. First applies committed transactions that still lock these keys. */
+  async scans(given: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
+    const range = forUsers(given);
+    const shards = await this.#shards.open(range);
+    const scans = shards.shardsOf(range).map(async (shard) => {
+      await shards.protocol.settle(shard, range);
+      return shards.storeOf(shard).scans(range, limit);
+    });
+    return (await Promise.all(scans)).flat();
+  }
+
+  watch(prefix: Data, options: WatchOptions = {}): AsyncIterable<Change> {
+    const begin = async (): Promise<readonly AsyncIterator<Change>[]> => {
+      checkWatch(options);
+      const name = latin1Of(prefix, 'prefix');
+      const [start, range] = [fromLatin1(name), forUsers(keysWith(name))];
+      const among = (await this.#shards.open(range)).shardsOf(range);
+      if (among.length > 1 && (options.after ?? 0) !== 0)
+        refuse(
+          'watch() over shards can resume after a revision only if the prefix contains a complete {tag}',
+        );
+      return among.map((shard) => this.#shards.storeOf(shard).watch(start, options)[Symbol.asyncIterator]());
+    };
+    const changes = asTheyCome(begin(), ({ key }) => key[0] !== 0);
+    const settled: AsyncIterableIterator<Change> = {
+      ...changes,
+      next: () => this.#shards.settleWhile(changes.next()),
+    };
+    return untilAborted(options, settled);
+  }
+}
+
+/** Made by {@link sharded}. */
+export class ShardedClient extends ShardedKeys implements ClusterClient {
+  readonly #shards: Shards;
+  readonly #locks: Locks;
+  readonly #endSweeps: () => void;
+
+  constructor(clients: readonly StoreClient[]) {
+    const shards = new Shards(clients);
+    super(shards);
+    const { protocol, clock } = shards;
+    this.#shards = shards;
+    this.#locks = new Locks({
+      operate: async (txn) => {
+        const { range } = at(txn.compares, 0);
+        const shard = at((await shards.open(range)).shardsOf(range), 0);
+        return protocol.write(shard, range, txn);
+      },
+      subscribe: (request) => shards.storeOf(at(shards.shardsOf(request.range), 0)).subscribe(request),
+      fenced: (key, token, lose) => new ShardedKeys(shards, { key, token, lose }),
+      clock,
+    });
+    this.#endSweeps = clock.every(SWEEP_MS, () => void this.sweep().catch(unlessExpected), false);
+  }
+
+  /** Finds out now whether the clusters belong together. @throws OxideError `bad_request` if they do not */
+  async open(): Promise<void> {
+    await this.#shards.open();
+  }
+
+  /** Resolves the transactions that dead clients left behind. The client also does this every few minutes. */
+  async sweep(): Promise<void> {
+    await (await this.#shards.open()).protocol.sweep();
+  }
+
+  lock<T>(name: Data, run: LockWork<T>, options: LockOptions = {}): Promise<T> {
+    return this.#locks.hold(name, run, options);
+  }
+
+  async close(): Promise<void> {
+    this.#endSweeps();
+    await this.#locks.close();
+    // Other clients end the remaining locks.
+    await settledIn(CLOSE_MS_MAX, this.#shards.protocol.close());
+    await Promise.all(this.#shards.clients.map((client) => client.close()));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+/** A copy of a key that fits. @throws OxideError `bad_request` */
+function keyFrom(data: Data): Uint8Array {
+  const key = latin1Of(data, 'key');
+  return fitsShards(key) ? fromLatin1(key) : refuseKey();
+}
+
+function refuseKey(): never {
+  refuse(`Cannot use this key: ${SHARDS_TAKE}`);
+}

@@ -1,0 +1,470 @@
+/**
+ * Two-phase commit: transactions over several clusters, called shards. The shards know nothing of it: they only
+ * need transactions of their own. The coordinator keeps its log in the store, so that other clients can finish for a dead one.
+ *
+ *   \0coordinator\0carl   7 committed                                     the last transaction that carl has decided
+ *   \0lock\0bob           {"coordinator":"carl","number":8,"home":0,…}    the lock on the key bob, with its new value
+ *
+ *   prepare   on every other shard, at once: if nothing that was read has changed, lock the keys
+ *   decide    on the home shard: if nothing has changed there, and the record still says 7, write the keys and "8 committed"
+ *   finish    on every other shard, after the answer: apply the new values and release the locks
+ *
+ * The record says what the locks of transaction 8 mean. "7 …": it is undecided, and the old values are valid. "8 committed": the new
+ * values are valid, and must be applied. Anything else, or no record: the locks must be rolled back. A client that
+ * cannot wait any longer may write "8 aborted" while the record says 7. The home shard orders that write and "8 committed", and
+ * only the first takes effect: that is the decision.
+ *
+ * Why this is strictly serializable: at the moment of the decision every key that was read is unchanged, and every key that is
+ * written is protected, on the home shard by the deciding log entry, elsewhere by its lock. A read before that moment sees the
+ * old value, a read after it the new one, because a reader that finds a lock checks the record. None of this depends on clocks.
+ */
+import { at } from '../../lib/assert.ts';
+import { latin1 } from '../../lib/bytes.ts';
+import { OxideError, refuse, unlessExpected } from '../../lib/errors.ts';
+import { keyOnly, type KeyRange, keysWith } from '../../lib/key-range.ts';
+import {
+  type Compare,
+  type DeleteRange,
+  type KeyValue,
+  type RangeResult,
+  type Txn,
+  type TxnResult,
+  type TxnStep,
+  type TxnStepResult,
+  deletionOf,
+  isAt,
+  isOlder,
+  putOf,
+  rowsIn,
+  txnOf,
+} from '../../kv/operation.ts';
+import { refusal } from '../../net/rejection.ts';
+import { pause } from '../clock.ts';
+import {
+  type Lock,
+  type TransactionId,
+  endOf,
+  foreign,
+  isFree,
+  lockFor,
+  lockIn,
+  locksIn,
+  locksOf,
+  timeFor,
+} from './key-locks.ts';
+import { LOCK, RECORD, TIME } from './reserved-keys.ts';
+import {
+  type Attempt,
+  type Committed,
+  Conflict,
+  type Footprint,
+  type TransactOptions,
+  type TransactionHost,
+  type View,
+  demandApart,
+  transact,
+} from '../transaction.ts';
+import { Turns } from '../key-queue.ts';
+
+/** How long an undecided transaction may block another, which then aborts it. */
+const PATIENCE_MS = 3000;
+const PAUSE_MS_MAX = 64;
+/** Keys of a transaction on one shard: each takes two compares, and a store takes 128 at a time. */
+const KEYS_MAX = 60;
+
+export interface TwoPhaseOptions extends Omit<TransactOptions, 'turns'> {
+  /** The shard that has all keys of a range. */
+  readonly shardOf: (range: KeyRange) => number;
+  /** Returns a coordinator name that was never used before, on any machine. Default: random ones. */
+  readonly newName?: () => string;
+}
+
+/** A coordinator by its last transaction. `revision`: at which its record was written last. */
+interface Coordinator extends TransactionId {
+  readonly revision: number;
+}
+
+/** The part of a transaction on one shard. */
+interface ShardPart {
+  readonly shard: number;
+  readonly ranges: readonly KeyRange[];
+  /** They hold if nothing that was read has changed. */
+  readonly compares: readonly Compare[];
+  readonly writes: readonly TxnStep[];
+}
+
+/** `forgotten`: the record has moved on, or was deleted. That happens only after all its committed locks were applied, so any other is void. */
+type CommitState = 'undecided' | 'committed' | 'aborted' | 'forgotten';
+
+/** A shard did nothing: something that was read has changed, or something is locked. */
+class Refused extends Conflict {
+  readonly shard: number;
+  /** The locks. */
+  readonly rows: readonly KeyValue[];
+
+  constructor(shard: number, rows: readonly KeyValue[]) {
+    super();
+    this.shard = shard;
+    this.rows = rows;
+  }
+}
+
+export class TwoPhaseCommit {
+  readonly #shards: ReadonlyMap<number, TransactionHost>;
+  readonly #options: TwoPhaseOptions;
+  readonly #turns: Turns = new Turns();
+  /** Coordinators without a transaction. */
+  readonly #idle: Coordinator[] = [];
+  /** Work that continues after the answers. */
+  readonly #finishing: Set<Promise<void>> = new Set();
+  /** The records at the last sweep, with their revisions. */
+  #swept: ReadonlyMap<string, number> = new Map();
+
+  /** @param shards by their numbers, which are the same for all clients, for ever */
+  constructor(shards: ReadonlyMap<number, TransactionHost>, options: TwoPhaseOptions) {
+    this.#shards = shards;
+    this.#options = options;
+  }
+
+  /** See {@link transact}. The revision is that of the shard with the first key that is written. */
+  transact<T>(run: (transaction: Attempt) => T | Promise<T>): Promise<Committed<T>> {
+    return transact((attempt) => this.#view(attempt), run, { ...this.#options, turns: this.#turns });
+  }
+
+  #view(attempt: number): View {
+    return {
+      isFixed: false,
+      demand: (range) => void this.#options.shardOf(range),
+      read: (range) => this.#look(this.#options.shardOf(range), [range]),
+      commit: async (footprint) => {
+        try {
+          return await this.#commit(footprint, attempt);
+        } catch (error) {
+          // It holds no locks any more, so there is no deadlock.
+          if (error instanceof Refused) await this.#makeWay(error);
+          throw error;
+        }
+      },
+    };
+  }
+
+  /** See {@link demandApart}. */
+  demandApart(write: DeleteRange): void {
+    demandApart(this.#turns, write);
+  }
+
+  /** Writes to a range of one shard, as soon as nothing there is locked. */
+  async write(shard: number, range: KeyRange, step: TxnStep): Promise<TxnStepResult> {
+    const part = { shard, ranges: [range], compares: [], writes: [step] };
+    for (;;) {
+      try {
+        return at((await this.#write(part)).responses, 0);
+      } catch (error) {
+        if (!(error instanceof Refused)) throw error;
+        await this.#makeWay(error);
+      }
+    }
+  }
+
+  async #commit(footprint: Footprint, attempt: number): Promise<number> {
+    const parts = this.#partsOf(footprint);
+    const home = parts.at(-1);
+    if (home === undefined) return 0;
+    if (footprint.writes.size === 0 && (await this.#wasAtOnce(parts, footprint, attempt))) return 0;
+    if (parts.length === 1) return (await this.#write(home)).revision;
+    const last = await this.#coordinatorAt(home.shard);
+    const id = { ...last, number: last.number + 1 };
+    const locks = await this.#prepare(parts.slice(0, -1), id, footprint, attempt);
+    const revision = await this.#decide(home, id, locks);
+    // On another shard it may be right before the write.
+    const [first] = footprint.writes.keys();
+    return locks.find(({ key }) => key === first)?.lockedAt ?? revision;
+  }
+
+  /** The first phase: locks the keys of these parts. @throws the first refusal, once the other locks are undone */
+  async #prepare(
+    parts: readonly ShardPart[],
+    id: Coordinator,
+    footprint: Footprint,
+    attempt: number,
+  ): Promise<readonly Lock[]> {
+    const locks: Lock[] = [];
+    const lock = async (part: ShardPart): Promise<void> => {
+      const writes = part.ranges.map(({ start }) => lockFor(id, start, footprint));
+      const times = part.ranges.flatMap(({ start }) => timeFor(start, footprint));
+      const { revision } = await this.#write({ ...part, writes: [...writes, ...times] });
+      locks.push(...writes.map(({ key, value }) => lockIn(part.shard, key, value, revision)));
+    };
+    // At first all at once; after a conflict in order, so that one of two conflicting transactions wins.
+    for (const group of attempt === 1 ? [parts] : parts.map((part) => [part])) {
+      const votes = await Promise.allSettled(group.map(lock));
+      const no = votes.find((vote) => vote.status === 'rejected');
+      if (no === undefined) continue;
+      // The number is used up: a lock that arrives late must not be taken for one of the next transaction.
+      this.#idle.push(id);
+      await this.#undo(locks);
+      withoutEffect(no.reason);
+    }
+    return locks;
+  }
+
+  /** The second phase: writes the decision, and with it everything on the home shard. @returns its revision */
+  async #decide(home: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
+    const record = RECORD + id.coordinator;
+    const compares = [isAt(record, id.revision), ...home.compares];
+    const writes = [...home.writes, putOf(record, `${id.number} committed`)];
+    try {
+      const { revision } = await this.#write({ ...home, compares, writes }, [keyOnly(record)]);
+      this.#finish(locks, { ...id, revision });
+      return revision;
+    } catch (error) {
+      const isLost = error instanceof OxideError && error.code === 'unknown';
+      if (isLost && (await this.#isCommitted(id))) {
+        this.#finish(locks);
+        return id.revision;
+      }
+      await this.#undo(locks);
+      // Another client may have written "aborted" to the record, or swept it.
+      const row = error instanceof Refused ? error.rows.find(({ key }) => key === record) : undefined;
+      if (row !== undefined) this.#idle.push({ ...id, revision: row.modRevision });
+      throw isLost ? new Conflict() : error;
+    }
+  }
+
+  /** The third phase, after the answer. If it fails, the clients that meet the locks do it, and a sweep deletes the record. */
+  #finish(locks: readonly Lock[], next?: Coordinator): void {
+    const finish = async (): Promise<void> => {
+      await this.#end(locks, true);
+      // The record goes on only when no lock needs it any more.
+      if (next !== undefined) this.#idle.push(next);
+    };
+    const done = finish()
+      .catch(unlessExpected)
+      .finally(() => this.#finishing.delete(done));
+    this.#finishing.add(done);
+  }
+
+  /** If this fails, the clients that meet the locks do it. */
+  async #undo(locks: readonly Lock[]): Promise<void> {
+    await this.#end(locks, false).catch(unlessExpected);
+  }
+
+  /** Carries locks out or undoes them, in one step on each shard. Those that are gone stay gone. */
+  async #end(locks: readonly Lock[], isCommitted: boolean): Promise<void> {
+    const end = async (shard: number): Promise<void> => {
+      const own = locks.filter((lock) => lock.shard === shard);
+      const timed = own.filter(({ isTimed }) => isCommitted && isTimed === true);
+      const ranges = timed.map(({ key }) => keyOnly(TIME + key));
+      const times = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).rows;
+      const steps = own.map((lock) => endOf(lock, isCommitted ? times : undefined));
+      await this.#operate(shard, txnOf([], steps));
+    };
+    await Promise.all(Array.from(new Set(locks.map(({ shard }) => shard)), end));
+  }
+
+  /** Reads ranges of one shard at one moment. Never waits: while a transaction is undecided, the old values are valid. */
+  async #look(shard: number, ranges: readonly KeyRange[]): Promise<Rows> {
+    for (;;) {
+      const { revision, rows: found } = await this.#read(shard, [...ranges, ...ranges.map(locksIn)]);
+      const rows = found.filter(({ key }) => !key.startsWith(LOCK));
+      const ended = locksOf(shard, found).map(async (lock) => {
+        // A locked key can still expire. A reader that sees this is ordered after the transaction that read the key, so that one
+        // must end first.
+        const isExpired = lock.revision !== undefined && lock.revision !== revisionIn(rows, lock.key);
+        return (lock.does !== 'read' || isExpired) && this.#endIfDecided(lock, isExpired);
+      });
+      // Transactions that are undecided now were undecided then.
+      if (!(await Promise.all(ended)).includes(true)) return { revision, rows };
+    }
+  }
+
+  /** Whether all that was read was there at one moment; false if only locks can tell. @throws Conflict if it was not */
+  async #wasAtOnce(parts: readonly ShardPart[], { reads }: Footprint, attempt: number): Promise<boolean> {
+    if (reads.size === 1) return true;
+    const look = async ({ shard, ranges }: ShardPart): Promise<void> => {
+      const { rows } = await this.#look(shard, ranges);
+      const keys = [...ranges.map(({ start }) => start), ...rows.map(({ key }) => key)];
+      const isSame = keys.every((key) => (reads.get(key) ?? 0) === revisionIn(rows, key));
+      if (!isSame) throw new Conflict();
+    };
+    // A key with the same revision did not change in between. An absent key may have come and gone: those are read together.
+    const [first, second] = parts.filter(({ ranges }) => ranges.some(({ start }) => reads.get(start) === 0));
+    if (second !== undefined || attempt > 3) return false;
+    if (first !== undefined) await look(first);
+    await Promise.all(parts.filter((part) => part !== first).map(look));
+    return true;
+  }
+
+  /** Waits until these locks are gone. */
+  async #makeWay({ shard, rows }: Pick<Refused, 'shard' | 'rows'>): Promise<void> {
+    await Promise.all(locksOf(shard, rows).map((lock) => this.#endInTime(lock)));
+  }
+
+  /** Ends a lock once its transaction is decided. Aborts a transaction that stays undecided for too long. */
+  async #endInTime(lock: Lock): Promise<void> {
+    const { clock } = this.#options;
+    const untilMs = clock.nowMs() + PATIENCE_MS;
+    let ms = 1;
+    while (!(await this.#endIfDecided(lock, clock.nowMs() >= untilMs))) {
+      await pause(clock, ms);
+      ms = Math.min(PAUSE_MS_MAX, 2 * ms);
+    }
+  }
+
+  /** Ends a lock if its transaction is decided. @param isImpatient aborts it if it is not. @returns whether the lock is gone */
+  async #endIfDecided(lock: Lock, isImpatient: boolean): Promise<boolean> {
+    try {
+      const outcome = await this.#outcomeOf(lock, isImpatient);
+      if (outcome !== 'undecided') await this.#end([lock], outcome === 'committed');
+      return outcome !== 'undecided';
+    } catch (error) {
+      return withoutEffect(error);
+    }
+  }
+
+  /** The state of a transaction by its record. @param isImpatient aborts it if it is undecided */
+  async #outcomeOf(id: TransactionId, isImpatient: boolean): Promise<CommitState> {
+    for (;;) {
+      const [record] = (await this.#read(id.home, [keyOnly(RECORD + id.coordinator)])).rows;
+      if (record === undefined) return 'forgotten';
+      const [, last, outcome] =
+        /^(\d+)(?: (committed|aborted))?$/.exec(latin1(record.value)) ?? foreign(record);
+      if (Number(last) > id.number) return 'forgotten';
+      if (Number(last) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
+      if (!isImpatient) return 'undecided';
+      const abort = putOf(record.key, `${id.number} aborted`);
+      await this.#operate(id.home, txnOf([isAt(record.key, record.modRevision)], [abort]));
+    }
+  }
+
+  /** The same for a transaction of this client whose decision got no answer. @throws OxideError `unknown` if it cannot be told */
+  async #isCommitted(id: TransactionId): Promise<boolean> {
+    const [answer] = await Promise.allSettled([this.#outcomeOf(id, true)]);
+    const outcome = answer.status === 'fulfilled' ? answer.value : 'undecided';
+    if (outcome === 'committed' || outcome === 'aborted') return outcome === 'committed';
+    const message = 'The transaction may or may not have happened: the shard that decides does not answer';
+    throw new OxideError('unknown', message);
+  }
+
+  /** A coordinator without a transaction. Its record is there before the first lock that names it. */
+  async #coordinatorAt(home: number): Promise<Coordinator> {
+    const idle = this.#idle.findIndex((each) => each.home === home);
+    if (idle >= 0) return at(this.#idle.splice(idle, 1), 0);
+    const coordinator = this.#options.newName?.() ?? crypto.randomUUID().slice(0, 13);
+    const record = txnOf([], [putOf(RECORD + coordinator, '0')]);
+    const { revision } = await this.#operate(home, record).catch(withoutEffect);
+    return { coordinator, number: 0, home, revision };
+  }
+
+  /** In the order in which all clients lock the shards and decide on the last, so that one of two conflicting transactions wins. */
+  #partsOf({ reads, prefixes, writes }: Footprint): readonly ShardPart[] {
+    const parts = new Map<number, { ranges: KeyRange[]; compares: Compare[]; writes: TxnStep[] }>();
+    const partWith = (range: KeyRange) => {
+      const shard = this.#options.shardOf(range);
+      const part = parts.get(shard) ?? { ranges: [], compares: [], writes: [] };
+      part.ranges.push(range);
+      parts.set(shard, part);
+      return part;
+    };
+    for (const key of new Set([...reads.keys(), ...writes.keys()])) {
+      const part = partWith(keyOnly(key));
+      const revision = reads.get(key);
+      if (revision !== undefined) part.compares.push(isAt(key, revision));
+      if (writes.has(key)) part.writes.push(writes.get(key) ?? deletionOf(key));
+    }
+    for (const [prefix, revision] of prefixes)
+      partWith(keysWith(prefix)).compares.push(isOlder(keysWith(prefix), revision));
+    if (prefixes.size > 0 && parts.size > 1)
+      refuse('scan() needs all keys of the transaction on one shard: give them the same {tag}');
+    const most = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
+    if (most > KEYS_MAX)
+      throw new OxideError('too_large', `A transaction has ${most} keys on one shard, at most ${KEYS_MAX}`);
+    return Array.from(parts, ([shard, part]) => ({ shard, ...part })).toSorted((a, b) => b.shard - a.shard);
+  }
+
+  /** Applies decided transactions in a range of one shard, for readers that ignore locks. */
+  async settle(shard: number, range: KeyRange): Promise<void> {
+    const { rows } = await this.#read(shard, [locksIn(range)], true);
+    await Promise.all(rows.map(({ key }) => this.#look(shard, [keyOnly(key.slice(LOCK.length))])));
+  }
+
+  /**
+   * Ends the locks of dead clients, and deletes the records that are unused since the last sweep. Any client may do it, every few
+   * minutes. A coordinator that is paused for two sweeps has lost its record, and so it cannot commit.
+   */
+  async sweep(): Promise<void> {
+    const all = async (prefix: string) => {
+      const found = Array.from(this.#shards.keys(), async (shard) => {
+        const { rows } = await this.#read(shard, [keysWith(prefix)], true);
+        return rows.map((row) => ({ ...row, shard }));
+      });
+      return (await Promise.all(found)).flat();
+    };
+    const records = await all(RECORD);
+    const locks = await all(LOCK);
+    const ended = locks.map(async ({ key, shard }) => {
+      await this.#makeWay({ shard, rows: (await this.#read(shard, [keyOnly(key)])).rows });
+    });
+    await Promise.all(ended);
+    const last = this.#swept;
+    this.#swept = new Map(records.map(({ key, modRevision }) => [key, modRevision]));
+    const unused = records.filter(({ key, modRevision }) => last.get(key) === modRevision);
+    await Promise.all(unused.map(({ shard, key, modRevision }) => this.#forget(shard, key, modRevision)));
+  }
+
+  /** Waits for the work that continues after the answers, and deletes the records. */
+  async close(): Promise<void> {
+    await Promise.all(this.#finishing);
+    const idle = this.#idle.splice(0);
+    await Promise.all(idle.map((each) => this.#forget(each.home, RECORD + each.coordinator, each.revision)));
+  }
+
+  /** Deletes a record, unless it has been used again. */
+  #forget(home: number, key: string, revision: number): Promise<TxnResult> {
+    return this.#operate(home, txnOf([isAt(key, revision)], [deletionOf(key)]));
+  }
+
+  /** @param also what to read if it is refused, beside the locks. @throws Refused if something has changed or is locked */
+  async #write(part: ShardPart, also: readonly KeyRange[] = []): Promise<TxnResult> {
+    const { shard, ranges, writes: success } = part;
+    const compares = [...ranges.map(isFree), ...part.compares];
+    const failure = [...ranges.map(locksIn), ...also].map(rowsIn);
+    const result = await this.#operate(shard, { kind: 'txn', compares, success, failure });
+    if (!result.succeeded) throw new Refused(shard, rowsOf(result));
+    return result;
+  }
+
+  #host(shard: number): TransactionHost {
+    const message = `A key is locked by a transaction that shard ${shard} decides, but this client does not have that shard`;
+    return this.#shards.get(shard) ?? refuse(message);
+  }
+
+  async #operate(shard: number, txn: Txn): Promise<TxnResult> {
+    const result = await this.#host(shard).operate(txn);
+    return result.kind === 'txn' ? result : Promise.reject(refusal(result, 'write'));
+  }
+
+  async #read(shard: number, ranges: readonly KeyRange[], keysOnly = false): Promise<Rows> {
+    const steps = ranges.map((range) => ({ ...rowsIn(range), keysOnly }));
+    const result = await this.#host(shard).query(txnOf([], steps));
+    if (result.kind !== 'txn') throw refusal(result);
+    return { revision: result.revision, rows: rowsOf(result) };
+  }
+}
+
+/** All rows that a transaction has read. */
+export function rowsOf({ responses }: TxnResult): readonly KeyValue[] {
+  return responses.flatMap((each) => (each.kind === 'range' ? each.rows : []));
+}
+
+type Rows = Pick<RangeResult, 'revision' | 'rows'>;
+
+function revisionIn(rows: readonly KeyValue[], key: string): number {
+  return rows.find((row) => row.key === key)?.modRevision ?? 0;
+}
+
+/** Throws the error of something that cannot have committed a transaction. */
+function withoutEffect(error: unknown): never {
+  const isUnknown = error instanceof OxideError && error.code === 'unknown';
+  throw isUnknown ? new OxideError('unavailable', error.message, { cause: error }) : error;
+}

@@ -1,0 +1,169 @@
+/** Runs one node of a cluster that spans several processes: a thread that connects to its peers over TCP. */
+import { performance } from 'node:perf_hooks';
+import { OxideError } from '../lib/errors.ts';
+import { given } from '../lib/options.ts';
+import { VERSION } from '../lib/version.ts';
+import { type Address, addressOf } from '../net/address.ts';
+import type { Certificates } from '../net/tls.ts';
+import type { ClusterOptions } from './api.ts';
+import { warningOf } from './disk-kind.ts';
+import type { Report } from './driver.ts';
+import { EventStream } from './event-stream.ts';
+import { type NodeSettings, settingsOf } from './options.ts';
+import { Reach } from './connectivity.ts';
+import { SupervisedNode } from './supervised-node.ts';
+import type { ClusterEvent } from './view.ts';
+import { asStartError } from './start-error.ts';
+import type { WorkerPlan } from './worker-handle.ts';
+
+/** `leaseReads` must be the same on all nodes. */
+export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'engine'> {
+  readonly id: number;
+  /** `host:port` for peers. */
+  readonly addr: string;
+  /** `host:port` for clients. */
+  readonly clientAddr: string;
+  /** The address to listen on, if others reach this node by an address that it does not have itself, as in a container. */
+  readonly listen?: string;
+  readonly clientListen?: string;
+  /** The same on all nodes, at least `SECRET_BYTES_MIN` random bytes. Undefined: any process can impersonate a node. */
+  readonly secret?: Uint8Array;
+  /** All other founders; for a node that joins, some nodes of the cluster. */
+  readonly peers: readonly { readonly id: number; readonly addr: string }[];
+  readonly dataDir: string;
+  /**
+   * The name of the cluster. Undefined: it is derived from the ids and addresses of the founders, which must then be the same
+   * on all nodes.
+   */
+  readonly clusterName?: string | undefined;
+  /** Wait to be added to a running cluster. Default false: a founder. Only used with a new data directory. */
+  readonly join?: boolean;
+  /** With `join`: this node was a founder, was removed, and comes back. */
+  readonly wasFounder?: boolean;
+  /** Forward requests to the leader. */
+  readonly forward: boolean;
+  /** As in {@link ClientPortOptions}. */
+  readonly connectionsPerAddress?: number;
+  readonly tls?: Certificates;
+  /** `host:port` where it serves health, readiness and metrics over plain HTTP. Default: only the client port serves them. */
+  readonly probes?: string;
+  /** 0 to 10: a node of lower priority waits longer before it stands for election. Default 10. */
+  readonly priority?: number;
+  /** With `join`: the node votes, keeps no data and never leads. It must be added as a witness. */
+  readonly witness?: boolean;
+}
+
+export interface SingleNode {
+  /** Stops cleanly. Idempotent. */
+  stop(): Promise<void>;
+  /** Resolves with the reason, in words, if the node dies or its disk fails for good. */
+  readonly exited: Promise<string>;
+  /** Calls back for every event from the start on. @returns a function that stops it */
+  onEvent(listener: (event: ClusterEvent) => void): () => void;
+}
+
+const STOP_TIMEOUT_MS = 5000;
+
+/** Starts one node. Rejects when it cannot start. */
+export async function startSingleNode(options: SingleNodeOptions): Promise<SingleNode> {
+  const startedMs = performance.timeOrigin + performance.now();
+  const events = new EventStream(startedMs);
+  const emit = (): void => events.emit([node], performance.timeOrigin + performance.now());
+  const exit: { report?: (reason: string) => void } = {};
+  const exited = new Promise<string>((settle) => {
+    exit.report = settle;
+  });
+  const followPeers = peerNews(options.id, events);
+  const node = new SupervisedNode({
+    plan: planOf(options),
+    autoRestart: false,
+    isServer: true,
+    onChange: emit,
+    onReport: (report) => {
+      followPeers(report);
+      emit();
+      const { failure } = report.status.local;
+      if (failure !== undefined && !report.mustRestart) exit.report?.(failure);
+    },
+    // Changes of the members are important here, since this process sees no event of the leader.
+    onEvent: (news) => events.add(options.id, news.kind === 'config' ? { ...news, level: 1 } : news),
+    onDown: (isBack) => (isBack ? undefined : exit.report?.(node.view(performance.now()).reason)),
+    compact: () => Promise.reject(new OxideError('unavailable', 'Send this to the client port of the node')),
+  });
+  events.add(options.id, {
+    epochMs: startedMs,
+    level: 1,
+    kind: 'version',
+    text: `runs Oxide-KV ${VERSION}`,
+  });
+  try {
+    await node.lock();
+    const warning = warningOf(options.dataDir);
+    if (warning !== undefined) events.add(0, { epochMs: startedMs, level: 1, kind: 'disk', text: warning });
+    await node.start();
+  } catch (error) {
+    await node.stop(STOP_TIMEOUT_MS);
+    throw asStartError(error);
+  }
+  return {
+    async stop() {
+      await node.stop(STOP_TIMEOUT_MS);
+      events.end();
+    },
+    exited,
+    onEvent: (listener) => events.listen(listener),
+  };
+}
+
+function planOf(options: SingleNodeOptions): WorkerPlan {
+  const { id, addr, clientAddr, peers, priority, witness } = options;
+  const settings = settingsOf(options);
+  const isFounder = options.join !== true || options.wasFounder === true;
+  const founders = [...(isFounder ? [{ id, addr }] : []), ...peers].toSorted((a, b) => a.id - b.id);
+  return {
+    id,
+    voters: options.join === true ? [] : founders.map((founder) => founder.id),
+    // Nodes compare this name and store it. One that a user has chosen contains no "=".
+    cluster: options.clusterName ?? founders.map((founder) => `${founder.id}=${founder.addr}`).join(','),
+    engine: options.engine,
+    directory: options.dataDir,
+    seed: crypto.randomUUID(),
+    ...settings,
+    raft: { ...settings.raft, ...given({ priority, witness }) },
+    server: {
+      ...parseAddress(options.clientListen ?? clientAddr),
+      forward: options.forward,
+      client: clientAddr,
+      ...given({
+        connectionsPerAddress: options.connectionsPerAddress,
+        tls: options.tls,
+        probes: options.probes === undefined ? undefined : parseAddress(options.probes),
+      }),
+    },
+    network: {
+      kind: 'sockets',
+      listen: parseAddress(options.listen ?? addr),
+      address: addr,
+      ...given({ secret: options.secret }),
+      peers: peers.map((peer) => ({ id: peer.id, address: parseAddress(peer.addr) })),
+    },
+  };
+}
+
+/** Turns reports about connections into events. */
+function peerNews(self: number, events: EventStream): (report: Report) => void {
+  const reach = new Reach(self);
+  return ({ reach: peers, status }) => {
+    const nowMs = performance.now();
+    for (const { node, text } of reach.take(peers, status.raft.leader !== 0, nowMs))
+      events.add(node, { epochMs: performance.timeOrigin + nowMs, level: 1, kind: 'reach', text });
+  };
+}
+
+/** Splits `host:port`; an IPv6 host stands in brackets. */
+function parseAddress(text: string): Address {
+  const address = addressOf(text);
+  if (address === undefined)
+    throw new OxideError('bad_request', `"${text}" is not an address of the form host:port`);
+  return address;
+}

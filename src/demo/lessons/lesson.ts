@@ -1,0 +1,115 @@
+/**
+ * The data types of lessons: the tour and the levels. A position is one page of the tour, or one level. Each starts a run of
+ * its own, so its text may name nodes, and tests can check what it says.
+ */
+import type { Beginning } from '../../sim/time-travel/api.ts';
+import { defined } from '../../lib/assert.ts';
+import { type Act, atNode, performAct } from '../../sim/script/action.ts';
+import { parseCommand } from '../../sim/script/commands.ts';
+import { type Condition, parseCondition } from '../../sim/script/conditions.ts';
+import { nextLineAfter } from '../../sim/script/script.ts';
+import type { Stage } from '../../sim/script/executor.ts';
+
+/** A list of positions. */
+export interface Lesson {
+  /** One word, for links and commands. */
+  readonly name: string;
+  readonly title: string;
+  /** True: only the keys shown on the screen work. False: all keys work. */
+  readonly isGuided: boolean;
+  readonly positions: readonly Position[];
+}
+
+/** A position in its lesson. */
+export interface Place {
+  readonly lesson: Lesson;
+  /** Its index. */
+  readonly index: number;
+}
+
+/** Asks for a prediction. The run then shows which answer is right. */
+export interface Question {
+  readonly text: string;
+  /** The answers, by their keys. */
+  readonly choices: ReadonlyMap<string, string>;
+  /** The key of the right one. */
+  readonly right: string;
+}
+
+/** An act that a position offers, with a key or button of its own. */
+export interface Offered {
+  readonly key: string;
+  readonly says: string;
+  /** A command; or the name of the position to which it leads. */
+  readonly does: { readonly command: string } | { readonly place: string };
+  /** Offered after this number of acts, or when the position is solved. Default: 0. */
+  readonly after?: number | 'solved';
+  /** Shown with it. Default: nothing. */
+  readonly text?: string;
+}
+
+/** A task or a page: a state of a cluster, with goals to reach from there. */
+export interface Position extends Beginning {
+  /** Its name in links and commands. Default: the lesson's name and the position's number, as in `tour-7`. */
+  readonly name?: string;
+  /** The slot of its mark in links, from 1. Never reused for another position. Default: links do not store its mark. */
+  readonly number?: number;
+  /** Time runs at the start. Default: it is stopped. */
+  readonly isRunning?: true;
+  /** Acts with keys of their own. Default: only the general keys. */
+  readonly offers?: readonly Offered[];
+  /** The prelude: lines of a script that run before the learner can act. */
+  readonly before: readonly string[];
+  /** At most four lines of 80 cells. It is shown in a terminal or beside a picture, or read aloud. */
+  readonly text: string;
+  /** An ASCII drawing above the text. The text must make sense without the drawing. */
+  readonly sketch?: readonly string[];
+  readonly question?: Question;
+  /** Conditions, in script syntax. The position is solved as soon as all of them hold. */
+  readonly goals: readonly string[];
+  /** Each says more than the one before. */
+  readonly hints: readonly string[];
+  /** The explanation, shown once it is solved. */
+  readonly why: string;
+  /** Lines of a script that reach the goals. In a guided lesson at most one of them is an act; the others let time run. */
+  readonly solution: readonly string[];
+}
+
+/**
+ * Starts the run of a position, and plays its prelude.
+ *
+ * @param perform carries out the acts of the prelude, which cannot be undone
+ * @param isBegun the cluster has just started in the state of this position
+ * @throws OxideError if the cluster runs in real time, or started with existing data
+ */
+export async function takePosition(
+  position: Position,
+  stage: Stage,
+  perform: (act: Act, stage: Stage) => Promise<unknown> = performAct,
+  isBegun = false,
+): Promise<void> {
+  if (!isBegun) {
+    await stage.time.restart(position);
+    stage.resume();
+  }
+  for (const line of position.before) {
+    const act = atNode(actIn(line), stage.cluster.view().leader);
+    await nextLineAfter(act, perform(act, stage));
+  }
+}
+
+/** The one act of a guided position; undefined if only time has to run. */
+export function actOf({ solution }: Position): Act | undefined {
+  return solution.map(actIn).find(({ kind }) => kind !== 'runFor');
+}
+
+/** The goals of a position, parsed. */
+export function goalsOf({ goals }: Position): readonly Condition[] {
+  return goals.map((goal) => defined(parseCondition(goal), `condition "${goal}"`));
+}
+
+/** Parses a line that is known to be a valid command. */
+export function actIn(line: string): Act {
+  const parsed = parseCommand(line);
+  return defined(parsed.kind === 'ok' ? parsed.act : undefined, `command "${line}"`);
+}

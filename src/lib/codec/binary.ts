@@ -1,0 +1,218 @@
+/** The binary encoding of the log: compiles the declarations of schema.ts to functions. Each value has exactly one encoding. */
+import { assert, at, defined } from '../assert.ts';
+import type { BinaryReader, BinaryWriter } from './reader-writer.ts';
+import {
+  type Declaration,
+  type DeclarationOf,
+  checkedForm,
+  nestedForm,
+  compilerOf,
+  viaForm,
+} from './declaration.ts';
+import type { Layout } from './schema.ts';
+
+/** Encodes a `T`, and decodes it with every check that untrusted bytes need. */
+export interface BinaryForm<T> {
+  /** Length of the shortest encoding. */
+  readonly bytesMin: number;
+  readonly write: (writer: BinaryWriter, value: T) => void;
+  readonly read: (reader: BinaryReader) => T;
+}
+
+/** A {@link BinaryForm} whose type is not known. */
+export interface AnyBinaryForm {
+  readonly bytesMin: number;
+  write(this: void, writer: BinaryWriter, value: unknown): void;
+  read(this: void, reader: BinaryReader): unknown;
+}
+
+/** The encoder and decoder of a layout. */
+export function binaryFormOf<T>(layout: Layout<T>): BinaryForm<T>;
+export function binaryFormOf(layout: Declaration): AnyBinaryForm {
+  return formOf(layout);
+}
+
+const flag: AnyBinaryForm = {
+  bytesMin: 1,
+  write: (to, it) => to.byte(it === true ? 1 : 0),
+  read: (from) => from.flags(1) !== 0,
+};
+
+/** Without `...`: V8 is faster when all forms have the same hidden class. */
+const sized = (bytesMin: number, { write, read }: Omit<AnyBinaryForm, 'bytesMin'>): AnyBinaryForm => ({
+  bytesMin,
+  write,
+  read,
+});
+
+const formOf: (layout: Declaration) => AnyBinaryForm = compilerOf({
+  natural: ({ min, max }) => ({
+    bytesMin: 1,
+    write: (to, it: number) => to.natural(it),
+    read: (from) => from.natural(min, max),
+  }),
+  integer: () => ({ bytesMin: 8, write: (to, it: number) => to.integer(it), read: (from) => from.integer() }),
+  bigInteger: ({ isSigned }) => ({
+    bytesMin: 8,
+    write: (to, it: bigint) => to.bigInteger(isSigned ? it : BigInt.asIntN(64, it)),
+    read: (from) => (isSigned ? from.bigInteger() : BigInt.asUintN(64, from.bigInteger())),
+  }),
+  float: ({ min }) => ({
+    bytesMin: 8,
+    write: (to, it: number) => to.float(it),
+    read: (from) => from.float(min),
+  }),
+  bytes: ({ max }) => ({
+    bytesMin: 4,
+    write: (to, it: Uint8Array) => to.bytes(it),
+    read: (from) => from.bytes(max),
+  }),
+  text: ({ charsMax }) => ({
+    bytesMin: 4,
+    write: (to, it: string) => to.text(it),
+    read: (from) => from.text(charsMax),
+  }),
+  latin1: () => ({ bytesMin: 4, write: (to, it: string) => to.latin1(it), read: (from) => from.latin1() }),
+  rest: () => ({
+    bytesMin: 0,
+    write: (to, it: string) => to.characters(it),
+    read: (from) => from.characters(),
+  }),
+  flag: () => flag,
+  bit: () => flag,
+  mark: () => ({ bytesMin: 0, write: () => undefined, read: () => true }),
+  oneOf: ({ names }) => ({
+    bytesMin: 1,
+    write: (to, it: string) => to.byte(names.indexOf(it)),
+    read: (from) => from.oneOf(names),
+  }),
+  possible({ value }) {
+    const form = formOf(value);
+    return {
+      bytesMin: 1,
+      write(writer, of) {
+        writer.byte(of === undefined ? 0 : 1);
+        if (of !== undefined) form.write(writer, of);
+      },
+      read: (reader) => (reader.flags(1) === 0 ? undefined : form.read(reader)),
+    };
+  },
+  listOf({ item, max }) {
+    const form = formOf(item);
+    return {
+      bytesMin: 4,
+      write(writer, values: readonly unknown[]) {
+        writer.count(values.length);
+        for (const value of values) form.write(writer, value);
+      },
+      read(reader) {
+        const values: unknown[] = [];
+        for (let left = reader.count(max, form.bytesMin); left > 0; left--) values.push(form.read(reader));
+        return values;
+      },
+    };
+  },
+  objectOf: recordForm,
+  variants: unionForm,
+  checked: (layout) => sized(formOf(layout.of).bytesMin, checkedForm(layout, formOf(layout.of))),
+  via: (layout) => sized(formOf(layout.of).bytesMin, viaForm(layout, formOf(layout.of))),
+  nested: (layout) => sized(layout.bytesMin, nestedForm(layout, formOf)),
+  prefixed({ of, constant }) {
+    const form = formOf(of);
+    return {
+      bytesMin: 1 + form.bytesMin,
+      write(writer, value) {
+        writer.natural(constant);
+        form.write(writer, value);
+      },
+      read(reader) {
+        reader.natural(constant, constant);
+        return form.read(reader);
+      },
+    };
+  },
+  custom: ({ form }) => form,
+});
+
+function recordForm({ fields, make, variant }: DeclarationOf<'objectOf'>): AnyBinaryForm {
+  const bits: string[] = [];
+  const others: { name: string; form: AnyBinaryForm; mask: number; isKept: boolean }[] = [];
+  const readers: Record<string, AnyBinaryForm & { readonly value: AnyBinaryForm }> = {};
+  let present = 1;
+  for (const [name, field] of Object.entries(fields)) {
+    const isOptional = field.kind === 'optional';
+    const value = formOf(isOptional ? field.value : field);
+    readers[name] = { ...value, value };
+    if (field.kind === 'bit') bits.push(name);
+    else
+      others.push({
+        name,
+        form: value,
+        mask: isOptional ? present : 0,
+        isKept: !isOptional || field.missing === 'undefined',
+      });
+    if (isOptional) present *= 2;
+  }
+  const optionals = others.filter(({ mask }) => mask > 0);
+  const knownPresent = present - 1;
+  const knownBits = 2 ** bits.length - 1;
+  const ownBytes = Math.min(1, knownPresent) + Math.min(1, knownBits);
+  return {
+    bytesMin: others.reduce(
+      (sum, { form: { bytesMin }, mask }) => sum + (mask === 0 ? bytesMin : 0),
+      ownBytes,
+    ),
+    write(writer, value: Readonly<Record<string, unknown>>) {
+      let presentBits = 0;
+      if (knownPresent > 0) {
+        for (const { name, mask } of optionals) if (value[name] !== undefined) presentBits |= mask;
+        writer.byte(presentBits);
+      }
+      for (const { name, form, mask } of others)
+        if ((presentBits & mask) === mask) form.write(writer, value[name]);
+      if (knownBits === 0) return;
+      let set = 0;
+      for (let i = 0; i < bits.length; i++) if (value[at(bits, i)] === true) set |= 1 << i;
+      writer.byte(set);
+    },
+    read(reader) {
+      const presentBits = knownPresent === 0 ? 0 : reader.flags(knownPresent);
+      if (make !== undefined) return make(readers, reader, presentBits);
+      const value: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
+      for (const { name, form, mask, isKept } of others) {
+        if ((presentBits & mask) === mask) value[name] = form.read(reader);
+        else if (isKept) value[name] = undefined;
+      }
+      if (knownBits === 0) return value;
+      const set = reader.flags(knownBits);
+      for (let i = 0; i < bits.length; i++) value[at(bits, i)] = (set & (1 << i)) !== 0;
+      return value;
+    },
+  };
+}
+
+function unionForm({ of }: DeclarationOf<'variants'>): AnyBinaryForm {
+  const byCode: AnyBinaryForm[] = [];
+  const byKind: Record<string, { readonly code: number; readonly record: AnyBinaryForm }> = {};
+  for (const [kind, { number, value }] of Object.entries(of)) {
+    const code = number - 1;
+    assert(byCode[code] === undefined, 'Two variants have one code');
+    const record = formOf(value);
+    byCode[code] = record;
+    byKind[kind] = { code, record };
+  }
+  return {
+    bytesMin: 1 + Math.min(...byCode.map(({ bytesMin }) => bytesMin)),
+    write(writer, value: { readonly kind: string }) {
+      const { code, record } = defined(byKind[value.kind], 'variant');
+      writer.byte(code);
+      record.write(writer, value);
+    },
+    read(reader) {
+      const code = reader.byte();
+      const record = byCode[code];
+      if (record === undefined) throw reader.refused(`kind is 0x${code.toString(16)}`);
+      return record.read(reader);
+    },
+  };
+}

@@ -1,0 +1,132 @@
+/** The declarations that schema.ts returns, as data, and what their compilers share. */
+import { assert } from '../assert.ts';
+import type { AnyBinaryForm } from './binary.ts';
+import type { BinaryReader } from './reader-writer.ts';
+import type { Make } from './schema.ts';
+
+/** The kinds of declarations, each with its parameters. */
+interface Kinds {
+  readonly natural: { readonly min: number; readonly max: number };
+  readonly integer: { readonly isNearest: boolean };
+  readonly bigInteger: { readonly isSigned: boolean };
+  readonly float: { readonly min: number };
+  readonly bytes: { readonly max: number };
+  readonly text: { readonly charsMax: number };
+  readonly latin1: object;
+  readonly rest: object;
+  readonly flag: object;
+  readonly bit: object;
+  readonly mark: object;
+  readonly oneOf: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
+  readonly possible: { readonly value: Declaration };
+  readonly listOf: { readonly item: Declaration; readonly max: number };
+  /** `variant`: its `kind`, if it belongs to a union. `name`: of its Protobuf message, see `named`. */
+  readonly objectOf: {
+    readonly fields: Fields;
+    readonly name?: string;
+    readonly variant?: string;
+    readonly make?: Make<Fields, object> | undefined;
+  };
+  /** In Protobuf and JSON an object with one field, which is the variant. */
+  readonly variants: {
+    readonly of: Readonly<Record<string, Optional & { readonly number: number }>>;
+    readonly name?: string;
+  };
+  readonly checked: { readonly of: Declaration; problem(this: void, value: unknown): string | undefined };
+  readonly via: {
+    readonly of: Declaration;
+    to(this: void, value: unknown): unknown;
+    back(this: void, form: unknown): unknown;
+  };
+  readonly nested: { readonly of: () => Declaration; readonly bytesMin: number; readonly depthMax: number };
+  readonly prefixed: { readonly of: Declaration; readonly constant: number };
+  readonly custom: { readonly of: Declaration; readonly form: AnyBinaryForm };
+}
+
+/** A declaration of one of these kinds. `zero` is its default value, which Protobuf and JSON leave out. */
+export type DeclarationOf<K extends keyof Kinds> = {
+  [P in K]: { readonly kind: P; readonly zero?: unknown } & Kinds[P];
+}[K];
+export type Declaration = DeclarationOf<keyof Kinds>;
+
+/** An optional property. `missing` says how an object represents a missing value: the property is absent, or undefined. */
+export interface Optional<L = Declaration, Missing = 'absent' | 'undefined'> {
+  readonly kind: 'optional';
+  readonly value: L;
+  readonly missing: Missing;
+}
+/** A property. `number` is its field number in Protobuf, by default its position. */
+export type Field = (Declaration | Optional) & { readonly number?: number };
+export type Fields = Readonly<Record<string, Field>>;
+
+/** Compiles declarations, each once. @param make a function for each kind */
+export function compilerOf<F>(make: { readonly [K in keyof Kinds]: (layout: DeclarationOf<K>) => F }): (
+  layout: Declaration,
+) => F {
+  const made = new WeakMap<Declaration, F>();
+  const makeOne = <K extends keyof Kinds>(layout: DeclarationOf<K>): F => make[layout.kind](layout);
+  return (layout) => {
+    const known = made.get(layout);
+    if (known !== undefined) return known;
+    const form = makeOne(layout);
+    made.set(layout, form);
+    return form;
+  };
+}
+
+/** What the binary encoding and Protobuf have in common. */
+interface Form {
+  write(this: void, writer: { depth: number }, value: unknown): void;
+  read(this: void, reader: BinaryReader, length?: number): unknown;
+}
+
+/** The form of `of`, for values that also pass a check. */
+export function checkedForm({ problem }: DeclarationOf<'checked'>, { write, read }: Form): Form {
+  return {
+    write(writer, value) {
+      const found = problem(value);
+      assert(found === undefined, found ?? '');
+      write(writer, value);
+    },
+    read(reader, length) {
+      const value = read(reader, length);
+      const found = problem(value);
+      if (found !== undefined) throw reader.refused(found);
+      return value;
+    },
+  };
+}
+
+/** The form of `of`, for values that are converted to its type. */
+export function viaForm({ to, back }: DeclarationOf<'via'>, { write, read }: Form): Form {
+  return {
+    write: (writer, value) => write(writer, to(value)),
+    read(reader, length) {
+      const value = back(read(reader, length));
+      if (value === undefined) throw reader.refused('a field has an impossible value');
+      return value;
+    },
+  };
+}
+
+/** The form of a recursive layout, compiled when it is first used. */
+export function nestedForm(
+  { of, depthMax }: DeclarationOf<'nested'>,
+  formOf: (layout: Declaration) => Form,
+): Form {
+  return {
+    write(writer, value) {
+      assert(writer.depth < depthMax, 'Nested too deeply');
+      writer.depth += 1;
+      formOf(of()).write(writer, value);
+      writer.depth -= 1;
+    },
+    read(reader, length) {
+      if (reader.depth >= depthMax) throw reader.refused(`nested deeper than ${depthMax}`);
+      reader.depth += 1;
+      const value = formOf(of()).read(reader, length);
+      reader.depth -= 1;
+      return value;
+    },
+  };
+}

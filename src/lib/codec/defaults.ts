@@ -1,0 +1,86 @@
+/** What the encodings in Protobuf and JSON have in common: a missing field has its default value. */
+import { isBytes } from '../bytes.ts';
+import type { Declaration, DeclarationOf } from './declaration.ts';
+
+/** A field of a message. */
+export interface Property {
+  readonly name: string;
+  /** From 1 on. */
+  readonly number: number;
+  readonly value: Declaration;
+  /** The list, if it is a repeated field in Protobuf: an empty one is then the same as a missing one. */
+  readonly list: DeclarationOf<'listOf'> | undefined;
+  /** The default value, which is left out; undefined if there is none. */
+  readonly zero: unknown;
+  /** Whether it must be present: it is not optional, and has no default value. */
+  readonly isRequired: boolean;
+}
+
+/** The fields of an object, and the value that an empty message decodes to. */
+export function propertiesOf({ fields, variant }: DeclarationOf<'objectOf'>): {
+  readonly properties: readonly Property[];
+  readonly empty: Readonly<Record<string, unknown>>;
+} {
+  const empty: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
+  const properties = Object.entries(fields).map(([name, field], place) => {
+    const isOptional = field.kind === 'optional' || field.kind === 'possible';
+    const zero = isOptional ? undefined : zeroOf(field);
+    if (field.kind !== 'optional' || field.missing === 'undefined') empty[name] = zero;
+    return {
+      name,
+      number: field.number ?? place + 1,
+      value: isOptional ? field.value : field,
+      list: field.kind === 'listOf' ? field : undefined,
+      zero,
+      isRequired: !isOptional && zero === undefined,
+    };
+  });
+  return { properties, empty };
+}
+
+function zeroOf(layout: Declaration): unknown {
+  const { kind } = layout;
+  if (kind === 'checked' || kind === 'prefixed' || kind === 'custom') return zeroOf(layout.of);
+  if (kind !== 'via') return layout.zero;
+  const zero = zeroOf(layout.of);
+  return zero === undefined ? undefined : layout.back(zero);
+}
+
+/** Wraps a union, or a list that is not a field, in an object with one field. */
+export function wrapped(layout: DeclarationOf<'variants' | 'listOf'>): DeclarationOf<'via'> {
+  const isUnion = layout.kind === 'variants';
+  return {
+    kind: 'via',
+    of: { kind: 'objectOf', fields: isUnion ? layout.of : { items: layout } },
+    to: (value: { readonly kind: string }) => ({ [isUnion ? value.kind : 'items']: value }),
+    back: (object: object) => Object.values(object)[0],
+  };
+}
+
+/** Whether a property is left out. */
+export function isLeftOut({ zero }: Property, value: unknown): boolean {
+  if (value === undefined || value === zero) return true;
+  return typeof zero === 'object' && (isBytes(value) || Array.isArray(value)) && value.length === 0;
+}
+
+/**
+ * The value that an integer stands for.
+ *
+ * @param integer a bigint if it is not safe, and a negative one perhaps as two's complement
+ * @returns undefined if there is none
+ */
+export function valueOfInteger(
+  layout: DeclarationOf<'natural' | 'integer' | 'bigInteger' | 'oneOf'>,
+  integer: number | bigint,
+): unknown {
+  if (layout.kind === 'natural') return integer >= layout.min && integer <= layout.max ? integer : undefined;
+  if (layout.kind === 'bigInteger')
+    return layout.isSigned ? BigInt.asIntN(64, BigInt(integer)) : BigInt.asUintN(64, BigInt(integer));
+  if (layout.kind === 'oneOf') {
+    const number = typeof integer === 'number' ? integer | 0 : Number(BigInt.asIntN(32, integer));
+    return layout.names[number] ?? (layout.isOpen ? number : undefined);
+  }
+  const value = typeof integer === 'number' ? integer : Number(BigInt.asIntN(64, integer));
+  if (Number.isSafeInteger(value)) return value;
+  return layout.isNearest ? Math.sign(value) * Number.MAX_SAFE_INTEGER : undefined;
+}

@@ -1,0 +1,26 @@
+/** Byte strings in JSON: text when they are UTF-8, else `{"base64":"…"}`. Each has exactly one valid form. */
+import { fromLatin1, isAscii, latin1, textOf, toBase64, utf8 } from '../bytes.ts';
+
+const SURROGATE = /\p{Surrogate}/u;
+
+/** @param text latin-1, one character a byte */
+export function jsonOfBytes(text: string): string | { readonly base64: string } {
+  if (isAscii(text)) return text;
+  const bytes = fromLatin1(text);
+  return textOf(bytes) ?? { base64: toBase64(bytes) };
+}
+
+/** The inverse of {@link jsonOfBytes}; undefined for anything else. */
+export function bytesOfJson(json: unknown): string | undefined {
+  if (typeof json === 'string') {
+    if (isAscii(json)) return json;
+    return SURROGATE.test(json) ? undefined : latin1(utf8(json));
+  }
+  if (typeof json !== 'object' || json === null || !('base64' in json)) return undefined;
+  const { base64, ...others } = json;
+  if (typeof base64 !== 'string' || Object.keys(others).length > 0) return undefined;
+  const text = Buffer.from(base64, 'base64').toString('latin1');
+  // Only the canonical form encodes to the same text again.
+  const again = jsonOfBytes(text);
+  return typeof again === 'object' && again.base64 === base64 ? text : undefined;
+}

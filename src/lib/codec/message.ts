@@ -1,0 +1,14 @@
+/** Messages for programs in other languages. */
+import type { Fields } from './declaration.ts';
+import { type JsonCodec, jsonOf } from './json.ts';
+import { type Layout, type RecordOf, objectOf } from './schema.ts';
+import { type ProtobufCodec, protobufOf } from './protobuf.ts';
+
+/** A layout with its encodings in Protobuf and JSON. */
+export type Message<T> = Layout<T> & ProtobufCodec<T> & JsonCodec<T>;
+
+/** An object in Protobuf and JSON. */
+export function message<F extends Fields>(fields: F): Message<RecordOf<F>> {
+  const layout = objectOf(fields);
+  return { ...layout, ...protobufOf(layout), ...jsonOf(layout) };
+}

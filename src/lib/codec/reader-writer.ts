@@ -1,0 +1,301 @@
+/** Encodes single fields, little-endian, and decodes them with every check that untrusted bytes need. schema.ts declares messages. */
+import { assert, at } from '../assert.ts';
+import { type OwnBytes, fromLatin1, latin1At, textOf, uint32At, utf8, writeLatin1 } from '../bytes.ts';
+import { OxideError } from '../errors.ts';
+
+const HIGH = 0x1_0000_0000;
+const CAPACITY_BYTES = 8_192;
+/** A longer byte string is copied only once: into the result, and not into the writer's memory first. */
+const SHORT_BYTES_MAX = 4_096;
+
+/** Appends fields to a byte string that grows. */
+export class BinaryWriter {
+  /** Levels of nesting around what is being written. */
+  depth = 0;
+  #bytes: OwnBytes = new Uint8Array(CAPACITY_BYTES);
+  #view = new DataView(this.#bytes.buffer);
+  /** The bytes before this were returned by {@link cut}, and belong to its callers. */
+  #start = 0;
+  #length = 0;
+  /** Long byte strings, each with the number of other bytes before it. */
+  #long: { readonly after: number; readonly bytes: Uint8Array }[] = [];
+  #longBytes = 0;
+
+  /** One byte, 0 to 255. */
+  byte(value: number): void {
+    assert(value >= 0 && value <= 0xff, 'Not a byte');
+    const offset = this.#grow(1);
+    this.#bytes[offset] = value;
+  }
+
+  /** A length or a count, in four bytes. */
+  count(value: number): void {
+    const offset = this.#grow(4);
+    this.#view.setUint32(offset, value, true);
+  }
+
+  /** A safe integer from 0 on, seven bits a byte, the lowest first. */
+  natural(value: number): void {
+    assert(Number.isSafeInteger(value) && value >= 0, 'Not a natural number');
+    let offset = this.#grow(8);
+    const bytes = this.#bytes;
+    let rest = value;
+    for (; rest > 0x7fff_ffff; rest = Math.floor(rest / 0x80)) bytes[offset++] = (rest % 0x80) | 0x80;
+    for (; rest > 0x7f; rest >>>= 7) bytes[offset++] = rest | 0x80;
+    bytes[offset++] = rest;
+    this.#length = offset;
+  }
+
+  /** A safe integer, in eight bytes, two's complement. */
+  integer(value: number): void {
+    assert(Number.isSafeInteger(value), 'Integer out of the safe range');
+    const offset = this.#grow(8);
+    const high = Math.floor(value / HIGH);
+    this.#view.setUint32(offset, value - high * HIGH, true);
+    this.#view.setInt32(offset + 4, high, true);
+  }
+
+  /** Any number, in eight bytes. */
+  float(value: number): void {
+    const offset = this.#grow(8);
+    this.#view.setFloat64(offset, value, true);
+  }
+
+  /** A signed 64-bit integer. */
+  bigInteger(value: bigint): void {
+    assert(BigInt.asIntN(64, value) === value, 'Integer out of 64 bits');
+    const offset = this.#grow(8);
+    this.#view.setBigInt64(offset, value, true);
+  }
+
+  /** A byte string, after its length. It must not change before {@link finish}. */
+  bytes(value: Uint8Array): void {
+    this.count(value.length);
+    if (value.length > SHORT_BYTES_MAX) return this.#insert(value);
+    const offset = this.#grow(value.length);
+    this.#bytes.set(value, offset);
+  }
+
+  /** A latin-1 string, after its length. */
+  latin1(value: string): void {
+    this.count(value.length);
+    this.characters(value);
+  }
+
+  /** A latin-1 string without its length, which the reader must know. */
+  characters(value: string): void {
+    if (value.length > SHORT_BYTES_MAX) return this.#insert(fromLatin1(value));
+    const offset = this.#grow(value.length);
+    writeLatin1(value, this.#bytes, offset);
+  }
+
+  /** Text, as UTF-8 after its length. */
+  text(value: string): void {
+    this.bytes(utf8(value));
+  }
+
+  /** Returns the written bytes in an ArrayBuffer of their own, and resets the writer. */
+  finish(): OwnBytes {
+    const start = this.#start;
+    const end = this.#length;
+    this.#length = start;
+    if (this.#longBytes === 0) return this.#bytes.slice(start, end);
+    const whole = new Uint8Array(end - start + this.#longBytes);
+    let copied = start;
+    let offset = 0;
+    for (const { after, bytes } of this.#long) {
+      whole.set(this.#bytes.subarray(copied, start + after), offset);
+      offset += start + after - copied;
+      whole.set(bytes, offset);
+      offset += bytes.length;
+      copied = start + after;
+    }
+    whole.set(this.#bytes.subarray(copied, end), offset);
+    this.#long = [];
+    this.#longBytes = 0;
+    return whole;
+  }
+
+  /** {@link finish} without a copy, unless the result is long: an allocation would cost more than encoding a short value. */
+  cut(): Uint8Array {
+    if (this.#longBytes > 0) return this.finish();
+    const whole = this.#bytes.subarray(this.#start, this.#length);
+    this.#start = this.#length;
+    return whole;
+  }
+
+  #insert(long: Uint8Array): void {
+    this.#long.push({ after: this.#length - this.#start, bytes: long });
+    this.#longBytes += long.length;
+  }
+
+  /** Reserves room for more bytes. @returns its offset */
+  #grow(bytes: number): number {
+    const offset = this.#length;
+    this.#length = offset + bytes;
+    return this.#length <= this.#bytes.length ? offset : this.#move(offset - this.#start, bytes);
+  }
+
+  /** Continues in new memory. @param written bytes to copy there @returns the offset after them */
+  #move(written: number, bytes: number): number {
+    const isFull = this.#start === 0;
+    const larger = new Uint8Array(
+      Math.max(written + bytes, isFull ? 2 * this.#bytes.length : CAPACITY_BYTES),
+    );
+    larger.set(this.#bytes.subarray(this.#start, this.#start + written));
+    this.#bytes = larger;
+    this.#view = new DataView(larger.buffer);
+    this.#start = 0;
+    this.#length = written + bytes;
+    return written;
+  }
+}
+
+/** Reads fields in order. Throws `bad_request` for a missing field, and for one that {@link BinaryWriter} would write differently. */
+export class BinaryReader {
+  /** Levels of nesting around what is being read. */
+  depth = 0;
+  readonly #bytes: Uint8Array;
+  readonly #end: number;
+  readonly #what: string;
+  #offset: number;
+  #dataView: DataView | undefined;
+
+  /** @param bytes must not change: the byte strings read from it are views. @param what names the message in errors */
+  constructor(bytes: Uint8Array, start: number, end: number, what: string) {
+    this.#bytes = bytes;
+    this.#offset = start;
+    this.#end = end;
+    this.#what = what;
+  }
+
+  /** Offset of the next byte. */
+  get offset(): number {
+    return this.#offset;
+  }
+
+  byte(): number {
+    return at(this.#bytes, this.#take(1));
+  }
+
+  /** One byte of flags. Refuses bits outside of `known`. */
+  flags(known: number): number {
+    const flags = this.byte();
+    if ((flags & ~known) !== 0) throw this.refused(`flags are 0x${flags.toString(16)}`);
+    return flags;
+  }
+
+  /** One byte: an index into `names`. */
+  oneOf(names: readonly (string | undefined)[]): string {
+    const name = names[this.byte()];
+    if (name === undefined) throw this.refused('an unknown enum value');
+    return name;
+  }
+
+  /** The number of items that follow, at most `max`. A count that the remaining bytes cannot hold is refused before any allocation. */
+  count(max: number, itemBytesMin: number): number {
+    const count = uint32At(this.#bytes, this.#take(4));
+    if (count > max || count * itemBytesMin > this.#end - this.#offset)
+      throw this.refused(`${count} items are too many`);
+    return count;
+  }
+
+  /** An integer from `min` to `max`, both included. */
+  natural(min: number, max: number): number {
+    const bytes = this.#bytes;
+    const start = this.#offset;
+    let offset = start;
+    let byte = bytes[offset++] ?? 0;
+    let value = byte & 0x7f;
+    for (let unit = 0x80; byte > 0x7f && unit <= 2 ** 49; unit *= 0x80) {
+      byte = bytes[offset++] ?? 0;
+      value += (byte & 0x7f) * unit;
+    }
+    if (offset > this.#end || byte > 0x7f) throw this.refused('an unterminated number');
+    if (byte === 0 && offset > start + 1) throw this.refused('a number is not in its shortest form');
+    if (value < min || value > max) throw this.refused(`${value} is out of range`);
+    this.#offset = offset;
+    return value;
+  }
+
+  /** A varint of Protobuf, up to 64 bits, not necessarily in its shortest form. A bigint if it is not a safe integer. */
+  varint(): number | bigint {
+    const first = this.byte();
+    if (first < 0x80) return first;
+    let value = first & 0x7f;
+    for (let unit = 0x80; unit <= 2 ** 42; unit *= 0x80) {
+      const byte = this.byte();
+      value += (byte & 0x7f) * unit;
+      if (byte < 0x80) return value;
+    }
+    let whole = BigInt(value);
+    for (let shift = 49n; shift < 70n; shift += 7n) {
+      const byte = this.byte();
+      whole = BigInt.asUintN(64, whole | (BigInt(byte & 0x7f) << shift));
+      if (byte < 0x80) return whole > Number.MAX_SAFE_INTEGER ? whole : Number(whole);
+    }
+    throw this.refused('an unterminated number');
+  }
+
+  integer(): number {
+    const offset = this.#take(8);
+    const value = uint32At(this.#bytes, offset) + (uint32At(this.#bytes, offset + 4) | 0) * HIGH;
+    if (!Number.isSafeInteger(value)) throw this.refused('integer out of the safe range');
+    return value;
+  }
+
+  /** Any number from `min` on but NaN; infinities are numbers. */
+  float(min: number): number {
+    const value = this.#view.getFloat64(this.#take(8), true);
+    if (value >= min) return value;
+    throw this.refused(`${value} is out of range`);
+  }
+
+  bigInteger(): bigint {
+    return this.#view.getBigInt64(this.#take(8), true);
+  }
+
+  /** Returns a view, not a copy. */
+  bytes(max: number, length: number = this.count(max, 1)): Uint8Array {
+    if (length > max) throw this.refused(`${length} bytes are too many`);
+    const offset = this.#take(length);
+    return this.#bytes.subarray(offset, offset + length);
+  }
+
+  latin1(): string {
+    return this.characters(this.count(HIGH, 1));
+  }
+
+  /** By default all remaining bytes. */
+  characters(length: number = this.#end - this.#offset): string {
+    const offset = this.#take(length);
+    return latin1At(this.#bytes, offset, offset + length);
+  }
+
+  text(charsMax: number, length?: number): string {
+    const text = textOf(this.bytes(3 * charsMax, length));
+    if (text !== undefined && text.length <= charsMax) return text;
+    throw this.refused('a string is not UTF-8, or too long');
+  }
+
+  /** Refuses bytes after the last field. */
+  end(): void {
+    if (this.#offset < this.#end) throw this.refused('bytes after its end');
+  }
+
+  refused(state: string): OxideError {
+    return new OxideError('bad_request', `Cannot decode ${this.#what}: ${state}`);
+  }
+
+  get #view(): DataView {
+    this.#dataView ??= new DataView(this.#bytes.buffer, this.#bytes.byteOffset, this.#bytes.byteLength);
+    return this.#dataView;
+  }
+
+  #take(length: number): number {
+    const offset = this.#offset;
+    if (length > this.#end - offset) throw this.refused(`cut short at byte ${offset}`);
+    this.#offset = offset + length;
+    return offset;
+  }
+}

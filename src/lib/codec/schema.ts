@@ -1,0 +1,265 @@
+/**
+ * Declares messages and records, each once. A declaration is data, and three compilers make encoders and decoders from it:
+ * binary.ts for the log ({@link codecOf}), protobuf.ts and json.ts. Limits are checked when a message is decoded:
+ * its sender has checked them before.
+ *
+ * A field's number is its position in its record, from 1. A variant's number is its code, plus one in Protobuf, which has no
+ * field 0. An enum name's number is its position among the names. Numbers never change: new ones are appended.
+ */
+import { assert } from '../assert.ts';
+import { type BinaryForm, binaryFormOf } from './binary.ts';
+import { BinaryReader, BinaryWriter } from './reader-writer.ts';
+import { type OwnBytes, isBytes } from '../bytes.ts';
+import type { Declaration, Field, Fields, Optional } from './declaration.ts';
+import { OxideError } from '../errors.ts';
+
+/** The declaration of a `T`. It compiles only with every variant and field of `T`, and no other. */
+export type Layout<T, Whole = Required<T>> = Declaration & {
+  /** Exists only as a type. `whole` demands optional fields too: a declaration without them would lose their values. */
+  readonly type?: { readonly takes: (value: T) => void; readonly gives: T; readonly whole: Whole };
+};
+
+/** The type that a layout declares. */
+export type TypeOf<L> = [L] extends [{ readonly type?: { readonly gives: infer T } }] ? T : unknown;
+
+/** A `T` in which any property may be missing, at any depth: it has its default value, or is absent. */
+export type Sparse<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
+  ? T
+  : T extends readonly (infer Item)[]
+    ? readonly Sparse<Item>[]
+    : { readonly [K in keyof T]?: Sparse<T[K]> | undefined };
+
+type Of<F> = [F] extends [Optional<infer L, infer Missing>]
+  ? TypeOf<L> | (Missing extends 'undefined' ? undefined : never)
+  : TypeOf<F>;
+type AbsentName<F extends Fields> = {
+  [K in keyof F]: F[K] extends { readonly missing: 'absent' } ? K : never;
+}[keyof F];
+/** An object with these fields. */
+export type RecordOf<F extends Fields> = { readonly [K in Exclude<keyof F, AbsentName<F>>]: Of<F[K]> } & {
+  readonly [K in AbsentName<F>]?: Of<F[K]>;
+};
+type Variants = Readonly<Record<string, readonly [code: number, fields: Fields]>>;
+type VariantOf<V extends Variants, K extends keyof V> = { readonly kind: K } & RecordOf<V[K][1]>;
+type Makers<V extends Variants> = { readonly [K in keyof V]?: Make<V[K][1], NoInfer<VariantOf<V, K>>> };
+
+/**
+ * Decodes a record field by field, in order, with code written out by hand. The general loop takes twice as long, which matters for
+ * records that arrive by the hundreds.
+ *
+ * @param present a bit for each optional field that has a value; that of the first is 1
+ */
+export type Make<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, present: number) => T;
+type Reader<L> = Pick<BinaryForm<TypeOf<L>>, 'read'>;
+type Readers<F extends Fields> = {
+  readonly [K in keyof F]: [F[K]] extends [Optional<infer L>] ? { readonly value: Reader<L> } : Reader<F[K]>;
+};
+
+/** An integer from `min` to `max`, in as few bytes as it needs. */
+export function natural(min = 0, max: number = Number.MAX_SAFE_INTEGER): Layout<number> {
+  return { kind: 'natural', min, max, zero: min > 0 ? undefined : 0 };
+}
+
+/** Any number from `min` on, but not NaN. */
+export function float(min: number = -Infinity): Layout<number> {
+  return { kind: 'float', min, zero: min > 0 ? undefined : 0 };
+}
+
+/** A safe integer of either sign, in eight bytes. */
+export const integer: Layout<number> = { kind: 'integer', isNearest: false, zero: 0 };
+
+/** An integer from programs that may send all 64 bits: an unsafe one is clamped to the nearest safe one. */
+export const nearestInteger: Layout<number> = { kind: 'integer', isNearest: true, zero: 0 };
+
+/** A signed 64-bit integer. */
+export const bigInteger: Layout<bigint> = { kind: 'bigInteger', isSigned: true, zero: 0n };
+
+/** An unsigned 64-bit integer. */
+export const bigNatural: Layout<bigint> = { kind: 'bigInteger', isSigned: false, zero: 0n };
+
+/** A byte string; read as a view. */
+export function bytes(max = 0xffff_ffff): Layout<Uint8Array> {
+  return { kind: 'bytes', max, zero: new Uint8Array(0) };
+}
+
+/** A string of one character a byte. */
+export const latin1: Layout<string> = { kind: 'latin1', zero: '' };
+
+/** A latin-1 string without its length: it must be the last field, and takes all remaining bytes. */
+export const rest: Layout<string> = { kind: 'rest', zero: '' };
+
+/** Well-formed text. */
+export function text(charsMax: number): Layout<string> {
+  return { kind: 'text', charsMax, zero: '' };
+}
+
+/** True or false, in a byte. */
+export const flag: Layout<boolean> = { kind: 'flag', zero: false };
+
+/** A boolean that takes a bit: all bits of a record share one byte after its other fields. */
+export const bit: Layout<boolean> = { kind: 'bit', zero: false };
+
+/** A field without a value, which is present or absent: for {@link optional}. */
+export const mark: Layout<true> = { kind: 'mark' };
+
+/** One of these names. Undefined reserves the number of a removed one. */
+export function oneOf<const T extends string>(...names: readonly (T | undefined)[]): Layout<T> {
+  return { kind: 'oneOf', names, isOpen: false, zero: names[0] };
+}
+
+/** One of an enum that others may extend: a name that we do not know arrives as its number. */
+export function oneOfOpen<const T extends string>(...names: readonly T[]): Layout<T | number> {
+  return { kind: 'oneOf', names, isOpen: true, zero: names[0] };
+}
+
+/** A property that may be left out. */
+export function optional<T>(value: Layout<T>): Optional<Layout<T>, 'absent'> {
+  return { kind: 'optional', value, missing: 'absent' };
+}
+
+/** A property that may be undefined. */
+export function orUndefined<T>(value: Layout<T>): Optional<Layout<T>, 'undefined'> {
+  return { kind: 'optional', value, missing: 'undefined' };
+}
+
+/** A property with an explicit field number in Protobuf. */
+export function numbered<F extends Field>(number: number, field: F): F {
+  return { ...field, number };
+}
+
+/** A value or undefined, for lists and other places than properties: a byte before it says which. */
+export function possible<T>(value: Layout<T>): Layout<T | undefined> {
+  return { kind: 'possible', value };
+}
+
+/** @param max number of items; the bytes that arrive bound it in any case */
+export function listOf<T>(item: Layout<T>, max = 0xffff_ffff): Layout<readonly T[]> {
+  return { kind: 'listOf', item, max, zero: [] };
+}
+
+/** An object. Encoded as a byte that tells which optional properties exist, if it has any; its fields in order; its bits in a byte. */
+export function objectOf<F extends Fields>(fields: F, make?: Make<F, RecordOf<F>>): Layout<RecordOf<F>>;
+export function objectOf(fields: Fields, make?: Make<Fields, object>): Declaration {
+  return { kind: 'objectOf', fields, make };
+}
+
+/** A union of records that differ in `kind`: its code in one byte, then the record. */
+export function variants<V extends Variants>(
+  of: V,
+  make?: Makers<V>,
+): Layout<{ [K in keyof V]: VariantOf<V, K> }[keyof V]>;
+export function variants(
+  of: Variants,
+  make: Readonly<Record<string, Make<Fields, object> | undefined>> = {},
+): Declaration {
+  const records = Object.entries(of).map(([kind, [code, fields]]) => {
+    const value: Declaration = { kind: 'objectOf', fields, variant: kind, make: make[kind] };
+    return [kind, { kind: 'optional', value, missing: 'absent', number: code + 1 }] as const;
+  });
+  return { kind: 'variants', of: Object.fromEntries(records) };
+}
+
+/** A union with further variants. */
+export function orOneOf<T, V extends Variants>(
+  union: Layout<T>,
+  more: V,
+  make?: Makers<V>,
+): Layout<T | { [K in keyof V]: VariantOf<V, K> }[keyof V]>;
+export function orOneOf(union: Declaration, more: Variants, make?: Makers<Variants>): Declaration {
+  const others: Declaration = variants(more, make);
+  assert(union.kind === 'variants' && others.kind === 'variants', 'Only a union has variants');
+  return { ...union, of: { ...union.of, ...others.of } };
+}
+
+/** Names an object or a union in the `.proto` file. One that is used in several places needs a name. */
+export function named<L extends Declaration>(name: string, layout: L): L {
+  return { ...layout, name };
+}
+
+/** A layout with a condition that its type cannot express. @param problem says what is wrong; undefined if nothing is */
+export function checked<T>(of: Layout<T>, problem: (value: T) => string | undefined): Layout<T> {
+  return { kind: 'checked', of, problem };
+}
+
+/** Converts a value to another type for its encoding. @param back the inverse; undefined for a form that `to` never returns */
+export function via<T, U>(of: Layout<U>, to: (value: T) => U, back: (form: U) => T | undefined): Layout<T> {
+  return { kind: 'via', of, to, back };
+}
+
+/** A recursive layout, at most `depthMax` levels deep. @param bytesMin its shortest encoding, which cannot be computed yet */
+export function nested<T>(of: () => Layout<T>, bytesMin: number, depthMax: number): Layout<T> {
+  return { kind: 'nested', of, bytesMin, depthMax };
+}
+
+/** A layout with a constant number before it. */
+export function prefixed<T>(constant: number, of: Layout<T>): Layout<T> {
+  return { kind: 'prefixed', constant, of };
+}
+
+/** A layout with a hand-written binary encoding, where that must be shorter or faster. */
+export function custom<T>(of: Layout<T>, form: BinaryForm<T>): Layout<T> {
+  return { kind: 'custom', of, form };
+}
+
+/** Encodes a `T` to the log's binary form, and decodes it. */
+export interface Codec<T> {
+  /** The result has an ArrayBuffer of its own. */
+  readonly encode: (value: T) => OwnBytes;
+  /** Several times as fast. Short results share a buffer of some kilobytes, which stays alive as long as any of them. */
+  readonly encodeShared: (value: T) => Uint8Array;
+  /**
+   * Byte strings in the result are views of `from`, which must not change while they are in use, and which they keep alive.
+   *
+   * @throws OxideError `bad_request` for anything that `encode` does not make
+   */
+  readonly decode: (from: Uint8Array, start?: number, end?: number) => T;
+  /** {@link decode} for a value of any type; undefined instead of an error. */
+  readonly decodeIfValid: (from: unknown) => T | undefined;
+}
+
+/** Limit of the memory that a writer keeps for the next value. */
+const IDLE_BYTES_MAX = 262_144;
+let idle: BinaryWriter | undefined;
+/** For {@link Codec.encodeShared}. */
+let idleShared: BinaryWriter | undefined;
+
+/** @param what names the message in errors */
+export function codecOf<T>(what: string, layout: Layout<T>): Codec<T> {
+  return codecOfForm(what, binaryFormOf(layout));
+}
+
+/** {@link codecOf} for a hand-written form. */
+export function codecOfForm<T>(what: string, form: BinaryForm<T>): Codec<T> {
+  const decode: Codec<T>['decode'] = (from, start = 0, end = from.length) => {
+    const reader = new BinaryReader(from, start, end, what);
+    const value = form.read(reader);
+    reader.end();
+    return value;
+  };
+  return {
+    encode(value) {
+      const writer = idle ?? new BinaryWriter();
+      idle = undefined; // in case it throws, or encodes another value meanwhile
+      form.write(writer, value);
+      const encoded = writer.finish();
+      if (encoded.length <= IDLE_BYTES_MAX) idle = writer;
+      return encoded;
+    },
+    encodeShared(value) {
+      const writer = idleShared ?? new BinaryWriter();
+      idleShared = undefined;
+      form.write(writer, value);
+      idleShared = writer;
+      return writer.cut();
+    },
+    decode,
+    decodeIfValid(from) {
+      try {
+        return isBytes(from) ? decode(from) : undefined;
+      } catch (error) {
+        if (error instanceof OxideError) return undefined;
+        throw error;
+      }
+    },
+  };
+}

@@ -1,0 +1,318 @@
+/**
+ * HTTP/2 (RFC 9113) over any byte stream, at both ends, as much of it as gRPC needs: no push and no priorities. `node:http2`
+ * rejects requests whose `:authority` is a URL, as etcd's clients send it, and takes several times the CPU.
+ *
+ * A peer that breaks the rules loses its connection, even where the RFC would have a stream reset: so no client can make the
+ * server reset streams whose work has begun (CVE-2025-8671).
+ */
+import type { Duplex } from 'node:stream';
+import { FIELDS_BYTES_MAX, FieldReader, type HeaderField, TABLE_BYTES_MAX } from './hpack.ts';
+import { Flag, Frame, Http2Code, Http2Error, Setting, areValid, unwrap, demand } from './frames.ts';
+import { InFlight } from '../../lib/in-flight.ts';
+import { Http2Stream, STREAM_WINDOW_BYTES, type StreamHost, type StreamListener } from './stream.ts';
+import { FRAME_BYTES, FrameWriter, WINDOW_BYTES } from './writer.ts';
+
+export type { Http2Stream, StreamListener } from './stream.ts';
+
+const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'latin1');
+const NOTHING = Buffer.alloc(0);
+/** The highest stream identifier, and the largest flow-control window. The bit above it is reserved. */
+const NUMBER_MAX = 0x7fff_ffff;
+/** The connection's flow-control window for receiving, and the limit of frames that wait in the socket for the peer to read. */
+const UNREAD_BYTES_MAX = 16_777_216;
+const STREAMS_MAX = 10_000;
+/** Time for the peer to read the GOAWAY frame. */
+const LINGER_MS = 1_000;
+/**
+ * The budget for frames that are cheap to flood with. It refills by one a millisecond, and by four for each DATA or HEADERS frame
+ * sent.
+ */
+const PATIENCE_MAX = 10_000;
+/** The cost of a frame, by type. SETTINGS costs more, since it affects all streams. */
+const COSTS: readonly number[] = [0, 0, 1, 1, 100, 1, 1, 1, 1, 100];
+/** The extra cost of a stream that is reset before its response: the work was wasted (Rapid Reset, CVE-2023-44487). */
+const VAIN_COST = 4;
+
+export interface Http2Options {
+  readonly role: 'server' | 'client';
+  /** Takes a request at a server. */
+  readonly open?: (stream: Http2Stream, fields: readonly HeaderField[]) => StreamListener;
+}
+
+export class Http2Connection {
+  readonly #socket: Duplex;
+  readonly #options: Http2Options;
+  readonly #writer: FrameWriter;
+  readonly #host: StreamHost;
+  /** By half the stream identifier: identifiers are odd, since only clients open streams. */
+  readonly #streams: InFlight<Http2Stream> = new InFlight();
+  #lastId = -1;
+  /** After `finishing` come no new streams, and after `over` nothing is read. */
+  #state: 'preface' | 'settings' | 'open' | 'finishing' | 'over';
+  readonly #fields = new FieldReader();
+  /** A field block that awaits CONTINUATION frames. */
+  #block: { readonly id: number; readonly flags: number; readonly bytes: Buffer } | undefined;
+  #unread: Buffer = NOTHING;
+  /** Frames that were complete, and no part of a block of header fields. */
+  #frameCount = 0;
+  /** The peer's SETTINGS_INITIAL_WINDOW_SIZE and SETTINGS_MAX_CONCURRENT_STREAMS. */
+  #windowBytes = WINDOW_BYTES;
+  #streamsMax = Infinity;
+  /** Bytes received since the last WINDOW_UPDATE for the connection. */
+  #receivedBytes = 0;
+  #patience = PATIENCE_MAX;
+  #patienceGiven: number = performance.now();
+
+  constructor(socket: Duplex, options: Http2Options) {
+    const { role } = options;
+    const writer = new FrameWriter(socket);
+    this.#socket = socket;
+    this.#options = options;
+    this.#writer = writer;
+    const forget = (stream: Http2Stream): void => {
+      this.#streams.delete(stream.id >>> 1);
+      this.#endIfDone();
+    };
+    this.#host = { role, writer, forget };
+    this.#state = role === 'server' ? 'preface' : 'settings';
+    socket.on('data', (chunk: Buffer) => this.#take(chunk));
+    socket.on('end', () => socket.end());
+    // The end of the socket follows, whatever went wrong.
+    socket.on('error', () => undefined);
+    socket.on('close', () => this.#closeStreams(0));
+    if (role === 'client') socket.write(PREFACE);
+    const settings = [
+      [Setting.streams, role === 'server' ? STREAMS_MAX : 0],
+      [Setting.window, STREAM_WINDOW_BYTES],
+      [Setting.fields, FIELDS_BYTES_MAX],
+    ].map(([name = 0, value = 0]) => name * 2 ** 32 + value);
+    writer.numbers(Frame.settings, 0, 6, ...settings);
+    writer.numbers(Frame.windowUpdate, 0, 4, UNREAD_BYTES_MAX - WINDOW_BYTES);
+  }
+
+  /** Bytes not sent yet: the data queued in all streams, and the socket's buffer. */
+  get unsentBytes(): number {
+    return this.#writer.unsentBytes + this.#writer.waitingBytes;
+  }
+
+  /**
+   * Identifies the preface, frame or field block that is partly received; undefined if there is none. A value that stays the same
+   * shows a stalled peer.
+   */
+  get unfinished(): number | undefined {
+    const isBegun = this.#unread.length > 0 || this.#block !== undefined;
+    return isBegun || this.#state === 'preface' || this.#state === 'settings' ? this.#frameCount : undefined;
+  }
+
+  /** Begins a request at a client. The stream is closed already if the connection takes no more. @param head from `encodeFields` */
+  request(head: Uint8Array, listener: StreamListener): Http2Stream {
+    const stream = new Http2Stream(this.#host, this.#lastId + 2, this.#windowBytes, false);
+    stream.listen(listener);
+    const isFull = this.#streams.size >= this.#streamsMax || stream.id > NUMBER_MAX;
+    if (isFull || this.#state === 'finishing' || this.#state === 'over') stream.close();
+    else this.#streams.set(stream.id >>> 1, stream);
+    if (!stream.isClosed) this.#lastId = stream.id;
+    stream.head(head);
+    return stream;
+  }
+
+  /** Writes at once the frames that would leave at the end of the turn. */
+  flush(): void {
+    this.#writer.flush();
+  }
+
+  /** Takes no more requests, and ends the connection when those under way are answered. */
+  finish(): void {
+    if (this.#state === 'finishing' || this.#state === 'over') return;
+    this.#state = 'finishing';
+    this.#sayGoodbye(Http2Code.none, '');
+    this.#endIfDone();
+  }
+
+  #take(chunk: Buffer): void {
+    if (this.#state === 'over') return;
+    try {
+      demand(
+        this.#writer.unsentBytes <= UNREAD_BYTES_MAX,
+        Http2Code.calmDown,
+        'Peer does not read the frames sent to it',
+      );
+      const bytes = this.#unread.length === 0 ? chunk : Buffer.concat([this.#unread, chunk]);
+      const offset = this.#readFrames(bytes);
+      // Views cost time, and keep what they are of.
+      this.#unread = offset === bytes.length ? NOTHING : bytes.subarray(offset);
+    } catch (error) {
+      if (!(error instanceof Http2Error)) throw error;
+      this.#sayGoodbye(error.code, error.message);
+      this.#state = 'finishing';
+      this.#closeStreams(0);
+      this.#endIfDone();
+      setTimeout(() => this.#socket.destroy(), LINGER_MS).unref();
+    }
+  }
+
+  /** @returns how many bytes were complete */
+  #readFrames(bytes: Buffer): number {
+    let offset = 0;
+    if (this.#state === 'preface') {
+      offset = Math.min(bytes.length, PREFACE.length);
+      demand(
+        bytes.compare(PREFACE, 0, offset, 0, offset) === 0,
+        Http2Code.protocol,
+        'Invalid HTTP/2 connection preface',
+      );
+      if (offset < PREFACE.length) return 0;
+      this.#state = 'settings';
+    }
+    while (bytes.length - offset >= 9 && this.#state !== 'over') {
+      const start = offset + 9;
+      const end = start + bytes.readUIntBE(offset, 3);
+      demand(end - start <= FRAME_BYTES, Http2Code.frameSize, 'Frame exceeds SETTINGS_MAX_FRAME_SIZE');
+      if (end > bytes.length) break;
+      const id = bytes.readUInt32BE(offset + 5) & NUMBER_MAX;
+      this.#frame(bytes[offset + 3] ?? 0, bytes[offset + 4] ?? 0, id, bytes.subarray(start, end));
+      if (this.#block === undefined) this.#frameCount += 1;
+      offset = end;
+    }
+    return offset;
+  }
+
+  #frame(type: number, flags: number, id: number, payload: Buffer): void {
+    const isExpected = this.#state !== 'settings' || type === Frame.settings;
+    const isInPlace = type === Frame.continuation ? id === this.#block?.id : this.#block === undefined;
+    demand(
+      isExpected && isInPlace,
+      Http2Code.protocol,
+      'Frame before SETTINGS, or broken CONTINUATION sequence',
+    );
+    demand(type !== Frame.pushPromise, Http2Code.protocol, 'PUSH_PROMISE is not supported');
+    const content = unwrap(type, flags, id, payload);
+    this.#spend(COSTS[type] ?? 1);
+    const isAck = (flags & Flag.ack) !== 0;
+    // Priorities have no effect, nor has what is unknown.
+    if (type === Frame.data) this.#data(id, flags, content, payload.length);
+    else if (type === Frame.headers || type === Frame.continuation) this.#headers(id, flags, content);
+    else if (type === Frame.resetStream) this.#cancel(this.#streamAt(id));
+    else if (type === Frame.settings) this.#settings(isAck, payload);
+    else if (type === Frame.ping && !isAck) this.#writer.frame(type, Flag.ack, 0, payload);
+    else if (type === Frame.goAway) this.#goAway(payload);
+    else if (type === Frame.windowUpdate) this.#widen(id, payload.readUInt32BE() & NUMBER_MAX);
+  }
+
+  /** @param windowBytes by which the windows shrink: padding counts too */
+  #data(id: number, flags: number, content: Buffer, windowBytes: number): void {
+    this.#receivedBytes += windowBytes;
+    if (this.#receivedBytes > UNREAD_BYTES_MAX / 2) {
+      this.#writer.numbers(Frame.windowUpdate, 0, 4, this.#receivedBytes);
+      this.#receivedBytes = 0;
+    }
+    const isLast = (flags & Flag.endStream) !== 0;
+    if (content.length === 0 && !isLast) this.#spend(1);
+    this.#streamAt(id)?.receive(content, windowBytes, isLast);
+  }
+
+  /** Collects header fields, and acts on them when they are complete. */
+  #headers(id: number, flags: number, content: Buffer): void {
+    const begun = this.#block;
+    const bytes = begun === undefined ? content : Buffer.concat([begun.bytes, content]);
+    demand(bytes.length <= FIELDS_BYTES_MAX, Http2Code.calmDown, 'Field block is too large');
+    const first = begun?.flags ?? flags;
+    this.#block = (flags & Flag.endHeaders) === 0 ? { id, flags: first, bytes } : undefined;
+    if (this.#block === undefined)
+      this.#message(id, (first & Flag.endStream) !== 0, this.#fields.read(bytes));
+  }
+
+  /** The header fields of a request or an answer, or its trailers. */
+  #message(id: number, isLast: boolean, fields: readonly HeaderField[]): void {
+    const { role, open } = this.#options;
+    if (role === 'client' || id <= this.#lastId) {
+      const isRight = role === 'client' || (isLast && areValid(fields, false));
+      demand(isRight, Http2Code.protocol, 'Trailers are malformed or lack END_STREAM');
+      return this.#streamAt(id)?.receive(fields, 0, isLast);
+    }
+    demand(id % 2 === 1, Http2Code.protocol, 'Client-initiated stream has an even identifier');
+    this.#lastId = id;
+    const isFull = this.#state === 'finishing' || this.#streams.size >= STREAMS_MAX;
+    if (open === undefined || isFull || !areValid(fields, true)) {
+      this.#spend(1);
+      return this.#writer.numbers(Frame.resetStream, id, 4, isFull ? Http2Code.refused : Http2Code.protocol);
+    }
+    const stream = new Http2Stream(this.#host, id, this.#windowBytes, isLast);
+    this.#streams.set(id >>> 1, stream);
+    stream.listen(open(stream, fields));
+  }
+
+  #cancel(stream: Http2Stream | undefined): void {
+    if (stream?.isAnswered === false) this.#spend(VAIN_COST);
+    stream?.close();
+  }
+
+  #settings(isAck: boolean, payload: Buffer): void {
+    const isWhole = payload.length % 6 === 0 && (payload.length === 0 || !isAck);
+    demand(isWhole, Http2Code.frameSize, 'SETTINGS frame has an invalid length');
+    if (this.#state === 'settings') this.#state = 'open';
+    if (isAck) return;
+    let windowBytes = this.#windowBytes;
+    for (let i = 0; i < payload.length; i += 6) {
+      const [name, value] = [payload.readUInt16BE(i), payload.readUInt32BE(i + 2)];
+      if (name === Setting.table) this.#writer.mustShrinkTable ||= value < TABLE_BYTES_MAX;
+      if (name === Setting.streams) this.#streamsMax = value;
+      if (name === Setting.window) windowBytes = value;
+      const isFrameSize = value >= FRAME_BYTES && value < 2 ** 24;
+      const isRight = name === Setting.push ? value <= 1 : name !== Setting.frame || isFrameSize;
+      demand(isRight, Http2Code.protocol, 'Invalid SETTINGS_ENABLE_PUSH or SETTINGS_MAX_FRAME_SIZE');
+    }
+    demand(windowBytes <= NUMBER_MAX, Http2Code.flowControl, 'SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1');
+    for (const [, stream] of this.#streams) stream.widen(windowBytes - this.#windowBytes);
+    this.#windowBytes = windowBytes;
+    this.#writer.frame(Frame.settings, Flag.ack, 0, payload.subarray(0, 0));
+  }
+
+  #widen(id: number, bytes: number): void {
+    demand(bytes > 0, Http2Code.protocol, 'WINDOW_UPDATE has an increment of 0');
+    if (id === 0) this.#writer.widen(bytes);
+    else this.#streamAt(id)?.widen(bytes);
+  }
+
+  #goAway(payload: Buffer): void {
+    demand(payload.length >= 8, Http2Code.frameSize, 'GOAWAY frame is too short');
+    // A client's GOAWAY concerns only pushed streams.
+    if (this.#options.role === 'server') return;
+    this.#state = 'finishing';
+    this.#closeStreams(payload.readUInt32BE() & NUMBER_MAX);
+    this.#endIfDone();
+  }
+
+  /** The stream of a frame; undefined if it is closed, which the other end may not know yet: then the frame has no effect. */
+  #streamAt(id: number): Http2Stream | undefined {
+    demand(id % 2 === 1 && id <= this.#lastId, Http2Code.protocol, 'Frame on an idle stream');
+    return this.#streams.get(id >>> 1);
+  }
+
+  #spend(cost: number): void {
+    this.#patience -= cost;
+    if (this.#patience >= 0) return;
+    const given = performance.now() + 4 * this.#writer.messageFrameCount;
+    this.#patience = Math.min(PATIENCE_MAX, this.#patience + given - this.#patienceGiven);
+    this.#patienceGiven = given;
+    demand(this.#patience >= 0, Http2Code.calmDown, 'Too many control frames, empty frames or reset streams');
+  }
+
+  #closeStreams(afterId: number): void {
+    for (const [, stream] of this.#streams) if (stream.id > afterId) stream.close();
+  }
+
+  #endIfDone(): void {
+    if (this.#state !== 'finishing' || this.#streams.size > 0) return;
+    this.#state = 'over';
+    this.flush();
+    this.#socket.end();
+  }
+
+  #sayGoodbye(code: number, message: string): void {
+    const payload = Buffer.from(`--------${message}`, 'latin1');
+    payload.writeUInt32BE(this.#options.role === 'server' ? Math.max(0, this.#lastId) : 0);
+    payload.writeUInt32BE(code, 4);
+    this.#writer.frame(Frame.goAway, 0, 0, payload);
+  }
+}

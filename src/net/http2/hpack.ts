@@ -1,0 +1,181 @@
+/**
+ * HPACK, the header compression of HTTP/2 (RFC 7541). The reader keeps the dynamic table that the other end writes to. The writer
+ * refers to the static table only, so that a block can be encoded once and sent on any connection.
+ */
+import { defined } from '../../lib/assert.ts';
+import { equalBytes, latin1At } from '../../lib/bytes.ts';
+import { Http2Code, demand } from './frames.ts';
+import { huffmanDecoded } from './huffman.ts';
+
+/** Name and value are latin-1 strings: one character a byte. */
+export interface HeaderField {
+  readonly name: string;
+  readonly value: string;
+}
+
+/** SETTINGS_MAX_HEADER_LIST_SIZE. It counts decoded fields (§4.1), since a short index can stand for a large field. */
+export const FIELDS_BYTES_MAX = 65_536;
+/** Initial size of the dynamic table. We do not change it by a setting. */
+export const TABLE_BYTES_MAX = 4096;
+
+/** The static table (appendix A): names, some with `=` and a value. */
+const STATIC: readonly HeaderField[] = [
+  ':authority|:method=GET|:method=POST|:path=/|:path=/index.html|:scheme=http|:scheme=https|:status=200|:status=204|:status=206',
+  ':status=304|:status=400|:status=404|:status=500|accept-charset|accept-encoding=gzip, deflate|accept-language|accept-ranges',
+  'accept|access-control-allow-origin|age|allow|authorization|cache-control|content-disposition|content-encoding',
+  'content-language|content-length|content-location|content-range|content-type|cookie|date|etag|expect|expires|from|host',
+  'if-match|if-modified-since|if-none-match|if-range|if-unmodified-since|last-modified|link|location|max-forwards',
+  'proxy-authenticate|proxy-authorization|range|referer|refresh|retry-after|server|set-cookie|strict-transport-security',
+  'transfer-encoding|user-agent|vary|via|www-authenticate',
+]
+  .flatMap((line) => line.split('|'))
+  .map((field) => ({ name: field.replace(/=.*/, ''), value: field.replace(/^[^=]*=?/, '') }));
+
+const MALFORMED = Http2Code.compression;
+/* RFC 9113, §8.2.1 */
+const NAME = /^:?[!#$%&'*+.^_`|~0-9a-z-]+$/;
+// oxlint-disable-next-line no-control-regex -- just these are forbidden
+const VALUE = /^[^\0\r\n]*$/;
+
+/** Limits of the cache of decoded blocks: its entries, and the size of a block. */
+const KNOWN_MAX = 8;
+const KNOWN_BYTES_MAX = 512;
+
+export class FieldReader {
+  /** The dynamic table, the newest field last. */
+  readonly #table: HeaderField[] = [];
+  #tableBytes = 0;
+  #tableBytesMax = TABLE_BYTES_MAX;
+  #block: Uint8Array = new Uint8Array(0);
+  /** Cache of blocks that do not use the dynamic table, and so always decode to the same fields. Clients repeat a few of them. */
+  readonly #known: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
+  /** Whether the current block has not used the dynamic table. */
+  #isFixed = true;
+  #offset = 0;
+
+  /** Decodes a whole block. After an {@link Http2Error} the tables of both ends differ, and the connection must be closed. */
+  read(block: Uint8Array): readonly HeaderField[] {
+    for (const each of this.#known) if (equalBytes(each.block, block)) return each.fields;
+    const fields = this.#read(block);
+    const { length } = this.#known;
+    if (this.#isFixed && block.length <= KNOWN_BYTES_MAX)
+      this.#known[length < KNOWN_MAX ? length : 0] = { block: Uint8Array.from(block), fields };
+    return fields;
+  }
+
+  #read(block: Uint8Array): readonly HeaderField[] {
+    this.#block = block;
+    this.#offset = 0;
+    this.#isFixed = true;
+    const fields: HeaderField[] = [];
+    let bytes = 0;
+    while (this.#offset < block.length) {
+      // The first bits tell the representation of the field (§6).
+      const first = block[this.#offset] ?? 0;
+      if (first >= 0x20 && first < 0x40) {
+        demand(fields.length === 0, MALFORMED, 'Dynamic table size update after a header field');
+        this.#isFixed = false;
+        this.#tableBytesMax = this.#integer(5);
+        demand(
+          this.#tableBytesMax <= TABLE_BYTES_MAX,
+          MALFORMED,
+          'Dynamic table size update exceeds SETTINGS_HEADER_TABLE_SIZE',
+        );
+        this.#evict();
+        continue;
+      }
+      const field = first >= 0x80 ? this.#fieldAt(this.#integer(7)) : this.#literal(first >= 0x40);
+      bytes += sizeOf(field);
+      demand(
+        bytes <= FIELDS_BYTES_MAX,
+        Http2Code.calmDown,
+        'Header list exceeds SETTINGS_MAX_HEADER_LIST_SIZE',
+      );
+      fields.push(field);
+    }
+    return fields;
+  }
+
+  #fieldAt(index: number): HeaderField {
+    const place = index - STATIC.length;
+    if (place > 0) this.#isFixed = false;
+    const field = place <= 0 ? STATIC[index - 1] : this.#table[this.#table.length - place];
+    demand(field !== undefined, MALFORMED, 'Index is in neither the static nor the dynamic table');
+    return field;
+  }
+
+  /** A literal field, perhaps with an indexed name. Its characters are checked here, once, and not for each later reference. */
+  #literal(isForTable: boolean): HeaderField {
+    const index = this.#integer(isForTable ? 6 : 4);
+    const name = index === 0 ? this.#string() : this.#fieldAt(index).name;
+    const field = { name, value: this.#string() };
+    const isAllowed = (index > 0 || NAME.test(name)) && VALUE.test(field.value);
+    demand(isAllowed, Http2Code.protocol, 'A header field has forbidden characters');
+    if (isForTable) {
+      this.#isFixed = false;
+      this.#table.push(field);
+      this.#tableBytes += sizeOf(field);
+      this.#evict();
+    }
+    return field;
+  }
+
+  #evict(): void {
+    while (this.#tableBytes > this.#tableBytesMax)
+      this.#tableBytes -= sizeOf(defined(this.#table.shift(), 'oldest field'));
+  }
+
+  /** An integer with a prefix of `bits` bits (§5.1). */
+  #integer(bits: number): number {
+    const mask = (1 << bits) - 1;
+    let value = (this.#block[this.#offset++] ?? 0) & mask;
+    if (value < mask) return value;
+    for (let shift = 0; ; shift += 7) {
+      const byte = this.#block[this.#offset++];
+      demand(byte !== undefined && shift <= 21, MALFORMED, 'HPACK integer is truncated or too large');
+      value += (byte & 0x7f) << shift;
+      if (byte < 0x80) return value;
+    }
+  }
+
+  #string(): string {
+    const isHuffman = (this.#block[this.#offset] ?? 0) >= 0x80;
+    const length = this.#integer(7);
+    const start = this.#offset;
+    this.#offset += length;
+    demand(this.#offset <= this.#block.length, MALFORMED, 'A header field is truncated');
+    if (!isHuffman) return latin1At(this.#block, start, this.#offset);
+    const text = huffmanDecoded(this.#block, start, this.#offset);
+    demand(text !== undefined, MALFORMED, 'A header field has an invalid Huffman code');
+    return text;
+  }
+}
+
+/** The size of a field in the table (§4.1), and for {@link FIELDS_BYTES_MAX}. */
+function sizeOf({ name, value }: HeaderField): number {
+  return 32 + name.length + value.length;
+}
+
+/** Encodes header fields for any connection at any time: blocks can be cached and concatenated. Names must be in lower case. */
+export function encodeFields(fields: readonly HeaderField[]): Uint8Array {
+  const bytes: number[] = [];
+  for (const { name, value } of fields) {
+    const index = STATIC.findIndex((field) => field.name === name && field.value === value) + 1;
+    putInteger(bytes, index === 0 ? 0 : 0x80, index === 0 ? 4 : 7, index);
+    for (const text of index === 0 ? [name, value] : []) {
+      putInteger(bytes, 0, 7, text.length);
+      for (let i = 0; i < text.length; i++) bytes.push(text.charCodeAt(i));
+    }
+  }
+  return Uint8Array.from(bytes);
+}
+
+/** Appends an integer with a prefix of `bits` bits (§5.1). @param first the bits before the prefix */
+function putInteger(bytes: number[], first: number, bits: number, value: number): void {
+  const mask = (1 << bits) - 1;
+  bytes.push(first | Math.min(value, mask));
+  if (value < mask) return;
+  let rest = value - mask;
+  for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes.push((rest % 0x80) | 0x80);
+  bytes.push(rest);
+}

@@ -1,0 +1,145 @@
+/**
+ * The writing end of an HTTP/2 connection. The frames of one turn go out in one write. Large responses are sent in pieces,
+ * interleaved with other streams and with the thread's other work.
+ */
+import type { Duplex } from 'node:stream';
+import { concatBytes } from '../../lib/bytes.ts';
+import { Flag, Frame, Http2Code, demand } from './frames.ts';
+import type { Http2Stream } from './stream.ts';
+
+/**
+ * The initial SETTINGS_MAX_FRAME_SIZE, which every endpoint must accept. Larger frames would save nothing, and delay other
+ * streams.
+ */
+export const FRAME_BYTES = 16_384;
+/** The initial flow-control window (RFC 9113, §6.9.2). */
+export const WINDOW_BYTES = 65_535;
+const HEAD_BYTES = 9;
+const SLAB_BYTES = 16_384;
+/** Data that the socket is given at a time. */
+const PIECE_BYTES = 262_144;
+/** In front of header fields: sets the size of the dynamic table, which we do not use, to 0 (RFC 7541, §6.3). */
+const NO_TABLE = Uint8Array.of(0x20);
+
+export class FrameWriter {
+  /** The connection's flow-control window for sending. */
+  #windowBytes: number = WINDOW_BYTES;
+  /**
+   * Whether the peer has lowered SETTINGS_HEADER_TABLE_SIZE: the next field block must begin with a dynamic table size update.
+   */
+  mustShrinkTable = false;
+  /** DATA and HEADERS frames sent so far. */
+  messageFrameCount = 0;
+  /** Bytes of data still queued in the streams. */
+  waitingBytes = 0;
+  /** Streams with queued data and an open flow-control window, in round-robin order. */
+  readonly waiting: Set<Http2Stream> = new Set();
+  readonly #socket: Duplex;
+  /** Memory for several writes. Frames are written to `#slab[#start..#end)`, and never to bytes that the socket was given. */
+  #slab: Buffer = Buffer.alloc(0);
+  #start = 0;
+  #end = 0;
+  /** Whether others must wait until the present piece is complete, or has left. */
+  #isSending = false;
+
+  constructor(socket: Duplex) {
+    this.#socket = socket;
+  }
+
+  /** Bytes of frames that the socket has not sent. */
+  get unsentBytes(): number {
+    return this.#socket.writableLength + this.#end - this.#start;
+  }
+
+  /** How many bytes the next frame of data may have. */
+  get roomBytes(): number {
+    return this.unsentBytes >= PIECE_BYTES ? 0 : Math.min(this.#windowBytes, FRAME_BYTES);
+  }
+
+  /** Sends the data of a stream, at once or in its turn. */
+  enqueue(stream: Http2Stream): void {
+    if (this.waiting.size === 0 && !stream.sendPart()) return;
+    this.waiting.add(stream);
+    this.sendWaiting();
+  }
+
+  /** Applies a WINDOW_UPDATE to the connection's flow-control window. */
+  widen(bytes: number): void {
+    this.#windowBytes += bytes;
+    demand(
+      this.#windowBytes < 2 ** 31,
+      Http2Code.flowControl,
+      'Connection flow-control window exceeds 2^31-1',
+    );
+    this.sendWaiting();
+  }
+
+  /** Sends as much as the limits allow, a frame of each stream in turn. */
+  sendWaiting(): void {
+    if (this.#isSending) return;
+    this.#isSending = true;
+    for (const stream of this.waiting) {
+      if (this.roomBytes <= 0) break;
+      this.waiting.delete(stream);
+      // At the end of the set, it is met again.
+      if (stream.sendPart()) this.waiting.add(stream);
+    }
+    this.#isSending = false;
+  }
+
+  /** Sends encoded header fields, in several frames if need be. */
+  headers(flags: number, stream: number, fields: Uint8Array, type: number = Frame.headers): void {
+    const block = this.mustShrinkTable ? concatBytes([NO_TABLE, fields]) : fields;
+    this.mustShrinkTable = false;
+    if (block.length <= FRAME_BYTES) return this.frame(type, flags | Flag.endHeaders, stream, block);
+    this.frame(type, flags, stream, block.subarray(0, FRAME_BYTES));
+    this.headers(0, stream, block.subarray(FRAME_BYTES), Frame.continuation);
+  }
+
+  /** Sends a frame whose payload is big-endian integers of `bytesEach` bytes. */
+  numbers(type: number, stream: number, bytesEach: number, ...values: readonly number[]): void {
+    const payload = Buffer.alloc(bytesEach * values.length);
+    for (const [i, value] of values.entries()) payload.writeUIntBE(value, bytesEach * i, bytesEach);
+    this.frame(type, 0, stream, payload);
+  }
+
+  /** Sends a frame: length u24 | type u8 | flags u8 | stream u32, 0 for the connection | payload, big-endian (§4.1). */
+  frame(type: number, flags: number, stream: number, payload: Uint8Array): void {
+    if (type <= Frame.headers) this.messageFrameCount += 1;
+    if (type === Frame.data) this.#windowBytes -= payload.length;
+    const bytes = HEAD_BYTES + payload.length;
+    if (this.#end === this.#start) queueMicrotask(this.flush);
+    if (this.#end + bytes > this.#slab.length) {
+      const begun = this.#slab.subarray(this.#start, this.#end);
+      this.#slab = Buffer.allocUnsafeSlow(Math.max(SLAB_BYTES, 2 * (begun.length + bytes)));
+      this.#slab.set(begun);
+      [this.#start, this.#end] = [0, begun.length];
+    }
+    const slab = this.#slab;
+    slab.writeUInt32BE(payload.length * 256 + type, this.#end);
+    slab[this.#end + 4] = flags;
+    slab.writeUInt32BE(stream, this.#end + 5);
+    slab.set(payload, this.#end + HEAD_BYTES);
+    this.#end += bytes;
+  }
+
+  /** Gives the socket all frames, in one write. Happens by itself at the end of the present turn. */
+  readonly flush = (): void => {
+    if (this.#end === this.#start) return;
+    const bytes = this.#slab.subarray(this.#start, this.#end);
+    this.#start = this.#end;
+    // What was made for a large answer is not kept.
+    if (this.#slab.length > SLAB_BYTES) [this.#slab, this.#start, this.#end] = [Buffer.alloc(0), 0, 0];
+    if (this.#socket.writable) this.#socket.write(bytes, this.#continueSoon);
+  };
+
+  /** One piece a turn: to a fast reader every write succeeds at once, and the thread's other work would wait for the last. */
+  readonly #continueSoon = (): void => {
+    if (this.waiting.size === 0 || this.#isSending) return;
+    this.#isSending = true;
+    setImmediate(() => {
+      this.#isSending = false;
+      this.sendWaiting();
+    });
+  };
+}

@@ -1,0 +1,35 @@
+/**
+ * Records on disk that committed entries of this node contradict those of other replicas. After a restart the log alone may not show it: a
+ * node that had elected itself would lead alone again until a peer connects. So the node refuses to open the directory until an
+ * operator has decided whose data to keep.
+ *
+ *   contradiction.json   {why}
+ */
+import { ContradictionError } from '../lib/errors.ts';
+import { objectOf, text } from '../lib/validate.ts';
+import type { FileSystem } from '../storage/fs.ts';
+import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
+
+const NOTE = 'contradiction.json';
+
+/** Records a contradiction durably. @throws StorageError */
+export function noteContradiction(fs: FileSystem, directory: string, why: string): void {
+  writeSealedJson(fs, directory, NOTE, { why });
+}
+
+/** The recorded contradiction, in words; undefined when there is none. */
+export function notedContradiction(fs: FileSystem, directory: string): string | undefined {
+  const path = `${directory}/${NOTE}`;
+  return fs.exists(path) ? readSealedJson(fs, path, objectOf({ why: text() })).why : undefined;
+}
+
+/** @throws ContradictionError when one is recorded, with the remedy */
+export function refuseContradiction(fs: FileSystem, directory: string): void {
+  const why = notedContradiction(fs, directory);
+  if (why === undefined) return;
+  throw new ContradictionError(
+    `Cannot open "${directory}", whose data contradict those of other nodes: ${why}. To keep their data, save the keys that only this node has ` +
+      `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, and add it again on an empty directory. ` +
+      `To keep the data of this node, stop the other nodes and delete "${directory}/${NOTE}"`,
+  );
+}

@@ -1,0 +1,109 @@
+/**
+ * The file `peers.json`, which a node keeps outside the log. It records the founders of the cluster and, for each member, the id
+ * of the data directory with which the member first connected, and the member's newest life.
+ *
+ *   {"format":3,"founders":[1,2,3],"peers":[{"id":2,"since":0,"incarnation":"…","generation":3,"age":0,"run":7}],"crc32":"…"}
+ */
+import type { Life } from '../net/protocol.ts';
+import type { LogIndex, NodeId } from '../raft/entry.ts';
+import { StorageError } from '../lib/errors.ts';
+import { type Shape, listOf, natural, objectOf, text } from '../lib/validate.ts';
+import type { FileSystem } from '../storage/fs.ts';
+import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
+
+const NAME = 'peers.json';
+const PEERS_MAX = 10_000;
+
+/** The data directory of a member, as identified by its hello. */
+export interface Pin extends Life {
+  /** The index at which the member was added; 0 for a founder. */
+  readonly since: LogIndex;
+  readonly incarnation: string;
+}
+
+/** The contents of the file. */
+export const BOOK: Shape<{
+  readonly founders: readonly NodeId[];
+  readonly peers: readonly (Pin & { readonly id: NodeId })[];
+}> = objectOf({
+  founders: listOf(natural(1)),
+  peers: listOf(
+    objectOf({
+      id: natural(1),
+      since: natural(),
+      incarnation: text(),
+      generation: natural(1),
+      age: natural(),
+      run: natural(),
+    }),
+    PEERS_MAX,
+  ),
+});
+
+export class PeerBook {
+  readonly #fs: FileSystem;
+  readonly #directory: string;
+  readonly #pins: Map<NodeId, Pin>;
+  /** The first voters of the cluster; empty for a node that was added later. Never changes. */
+  readonly founders: readonly NodeId[];
+
+  /**
+   * Reads the file, or creates it.
+   *
+   * @param founders used only with a new file
+   * @throws CorruptionError when it is damaged, StorageError when it is of a newer version or cannot be written
+   */
+  constructor(fs: FileSystem, directory: string, founders: readonly NodeId[]) {
+    this.#fs = fs;
+    this.#directory = directory;
+    const path = `${directory}/${NAME}`;
+    const found = fs.exists(path) ? readSealedJson(fs, path, BOOK) : undefined;
+    this.founders = found?.founders ?? founders.toSorted((a, b) => a - b);
+    this.#pins = new Map(found?.peers.map(({ id, ...pin }) => [id, pin]));
+    if (found === undefined) this.#write();
+  }
+
+  /** The directory of the member added at `since`; undefined if it has not connected yet. */
+  pinOf(id: NodeId, since: LogIndex): Pin | undefined {
+    const pin = this.#pins.get(id);
+    return pin?.since === since ? pin : undefined;
+  }
+
+  /** Members whose directory is known. */
+  get pinned(): readonly NodeId[] {
+    return [...this.#pins.keys()];
+  }
+
+  /** Records a member's directory durably. @throws StorageError, and then nothing is recorded */
+  remember(id: NodeId, pin: Pin): void {
+    const before = this.#pins.get(id);
+    this.#pins.set(id, pin);
+    try {
+      this.#write();
+    } catch (error) {
+      if (before === undefined) this.#pins.delete(id);
+      else this.#pins.set(id, before);
+      throw error;
+    }
+  }
+
+  /** Updates the life of a member. During a shortage it is kept in memory, until the next write. */
+  follow(id: NodeId, pin: Pin): void {
+    this.#pins.set(id, pin);
+    try {
+      this.#write();
+    } catch (error) {
+      if (!(error instanceof StorageError && error.isShortage)) throw error;
+    }
+  }
+
+  /** Forgets all nodes except `members`. The file is updated with the next write. */
+  keepOnly(members: readonly NodeId[]): void {
+    for (const id of this.#pins.keys()) if (!members.includes(id)) this.#pins.delete(id);
+  }
+
+  #write(): void {
+    const peers = [...this.#pins].map(([id, pin]) => ({ id, ...pin }));
+    writeSealedJson(this.#fs, this.#directory, NAME, { founders: this.founders, peers });
+  }
+}

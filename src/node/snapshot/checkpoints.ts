@@ -1,0 +1,142 @@
+/**
+ * The checkpoints of a replica. Each holds the state up to a position of the log, and the configuration there. The engine's
+ * {@link CheckpointStore} decides how they are stored.
+ */
+import { StateMachine } from '../../kv/state-machine.ts';
+import type { StoreReader } from '../../kv/store.ts';
+import { CorruptionError } from '../../lib/errors.ts';
+import { ifValid } from '../../lib/validate.ts';
+import { CONFIG, type Config, plainConfig } from '../../raft/membership.ts';
+import type { LogPosition } from '../../raft/messages.ts';
+import type {
+  CheckpointStore,
+  CheckpointWriter,
+  IncomingCheckpoint,
+  SnapshotIdentity,
+  SnapshotSource,
+} from '../../storage/checkpoint.ts';
+import { MemoryEngine } from '../../storage/memory-engine.ts';
+import type { SnapshotFields } from '../../storage/snapshot-file.ts';
+import type { EngineKind, VersionEngine } from '../../storage/version-engine.ts';
+
+/** Versions written into checkpoints per applied entry, at most, while the store is small. */
+const VERSIONS_AN_ENTRY = 4;
+/** With more versions than this, one per applied entry: otherwise a node would mostly write checkpoints. */
+const SMALL_VERSIONS_MAX = 30_000;
+
+/** Overhead of a version in a checkpoint of the memory engine, which is text, and the growth of a key or value in base64. */
+const LINE_BYTES = 96;
+const TEXT_FACTOR = 4 / 3;
+
+export class Checkpoints {
+  readonly engine: VersionEngine;
+  readonly kind: EngineKind;
+  /** The configuration of the newest checkpoint when the node started; undefined without a checkpoint. */
+  readonly config: Config | undefined;
+  readonly #store: CheckpointStore;
+
+  /**
+   * @param store belongs to this object from now on
+   * @throws CorruptionError when the configuration of its newest checkpoint is invalid
+   */
+  constructor(store: CheckpointStore) {
+    this.#store = store;
+    this.engine = store.engine;
+    this.kind = this.engine.stats.kind;
+    const { newest } = store;
+    this.config = newest === undefined ? undefined : configOfSnapshot(newest.meta);
+  }
+
+  /** The position of the newest checkpoint; zeros without one. */
+  get position(): LogPosition {
+    const { index = 0, term = 0 } = this.#store.newest?.meta ?? {};
+    return { index, term };
+  }
+
+  /** Whether the engine's memory is full: a checkpoint frees it. */
+  get isDue(): boolean {
+    return this.#store.isDue;
+  }
+
+  /**
+   * Entries to apply before the next checkpoint pays off: the memory engine writes the whole store each time, so a large store
+   * has fewer checkpoints.
+   */
+  get costEntries(): number {
+    const { stats } = this.engine;
+    if (stats.kind !== 'memory') return 0;
+    return Math.ceil(stats.versions / (stats.versions > SMALL_VERSIONS_MAX ? 1 : VERSIONS_AN_ENTRY));
+  }
+
+  /** Approximate number of bytes that a checkpoint of this store has to write. */
+  costBytes({ bytes, historyBytes, count }: StoreReader): number {
+    const { stats } = this.engine;
+    if (stats.kind === 'lsm') return stats.memtableBytes + stats.flushingBytes;
+    return (bytes + historyBytes) * TEXT_FACTOR + count * LINE_BYTES;
+  }
+
+  /** Upper bound of what the engine's next compaction writes: its two upper levels, and never more than all data. */
+  mergeBytes({ bytes, historyBytes }: StoreReader): number {
+    const { stats } = this.engine;
+    if (stats.kind === 'memory') return 0;
+    const [level0, level1] = stats.levels;
+    return Math.min((level0?.bytes ?? 0) + (level1?.bytes ?? 0), bytes + historyBytes);
+  }
+
+  /** The serialized state besides the keys (sessions, leases) in the newest checkpoint; undefined without one. */
+  get state(): readonly string[] | undefined {
+    return this.#store.newest?.state;
+  }
+
+  /** Begins a checkpoint of the present state, at `position`. One at a time. */
+  begin(position: LogPosition, config: Config, state: readonly string[]): CheckpointWriter {
+    const { index, term } = position;
+    return this.#store.begin({ index, term, config: plainConfig(config) }, state);
+  }
+
+  /** Writes a whole checkpoint in one call. Use it only for small checkpoints. */
+  save(position: LogPosition, config: Config, state: readonly string[]): void {
+    const writer = this.begin(position, config, state);
+    while (!writer.advance());
+  }
+
+  /** Opens the newest checkpoint, which must exist, to send it to a peer. The caller closes it. */
+  openSource(): SnapshotSource {
+    return this.#store.openSource();
+  }
+
+  /** Receives a checkpoint from a peer. */
+  receive(identity: SnapshotIdentity): IncomingCheckpoint {
+    return this.#store.receive(identity);
+  }
+
+  /**
+   * Durably replaces the state of the engine and the state machine with a received checkpoint. Throws what {@link
+   * CheckpointStore.install} throws.
+   */
+  install(incoming: IncomingCheckpoint, machine: Readonly<StateMachine>): void {
+    // Installing deletes this node's own checkpoint, so a trial must first show that the new state can be restored.
+    new StateMachine(new MemoryEngine()).restore(incoming.identity.index, incoming.state);
+    const { state } = this.#store.install(incoming);
+    machine.restore(incoming.identity.index, state);
+  }
+
+  /** {@link install} for a witness, which has no data, only a position. */
+  skipTo(position: LogPosition, config: Config, machine: Readonly<StateMachine>): void {
+    const state = machine.stateLines();
+    this.save(position, config, state);
+    machine.restore(position.index, state);
+  }
+
+  close(): void {
+    this.#store.close();
+  }
+}
+
+/** The configuration in a checkpoint. @throws CorruptionError when it is invalid */
+export function configOfSnapshot(meta: SnapshotFields): Config {
+  const config = ifValid(CONFIG, meta['config']);
+  if (config === undefined)
+    throw new CorruptionError(`Cannot read snapshot ${meta.index}: its configuration is invalid`);
+  return config;
+}

@@ -1,0 +1,90 @@
+/**
+ * Chooses how much of the log a leader keeps after it has saved a snapshot. A follower that installs an earlier snapshot needs the entries
+ * after it: if they were compacted meanwhile, it would need one snapshot after another for ever. So compaction waits for such followers,
+ * within limits.
+ */
+import { at } from '../../lib/assert.ts';
+import type { LogIndex, NodeId } from '../../raft/entry.ts';
+import type { PeerProgress } from '../../raft/messages.ts';
+
+/** Compaction does not wait for a follower that has made no progress for this long. */
+const CATCHING_UP_MS = 60_000;
+/** The log is kept since this many snapshots, at most: several may be saved while one is sent. */
+const SNAPSHOTS_MAX = 4;
+/** Limits of a log that waits for followers, in bytes and as a multiple of the data: all of it is in memory too. */
+const KEPT_BYTES_MAX = 2 ** 31;
+const KEPT_RATIO_MAX = 4;
+/** The limit for a small store. */
+const KEPT_BYTES_MIN = 2 ** 28;
+
+interface CatchingUp {
+  match: LogIndex;
+  progressMs: number;
+}
+
+/** A snapshot that was just saved. */
+export interface SavedSnapshot {
+  readonly nowMs: number;
+  readonly snapshotIndex: LogIndex;
+  /** Number of entries before the snapshot's index that are always kept. */
+  readonly trailingEntries: number;
+  /** Minimum number of entries between two snapshots. */
+  readonly snapshotEntries: number;
+}
+
+/** The inputs of {@link LogRetention.floor}. */
+export interface RetentionView extends SavedSnapshot {
+  readonly walBytes: number;
+  readonly dataBytes: number;
+  /** Disk space that is left for the log. */
+  readonly spareBytes: number;
+  /** Empty on a follower. */
+  readonly peers: readonly PeerProgress[];
+  /** Snapshots being sent: where each follower's log will begin. */
+  readonly sending: ReadonlyMap<NodeId, LogIndex>;
+}
+
+export class LogRetention {
+  /** The last indexes of the newest snapshots of this run. */
+  readonly #saved: LogIndex[] = [];
+  readonly #catchingUp: Map<NodeId, CatchingUp> = new Map();
+
+  /** A follower has installed a snapshot that ends at `index`. */
+  delivered(peer: NodeId, index: LogIndex, nowMs: number): void {
+    this.#catchingUp.set(peer, { match: index, progressMs: nowMs });
+  }
+
+  /** The index up to which the log may be compacted after saving a snapshot. */
+  floor(view: RetentionView): LogIndex {
+    const { snapshotIndex, trailingEntries, snapshotEntries, sending, dataBytes, spareBytes } = view;
+    const usual = Math.max(0, snapshotIndex - trailingEntries);
+    this.#updateCatchingUp(view);
+    const needed = [...sending.values(), ...[...this.#catchingUp.values()].map(({ match }) => match)];
+    const earliest = Math.min(
+      this.#fewSnapshotsAgo(snapshotIndex),
+      snapshotIndex - SNAPSHOTS_MAX * Math.max(trailingEntries, snapshotEntries),
+    );
+    const usualBytesMax = Math.min(KEPT_BYTES_MAX, Math.max(KEPT_BYTES_MIN, dataBytes * KEPT_RATIO_MAX));
+    const isBounded = view.walBytes <= Math.min(usualBytesMax, spareBytes);
+    return Math.min(usual, ...needed.filter((index) => isBounded && index >= earliest));
+  }
+
+  /** The end of the oldest of the last few snapshots; 0 until there are that many. Large stores save them farther apart. */
+  #fewSnapshotsAgo(snapshotIndex: LogIndex): LogIndex {
+    this.#saved.push(snapshotIndex);
+    if (this.#saved.length <= SNAPSHOTS_MAX) return 0;
+    if (this.#saved.length > SNAPSHOTS_MAX + 1) this.#saved.shift();
+    return at(this.#saved, 0);
+  }
+
+  /** Drops followers that were removed, have caught up, or make no progress. */
+  #updateCatchingUp(view: RetentionView): void {
+    const usual = Math.max(0, view.snapshotIndex - view.trailingEntries);
+    for (const [id, state] of this.#catchingUp) {
+      const match = view.peers.find((peer) => peer.id === id)?.match;
+      if (match !== undefined && match > state.match) Object.assign(state, { match, progressMs: view.nowMs });
+      const isStuck = view.nowMs - state.progressMs > CATCHING_UP_MS;
+      if (match === undefined || state.match >= usual || isStuck) this.#catchingUp.delete(id);
+    }
+  }
+}

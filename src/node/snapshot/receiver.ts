@@ -1,0 +1,157 @@
+/**
+ * Receives a snapshot from the leader (§7) and writes it to disk part by part, in order. Each part and the whole snapshot are
+ * verified before they are used; lost and damaged parts are requested again. Success is reported to the leader only when the
+ * snapshot is installed durably.
+ */
+import { type EnvelopeOf, LIMITS, type SnapshotOutcome } from '../../net/protocol.ts';
+import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
+import type { LogPosition } from '../../raft/messages.ts';
+import { type IncomingCheckpoint, isSameIdentity } from '../../storage/checkpoint.ts';
+import { crc32 } from '../../storage/checksum.ts';
+import type { Checkpoints } from './checkpoints.ts';
+
+type SnapshotPart = EnvelopeOf<'snapshotPart'>;
+type Ack = EnvelopeOf<'snapshotAck'>;
+type End = EnvelopeOf<'snapshotEnd'>;
+
+/** A whole, verified snapshot. It belongs to the receiver until it is installed or {@link SnapshotReceiver.settle}d. */
+export interface ArrivedSnapshot {
+  readonly from: NodeId;
+  readonly term: Term;
+  readonly position: LogPosition;
+  readonly file: IncomingCheckpoint;
+}
+
+/** The end of a transfer, to be sent to the leader. */
+export interface TransferEnd {
+  readonly to: NodeId;
+  readonly end: End;
+}
+
+interface Incoming extends ArrivedSnapshot {
+  /** The leader's number of the latest transfer of which a part was received. */
+  readonly transfer: number;
+  /** Whether it is complete, verified, and passed to the core. */
+  readonly hasArrived: boolean;
+}
+
+/** The state of this node on which the handling of a part depends. */
+export interface ReceiverView {
+  /** This node's own term. */
+  readonly term: Term;
+  /** Whether this node needs a snapshot that ends at `index` (rule `wantsSnapshot`). */
+  readonly wants: (index: LogIndex) => boolean;
+}
+
+export class SnapshotReceiver {
+  readonly #storage: Pick<Checkpoints, 'receive'>;
+  /** The snapshot that is arriving, or has arrived and is not {@link settle}d. */
+  incoming: Incoming | undefined;
+
+  constructor(storage: Pick<Checkpoints, 'receive'>) {
+    this.#storage = storage;
+  }
+
+  /** The snapshot that has arrived, until it is {@link settle}d. */
+  get arrived(): ArrivedSnapshot | undefined {
+    return this.incoming?.hasArrived === true ? this.incoming : undefined;
+  }
+
+  /** Whether all parts were received and are being verified. */
+  get isVerifying(): boolean {
+    return this.incoming?.file.isComplete === true && !this.incoming.hasArrived;
+  }
+
+  /**
+   * Handles a part.
+   *
+   * @returns the answer; undefined for a late or repeated part, or when the leader should retry later
+   * @throws StorageError when it cannot be written
+   */
+  receive(from: NodeId, part: SnapshotPart, view: ReceiverView): Ack | End | undefined {
+    const { term, transfer, offset, bytes } = part;
+    // The core reports the new term to a deposed leader.
+    if (term < Math.max(view.term, this.incoming?.term ?? 0)) return undefined;
+    const outcome = outcomeOf(part, view);
+    // The snapshot is being installed, and is not durable yet.
+    if (outcome === 'installed' && this.arrived !== undefined) return undefined;
+    if (outcome !== undefined) return { kind: 'snapshotEnd', term, transfer, outcome };
+    const file = this.#fileOf(from, part);
+    if (file === undefined) return undefined;
+    if (bytes.length > 0) {
+      if (offset < file.received) return undefined;
+      if (crc32(bytes) === part.partCrc32) file.write(offset, bytes);
+    }
+    return { kind: 'snapshotAck', term, transfer, offset: file.received };
+  }
+
+  /**
+   * Verifies about 1 MiB more.
+   *
+   * @returns the snapshot, in the call that completes its verification; or the end of the transfer, if the snapshot is unusable
+   */
+  advance(view: ReceiverView): { readonly arrived: ArrivedSnapshot } | TransferEnd | undefined {
+    const incoming = this.incoming;
+    if (incoming === undefined || incoming.hasArrived) return undefined;
+    const { file, position } = incoming;
+    if (!view.wants(position.index)) this.giveUp();
+    else if (file.isComplete) {
+      const { kind } = file.verify();
+      if (kind === 'whole') {
+        this.incoming = { ...incoming, hasArrived: true };
+        return { arrived: incoming };
+      }
+      if (kind !== 'more') return this.settle(kind === 'newer' ? 'unreadable' : kind);
+    }
+    return undefined;
+  }
+
+  /**
+   * Ends the transfer: `installed` only when everything up to its position is durable here.
+   *
+   * @returns the answer for the leader
+   */
+  settle(outcome: SnapshotOutcome): TransferEnd | undefined {
+    if (this.incoming === undefined) return undefined;
+    const { from, term, transfer, file } = this.incoming;
+    file.discard();
+    this.incoming = undefined;
+    return { to: from, end: { kind: 'snapshotEnd', term, transfer, outcome } };
+  }
+
+  /** Stops receiving. The parts stay on disk, since the next leader may have the same snapshot. */
+  clear(): void {
+    this.incoming?.file.close();
+    this.incoming = undefined;
+  }
+
+  /** Deletes a snapshot that is not verified yet, to free its space. */
+  giveUp(): void {
+    if (this.arrived !== undefined) return;
+    this.incoming?.file.discard();
+    this.incoming = undefined;
+  }
+
+  /** The file that a part belongs to; undefined when a newer snapshot is arriving, or one waits to be installed. */
+  #fileOf(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
+    const { term, transfer, position, totalBytes } = part;
+    const identity = { ...position, totalBytes, crc32: part.crc32 };
+    const present = this.incoming;
+    if (present !== undefined && isSameIdentity(present.file.identity, identity)) {
+      this.incoming = { ...present, from, term, transfer: Math.max(transfer, present.transfer) };
+      return present.file;
+    }
+    if (present?.hasArrived === true || (present?.term === term && present.transfer > transfer))
+      return undefined;
+    this.clear();
+    const file = this.#storage.receive(identity);
+    this.incoming = { from, term, transfer, position, file, hasArrived: false };
+    return file;
+  }
+}
+
+/** Why a transfer ends before it begins; undefined when its parts are wanted. */
+function outcomeOf(part: SnapshotPart, view: ReceiverView): SnapshotOutcome | undefined {
+  if (!view.wants(part.position.index)) return 'installed';
+  return part.totalBytes > LIMITS.snapshotBytesMax ? 'tooLarge' : undefined;
+}

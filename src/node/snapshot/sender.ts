@@ -1,0 +1,324 @@
+/**
+ * Sends snapshots to followers (§7), one transfer to each at a time. Parts go in order, each in a frame of its own, and a few
+ * at a time, so that heartbeats pass between them. Parts that the receiver has already are skipped.
+ *
+ *   verify ──► offer ──► send ──► wait for the end, which comes when the snapshot is installed
+ *                ▲         │
+ *                └─────────┘   after a loss, a timeout or a new connection: request the receiver's offset
+ *
+ * A transfer is aborted when the follower does not answer or makes no progress for long. Then the core probes the follower again, and may
+ * request another snapshot.
+ */
+import { crc32 } from '../../storage/checksum.ts';
+import type { EnvelopeOf, SnapshotOutcome } from '../../net/protocol.ts';
+import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
+import type { LogPosition } from '../../raft/messages.ts';
+import type { SnapshotSource } from '../../storage/checkpoint.ts';
+
+type SnapshotPart = EnvelopeOf<'snapshotPart'>;
+type Ack = EnvelopeOf<'snapshotAck'>;
+type End = EnvelopeOf<'snapshotEnd'>;
+
+/** Bytes in flight to one follower. On a slow link heartbeats wait behind them. */
+const IN_FLIGHT_BYTES_MAX = 2 ** 20;
+/** Bytes in flight after a loss; the window then grows by what arrives, since parts after a lost one are wasted. */
+const IN_FLIGHT_BYTES_MIN = 2 ** 17;
+/** Timeout of an answer, after which the sender requests the follower's offset; it doubles each time. */
+const PROBE_MS_MIN = 500;
+const PROBE_MS_MAX = 1000;
+/** The transfer is aborted if the follower sends nothing at all for this long. */
+const SILENT_MS = 10_000;
+/** The transfer is aborted if the follower answers, but makes no progress for this long. */
+const STUCK_MS = 60_000;
+/** Time limit of the installation, during which the follower need not answer. */
+const INSTALL_MS_MIN = 30_000;
+/** Additional time for every MiB. */
+const INSTALL_MS_PER_MIB = 100;
+/** Pause after a refusal. */
+const REFUSED_MS = 10_000;
+/** A snapshot that arrives damaged this often counts as refused. */
+const DAMAGED_MAX = 3;
+
+/** An open snapshot, shared by its transfers. */
+interface Source {
+  readonly position: LogPosition;
+  readonly bytes: SnapshotSource;
+  isVerified: boolean;
+}
+
+interface Outgoing {
+  readonly term: Term;
+  readonly source: Source;
+  /** Changes after each loss, so that late answers are recognized. */
+  transfer: number;
+  /** Bytes that have arrived, as last acknowledged. */
+  received: number;
+  /** Whether the follower's offset was requested: no parts are sent before it answers. */
+  isProbing: boolean;
+  /** The next byte to send. */
+  next: number;
+  /** No part was lost since this byte. */
+  noLossFrom: number;
+  /** When to request the follower's offset, unless an answer comes first. */
+  probeAtMs: number;
+  probeMs: number;
+  /** When the last message of any kind came from this follower. */
+  lastMessageMs: number;
+  /** When the transfer last made progress, or began. */
+  progressMs: number;
+  damagedCount: number;
+  /** Set after a refusal: the transfer ends after the pause. */
+  refusal: { readonly why: string; readonly untilMs: number } | undefined;
+  /** Whether the receiver has confirmed its installation. */
+  isInstalled: boolean;
+}
+
+/** A finished transfer, to be reported to the core exactly once. */
+export interface EndedTransfer {
+  readonly peer: NodeId;
+  readonly ok: boolean;
+  readonly position: LogPosition;
+  readonly why: string;
+}
+
+export class SnapshotSender {
+  readonly #outgoing: Map<NodeId, Outgoing> = new Map();
+  readonly #sources: Map<LogIndex, Source> = new Map();
+  #nextTransfer = 1;
+
+  /**
+   * Begins a transfer. A transfer to this peer that is in progress continues instead, as long as the log still has the entries
+   * after its snapshot: a slow transfer would never end if it restarted for each newer snapshot.
+   *
+   * @param snapshot `open` is called unless another transfer has opened it; the sender closes it
+   * @param snapshot.logBase where the log begins
+   * @returns whether a transfer began
+   */
+  start(
+    to: NodeId,
+    term: Term,
+    snapshot: {
+      readonly position: LogPosition;
+      readonly logBase: LogIndex;
+      readonly open: () => SnapshotSource;
+    },
+    nowMs: number,
+  ): boolean {
+    const { position, logBase } = snapshot;
+    const present = this.#outgoing.get(to);
+    if (present?.term === term && present.source.position.index >= logBase) return false;
+    const source = this.#sources.get(position.index) ?? {
+      position,
+      bytes: snapshot.open(),
+      isVerified: false,
+    };
+    this.#sources.set(position.index, source);
+    this.#outgoing.set(to, {
+      term,
+      source,
+      transfer: this.#nextTransfer++,
+      received: 0,
+      isProbing: true,
+      next: 0,
+      noLossFrom: 0,
+      probeAtMs: nowMs,
+      probeMs: PROBE_MS_MIN,
+      lastMessageMs: nowMs,
+      progressMs: nowMs,
+      damagedCount: 0,
+      refusal: undefined,
+      isInstalled: false,
+    });
+    return true;
+  }
+
+  /** A message of any kind came from this peer. */
+  messageReceived(from: NodeId, nowMs: number): void {
+    const outgoing = this.#outgoing.get(from);
+    if (outgoing !== undefined) outgoing.lastMessageMs = nowMs;
+  }
+
+  /** A peer has reconnected: parts in flight are lost. */
+  connected(peer: NodeId, nowMs: number): void {
+    const outgoing = this.#outgoing.get(peer);
+    if (outgoing === undefined) return;
+    this.#restart(outgoing, nowMs);
+    outgoing.lastMessageMs = nowMs;
+  }
+
+  acknowledge(from: NodeId, { term, transfer, offset }: Ack, nowMs: number): void {
+    const outgoing = this.#matching(from, { term, transfer });
+    if (outgoing === undefined || offset > outgoing.source.bytes.totalBytes) return;
+    const { received, next, isProbing } = outgoing;
+    if (!isProbing && offset <= received) {
+      // The receiver skipped a part, because one before it was lost.
+      if (offset === received && next > received) this.#restart(outgoing, nowMs);
+      return;
+    }
+    if (offset > received) outgoing.progressMs = nowMs;
+    outgoing.received = offset;
+    outgoing.next = isProbing ? offset : Math.max(next, offset);
+    if (isProbing) outgoing.noLossFrom = offset;
+    outgoing.isProbing = false;
+    outgoing.probeMs = PROBE_MS_MIN;
+    outgoing.probeAtMs = nowMs + PROBE_MS_MIN;
+  }
+
+  /** The receiver has ended the transfer. */
+  end(from: NodeId, end: End, nowMs: number): void {
+    const outgoing = this.#matching(from, end);
+    if (outgoing === undefined || outgoing.refusal !== undefined) return;
+    if (end.outcome === 'installed') {
+      outgoing.isInstalled = true;
+      return;
+    }
+    if (end.outcome === 'damaged' && ++outgoing.damagedCount < DAMAGED_MAX)
+      return this.#restart(outgoing, nowMs);
+    outgoing.refusal = { why: REFUSALS[end.outcome], untilMs: nowMs + REFUSED_MS };
+  }
+
+  /**
+   * Continues all transfers.
+   *
+   * @param isNeeded whether a peer still needs a snapshot of this term; other transfers are dropped without a report
+   * @returns parts to send, each in a frame of its own, and the finished transfers
+   * @throws CorruptionError or StorageError when this node's snapshot is damaged or cannot be read: nothing of it was sent
+   */
+  advance(
+    nowMs: number,
+    isNeeded: (peer: NodeId, term: Term) => boolean,
+  ): {
+    readonly parts: readonly { readonly to: NodeId; readonly part: SnapshotPart }[];
+    readonly ended: readonly EndedTransfer[];
+  } {
+    const parts: { readonly to: NodeId; readonly part: SnapshotPart }[] = [];
+    const ended: EndedTransfer[] = [];
+    for (const source of this.#sources.values()) source.isVerified ||= source.bytes.check();
+    for (const [peer, outgoing] of this.#outgoing) {
+      if (!isNeeded(peer, outgoing.term)) {
+        this.#outgoing.delete(peer);
+        continue;
+      }
+      const end = endOf(outgoing, nowMs);
+      if (end !== undefined) {
+        this.#outgoing.delete(peer);
+        ended.push({ peer, position: outgoing.source.position, ...end });
+      } else if (outgoing.source.isVerified && outgoing.refusal === undefined) {
+        // A timeout: parts in flight count as lost.
+        if (nowMs >= outgoing.probeAtMs && outgoing.next > outgoing.received) this.#restart(outgoing, nowMs);
+        for (const part of partsOf(outgoing, nowMs)) parts.push({ to: peer, part });
+      }
+    }
+    return { parts, ended };
+  }
+
+  /** When {@link advance} next has something to do; -Infinity for at once. */
+  get deadlineMs(): number {
+    let deadlineMs = Infinity;
+    for (const outgoing of this.#outgoing.values()) {
+      if (!outgoing.source.isVerified) return -Infinity;
+      deadlineMs = Math.min(deadlineMs, outgoing.refusal?.untilMs ?? outgoing.probeAtMs);
+    }
+    return deadlineMs;
+  }
+
+  /** Where the log of each follower will begin after its transfer. */
+  get positions(): ReadonlyMap<NodeId, LogIndex> {
+    return new Map([...this.#outgoing].map(([peer, { source }]) => [peer, source.position.index]));
+  }
+
+  get isIdle(): boolean {
+    return this.#outgoing.size === 0;
+  }
+
+  /**
+   * Closes unused snapshots, which take space on the disk. The newest one stays open: a retry would have to verify it again,
+   * which is slow.
+   */
+  closeUnused(newest: LogIndex): void {
+    const used = new Set([...this.#outgoing.values()].map(({ source }) => source));
+    for (const [index, source] of this.#sources) {
+      if (index === newest || used.has(source)) continue;
+      source.bytes.close();
+      this.#sources.delete(index);
+    }
+  }
+
+  /** Ends all transfers and closes their snapshots. */
+  clear(): void {
+    if (this.#sources.size === 0) return;
+    this.#outgoing.clear();
+    for (const { bytes } of this.#sources.values()) bytes.close();
+    this.#sources.clear();
+  }
+
+  #matching(from: NodeId, answer: { readonly term: Term; readonly transfer: number }): Outgoing | undefined {
+    const outgoing = this.#outgoing.get(from);
+    return outgoing?.term === answer.term && outgoing.transfer === answer.transfer ? outgoing : undefined;
+  }
+
+  #restart(outgoing: Outgoing, nowMs: number): void {
+    outgoing.transfer = this.#nextTransfer++;
+    outgoing.isProbing = true;
+    outgoing.next = outgoing.received;
+    outgoing.probeAtMs = nowMs;
+  }
+}
+
+const REFUSALS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>> = {
+  tooLarge: 'it exceeds the limit there',
+  damaged: 'it is damaged in transfer again and again',
+  unreadable: 'its format is unknown there',
+};
+
+/** How a transfer has ended; undefined when it has not. */
+function endOf(
+  outgoing: Outgoing,
+  nowMs: number,
+): { readonly ok: boolean; readonly why: string } | undefined {
+  if (outgoing.isInstalled) return { ok: true, why: 'it is installed' };
+  const { refusal, source } = outgoing;
+  if (refusal !== undefined) return nowMs < refusal.untilMs ? undefined : { ok: false, why: refusal.why };
+  const silentMs = nowMs - outgoing.lastMessageMs;
+  const stuckMs = nowMs - outgoing.progressMs;
+  if (outgoing.received === source.bytes.totalBytes) {
+    const installMs = INSTALL_MS_MIN + (source.bytes.totalBytes / 2 ** 20) * INSTALL_MS_PER_MIB;
+    if (stuckMs < installMs) return undefined;
+    return { ok: false, why: `it is not installed after ${Math.round(stuckMs)} ms` };
+  }
+  if (silentMs >= SILENT_MS) return { ok: false, why: `no message for ${Math.round(silentMs)} ms` };
+  if (stuckMs >= STUCK_MS) return { ok: false, why: `no progress for ${Math.round(stuckMs)} ms` };
+  return undefined;
+}
+
+function* partsOf(outgoing: Outgoing, nowMs: number): IterableIterator<SnapshotPart> {
+  const { bytes } = outgoing.source;
+  if (nowMs >= outgoing.probeAtMs) {
+    outgoing.probeAtMs = nowMs + outgoing.probeMs;
+    outgoing.probeMs = Math.min(outgoing.probeMs * 2, PROBE_MS_MAX);
+    yield partOf(outgoing, outgoing.received, new Uint8Array(0));
+  }
+  const arrived = outgoing.received - outgoing.noLossFrom;
+  const inFlight = Math.min(IN_FLIGHT_BYTES_MIN + arrived, IN_FLIGHT_BYTES_MAX);
+  const end = Math.min(outgoing.received + inFlight, bytes.totalBytes);
+  while (!outgoing.isProbing && outgoing.next < end) {
+    const part = bytes.read(outgoing.next);
+    yield partOf(outgoing, outgoing.next, part);
+    outgoing.next += part.length;
+  }
+}
+
+function partOf(outgoing: Outgoing, offset: number, bytes: Uint8Array): SnapshotPart {
+  const { term, transfer, source } = outgoing;
+  return {
+    kind: 'snapshotPart',
+    term,
+    transfer,
+    position: source.position,
+    totalBytes: source.bytes.totalBytes,
+    crc32: source.bytes.crc32,
+    offset,
+    partCrc32: crc32(bytes),
+    bytes,
+  };
+}

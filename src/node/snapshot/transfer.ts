@@ -1,0 +1,197 @@
+/**
+ * Connects the snapshot sender and receiver to the node: dispatches their messages, passes received snapshots to the core,
+ * reports to it when a follower has installed one, and chooses how much of the log to keep. Errors thrown here mean a failed or
+ * corrupt disk, and stop the node.
+ */
+import { defined, unreachable } from '../../lib/assert.ts';
+import { CorruptionError } from '../../lib/errors.ts';
+import type { EnvelopeOf } from '../../net/protocol.ts';
+import type { LogIndex, NodeId } from '../../raft/entry.ts';
+import type { Config } from '../../raft/membership.ts';
+import type { InstalledSnapshot } from '../../raft/messages.ts';
+import { RULES } from '../../raft/rules.ts';
+import { configOfSnapshot } from './checkpoints.ts';
+import { LogRetention, type SavedSnapshot } from './log-retention.ts';
+import type { Replica } from '../replica.ts';
+import { type ArrivedSnapshot, type ReceiverView, SnapshotReceiver, type TransferEnd } from './receiver.ts';
+import { type EndedTransfer, SnapshotSender } from './sender.ts';
+
+export type SnapshotEnvelope = EnvelopeOf<'snapshotPart' | 'snapshotAck' | 'snapshotEnd'>;
+
+export class SnapshotTransfer {
+  readonly #node: Replica;
+  readonly sender: SnapshotSender = new SnapshotSender();
+  readonly receiver: Readonly<SnapshotReceiver>;
+  readonly #retention: LogRetention = new LogRetention();
+
+  constructor(node: Replica) {
+    this.#node = node;
+    this.receiver = new SnapshotReceiver(node.checkpoints);
+  }
+
+  take(from: NodeId, envelope: SnapshotEnvelope, nowMs: number): void {
+    switch (envelope.kind) {
+      case 'snapshotPart':
+        // The sender resends a part that is not acknowledged.
+        if (this.#node.room.isPaused) return;
+        return this.#receiving(() => this.#takePart(from, envelope, nowMs));
+      case 'snapshotAck':
+        return this.sender.acknowledge(from, envelope, nowMs);
+      case 'snapshotEnd':
+        return this.sender.end(from, envelope, nowMs);
+      default:
+        return unreachable(envelope);
+    }
+  }
+
+  /** Continues to verify a received snapshot, and passes it to the core once it is verified. */
+  takeArrivals(nowMs: number): void {
+    this.#receiving(() => {
+      const news = this.receiver.advance(this.#view);
+      if (news === undefined) {
+        if (this.receiver.isVerifying) this.#node.env.wake();
+      } else if ('arrived' in news) this.#arrive(news.arrived, nowMs);
+      else this.#sendEnd(news);
+    });
+  }
+
+  /**
+   * Installs the snapshot that the core has accepted. After a shortage it is called again, even if only the log write after the
+   * installation failed.
+   */
+  install({ position, config }: InstalledSnapshot): void {
+    const { index } = position;
+    const { checkpoints, saving, raft, machine, options } = this.#node;
+    // Installed before the shortage.
+    if (checkpoints.position.index >= index) return;
+    // An older snapshot in progress would be finished after this one.
+    saving.abort();
+    if (options.raft?.witness === true) checkpoints.skipTo(position, config, machine);
+    else
+      checkpoints.install(
+        defined(this.receiver.arrived, 'the snapshot that the core has accepted').file,
+        machine,
+      );
+    raft.step(this.#node.nowMs, { kind: 'applied', index });
+  }
+
+  /** Ends the transfer of a received snapshot once the core has no more output: it is durable then, or was rejected. */
+  settleArrivals(): void {
+    const { arrived } = this.receiver;
+    if (arrived === undefined || this.#node.room.isInstalling) return;
+    if (arrived.position.index <= this.#node.raft.status.commit)
+      this.#sendEnd(this.receiver.settle('installed'));
+    // Rejected: it came from a deposed leader.
+    else this.receiver.clear();
+  }
+
+  /** Sends the newest snapshot to a follower, at the core's request. */
+  start(peer: NodeId, nowMs: number): void {
+    const { checkpoints, raft } = this.#node;
+    const { position } = checkpoints;
+    const { term, first } = raft.status;
+    const snapshot = { position, logBase: first - 1, open: () => checkpoints.openSource() };
+    this.#sending(() => {
+      if (this.sender.start(peer, term, snapshot, nowMs))
+        this.#node.logEvent(2, 'snapshot', `sends n${peer} its snapshot at ${position.index}`);
+    });
+  }
+
+  /** Continues sending, after all other messages of the turn. */
+  advance(nowMs: number): void {
+    const { raft, room } = this.#node;
+    if (room.failure !== undefined) return;
+    if (!raft.isLeader) this.sender.clear();
+    else if (!this.sender.isIdle) this.#sending(() => this.#send(nowMs));
+  }
+
+  #send(nowMs: number): void {
+    const { raft, env, checkpoints } = this.#node;
+    const { term, peers } = raft.status;
+    // The core may probe a follower again during a long transfer, which continues meanwhile. Once the follower accepts entries of the
+    // log, it needs no snapshot.
+    const behind = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
+    // Its first acknowledgement of an entry may come before that of the snapshot.
+    for (const [peer, index] of this.sender.positions)
+      if (!behind.has(peer)) this.#retention.delivered(peer, index, nowMs);
+    const isNeeded = (peer: NodeId, of: number): boolean => of === term && behind.has(peer);
+    const { parts, ended } = this.sender.advance(nowMs, isNeeded);
+    for (const { to, part } of parts) env.transport.send(to, [part]);
+    for (const transfer of ended) this.#end(transfer, nowMs);
+    this.sender.closeUnused(checkpoints.position.index);
+    if (ended.length > 0 || this.sender.deadlineMs <= nowMs) env.wake();
+  }
+
+  /** The index up to which the log may be compacted after a snapshot. */
+  logFloor(saved: SavedSnapshot): LogIndex {
+    const { raft, store, machine, room } = this.#node;
+    this.sender.closeUnused(saved.snapshotIndex);
+    const { peers } = raft.status;
+    const bytes = { walBytes: store.walBytes, dataBytes: machine.store.bytes, spareBytes: room.spareBytes };
+    return this.#retention.floor({ ...saved, ...bytes, peers, sending: this.sender.positions });
+  }
+
+  /** Ends all transfers and closes their files. Received parts stay on disk. */
+  clear(): void {
+    this.sender.clear();
+    this.receiver.clear();
+  }
+
+  /** Runs a step of receiving a snapshot, and aborts the transfer after a shortage. */
+  #receiving(run: () => void): void {
+    if (!this.#node.room.tryInBackground('receiving a snapshot', run)) this.receiver.giveUp();
+  }
+
+  /** Runs a step of sending a snapshot. After a shortage all transfers end, and the core probes the followers again. */
+  #sending(run: () => void): void {
+    const { raft, room, nowMs } = this.#node;
+    if (room.tryInBackground('sending a snapshot', run)) return;
+    this.sender.clear();
+    for (const { id, mode } of raft.status.peers)
+      if (mode === 'snapshot') raft.step(nowMs, { kind: 'snapshotSent', peer: id, ok: false });
+  }
+
+  #takePart(from: NodeId, part: EnvelopeOf<'snapshotPart'>, nowMs: number): void {
+    this.#node.raft.step(nowMs, { kind: 'snapshotPart', from, term: part.term });
+    const answer = this.receiver.receive(from, part, this.#view);
+    if (answer !== undefined) this.#node.outbox.add(from, answer);
+  }
+
+  /** Passes a snapshot to the core. An invalid configuration in it is a peer's fault, and counts as damage in transfer. */
+  #arrive({ from, term, position, file }: ArrivedSnapshot, nowMs: number): void {
+    let config: Config;
+    try {
+      config = configOfSnapshot(file.meta);
+    } catch (error) {
+      if (!(error instanceof CorruptionError)) throw error;
+      this.#sendEnd(this.receiver.settle('damaged'));
+      return this.#node.logEvent(1, 'snapshot', `refuses the snapshot of n${from}: ${error.message}`);
+    }
+    this.#node.raft.step(nowMs, {
+      kind: 'snapshotArrived',
+      snapshot: { from, term, position, config },
+    });
+  }
+
+  #sendEnd(ended: TransferEnd | undefined): void {
+    if (ended !== undefined) this.#node.outbox.add(ended.to, ended.end);
+  }
+
+  #end({ peer, ok, position, why }: EndedTransfer, nowMs: number): void {
+    if (ok) this.#retention.delivered(peer, position.index, nowMs);
+    else
+      this.#node.logEvent(
+        1,
+        'snapshot',
+        `gives up sending n${peer} the snapshot at ${position.index}: ${why}`,
+      );
+    this.#node.raft.step(nowMs, { kind: 'snapshotSent', peer, ok });
+  }
+
+  get #view(): ReceiverView {
+    const { raft, options } = this.#node;
+    const { rules = RULES } = options;
+    const { term, commit } = raft.status;
+    return { term, wants: (index) => rules.wantsSnapshot(index, commit) };
+  }
+}

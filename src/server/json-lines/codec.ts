@@ -1,0 +1,348 @@
+/**
+ * The JSON-lines protocol, from a line to a request; replies.ts encodes the replies. Knows nothing of sockets.
+ *
+ *   {"Set":{"key":"a","value":"1"}}                        {"status":"ok","index":7,"revision":5}
+ *   {"Get":{"key":"a"}}                                    {"status":"ok","data":"1"} | {"status":"not_found"}
+ *   {"Delete":{"key":"a"}}                                 {"status":"ok","index":8,"revision":6,"existed":true}
+ *   {"Scan":{"prefix":"a","after":"a7"?,"limit":10}}       {"status":"ok","revision":20,"data":[{"key":"a8","value":"1",…}],"more":false}
+ *                                                          a row is {"key","value","revision","created","version","lease"?}
+ *   {"Cas":{"key":"a","expected":"1"|null,"value":"2"}}    {"status":"ok","index":9,"revision":7} |
+ *                                                          {"status":"error","code":"compare_failed","message":"…","actual":"3"|null}
+ *   {"Txn":{"if":[{"key":"a","value":"1"|null},{"key":"a","token":7}],"then":[{"Set":{…}},{"Get":{…}},{"Delete":{…}}],"else":[…]}}
+ *                                                          {"status":"ok","index":10,"revision":8,"succeeded":true,"results":[{"status":"ok",…},…]}
+ *   {"BeginTx":{"tx_id":"t","ops":[{"Put":{"key":"a","value":"1"}},{"Delete":{"key":"b"}}]}}
+ *                                                          {"status":"ok","tx_id":"t","decision":"commit","begin_index":5,"decide_index":5} |
+ *                                                          {"status":"aborted","tx_id":"t","reason":"…"}
+ *   {"DecideTx":{"tx_id":"t","decision":{"Abort":null}}}   {"status":"ok","index":7}; {"Commit":null} only confirms
+ *   {"AbortTx":{"tx_id":"t"}}                              {"status":"ok","tx_id":"t","decision":"abort","decide_index":7}
+ *   {"Lock":{"name":"a","ttl_ms":30000,"token":7?}}        {"status":"ok","index":10,"revision":7,"token":7} | compare_failed
+ *   {"Unlock":{"name":"a","token":7}}                      the same
+ *   {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":20}, then {"revision":21,"key":"a","value":"1"|null,…}…: rows
+ *                                                          "previous":true: each with "previous":"0"|null, the value before
+ *   "OpenSession" | {"OpenSession":{}}                     {"status":"ok","session":17}
+ *   "Status" | {"Status":{}}                               {"status":"ok","data":{"raft":{"id":1,…},"data_bytes":42,…}}
+ *   "Ready" | {"Ready":{}}                                 {"status":"ok","index":14} | unavailable, with the reason
+ *
+ *   {"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}    {"status":"ok","index":10}, "learner":true: no promotion
+ *                                                                     "witness":true in the server: it keeps no data
+ *   {"PromoteNode":{"node_id":"4"}}                        {"status":"ok","index":12}
+ *   {"RemoveNode":{"node_id":"4"}}                         {"status":"ok","index":14}
+ *   "TransferLeader" | {"TransferLeader":{"node_id":"2"}}  {"status":"ok","leader":2}
+ *   "Compact" | {"Compact":{}}                             {"status":"ok","index":14}
+ *
+ * Names on the wire are snake_case. `"ttl_ms":30000` in a Set or Cas makes the key expire; without it, a Set makes the key
+ * permanent, and a Cas keeps its remaining time. `"session":{"id":17,"seq":3,"acked_below":2}` in a write makes a retry harmless.
+ * `"encoding":"base64"` in a body makes its key, prefix, value and expected base64, and the reply's data too; without it, data
+ * that is not UTF-8 comes back as base64. A reply with base64 in it says `"encoding":"base64"`. `"serializable":true` in a Get or
+ * Scan has this node answer from its own state, which may be old, even without a leader. A request about keys waits for those
+ * that were sent before it, but not with `"concurrent":true`. The others never wait.
+ */
+import { latin1, textOf, utf8 } from '../../lib/bytes.ts';
+import { CorruptionError, OxideError } from '../../lib/errors.ts';
+import { keyOnly } from '../../lib/key-range.ts';
+import {
+  type Shape,
+  flag,
+  isNatural,
+  isObject,
+  listOf,
+  misfit,
+  natural,
+  objectOf,
+  oneOf,
+  optional,
+  shown,
+  text,
+  via,
+} from '../../lib/validate.ts';
+import { sanitize } from '../../lib/text.ts';
+import { LIMITS, type Request } from '../../net/protocol.ts';
+import { OPEN_SESSION } from '../../net/request-kinds.ts';
+import {
+  type Compare,
+  type DeleteRange,
+  LEASE_TTL_SECONDS_MAX,
+  TXN_OPERATIONS_MAX,
+  type Put,
+  type TxnStep,
+  casOf,
+  deletionOf,
+  freeLock,
+  hasValue,
+  isHeldWith,
+  leaseFor,
+  putOf,
+  rowsIn,
+  takeLock,
+} from '../../kv/operation.ts';
+import {
+  type ParsedRequest,
+  type ParsedWatch,
+  lockOf,
+  operate,
+  getOf,
+  scanOf,
+  watchOf,
+} from './operations.ts';
+import { parseJson } from '../json-parser.ts';
+import { encodeReply } from './replies.ts';
+import { abortTx, beginTx, decideTx } from './named-transactions.ts';
+
+/** Rows of a `Scan` without a limit of its own. */
+const SCAN_ROWS_DEFAULT = 1000;
+
+const anyText = text();
+
+/** Only the canonical form: Node's decoder would skip invalid characters. */
+const base64: Shape<Uint8Array> = (value, name) => {
+  const bytes = Buffer.from(anyText(value, name), 'base64');
+  if (bytes.toString('base64') !== value) misfit(value, name, 'canonical base64');
+  return new Uint8Array(bytes); // a copy: small buffers are windows into Node's shared pool
+};
+const plain: Shape<Uint8Array> = (value, name) => utf8(anyText(value, name));
+
+function within<T>(shape: Shape<T>, sizeOf: (value: T) => number, limit: keyof typeof LIMITS): Shape<T> {
+  return (value, name) => {
+    const found = shape(value, name);
+    const size = sizeOf(found);
+    if (size <= LIMITS[limit]) return found;
+    throw new OxideError(
+      'too_large',
+      `Cannot accept request: ${name} is ${size}, ${limit} is ${LIMITS[limit]}`,
+    );
+  };
+}
+
+/** A node, as a number or as its digits. */
+const node: Shape<number> = (value, name) => {
+  const id = typeof value === 'string' && /^[1-9]\d{0,9}$/.test(value) ? Number(value) : value;
+  if (isNatural(id) && id >= 1 && id <= LIMITS.nodeIdMax) return id;
+  return misfit(value, name, `the number of a node, from 1 to ${LIMITS.nodeIdMax}`);
+};
+const address = within<string>(
+  (value, name) =>
+    typeof value === 'string' && /^(?:\[[0-9a-fA-F:.]+\]|[^\s:[\]]+):\d{1,5}$/.test(value)
+      ? value
+      : misfit(value, name, 'host:port'),
+  ({ length }) => length,
+  'addressCharsMax',
+);
+const session = optional(
+  via(
+    objectOf({ id: natural(1), seq: natural(1), acked_below: natural() }),
+    ({ id, seq, acked_below: ackedBelow }) =>
+      ackedBelow > seq ? misfit(ackedBelow, 'acked_below', 'no more than seq') : { id, seq, ackedBelow },
+  ),
+);
+
+function changeOf(change: Extract<Request, { readonly kind: 'changeMembers' }>['changes'][number]): Request {
+  return { kind: 'changeMembers', changes: [change] };
+}
+
+/** Options of every request. */
+const manner = { encoding: optional(oneOf('base64')), concurrent: optional(flag) };
+const serializable = optional(flag);
+const ttl = natural(1, 1000 * LEASE_TTL_SECONDS_MAX);
+
+function putIn(body: {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  readonly ttl_ms?: number;
+}): Put {
+  const lease = body.ttl_ms === undefined ? 0n : leaseFor(body.ttl_ms);
+  return putOf(latin1(body.key), latin1(body.value), lease);
+}
+
+const txId = within(anyText, ({ length }) => length, 'keyBytesMax');
+const DECISIONS: Readonly<Record<string, Shape<'committed' | 'aborted'>>> = {
+  Commit: () => 'committed',
+  Abort: () => 'aborted',
+};
+
+type Operations = Readonly<Record<string, Shape<Request | ParsedRequest | ParsedWatch>>>;
+
+/** The body of each operation, and the request that it is. @param data how keys and values are spelled */
+function operationsWith(data: Shape<Uint8Array>, isBase64: boolean): Operations {
+  const key = within(data, ({ length }) => length, 'keyBytesMax');
+  const value = within(data, ({ length }) => length, 'requestBytesMax');
+  const limit = optional(within(natural(1), (rows) => rows, 'scanRowsMax'));
+  const writes: Readonly<Record<string, Shape<Put | DeleteRange>>> = {
+    Put: via(objectOf({ key, value }), putIn),
+    Delete: via(objectOf({ key }), (it) => deletionOf(latin1(it.key))),
+  };
+  return {
+    Set: via(objectOf({ key, value, ttl_ms: optional(ttl), session, ...manner }), (body) =>
+      operate(putIn(body), body.session, isBase64),
+    ),
+    Get: via(objectOf({ key, serializable, ...manner }), (body) => getOf(body, isBase64)),
+    Delete: via(objectOf({ key, session, ...manner }), (body) =>
+      operate(deletionOf(latin1(body.key)), body.session, isBase64),
+    ),
+    Scan: via(objectOf({ prefix: key, after: optional(key), limit, serializable, ...manner }), (body) =>
+      scanOf({ limit: SCAN_ROWS_DEFAULT, ...body }, isBase64),
+    ),
+    Cas: via(
+      objectOf({ key, expected: orAbsent(value), value, ttl_ms: optional(ttl), session, ...manner }),
+      (body) => {
+        const { key: name, value: wanted, lease } = putIn(body);
+        const expected = body.expected === null ? undefined : latin1(body.expected);
+        // A rejection has the present value.
+        return operate({ ...casOf(name, expected, wanted, lease), prevKv: true }, body.session, isBase64);
+      },
+    ),
+    Txn: transactionOf({ key, value }, isBase64),
+    BeginTx: via(
+      objectOf({ tx_id: txId, ops: listOf(taggedOf(writes), TXN_OPERATIONS_MAX - 1), ...manner }),
+      (body) => beginTx(body.tx_id, body.ops),
+    ),
+    DecideTx: via(objectOf({ tx_id: txId, decision: taggedOf(DECISIONS), ...manner }), (body) =>
+      decideTx(body.tx_id, body.decision),
+    ),
+    AbortTx: via(objectOf({ tx_id: txId, ...manner }), (body) => abortTx(body.tx_id)),
+    Lock: via(objectOf({ name: key, ttl_ms: ttl, token: optional(natural(1)), session, ...manner }), (body) =>
+      lockOf(takeLock(latin1(body.name), body.ttl_ms, body.token ?? 0), body.token, body.session),
+    ),
+    Unlock: via(objectOf({ name: key, token: natural(1), session, ...manner }), (body) =>
+      lockOf(freeLock(latin1(body.name), body.token), body.token, body.session),
+    ),
+    Watch: via(
+      objectOf({ prefix: key, after: optional(natural(1)), previous: optional(flag), ...manner }),
+      (body) => watchOf(body, isBase64),
+    ),
+    ...OTHERS,
+  };
+}
+
+/** Something with its kind in front: `{"Put":{…}}`. */
+function taggedOf<T>(kinds: Readonly<Record<string, Shape<T>>>): Shape<T> {
+  return (of, name) => {
+    const { operation, body } = tagged(of);
+    const names = Object.keys(kinds)
+      .join(', ')
+      .replace(/, (\w+)$/, ' or $1');
+    const shape = named(kinds, operation) ?? misfit(operation, name, names);
+    return shape(body, operation);
+  };
+}
+
+/** Null for a key that is absent. */
+function orAbsent(value: Shape<Uint8Array>): Shape<Uint8Array | null> {
+  return (found, name) => (found === null ? null : value(found, name));
+}
+
+function transactionOf(
+  { key, value }: Readonly<Record<'key' | 'value', Shape<Uint8Array>>>,
+  isBase64: boolean,
+): Shape<ParsedRequest> {
+  const valued = via(objectOf({ key, value: orAbsent(value) }), (it) =>
+    hasValue(latin1(it.key), it.value === null ? undefined : latin1(it.value)),
+  );
+  const held = via(objectOf({ key, token: natural(1) }), (it) => isHeldWith(latin1(it.key), it.token));
+  const compare: Shape<Compare> = (of, name) =>
+    (isObject(of) && of['token'] !== undefined ? held : valued)(of, name);
+  /** Each is like the request of the same name. */
+  const steps: Readonly<Record<string, Shape<TxnStep>>> = {
+    Set: via(objectOf({ key, value, ttl_ms: optional(ttl) }), putIn),
+    Get: via(objectOf({ key }), (it) => rowsIn(keyOnly(latin1(it.key)))),
+    Delete: via(objectOf({ key }), (it) => deletionOf(latin1(it.key))),
+  };
+  const branch = listOf(taggedOf(steps), TXN_OPERATIONS_MAX);
+  const txn = objectOf({
+    if: optional(listOf(compare, TXN_OPERATIONS_MAX)),
+    // oxlint-disable-next-line no-thenable -- a list is never taken for a promise
+    then: branch,
+    else: optional(branch),
+    session,
+    ...manner,
+  });
+  return via(txn, (body) => {
+    const all = { compares: body.if ?? [], success: body.then, failure: body.else ?? [] };
+    return operate({ kind: 'txn', ...all }, body.session, isBase64);
+  });
+}
+
+const addition: Shape<Request> = via(
+  objectOf({
+    server: objectOf({ node_id: node, addr: address, witness: optional(flag) }),
+    learner: optional(flag),
+  }),
+  ({ server, learner = false }) => {
+    const { node_id: id, addr, witness = false } = server;
+    if (learner && witness) misfit(learner, 'learner', 'false: a witness cannot be a learner');
+    const kind = witness ? 'addWitness' : learner ? 'addLearner' : 'add';
+    return changeOf({ kind, node: id, address: addr });
+  },
+);
+
+/** Operations for programs and about the cluster: without data that is text or base64, and never waiting for others. */
+const OTHERS: Operations = {
+  OpenSession: via(objectOf({}), () => OPEN_SESSION),
+  Status: via(objectOf({}), () => ({ kind: 'status' })),
+  Ready: via(objectOf({}), () => ({ kind: 'ready' })),
+  AddNode: addition,
+  PromoteNode: via(objectOf({ node_id: node }), (it) => changeOf({ kind: 'promote', node: it.node_id })),
+  RemoveNode: via(objectOf({ node_id: node }), (it) => changeOf({ kind: 'remove', node: it.node_id })),
+  TransferLeader: via(objectOf({ node_id: optional(node) }), (it) => ({
+    kind: 'transferLeader',
+    to: it.node_id ?? 0,
+  })),
+  Compact: via(objectOf({}), () => ({ kind: 'compact' })),
+};
+
+/** Requests of clients of this store before they used gRPC. */
+const RETIRED: readonly string[] = ['Cluster', 'Query', 'Subscribe', 'Write'];
+const TOO_EARLY =
+  'The node runs a later version of Oxide-KV than this client: update the package in the client application';
+
+const OPERATIONS = { text: operationsWith(plain, false), base64: operationsWith(base64, true) };
+
+/**
+ * Reads a request. The result shares no memory with `line`.
+ *
+ * @param line without its end
+ * @throws OxideError `bad_request` when it is malformed: the sender does not speak this protocol, and its further
+ * input must be ignored; `unavailable` when it speaks an earlier one; `too_large` when it is well-formed and over a limit
+ */
+export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
+  const json = textOf(line);
+  if (json === undefined) throw new OxideError('bad_request', 'Cannot read request: it is not UTF-8');
+  const { operation, body } = tagged(parseJson(json));
+  const { encoding, concurrent } = isObject(body) ? body : {};
+  const isBase64 = encoding === 'base64';
+  const shape = named(OPERATIONS[isBase64 ? 'base64' : 'text'], operation);
+  // An early client treats the node as unavailable, and tries others, which may have its version.
+  if (RETIRED.includes(operation)) throw new OxideError('unavailable', TOO_EARLY);
+  if (shape === undefined)
+    return refuse(
+      `unknown operation ${shown(operation)}, known are ${Object.keys(OPERATIONS.text).join(', ')}`,
+    );
+  try {
+    const found = shape(body, operation);
+    if ('watch' in found) return found;
+    const parsed = 'request' in found ? found : { request: found, encode: encodeReply };
+    const isConcurrent = concurrent === true || Object.hasOwn(OTHERS, operation);
+    return { isConcurrent, ...parsed };
+  } catch (error) {
+    if (error instanceof CorruptionError) return refuse(error.message);
+    throw error;
+  }
+}
+
+function named<T>(table: Readonly<Record<string, T>>, name: string): T | undefined {
+  return Object.hasOwn(table, name) ? table[name] : undefined;
+}
+
+/** Takes the external tag off: `{"Get":{…}}`, or `"Status"` for an operation without fields. */
+function tagged(value: unknown): { readonly operation: string; readonly body: unknown } {
+  if (typeof value === 'string') return { operation: value, body: {} };
+  if (!isObject(value)) return refuse('an object with one operation expected');
+  const [first, ...others] = Object.entries(value);
+  if (first === undefined || others.length > 0)
+    return refuse(`one operation expected, found ${Object.keys(value).length}`);
+  return { operation: first[0], body: first[1] };
+}
+
+/** Names and values from outside are part of the message. */
+function refuse(what: string): never {
+  throw new OxideError('bad_request', `Cannot read request: ${sanitize(what)}`);
+}

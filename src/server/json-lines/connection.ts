@@ -1,0 +1,453 @@
+/**
+ * One client that speaks JSON lines: bytes in, requests to the node, replies out in the order of the requests.
+ * Socket events only feed the splitter and the queue of replies; the server's sweep calls {@link JsonConnection.check}.
+ *
+ *   socket ─► LineSplitter ─► decodeRequest ─► NodeService.submit
+ *                                   │                 │ done
+ *                                   ▼                 ▼
+ *   socket ◄─ one write at a time ◄─ slots, oldest first
+ */
+import type { Duplex } from 'node:stream';
+import type { HistoryPosition } from '../../kv/operation.ts';
+import { assert } from '../../lib/assert.ts';
+import { Deque } from '../../lib/deque.ts';
+import { OxideError } from '../../lib/errors.ts';
+import { LineSplitter } from '../../lib/line-splitter.ts';
+import {
+  type ErrorReply,
+  type Reply,
+  type Request,
+  type Watch,
+  type WatchEvent,
+  failed,
+} from '../../net/protocol.ts';
+import { effectOf } from '../../net/request-kinds.ts';
+import { CROWDED, type Connection, type ConnectionHost, isAboutNode } from '../connection.ts';
+import { Gates, Pass } from '../admission.ts';
+import { decodeRequest } from './codec.ts';
+import type { ParsedRequest, ParsedWatch } from './operations.ts';
+import { encodeReply } from './replies.ts';
+import { bytesIn } from '../response-bytes.ts';
+
+/** The place of one request in the order of replies. */
+interface Slot {
+  /** Undefined until there is a reply. */
+  text: string | undefined;
+  /** The memory that is reserved for the request until there is a reply. */
+  readonly requestBytes: number;
+}
+
+/**
+ * `open`: reading requests. `ended`: no more requests (the client half-closed, or the server closes), replies still go.
+ * `refused`: after a malformed line; what follows it is never looked at. `watching`: the same after a
+ * watch, until that ends.
+ */
+type Input = 'open' | 'ended' | 'refused' | 'watching';
+
+/** The node answers requests of the same phase in their order. */
+type Phase = 'write' | 'read' | 'serializableRead';
+
+const WRITE_BYTES_MAX = 262_144;
+/** The bytes of unanswered requests at which further lines wait. */
+const REQUEST_BYTES_MAX = 8_388_608;
+/** JSON spells a control character as `\u0001`. */
+const ESCAPE_EXPANSION = 6;
+
+export class JsonConnection implements Connection {
+  readonly #host: ConnectionHost;
+  readonly #socket: Duplex;
+  readonly #gates: Gates;
+  readonly #lines: LineSplitter;
+  readonly #slots: Deque<Slot>;
+  /** Requests that wait for those before them. */
+  readonly #waiting: { readonly parsed: ParsedRequest; readonly slot: Slot }[] = [];
+  /** Requests in flight at the node, without concurrent ones: all of one {@link Phase}. */
+  #inFlight = 0;
+  #phase: Phase = 'write';
+  #requestBytes = 0;
+  /** Whether the connection waits for its gate to open. */
+  #isAtGate = false;
+  #input: Input = 'open';
+  #peerEnded = false;
+  #outputEnded = false;
+  #destroyed = false;
+  /** Of replies that are complete and not yet written. */
+  #waitingChars = 0;
+  #writing = false;
+  /** The rest of a batch that is longer than one write. */
+  #unwritten: Buffer | undefined;
+  #watch: Watch | undefined;
+  #beginWatch: (() => void) | undefined;
+  /** Changes of the watch are not all written yet: until then it gets no more, so a slow reader costs no memory. */
+  #isTelling = false;
+  #flushQueued = false;
+  #activeAtMs: number;
+  #lineBegunAtMs: number | undefined;
+  /** The part of the memory budget that the unfinished line takes. */
+  #heldBytes = 0;
+  #writeBegunAtMs = 0;
+  #endedAtMs = 0;
+
+  constructor(socket: Duplex, host: ConnectionHost) {
+    this.#host = host;
+    this.#socket = socket;
+    const owner = {
+      unsentBytes: () => this.#unsentBytes,
+      destroy: () => this.destroy(),
+      expansion: ESCAPE_EXPANSION,
+    };
+    this.#gates = new Gates(host.limits, owner, host.budget);
+    this.#lines = new LineSplitter(host.limits.lineBytesMax);
+    // More for the refusal of a malformed line, or for the changes and the end of a watch.
+    this.#slots = new Deque(host.limits.inFlightMax + 2);
+    this.#activeAtMs = host.nowMs();
+    socket.on('data', (chunk) => this.#onData(chunk));
+    socket.on('end', () => this.#onEnd());
+    socket.on('error', () => {
+      // A reset is the client's right; 'close' follows and does the work.
+    });
+    socket.on('close', () => {
+      this.#destroyed = true;
+      this.#hold(0);
+      host.budget.release(this.#requestBytes);
+      this.#gates.close();
+      this.#watch?.cancel();
+    });
+  }
+
+  /** Sends `reply` without a request and closes: the server has too many clients. */
+  refuse(reply: Reply): void {
+    this.#input = 'refused';
+    this.#answer(reply);
+  }
+
+  /** Takes no further requests; closes once the pending replies are written. */
+  finish(): void {
+    if (this.#input !== 'refused') this.#input = 'ended';
+    this.#endIfDone();
+  }
+
+  /** Closes at once; pending replies are lost. */
+  destroy(): void {
+    this.#socket.destroy();
+  }
+
+  get #unsentBytes(): number {
+    // The rest of a batch keeps all of it in memory.
+    const batchBytes = this.#unwritten?.buffer.byteLength ?? 0;
+    return this.#waitingChars + batchBytes + this.#socket.writableLength;
+  }
+
+  check(): void {
+    const { limits } = this.#host;
+    const nowMs = this.#host.nowMs();
+    this.#gates.look();
+    if (this.#outputEnded) {
+      if (nowMs - this.#endedAtMs > limits.lingerMs) this.destroy();
+    } else if (this.#writing) {
+      if (nowMs - this.#writeBegunAtMs > limits.writeStallMs) this.destroy();
+    } else if (this.#input === 'open' && this.#lineBegunAtMs !== undefined) {
+      if (nowMs - this.#lineBegunAtMs > limits.lineMs)
+        this.#fail(`line not finished within ${limits.lineMs} ms`);
+    } else if (this.#input === 'watching') {
+      // A client that has ended its half may be gone, and then an empty line is answered with a reset.
+      if (this.#peerEnded && nowMs - this.#activeAtMs > limits.writeStallMs) this.#write('\n');
+    } else if (this.#slots.length === 0 && nowMs - this.#activeAtMs > limits.idleMs) {
+      this.finish();
+    }
+  }
+
+  #onData(chunk: Buffer): void {
+    this.#activeAtMs = this.#host.nowMs();
+    if (this.#input !== 'open') return; // read and forgotten: unread bytes would turn the close into a reset
+    this.#lines.push(chunk);
+    this.#pump();
+  }
+
+  #onEnd(): void {
+    this.#peerEnded = true;
+    this.#pump();
+    this.#endIfDone();
+  }
+
+  /** Takes requests while the limits allow, and reads the socket only as long. */
+  #pump(): void {
+    if (this.#destroyed) return;
+    while (this.#input === 'open' && this.#hasRoom()) {
+      const line = this.#lines.next();
+      if (line === undefined) {
+        this.#afterLastLine();
+        break;
+      }
+      this.#lineBegunAtMs = undefined;
+      this.#handle(line);
+      this.#hold(0);
+    }
+    if (this.#input === 'open' && !this.#hasRoom()) {
+      this.#lineBegunAtMs = undefined; // the client is not late while the server does not read
+      this.#socket.pause();
+      this.#awaitGate();
+    } else {
+      this.#socket.resume();
+    }
+  }
+
+  #awaitGate(): void {
+    const gate = this.#gates.requests;
+    if (gate.isOpen || this.#isAtGate) return;
+    this.#isAtGate = true;
+    const pass: Pass = new Pass(() => {
+      this.#isAtGate = false;
+      gate.leave(pass);
+      // The gate may open while a line is being handled.
+      queueMicrotask(() => this.#pump());
+    });
+    gate.enter(pass);
+  }
+
+  /** Checks an unfinished line. */
+  #afterLastLine(): void {
+    const { limits } = this.#host;
+    if (this.#lines.overflowed) {
+      const message = `Cannot read request: the line is over lineBytesMax, which is ${limits.lineBytesMax}`;
+      return this.#refuseInput('too_large', message);
+    }
+    const rest = this.#lines.unfinished;
+    if (!this.#hold(rest.length)) return this.#refuseInput(CROWDED.code, CROWDED.message);
+    if (rest.length === 0) this.#lineBegunAtMs = undefined;
+    else if (!mayBeginLine(rest[0])) return this.#fail(foreign(rest));
+    else this.#lineBegunAtMs ??= this.#host.nowMs();
+    if (!this.#peerEnded) return;
+    // `printf '"Status"' | nc` sends no line end. An object shows its own end: a cut one does not parse.
+    this.#handle(rest);
+    if (this.#input === 'open') this.#input = 'ended';
+  }
+
+  #handle(line: Uint8Array): void {
+    if (line.every(isSpace)) return;
+    if (!mayBeginLine(line[0])) return this.#fail(foreign(line));
+    const parsed = this.#decode(line);
+    if (parsed === undefined) return;
+    // A line that had begun goes on.
+    const mayPass = this.#heldBytes > 0 || ('request' in parsed && isAboutNode(parsed.request));
+    const { budget } = this.#host;
+    if (!mayPass && budget.isFull) return this.#answer(CROWDED);
+    if ('watch' in parsed) return this.#awaitWatch(parsed, this.#claim());
+    this.#hold(0);
+    const requestBytes = isAboutNode(parsed.request) ? 0 : line.length;
+    if (requestBytes > 0 && !budget.hold(requestBytes, this.#requestBytes)) return this.#answer(CROWDED);
+    this.#requestBytes += requestBytes;
+    this.#ask(parsed, this.#claim(requestBytes));
+  }
+
+  /** @returns false when all clients together have sent too much */
+  #hold(lineBytes: number): boolean {
+    const { budget } = this.#host;
+    budget.release(this.#heldBytes);
+    const isHeld = budget.hold(lineBytes, this.#requestBytes);
+    this.#heldBytes = isHeld ? lineBytes : 0;
+    return isHeld;
+  }
+
+  /** Begins a watch once everything that was sent before it is done. */
+  #awaitWatch({ watch, encode }: ParsedWatch, first: Slot): void {
+    const { service, forward } = this.#host;
+    this.#input = 'watching';
+    let slot: Slot | undefined = first;
+    const gate = this.#gates.streams;
+    const { after, skip = 0 } = watch;
+    let sent: HistoryPosition | undefined = after === undefined ? undefined : { after, skip };
+    let pass: Pass | undefined;
+    const onEvent = (event: WatchEvent): void => {
+      // The server closes: only the first line is still awaited.
+      if (slot === undefined && this.#input !== 'watching') return;
+      const bytes = event.kind === 'changes' ? bytesIn(event.changes) : 0;
+      const isDropped = event.kind === 'changes' && !gate.reserve(bytes, pass);
+      if (pass !== undefined) gate.leave(pass);
+      // The node has no queue, and reads dropped changes again.
+      pass = isDropped ? new Pass(() => queueMicrotask(() => this.#watch?.more(sent)), bytes) : undefined;
+      if (pass !== undefined) return gate.enter(pass);
+      if (event.kind === 'changes') {
+        this.#isTelling = true;
+        sent = { after: event.revision, skip: event.skip ?? 0 };
+      } else if (event.kind === 'begun') sent ??= { after: event.revision };
+      else this.#input = 'ended';
+      this.#complete(slot ?? this.#claim(), encode(event));
+      slot = undefined;
+    };
+    const measure = (): number => this.#unsentBytes;
+    this.#beginWatch = () => {
+      this.#beginWatch = undefined;
+      this.#gates.openStream({
+        get unsentBytes() {
+          return measure();
+        },
+      });
+      if (!this.#destroyed) this.#watch = gate.watch(service, watch, { forward }, onEvent);
+    };
+    this.#submitNext();
+  }
+
+  #ask(parsed: ParsedRequest, slot: Slot): void {
+    const { service, forward } = this.#host;
+    if (parsed.isConcurrent === true)
+      return this.#gates.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) =>
+        this.#complete(slot, parsed.encode(reply)),
+      );
+    this.#waiting.push({ parsed, slot });
+    this.#submitNext();
+  }
+
+  /**
+   * Requests take effect in the order in which they were sent: a Get sent right after a Set must read its value.
+   * The node keeps the order of writes, so they may be in flight together, and so may reads.
+   */
+  #submitNext(): void {
+    const { service, forward } = this.#host;
+    for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
+      const { parsed, slot } = next;
+      const phase = classify(parsed.request);
+      if (this.#inFlight > 0 && phase !== this.#phase) return;
+      this.#waiting.shift();
+      this.#phase = phase;
+      this.#inFlight += 1;
+      this.#gates.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) => {
+        this.#inFlight -= 1;
+        this.#complete(slot, parsed.encode(reply));
+        this.#submitNext();
+      });
+    }
+    if (this.#inFlight === 0) this.#beginWatch?.();
+  }
+
+  /** The request of a line; undefined when it was rejected. */
+  #decode(line: Uint8Array): ParsedRequest | ParsedWatch | undefined {
+    try {
+      return decodeRequest(line);
+    } catch (error) {
+      if (!(error instanceof OxideError)) throw error;
+      if (error.code === 'too_large') this.#answer(failed(error.code, error.message));
+      else this.#refuseInput(error.code, error.message);
+      return undefined;
+    }
+  }
+
+  /** Takes the next place in the order of replies. */
+  #claim(requestBytes = 0): Slot {
+    const slot: Slot = { text: undefined, requestBytes };
+    const claimed = this.#slots.push(slot);
+    assert(claimed, 'A request was taken beyond the limit of replies');
+    return slot;
+  }
+
+  #fail(what: string): void {
+    this.#refuseInput('bad_request', `Cannot read request: ${what}`);
+  }
+
+  /** The last answer of this connection: nothing behind the offending bytes is executed. */
+  #refuseInput(code: ErrorReply['code'], message: string): void {
+    this.#input = 'refused';
+    this.#answer({ kind: 'error', code, message });
+  }
+
+  /** Sends a line that answers no request. */
+  #answer(reply: Reply): void {
+    this.#complete(this.#claim(), encodeReply(reply));
+  }
+
+  #complete(slot: Slot, text: string): void {
+    assert(slot.text === undefined, 'A request was answered twice');
+    if (this.#destroyed) return;
+    this.#requestBytes -= slot.requestBytes;
+    this.#host.budget.release(slot.requestBytes);
+    slot.text = text;
+    this.#waitingChars += text.length;
+    if (this.#flushQueued) return;
+    this.#flushQueued = true;
+    queueMicrotask(() => {
+      this.#flushQueued = false;
+      this.#flush();
+    });
+  }
+
+  /** Writes the replies that are next in order: one write for all that are ready, one write at a time. */
+  #flush(): void {
+    if (this.#writing || this.#destroyed) return;
+    let batch = '';
+    while (batch.length < WRITE_BYTES_MAX) {
+      const slot = this.#slots.peek();
+      if (slot?.text === undefined) break;
+      this.#slots.shift();
+      this.#waitingChars -= slot.text.length;
+      // The changes of a watch may be an empty list.
+      if (slot.text !== '') batch += `${slot.text}\n`;
+    }
+    if (batch === '') {
+      if (this.#input !== 'watching' || !this.#isTelling) return this.#endIfDone();
+      this.#isTelling = false;
+      return this.#watch?.more();
+    }
+    this.#write(batch.length <= WRITE_BYTES_MAX ? batch : Buffer.from(batch));
+    this.#pump();
+  }
+
+  /** In pieces, so that a slow reader of a long reply still shows progress. */
+  #write(batch: string | Buffer): void {
+    const isLong = typeof batch !== 'string' && batch.length > WRITE_BYTES_MAX;
+    this.#unwritten = isLong ? batch.subarray(WRITE_BYTES_MAX) : undefined;
+    this.#writing = true;
+    this.#writeBegunAtMs = this.#host.nowMs();
+    this.#socket.write(isLong ? batch.subarray(0, WRITE_BYTES_MAX) : batch, (error) =>
+      this.#onWritten(error),
+    );
+  }
+
+  #onWritten(error: Error | null | undefined): void {
+    this.#writing = false;
+    if (error) return; // the socket is being destroyed
+    this.#activeAtMs = this.#host.nowMs();
+    const rest = this.#unwritten;
+    if (rest === undefined) return this.#flush();
+    // To a fast reader every write succeeds at once, and all the thread's other work would wait for the last.
+    this.#writing = true;
+    setImmediate(() => this.#write(rest));
+  }
+
+  #endIfDone(): void {
+    if (this.#input === 'open' || this.#input === 'watching') return;
+    if (this.#outputEnded || this.#writing || this.#slots.length > 0) return;
+    this.#outputEnded = true;
+    this.#endedAtMs = this.#host.nowMs();
+    this.#socket.end();
+    this.#socket.resume();
+  }
+
+  #hasRoom(): boolean {
+    const isBusy =
+      this.#slots.length >= this.#host.limits.inFlightMax || this.#requestBytes >= REQUEST_BYTES_MAX;
+    return !isBusy && this.#gates.requests.isOpen;
+  }
+}
+
+function classify(request: Request): Phase {
+  if (effectOf(request) !== undefined) return 'write';
+  return request.kind === 'query' && request.serializable === true ? 'serializableRead' : 'read';
+}
+
+/** An object, a string, or space in front of one. Judged on the first byte: noise need not end its line to be refused. */
+function mayBeginLine(byte: number | undefined): boolean {
+  return byte === 0x7b || byte === 0x22 || isSpace(byte);
+}
+
+function isSpace(byte: number | undefined): boolean {
+  return byte === 0x20 || byte === 0x09 || byte === 0x0d;
+}
+
+/** The error for a client whose protocol the server does not know. */
+function foreign(bytes: Uint8Array): string {
+  const begin = Buffer.from(bytes.subarray(0, 16)).toString('latin1');
+  if (begin.startsWith('\u0016\u0003')) return 'this port does not use TLS';
+  if (begin.startsWith('\u00ef\u00bb\u00bf'))
+    return 'it begins with a byte order mark, which JSON does not allow';
+  return 'this port speaks gRPC, HTTP and JSON lines, and a line begins with { or "';
+}

@@ -1,0 +1,73 @@
+/**
+ * Named transactions. `BeginTx` commits one in a single entry of the log and leaves a record of it, the key `\0tx\0NAME`, for a
+ * day. So a retry with the same name gets the same answer and changes nothing, and a transaction that was aborted first can never
+ * commit.
+ */
+import { latin1, latin1OfText } from '../../lib/bytes.ts';
+import { keyOnly } from '../../lib/key-range.ts';
+import { type DeleteRange, type Put, hasValue, leaseFor, putOf, rowsIn } from '../../kv/operation.ts';
+import { type ParsedRequest, operate } from './operations.ts';
+
+const RECORD_MS = 86_400_000;
+
+type Decision = 'committed' | 'aborted';
+
+/**
+ * Decides a transaction unless it is decided.
+ *
+ * @param outcome to decide on; undefined only reads
+ * @param answer makes the answer from the outcome in the record; undefined if there is none
+ */
+function decide(
+  id: string,
+  outcome: Decision | undefined,
+  writes: readonly (Put | DeleteRange)[],
+  answer: (found: Decision | undefined, revision: number) => object,
+): ParsedRequest {
+  const key = `\0tx\0${latin1OfText(id)}`;
+  const record = outcome === undefined ? [] : [putOf(key, outcome, leaseFor(RECORD_MS))];
+  const txn = {
+    kind: 'txn',
+    compares: [hasValue(key, undefined)],
+    success: [...writes, ...record],
+    failure: [rowsIn(keyOnly(key))],
+  } as const;
+  return operate(txn, undefined, false, ({ responses, succeeded, revision }) => {
+    const [found] = responses;
+    const row = !succeeded && found?.kind === 'range' ? found.rows[0] : undefined;
+    if (row === undefined) return JSON.stringify(answer(outcome, revision));
+    return JSON.stringify(answer(latin1(row.value) === 'aborted' ? 'aborted' : 'committed', row.modRevision));
+  });
+}
+
+/** `BeginTx`. @param writes the last one of each key counts */
+export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): ParsedRequest {
+  const last = new Map(writes.map((write) => [write.kind === 'put' ? write.key : write.range.start, write]));
+  return decide(id, 'committed', [...last.values()], (found, revision) =>
+    found === 'aborted'
+      ? { status: 'aborted', tx_id: id, reason: 'It was aborted before' }
+      : { status: 'ok', tx_id: id, decision: 'commit', begin_index: revision, decide_index: revision },
+  );
+}
+
+/** `DecideTx`: aborts a transaction before it commits, or confirms that it has committed. */
+export function decideTx(id: string, wanted: Decision): ParsedRequest {
+  return decide(id, wanted === 'aborted' ? wanted : undefined, [], (found, index) =>
+    found === wanted ? { status: 'ok', index } : refusalOf(id, found),
+  );
+}
+
+/** `AbortTx`: confirms that a transaction was aborted. None is ever pending. */
+export function abortTx(id: string): ParsedRequest {
+  return decide(id, undefined, [], (found, revision) =>
+    found === 'aborted'
+      ? { status: 'ok', tx_id: id, decision: 'abort', decide_index: revision }
+      : refusalOf(id, found),
+  );
+}
+
+function refusalOf(id: string, found: Decision | undefined): object {
+  const error = { status: 'error', tx_id: id };
+  if (found === undefined) return { ...error, code: 'tx_not_found', message: 'There is no such transaction' };
+  return { ...error, code: 'compare_failed', message: `The transaction is ${found}` };
+}

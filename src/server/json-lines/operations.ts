@@ -1,0 +1,171 @@
+/** JSON requests about keys: operations, queries and watches, and the lines for their results. */
+import { unreachable } from '../../lib/assert.ts';
+import { fromLatin1, latin1, textOf, toBase64 } from '../../lib/bytes.ts';
+import type { OxideError } from '../../lib/errors.ts';
+import { keysWith } from '../../lib/key-range.ts';
+import type { CommandSession } from '../../kv/command.ts';
+import {
+  type Change,
+  type Operation,
+  type OperationResult,
+  type Query,
+  type QueryResult,
+  type Txn,
+  type TxnResult,
+  type TxnStepResult,
+  factsOf,
+} from '../../kv/operation.ts';
+import { refusal } from '../../net/rejection.ts';
+import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protocol.ts';
+import { writeOf } from '../../net/request-kinds.ts';
+import { encodeMismatch, encodePage, encodeReply, encodeValue } from './replies.ts';
+
+/** A request, and how to write its reply. */
+export interface ParsedRequest {
+  readonly request: Request;
+  /** Writes the reply as a line without its end. */
+  readonly encode: (reply: Reply) => string;
+  /** It does not wait for earlier requests, nor do later ones wait for it. */
+  readonly isConcurrent?: boolean;
+}
+
+/** A watch, which occupies the connection, and how to write its events: as any number of lines. */
+export interface ParsedWatch {
+  readonly watch: WatchRequest;
+  readonly encode: (event: WatchEvent) => string;
+}
+
+/**
+ * An operation, and how to write its result.
+ *
+ * @param encodeTxn writes the result of a transaction; default: the result of each step
+ */
+export function operate(
+  operation: Operation,
+  session: CommandSession | undefined,
+  isBase64: boolean,
+  encodeTxn?: (txn: TxnResult, index: number) => string,
+): ParsedRequest {
+  return {
+    request: writeOf(operation, session),
+    encode(reply) {
+      if (reply.kind !== 'done') return encodeReply(reply);
+      const { index, result } = reply;
+      const isCustom = result.kind === 'txn' && encodeTxn !== undefined;
+      return isCustom ? encodeTxn(result, index) : lineOf(result, index, isBase64);
+    },
+  };
+}
+
+/** The result of an operation, or of a step in a transaction. */
+function lineOf(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
+  if (result.kind === 'refused') return refused(refusal(result, 'write'));
+  if (result.kind === 'range') return encodeValue(result.rows[0]?.value, isBase64);
+  if (result.kind === 'put' && result.isUnmet === true)
+    return encodeMismatch(result.previous?.value, isBase64);
+  const done = `{"status":"ok","index":${index},"revision":${result.revision}`;
+  if (result.kind === 'deleteRange') return `${done},"existed":${result.deleted > 0}}`;
+  if (result.kind !== 'txn') return `${done}}`;
+  const results = result.responses.map((response) => lineOf(response, index, isBase64));
+  return `${done},"succeeded":${result.succeeded},"results":[${results.join(',')}]}`;
+}
+
+/** An operation on a lock. @param txn takes, renews or frees it. @param token of its holder; undefined to take it */
+export function lockOf(
+  txn: Txn,
+  token: number | undefined,
+  session: CommandSession | undefined,
+): ParsedRequest {
+  return operate(txn, session, false, ({ succeeded, revision }, index) => {
+    if (succeeded)
+      return `{"status":"ok","index":${index},"revision":${revision},"token":${token ?? revision}}`;
+    const message =
+      token === undefined
+        ? 'Cannot lock: another client holds it'
+        : 'The lock is not held with this token any more';
+    return encodeReply({ kind: 'error', code: 'compare_failed', message });
+  });
+}
+
+/** Options of a read. */
+interface Reading {
+  /** See `ReadRequest`. */
+  readonly serializable?: boolean;
+}
+
+/** A query, and how to write its result. */
+function ask(
+  query: Query,
+  { serializable }: Reading,
+  encode: (result: QueryResult) => string,
+): ParsedRequest {
+  return {
+    request: { kind: 'query', query, ...(serializable === true ? { serializable } : {}) },
+    encode: (reply) => (reply.kind === 'read' ? encode(reply.result) : encodeReply(reply)),
+  };
+}
+
+/** The value of a key. */
+export function getOf(body: Reading & { readonly key: Uint8Array }, isBase64: boolean): ParsedRequest {
+  return ask({ kind: 'row', key: latin1(body.key) }, body, (result) =>
+    result.kind === 'row' ? encodeValue(result.row?.value, isBase64) : refused(refusal(result)),
+  );
+}
+
+/** A page of the rows with a prefix, after a key. */
+export function scanOf(
+  body: Reading & { readonly prefix: Uint8Array; readonly after?: Uint8Array; readonly limit: number },
+  isBase64: boolean,
+): ParsedRequest {
+  const range = keysWith(latin1(body.prefix), body.after && latin1(body.after));
+  return ask({ kind: 'page', range, revision: 0, limit: body.limit }, body, (result) =>
+    result.kind === 'page' ? encodePage(result, isBase64) : refused(refusal(result)),
+  );
+}
+
+/** A watch that writes one line for each change. */
+export function watchOf(
+  body: { readonly prefix: Uint8Array; readonly after?: number; readonly previous?: boolean },
+  isBase64: boolean,
+): ParsedWatch {
+  const { after, previous: prevKv = false } = body;
+  return {
+    watch: { range: keysWith(latin1(body.prefix)), after, prevKv },
+    encode(event) {
+      switch (event.kind) {
+        case 'begun':
+          return `{"status":"ok","revision":${event.revision}}`;
+        case 'changes':
+          return event.changes.map((change) => changeLine(change, isBase64, prevKv)).join('\n');
+        case 'refused':
+          return refused(refusal(event, 'watch'));
+        case 'error':
+          return encodeReply(event);
+        default:
+          return unreachable(event);
+      }
+    },
+  };
+}
+
+/** The revision, the key and its value, and on request the value before; in base64 if one of them is no text. */
+function changeLine(change: Change, isBase64: boolean, hasPrevious: boolean): string {
+  const { version, previous } = change;
+  const { revision, ...facts } = factsOf(change);
+  const data = [fromLatin1(change.key), version === 0 ? undefined : change.value, previous?.value];
+  const texts = data.map((bytes) => (bytes === undefined ? null : textOf(bytes)));
+  const inBase64 = isBase64 || texts.includes(undefined);
+  const [key, value, before] = inBase64 ? data.map((bytes) => (bytes ? toBase64(bytes) : null)) : texts;
+  return JSON.stringify({
+    revision,
+    key,
+    value,
+    ...facts,
+    ...(hasPrevious ? { previous: before } : {}),
+    ...(inBase64 ? { encoding: 'base64' } : {}),
+  });
+}
+
+function refused({ code, message }: OxideError): string {
+  return encodeReply({ kind: 'error', code, message });
+}

@@ -1,0 +1,80 @@
+/** Writes replies as JSON lines. Names are in snake_case. */
+import { unreachable } from '../../lib/assert.ts';
+import { fromLatin1, textOf, toBase64 } from '../../lib/bytes.ts';
+import { type PageResult, factsOf } from '../../kv/operation.ts';
+import type { NodeStatus, Reply } from '../../net/protocol.ts';
+
+/** A reply as one line, without its end, and without a result, which each kind of request encodes itself. */
+export function encodeReply(reply: Reply): string {
+  switch (reply.kind) {
+    case 'ok':
+    case 'done':
+    case 'read':
+      return `{"status":"ok","index":${reply.index}}`;
+    case 'session':
+      return `{"status":"ok","session":${reply.id}}`;
+    case 'leader':
+      return `{"status":"ok","leader":${reply.leader}}`;
+    case 'status':
+      return JSON.stringify({ status: 'ok', data: documentOf(reply.status) });
+    case 'error':
+      return reply.code === 'not_leader'
+        ? JSON.stringify({ error: reply.message, code: reply.code, leader: reply.leader ?? null })
+        : JSON.stringify({ status: 'error', code: reply.code, message: reply.message });
+    default:
+      return unreachable(reply);
+  }
+}
+
+/** The value of a key, or that it is absent. */
+export function encodeValue(value: Uint8Array | undefined, base64: boolean): string {
+  if (value === undefined) return '{"status":"not_found"}';
+  const text = base64 ? undefined : textOf(value);
+  if (text === undefined) return `{"status":"ok","data":"${toBase64(value)}","encoding":"base64"}`;
+  return `{"status":"ok","data":${JSON.stringify(text)}}`;
+}
+
+/** A page of rows, in one encoding: the first that is not UTF-8 makes all of them base64. */
+export function encodePage(page: PageResult, base64: boolean): string {
+  const lines: string[] = [];
+  for (const row of page.rows) {
+    const bytes = fromLatin1(row.key);
+    const [key, value] = base64 ? [toBase64(bytes), toBase64(row.value)] : [textOf(bytes), textOf(row.value)];
+    if (key === undefined || value === undefined) return encodePage(page, true);
+    lines.push(JSON.stringify({ key, value, ...factsOf(row) }));
+  }
+  const encoding = base64 ? ',"encoding":"base64"' : '';
+  return `{"status":"ok","revision":${page.revision},"data":[${lines.join(',')}],"more":${page.more}${encoding}}`;
+}
+
+/** Why a compare-and-set changed nothing. @param actual the value that the key has; undefined: none */
+export function encodeMismatch(actual: Uint8Array | undefined, base64: boolean): string {
+  const error = { status: 'error', code: 'compare_failed' };
+  if (actual === undefined) {
+    return JSON.stringify({ ...error, message: 'Cannot compare and set: the key is absent', actual: null });
+  }
+  const message = 'Cannot compare and set: the key holds another value';
+  const text = base64 ? undefined : textOf(actual);
+  if (text !== undefined) return JSON.stringify({ ...error, message, actual: text });
+  return JSON.stringify({ ...error, message, actual: toBase64(actual), encoding: 'base64' });
+}
+
+/** A status as programs and people read it: in snake_case, without fields for internal use. */
+export function documentOf({ raft, ...status }: NodeStatus): Readonly<Record<string, unknown>> {
+  const { config: _config, isQuiesced: _isQuiesced, role, ...others } = raft;
+  return allSnakeCased({ raft: { ...others, role: snakeCase(role) }, ...status });
+}
+
+/** Puts all names in snake_case, and null for undefined. */
+function snakeCased(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(snakeCased);
+  return typeof value === 'object' && value !== null ? allSnakeCased(value) : (value ?? null);
+}
+
+function allSnakeCased(object: object): Readonly<Record<string, unknown>> {
+  return Object.fromEntries(Object.entries(object).map(([name, of]) => [snakeCase(name), snakeCased(of)]));
+}
+
+function snakeCase(name: string): string {
+  return name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+}

@@ -1,0 +1,125 @@
+/** Detects the protocol of a client by its first bytes: JSON lines, HTTP/1.1, HTTP/2, or TLS around any of them. */
+import type { Socket } from 'node:net';
+import { unreachable } from '../lib/assert.ts';
+import type { Connection, ConnectionHost } from './connection.ts';
+import { Context } from './etcd/context.ts';
+import { Http1Connection } from './http1-connection.ts';
+import { Http2ClientConnection } from './http2-connection.ts';
+import { JsonConnection } from './json-lines/connection.ts';
+import { PlainTextRefusal } from './plain-text-refusal.ts';
+import { SecureConnection } from './secure-connection.ts';
+import { FairSocket } from './turns.ts';
+
+type Protocol = 'json' | 'http1' | 'http2' | 'tls';
+
+const METHODS = ['GET', 'POST', 'HEAD', 'PUT', 'PATCH', 'DELETE', 'OPTIONS', 'TRACE', 'CONNECT'];
+/** The first bytes of all protocols but JSON. */
+const BEGINNINGS: readonly (readonly [text: string, protocol: Protocol])[] = [
+  ['PRI * HTTP/2', 'http2'],
+  // A record with a handshake, of any version of TLS.
+  ['\u0016\u0003', 'tls'],
+  ...METHODS.map((method) => [`${method} `, 'http1'] as const),
+];
+
+/**
+ * The protocol of a client that has sent `text`; undefined while that is not certain. A client of an unknown protocol is answered
+ * in JSON lines, which people can read.
+ */
+export function protocolOf(text: string): Protocol | undefined {
+  const known = BEGINNINGS.find(([beginning]) => text.startsWith(beginning));
+  if (known !== undefined) return known[1];
+  return BEGINNINGS.some(([beginning]) => beginning.startsWith(text)) ? undefined : 'json';
+}
+
+/** A connection of any protocol. */
+export class AnyConnection implements Connection {
+  readonly #socket: Socket;
+  readonly #host: ConnectionHost;
+  /** When the connection was opened, or its first byte arrived. */
+  #sinceMs: number;
+  readonly #listen = (): void => this.#read();
+  #head: Buffer = Buffer.alloc(0);
+  /** Set once the protocol is known. */
+  #inner: Connection | undefined;
+
+  constructor(socket: Socket, host: ConnectionHost) {
+    this.#socket = socket;
+    this.#host = host;
+    this.#sinceMs = host.nowMs();
+    socket.on('error', () => {
+      // A reset is the client's right; 'close' follows and does the work.
+    });
+    socket.on('end', () => {
+      if (this.#inner === undefined) socket.end();
+    });
+    socket.on('readable', this.#listen);
+  }
+
+  check(): void {
+    if (this.#inner !== undefined) return this.#inner.check();
+    const { idleMs, lineMs } = this.#host.limits;
+    const patienceMs = this.#head.length === 0 && !this.#needsTls ? idleMs : lineMs;
+    if (this.#host.nowMs() - this.#sinceMs > patienceMs) this.finish();
+  }
+
+  finish(): void {
+    (this.#inner ?? this.#speak('json')).finish();
+  }
+
+  destroy(): void {
+    this.#socket.destroy();
+  }
+
+  /** Closes the connection, unless it speaks HTTP/1.1: there a store for tests takes its commands. */
+  hangUp(): void {
+    if (!(this.#inner instanceof Http1Connection)) this.destroy();
+  }
+
+  /** Whether the port requires a TLS handshake that has not happened yet. */
+  get #needsTls(): boolean {
+    return this.#host.handshaker !== undefined && !('encrypted' in this.#socket);
+  }
+
+  #read(): void {
+    if (this.#head.length === 0) this.#sinceMs = this.#host.nowMs();
+    const parts = [this.#head];
+    for (let part: Buffer | null = this.#socket.read(); part !== null; part = this.#socket.read())
+      parts.push(part);
+    this.#head = Buffer.concat(parts);
+    const protocol = protocolOf(this.#head.toString('latin1', 0, 16));
+    if (protocol === undefined) return;
+    this.#speak(protocol);
+    // To its clients a crashed node is unreachable: they try the next.
+    if (this.#host.service.tests?.isDown === true) this.hangUp();
+  }
+
+  /** Hands the connection over, with all that was read. */
+  #speak(protocol: Protocol): Connection {
+    const socket = this.#socket;
+    socket.off('readable', this.#listen);
+    if (this.#head.length > 0) socket.unshift(this.#head);
+    this.#head = Buffer.alloc(0);
+    this.#inner = this.#connectionIn(protocol);
+    return this.#inner;
+  }
+
+  #connectionIn(protocol: Protocol): Connection {
+    const host = this.#host;
+    if (protocol === 'tls' && this.#needsTls)
+      return new SecureConnection(this.#socket, host, (inside) => new AnyConnection(inside, host));
+    const socket = new FairSocket(this.#socket, host.scheduler);
+    if (protocol !== 'tls' && this.#needsTls) return new PlainTextRefusal(socket, host, protocol);
+    const context = new Context(host.service, host.forward, this.#socket, host.figures);
+    switch (protocol) {
+      case 'tls':
+      case 'json':
+        return new JsonConnection(socket, host);
+      case 'http1':
+        return new Http1Connection(socket, host, context);
+      case 'http2':
+        return new Http2ClientConnection(socket, host, context);
+      default:
+        return unreachable(protocol);
+    }
+  }
+}

@@ -1,0 +1,166 @@
+/**
+ * The node's end of the protocol with one client, over any transport: passes the client's requests and watches to the node, and collects
+ * the replies and events for it. client/multiplexer.ts is the other end.
+ */
+import type { Change, HistoryPosition } from '../../kv/operation.ts';
+import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
+import {
+  ENDED_WATCH,
+  type NodeService,
+  type SubmitOptions,
+  type Watch,
+  type WatchEvent,
+  type WatchRequest,
+} from '../../net/protocol.ts';
+import { type Gate, Pass } from '../admission.ts';
+import { bytesIn, selectBatch } from '../response-bytes.ts';
+
+interface OpenWatch {
+  readonly id: number;
+  source: Watch;
+  /** The client was sent everything before it. Undefined until a watch from now on has begun. */
+  sent: HistoryPosition | undefined;
+}
+
+export interface ClientTalkOptions {
+  /** Called when there is something to send: see {@link ClientTalk.takeItems}. */
+  readonly onItems: () => void;
+  /**
+   * Whether too much output is unread. The client then gets no further changes until {@link ClientTalk.resume}. Default: never.
+   */
+  readonly isFull?: () => boolean;
+  /** Reserves memory for changes. Default: there is no limit. */
+  readonly gate?: Gate;
+  /** Default: requests are forwarded to the leader. */
+  readonly submit?: SubmitOptions;
+}
+
+export class ClientTalk {
+  readonly #service: Pick<NodeService, 'submit' | 'watch'>;
+  readonly #options: ClientTalkOptions;
+  readonly #submit: SubmitOptions;
+  readonly #watches: Map<number, OpenWatch> = new Map();
+  /** Those whose last changes were dropped because the client reads too slowly, and how many bytes these had. */
+  readonly #held: Map<OpenWatch, number> = new Map();
+  /** The pass with which watches in `#held` wait for memory, and those that read their changes again under it. */
+  #pass: Pass | undefined;
+  readonly #resumed: Set<OpenWatch> = new Set();
+  #items: NodeItem[] = [];
+
+  constructor(service: Pick<NodeService, 'submit' | 'watch'>, options: ClientTalkOptions) {
+    this.#service = service;
+    this.#options = options;
+    this.#submit = options.submit ?? { forward: true };
+  }
+
+  get watchCount(): number {
+    return this.#watches.size;
+  }
+
+  /** Takes what the client has sent. */
+  take(items: readonly ClientItem[]): void {
+    for (const item of items) this.#take(item);
+  }
+
+  #take(item: ClientItem): void {
+    const { id } = item;
+    if (item.kind === 'request')
+      return this.#service.submit(item.request, this.#submit, (reply) =>
+        this.enqueue({ kind: 'reply', id, reply }),
+      );
+    if (item.kind === 'watch') return this.#open(id, item.watch);
+    const watch = this.#watches.get(id);
+    if (watch === undefined) return;
+    if (item.kind === 'more') return this.#held.has(watch) ? undefined : watch.source.more();
+    this.#forget(watch);
+    watch.source.cancel();
+  }
+
+  #open(id: number, request: WatchRequest): void {
+    const { after, skip = 0 } = request;
+    const sent = after === undefined ? undefined : { after, skip };
+    const watch: OpenWatch = { id, source: ENDED_WATCH, sent };
+    // If a client gives two watches the same number, the second replaces the first.
+    this.#take({ kind: 'cancel', id });
+    this.#watches.set(id, watch);
+    const source = this.#service.watch(request, this.#submit, (event) => this.#onEvent(watch, event));
+    if (this.#watches.get(id) === watch) watch.source = source;
+  }
+
+  #onEvent(watch: OpenWatch, event: WatchEvent): void {
+    if (event.kind === 'changes') {
+      if (!this.#reserve(watch, event.changes)) return this.resume();
+      watch.sent = { after: event.revision, skip: event.skip ?? 0 };
+    } else if (event.kind === 'begun') watch.sent ??= { after: event.revision };
+    else this.#forget(watch);
+    this.enqueue({ kind: 'event', id: watch.id, event });
+  }
+
+  /** Reserves memory for changes, or drops them and pauses their watch: the node has no queue, and reads them again. */
+  #reserve(watch: OpenWatch, changes: readonly Change[]): boolean {
+    const { gate, isFull } = this.#options;
+    if (gate === undefined) return true;
+    const bytes = bytesIn(changes);
+    const pass = this.#resumed.has(watch) ? this.#pass : undefined;
+    const isReserved = isFull?.() !== true && gate.reserve(bytes, pass);
+    if (!isReserved) this.#held.set(watch, bytes);
+    this.#settle(watch);
+    return isReserved;
+  }
+
+  /** A watch got its next event, or has ended. */
+  #settle(watch: OpenWatch): void {
+    if (this.#resumed.delete(watch) && this.#resumed.size === 0) this.#leave();
+  }
+
+  #leave(): void {
+    const pass = this.#pass;
+    this.#pass = undefined;
+    if (pass !== undefined) this.#options.gate?.leave(pass);
+  }
+
+  #forget(watch: OpenWatch): void {
+    this.#watches.delete(watch.id);
+    this.#held.delete(watch);
+    this.#settle(watch);
+    this.resume();
+  }
+
+  /** Resumes some of the paused watches, once the client has caught up. Call it again after their next events. */
+  resume(): void {
+    if (this.#held.size === 0 || this.#pass !== undefined || this.#options.isFull?.() === true) return;
+    const { watches, bytes } = selectBatch(this.#held);
+    this.#pass = new Pass(() => {
+      for (const watch of watches.filter((each) => this.#held.delete(each))) {
+        this.#resumed.add(watch);
+        watch.source.more(watch.sent);
+      }
+      if (this.#resumed.size > 0) return;
+      this.#leave();
+      this.resume();
+    }, bytes);
+    this.#options.gate?.enter(this.#pass);
+  }
+
+  /** Queues an item for the client. */
+  enqueue(item: NodeItem): void {
+    this.#items.push(item);
+    this.#options.onItems();
+  }
+
+  /** Takes the queued items, which are to be sent to the client. */
+  takeItems(): readonly NodeItem[] {
+    const items = this.#items;
+    this.#items = [];
+    return items;
+  }
+
+  /** The client is gone. */
+  close(): void {
+    for (const { source } of this.#watches.values()) source.cancel();
+    this.#watches.clear();
+    this.#held.clear();
+    this.#resumed.clear();
+    this.#leave();
+  }
+}

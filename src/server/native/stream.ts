@@ -1,0 +1,308 @@
+/**
+ * A client of this store in another process: one gRPC call with many requests and watches in a message. A client that does not read its
+ * answers waits, and costs a bounded amount of memory: its further messages are left unread, and its watches drop changes, which they
+ * read again later.
+ */
+import { Deque } from '../../lib/deque.ts';
+import { OxideError } from '../../lib/errors.ts';
+import { type HeaderField, encodeFields } from '../../net/http2/hpack.ts';
+import { shown } from '../../lib/validate.ts';
+import {
+  CLIENT_MESSAGE_BYTES_MAX,
+  type RemoteReply,
+  decodeClientItems,
+  encodeNodeItems,
+  acceptsCluster,
+  refusalFields,
+} from '../../net/client-stream.ts';
+import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
+import { MessageSplitter, endFields } from '../../net/grpc-frames.ts';
+import type { Http2Stream, StreamListener } from '../../net/http2/connection.ts';
+import { type ErrorReply, type NodeService, failed } from '../../net/protocol.ts';
+import { Arrival } from '../read-deadline.ts';
+import { ClientTalk } from './handler.ts';
+import { CROWDED, isAboutNode } from '../connection.ts';
+import type { Client } from '../etcd/call.ts';
+import { Pass } from '../admission.ts';
+import { documentOf } from '../json-lines/replies.ts';
+
+/** Unread answers at which watches wait for the client. */
+const UNREAD_BYTES_MAX = 1_048_576;
+/** The items that are taken before other connections get their turn. One message can hold many thousands. */
+const ITEMS_PER_STEP = 64;
+const HEAD = encodeFields([
+  { name: ':status', value: '200' },
+  { name: 'content-type', value: 'application/grpc' },
+]);
+/** `RESOURCE_EXHAUSTED` */
+const FAILED = 8;
+const SECOND = failed('bad_request', 'Only one Talk call is allowed per connection');
+const STOPPING = failed('unavailable', 'The node is stopping');
+
+export class TalkCall implements StreamListener {
+  readonly #stream: Http2Stream;
+  readonly #client: Client;
+  readonly #talk: ClientTalk;
+  readonly #arrival: Arrival;
+  readonly #messages = new MessageSplitter(CLIENT_MESSAGE_BYTES_MAX, (message) => this.#receive(message));
+  /** The present message, and how many of its items were taken. */
+  #items: readonly ClientItem[] = [];
+  #takenCount = 0;
+  /** Messages behind it, each with what `Gates.release` takes. */
+  readonly #waiting: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(
+    Infinity,
+  );
+  /** Requests whose answers are not handed to the connection yet. */
+  #inFlight = 0;
+  /** The part of the unsent bytes that may be events of watches. */
+  #eventBytes = 0;
+  /** The pass with which the call waits for its gate to open. */
+  #pass: Pass | undefined;
+  #isDue = false;
+  /** How many more items may be taken before the call waits for its next turn. */
+  #stepItemsLeft = ITEMS_PER_STEP;
+  /** `ended`: the client sends nothing more. `stopping`: the node takes no further requests. */
+  #state: 'open' | 'ended' | 'stopping' | 'over' = 'open';
+
+  /** @param valueOf the value of a header field, if the call has it @param isSecond whether its connection has such a call already */
+  constructor(
+    stream: Http2Stream,
+    valueOf: (name: string) => string | undefined,
+    client: Client,
+    isSecond: boolean,
+  ) {
+    const { service, forward } = client.context;
+    this.#stream = stream;
+    this.#client = client;
+    this.#arrival = new Arrival(client.gates, client.nowMs, false);
+    const { gates } = client;
+    gates.openStream(this);
+    const gated: Pick<NodeService, 'submit' | 'watch'> = {
+      submit: (request, options, done) => gates.requests.submit(service, request, options, done),
+      watch: (request, options, onEvent) => gates.streams.watch(service, request, options, onEvent),
+    };
+    this.#talk = new ClientTalk(gated, {
+      gate: gates.streams,
+      onItems: () => this.#flushSoon(),
+      isFull: () => stream.unsentBytes >= UNREAD_BYTES_MAX,
+      submit: { forward, repeat: true },
+    });
+    stream.head(HEAD);
+    stream.onDrained = () => this.#goOn();
+    const { cluster } = service.facts;
+    if (isSecond) this.#refuse(SECOND);
+    else if (!acceptsCluster(cluster, valueOf))
+      this.#refuse(failed('other_cluster', `This node belongs to cluster ${shown(cluster)}`));
+  }
+
+  /** Whether the client has neither requests nor watches here. */
+  get isIdle(): boolean {
+    return this.#inFlight === 0 && this.#talk.watchCount === 0;
+  }
+
+  /** The unread bytes that count as those of watches; the rest counts as responses. */
+  get unsentBytes(): number {
+    this.#eventBytes = Math.min(this.#eventBytes, this.#stream.unsentBytes);
+    return this.#eventBytes;
+  }
+
+  /** Fails the call if the rest of a message does not arrive in time. */
+  check(): void {
+    if (this.#arrival.isLate) this.#fail('Timed out waiting for the rest of a message');
+    else this.#goOn();
+  }
+
+  /** Ends the call once its pending requests are answered. */
+  stop(): void {
+    if (this.#state !== 'over') this.#state = 'stopping';
+    this.#endIfDone();
+  }
+
+  data(chunk: Uint8Array): void {
+    if (this.#state === 'over') return;
+    if (!this.#arrival.take(chunk.length)) return this.#fail(CROWDED.message);
+    try {
+      if (this.#messages.push(chunk) > 0) this.#arrival.leave(this.#messages.restBytes);
+    } catch (error) {
+      this.#failBy(error);
+    }
+  }
+
+  end(): void {
+    if (this.#state === 'open') this.#state = 'ended';
+    this.#endIfDone();
+  }
+
+  close(): void {
+    this.#state = 'over';
+    this.#arrival.release();
+    this.#client.gates.closeStream(this);
+    this.#leave();
+    for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
+      this.#client.gates.release(next.heldBytes);
+    this.#talk.close();
+  }
+
+  /** @param message a view of what has arrived */
+  #receive(message: Uint8Array): void {
+    if (this.#state === 'over') return;
+    // Entries of the log are views of it, and would keep all that arrived with it.
+    const copy = new Uint8Array(message);
+    if (!this.#isBehind) {
+      this.#items = decodeClientItems(copy);
+      this.#takenCount = 0;
+      return this.#work();
+    }
+    const heldBytes = this.#client.gates.hold(copy.length);
+    if (heldBytes === undefined) return this.#fail(CROWDED.message);
+    this.#waiting.push({ message: copy, heldBytes });
+  }
+
+  /** Takes the client's items while the limits allow. */
+  #work(): void {
+    while (this.#stepItemsLeft > 0 && this.#hasRoom) {
+      const item = this.#items[this.#takenCount];
+      if (item !== undefined) {
+        this.#takenCount += 1;
+        this.#take(item);
+        this.#stepItemsLeft -= 1;
+        if (this.#stepItemsLeft === 0) queueMicrotask(() => this.#client.runInTurn(() => this.#beginStep()));
+        continue;
+      }
+      const next = this.#waiting.shift();
+      if (next === undefined) return this.#stream.resume();
+      this.#client.gates.release(next.heldBytes);
+      this.#items = decodeClientItems(next.message);
+      this.#takenCount = 0;
+    }
+    if (!this.#isBehind) return;
+    this.#stream.pause();
+    const gate = this.#client.gates.requests;
+    if (gate.isOpen || this.#pass !== undefined) return;
+    this.#pass = new Pass(() => {
+      this.#leave();
+      this.#goOn();
+    });
+    gate.enter(this.#pass);
+  }
+
+  #leave(): void {
+    const pass = this.#pass;
+    this.#pass = undefined;
+    if (pass !== undefined) this.#client.gates.requests.leave(pass);
+  }
+
+  get #hasRoom(): boolean {
+    const { limits, requests } = this.#client.gates;
+    return this.#inFlight < limits.inFlightMax && requests.isOpen;
+  }
+
+  /** Whether something that has arrived is not taken yet. */
+  get #isBehind(): boolean {
+    return this.#takenCount < this.#items.length || this.#waiting.length > 0;
+  }
+
+  #take(item: ClientItem): void {
+    const { kind, id } = item;
+    const why = this.#refusalOf(item);
+    if (kind === 'request') this.#inFlight += 1;
+    if (why === undefined) this.#talk.take([item]);
+    else if (kind === 'request') this.#talk.enqueue({ kind: 'reply', id, reply: why });
+    else this.#talk.enqueue({ kind: 'event', id, event: why });
+  }
+
+  #refusalOf(item: ClientItem): ErrorReply | undefined {
+    if (item.kind === 'more' || item.kind === 'cancel') return undefined;
+    if (this.#state === 'stopping') return STOPPING;
+    const mayPass = item.kind === 'request' && isAboutNode(item.request);
+    return this.#client.gates.budget.isFull && !mayPass ? CROWDED : undefined;
+  }
+
+  /** Sends all items of the node's present turn together, at its end. */
+  #flushSoon(): void {
+    if (this.#isDue) return;
+    this.#isDue = true;
+    queueMicrotask(() => {
+      this.#isDue = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    if (this.#state === 'over') return;
+    const items = this.#talk.takeItems().map(remoteItem);
+    const replies = items.filter(({ kind }) => kind === 'reply');
+    this.#send(replies);
+    if (replies.length < items.length)
+      this.#eventBytes = this.unsentBytes + this.#send(items.filter(({ kind }) => kind === 'event'));
+    this.#inFlight -= replies.length;
+    this.#goOn();
+  }
+
+  /** @returns the bytes that they take */
+  #send(items: readonly NodeItem<RemoteReply>[]): number {
+    let bytes = 0;
+    for (const message of items.length > 0 ? encodeNodeItems(items) : []) {
+      this.#stream.write(message);
+      bytes += message.length;
+    }
+    return bytes;
+  }
+
+  #beginStep(): void {
+    this.#stepItemsLeft = ITEMS_PER_STEP;
+    this.#goOn();
+  }
+
+  /** The client has read something, or was answered. */
+  #goOn(): void {
+    if (this.#state === 'over') return;
+    this.#talk.resume();
+    try {
+      this.#work();
+    } catch (error) {
+      this.#failBy(error);
+    }
+    this.#endIfDone();
+  }
+
+  #endIfDone(): void {
+    const isDone = this.#inFlight === 0 && !this.#isBehind && !this.#isDue;
+    if (isDone && (this.#state === 'ended' || this.#state === 'stopping')) this.#finish(endFields(0));
+  }
+
+  /** @throws errors that the client has not caused */
+  #failBy(error: unknown): void {
+    if (!(error instanceof OxideError)) throw error;
+    this.#fail(error.message);
+  }
+
+  /** Takes nothing of the call. */
+  #refuse(why: ErrorReply): void {
+    this.#finish(refusalFields(why));
+  }
+
+  /** Ends the call, whose requests may have had effects. */
+  #fail(why: string): void {
+    this.#finish(endFields(FAILED, why));
+  }
+
+  #finish(fields: readonly HeaderField[]): void {
+    if (this.#state === 'over') return;
+    this.#state = 'over';
+    this.#talk.close();
+    this.#stream.end(encodeFields(fields));
+  }
+}
+
+/** A status goes as a document: see {@link RemoteReply}. */
+function remoteItem(item: NodeItem): NodeItem<RemoteReply> {
+  if (item.kind === 'event') return item;
+  const { id, reply } = item;
+  const isStatus = reply.kind === 'status';
+  return {
+    kind: 'reply',
+    id,
+    reply: isStatus ? { kind: 'document', document: documentOf(reply.status) } : reply,
+  };
+}

@@ -1,0 +1,96 @@
+/**
+ * Damages the disk of a stopped node: flips a bit that a checksum covers, or truncates the log, which no checksum can detect.
+ */
+import { at } from '../../lib/assert.ts';
+import type { Random } from '../../lib/random.ts';
+import { RECORD_HEADER_BYTES } from '../../storage/wal/record.ts';
+import {
+  SEGMENT_HEADER_BYTES,
+  decodeSegmentHeader,
+  scanSegment,
+  segmentNumber,
+} from '../../storage/wal/segment.ts';
+import type { CrashFileSystem } from './disk.ts';
+
+/** How far from the end of the log a recent record may be. */
+const RECENT_BYTES: readonly number[] = [100, 400, 1500];
+
+/**
+ * Flips one bit below `directory`, but not at the end of the log: where no record proves that the bytes were durable, damage looks like
+ * a torn tail.
+ *
+ * @param fs must not inject faults during this call
+ * @returns a description of what was done
+ */
+export function flipBit(fs: CrashFileSystem, directory: string, random: Random): string {
+  const files = checkedFiles(fs, directory);
+  if (files.length === 0) return 'found nothing to damage';
+  const file = random.pick(files);
+  return flipBitAt(fs, file, random.int(0, file.end - 1), random);
+}
+
+/** Like {@link flipBit}, but in the newest records of the log, which may be in several segments. */
+export function flipRecentBit(fs: CrashFileSystem, directory: string, random: Random): string {
+  const segments = checkedFiles(fs, directory).filter(({ path }) => path.startsWith(`${directory}/wal/`));
+  const totalBytes = segments.reduce((sum, { end }) => sum + end, 0);
+  if (totalBytes === 0) return 'found nothing to damage';
+  let offset = totalBytes - random.int(1, Math.min(totalBytes, random.pick(RECENT_BYTES)));
+  let i = 0;
+  while (offset >= at(segments, i).end) offset -= at(segments, i++).end;
+  return flipBitAt(fs, at(segments, i), offset, random);
+}
+
+function flipBitAt(fs: CrashFileSystem, { path, bytes }: Target, offset: number, random: Random): string {
+  const bit = random.int(0, 7);
+  const damaged = bytes.slice();
+  damaged[offset] = at(bytes, offset) ^ (1 << bit);
+  fs.poke(path, damaged);
+  return `flipped bit ${bit} at offset ${offset} of "${path}"`;
+}
+
+/** Removes some of the last records of the log below `directory`, without a trace. @returns as {@link flipBit} */
+export function cutLog(fs: CrashFileSystem, directory: string, random: Random): string {
+  const name = fs.list(`${directory}/wal`).findLast((each) => segmentNumber(each) !== undefined) ?? '';
+  const path = `${directory}/wal/${name}`;
+  const number = segmentNumber(name) ?? 0;
+  const bytes = fs.peek(path);
+  const { records } = scanSegment(bytes, number);
+  if (records.length < 2) return 'found nothing to cut';
+  // The first record of a segment has the state on which the others depend.
+  const kept = records.slice(0, random.int(1, records.length - 1));
+  const end = kept.reduce(
+    (sum, { payload }) => sum + RECORD_HEADER_BYTES + payload.length,
+    SEGMENT_HEADER_BYTES,
+  );
+  fs.poke(path, bytes.slice(0, end));
+  return `cut ${records.length - kept.length} records off the end of "${path}"`;
+}
+
+interface Target {
+  readonly path: string;
+  readonly bytes: Uint8Array;
+  /** Only bytes before this are damaged. */
+  readonly end: number;
+}
+
+/** The files in which checksums must detect every flipped bit. */
+function checkedFiles(fs: CrashFileSystem, directory: string): readonly Target[] {
+  const filesIn = (name: string): readonly { readonly name: string; readonly path: string }[] => {
+    const path = `${directory}/${name}`;
+    return fs.exists(path) ? fs.list(path).map((each) => ({ name: each, path: `${path}/${each}` })) : [];
+  };
+  const segments = filesIn('wal').filter(({ name }) => segmentNumber(name) !== undefined);
+  const last = segments.at(-1);
+  const targets = [...segments, ...filesIn('snapshots'), ...filesIn('lsm')].map((file): Target => {
+    const bytes = fs.peek(file.path);
+    const end = file === last ? provenIn(bytes, segmentNumber(file.name) ?? 0) : bytes.length;
+    return { path: file.path, bytes, end };
+  });
+  return targets.filter(({ end }) => end > 0);
+}
+
+/** The end of the bytes that records of the last segment prove to have been durable. */
+function provenIn(bytes: Uint8Array, number: number): number {
+  if (bytes.length < SEGMENT_HEADER_BYTES || 'reason' in decodeSegmentHeader(bytes, number)) return 0;
+  return scanSegment(bytes, number).proven;
+}

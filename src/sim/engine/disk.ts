@@ -1,0 +1,495 @@
+/**
+ * A simulated disk that loses data like a real one. Every write, truncation and change of a directory entry (a name) is *pending*
+ * until it is synced: `File.sync()` for data and size, `syncDirectory()` for names. At a power cut each pending operation is
+ * kept, lost or, if it is a write, torn, independently of the others and of their order, as operating systems allow (Pillai et
+ * al., "All File Systems Are Not Created Equal", 2014). Single calls can be made to fail.
+ */
+import { CANNOT_SYNC, StorageError } from '../../lib/errors.ts';
+import type { Random } from '../../lib/random.ts';
+import {
+  type Content,
+  type DataChange,
+  type DiskFile,
+  afterCut,
+  apply,
+  changeFile,
+  copyOf,
+  fileOf,
+  hasPending,
+  newFile,
+  read,
+  readAll,
+  resize,
+  settle,
+} from './disk-file.ts';
+import type { File, FileSystem } from '../../storage/fs.ts';
+
+/** Thrown by the call at which the power is cut, and by every later call on that disk. */
+export class PowerCut extends Error {
+  override readonly name = 'PowerCut';
+  constructor() {
+    super('the power was cut');
+  }
+}
+
+/** The kinds of file system calls. */
+export type CallKind =
+  | 'create'
+  | 'open'
+  | 'read'
+  | 'write'
+  | 'size'
+  | 'truncate'
+  | 'sync'
+  | 'exists'
+  | 'list'
+  | 'makeDirectory'
+  | 'rename'
+  | 'remove'
+  | 'syncDirectory';
+
+/** A call that is about to happen. */
+export interface Call {
+  /** 1 for the first call on this disk. */
+  readonly number: number;
+  /** 1 for the first call of this kind. */
+  readonly numberOfKind: number;
+  readonly kind: CallKind;
+  readonly path: string;
+}
+
+export type Errno = keyof typeof ERRNO_TEXT;
+
+/** A fault that is injected into a call. */
+export type Fault =
+  /** A power cut during the call: its change is pending, and all later calls fail. */
+  | { readonly kind: 'powerCut' }
+  /** It fails without an effect. */
+  | { readonly kind: 'error'; readonly errno: Errno }
+  /** A write fails after the first `bytes` bytes. */
+  | { readonly kind: 'shortWrite'; readonly errno: Errno; readonly bytes: number }
+  /** A sync fails and drops the unwritten pages: reads still return them, and the next sync succeeds without writing them. */
+  | { readonly kind: 'dropPages'; readonly errno: Errno }
+  /** A sync reports success and does nothing. */
+  | { readonly kind: 'lie' };
+
+/** Returns the fault of a call; undefined for none. */
+export type Intercept = (call: Call) => Fault | undefined;
+
+/** A planned fault. It hits the `atCall`th call from now; with `kind`, the first call of that kind from then on. */
+export interface DiskFault {
+  readonly atCall: number;
+  readonly kind?: CallKind;
+  readonly fault: Fault;
+}
+
+/** Injects `fault` into the call with this number. With `kind`, only calls of that kind are counted. */
+export function nthCall(number: number, fault: Fault, kind?: CallKind): Intercept {
+  return (call) => {
+    if (kind === undefined) return call.number === number ? fault : undefined;
+    return call.kind === kind && call.numberOfKind === number ? fault : undefined;
+  };
+}
+
+/** `worst`: all pending operations are lost. `best`: all are kept. `any`: each is kept or lost at random. */
+export type CrashMode = 'worst' | 'best' | 'any';
+
+const ERRNO_TEXT = {
+  EACCES: 'permission denied',
+  EAGAIN: 'resource temporarily unavailable',
+  EBADF: 'bad file descriptor',
+  EEXIST: 'file already exists',
+  EINVAL: 'invalid argument',
+  EIO: 'i/o error',
+  EISDIR: 'illegal operation on a directory',
+  EMFILE: 'too many open files',
+  ENFILE: 'file table overflow',
+  ENOENT: 'no such file or directory',
+  ENOMEM: 'not enough memory',
+  ENOSPC: 'no space left on device',
+  ENOTDIR: 'not a directory',
+} as const;
+
+/** Sets or removes (undefined) a name. */
+export interface NameChange {
+  readonly directory: Directory;
+  readonly name: string;
+  readonly node: DiskFile | Directory | undefined;
+}
+
+/** A directory, as plain data. */
+export interface Directory {
+  readonly kind: 'directory';
+  /** The names that programs see. */
+  readonly cached: Map<string, DiskFile | Directory>;
+  /** The names that certainly survive a power cut. */
+  readonly durable: Map<string, DiskFile | Directory>;
+}
+
+/** The contents of a disk with all pending operations, as plain data, which can be sent to another thread. */
+export interface DiskImage {
+  readonly root: Directory;
+  /** Pending changes of names, oldest first. The changes of one rename are atomic. */
+  readonly pendingNames: readonly (readonly NameChange[])[];
+}
+
+/** Is notified when changes become durable. */
+export interface DurableListener {
+  /** Changes of a file, oldest first. */
+  synced(file: DiskFile, changes: readonly DataChange[]): void;
+  /** Directory entries below `root` have become durable. */
+  named(root: Directory): void;
+}
+
+/** The simulated disk. After {@link CrashFileSystem.crash} or a power cut, only the disk that `crash` returned works. */
+export class CrashFileSystem implements FileSystem {
+  /** Called before every call. */
+  intercept: Intercept | undefined;
+  /** Space for all files; a write that exceeds it is short and fails with ENOSPC. */
+  capacityBytes: number = Infinity;
+  /** Files opened and not closed. */
+  openFiles: number = 0;
+  listener: DurableListener | undefined;
+  readonly #sectorBytes: number;
+  readonly #root: Directory;
+  #pendingNames: readonly (readonly NameChange[])[];
+  #calls = 0;
+  readonly #callsOfKind = new Map<CallKind, number>();
+  #isDead = false;
+
+  /**
+   * @param options.sectorBytes size of an atomic write; default 512
+   * @param options.image the contents, owned by the disk from now on; default none
+   */
+  constructor(options: { readonly sectorBytes?: number; readonly image?: DiskImage } = {}) {
+    this.#sectorBytes = options.sectorBytes ?? 512;
+    this.#root = options.image?.root ?? newDirectory();
+    this.#pendingNames = options.image?.pendingNames ?? [];
+  }
+
+  /** The contents, to move them to another disk. Do not use this disk afterwards. */
+  get image(): DiskImage {
+    return { root: this.#root, pendingNames: this.#pendingNames };
+  }
+
+  /** Calls so far. */
+  get calls(): number {
+    return this.#calls;
+  }
+
+  /** Space that all files take. A hole at the end of a file does not count. */
+  get usedBytes(): number {
+    let used = 0;
+    for (const inode of this.#inodes()) used += inode.content.holeStart;
+    return used;
+  }
+
+  /** Whether a power cut now could lose something. */
+  get hasPending(): boolean {
+    if (this.#pendingNames.length > 0) return true;
+    return [...this.#inodes()].some(hasPending);
+  }
+
+  /** Cuts the power. @returns the disk afterwards; this one no longer works */
+  crash(random: Random, mode: CrashMode = 'any'): CrashFileSystem {
+    this.#isDead = true;
+    // A random ratio, so that some cuts lose nearly everything and some nearly nothing.
+    const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.ratio();
+    for (const changes of this.#pendingNames) if (random.chance(keepRatio)) applyNames(changes);
+    const survivors = new Map<DiskFile, DiskFile>();
+    return this.#copyOf('durable', (file) => {
+      // If one rename is lost and a later one kept, a file may have two names.
+      const survivor = survivors.get(file) ?? this.#survivor(file, random, { keepRatio, mode });
+      survivors.set(file, survivor);
+      return survivor;
+    });
+  }
+
+  /** A copy of all files as they are read now, like that of `cp`, with everything durable. */
+  copy(): CrashFileSystem {
+    return this.#copyOf('cached', ({ content }) => fileOf(copyOf(content)));
+  }
+
+  /** Another disk with copies of the files. */
+  #copyOf(names: 'cached' | 'durable', copy: (file: DiskFile) => DiskFile): CrashFileSystem {
+    const copyTree = (from: Directory): Directory => {
+      const made = newDirectory();
+      for (const [name, node] of from[names]) {
+        const copied = node.kind === 'directory' ? copyTree(node) : copy(node);
+        made.cached.set(name, copied);
+        made.durable.set(name, copied);
+      }
+      return made;
+    };
+    const image = { root: copyTree(this.#root), pendingNames: [] };
+    return new CrashFileSystem({ sectorBytes: this.#sectorBytes, image });
+  }
+
+  /** The present bytes of a file. */
+  peek(path: string): Uint8Array {
+    return readAll(this.#inode(path, 'read').content);
+  }
+
+  /** Durably replaces or creates a file, unnoticed by the program: to inject damage, or to restore an old copy. */
+  poke(path: string, bytes: Uint8Array): void {
+    const { directory, name } = this.#parent(path, 'write');
+    const inode = newFile(new Uint8Array(bytes));
+    directory.cached.set(name, inode);
+    directory.durable.set(name, inode);
+  }
+
+  open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
+    if (mode !== 'create')
+      return this.#call('open', path, () =>
+        this.#file(path, this.#inode(path, 'open'), mode === 'readWrite'),
+      );
+    return this.#call('create', path, () => {
+      const { directory, name } = this.#parent(path, 'create');
+      if (directory.cached.has(name)) throw refused('create', path, 'EEXIST');
+      const inode = newFile();
+      this.#changeNames([{ directory, name, node: inode }]);
+      return this.#file(path, inode, true);
+    });
+  }
+
+  exists(path: string): boolean {
+    return this.#call('exists', path, () => this.#node(path) !== undefined);
+  }
+
+  list(path: string): readonly string[] {
+    return this.#call('list', path, () => [...this.#directory(path, 'list').cached.keys()].toSorted());
+  }
+
+  makeDirectory(path: string): void {
+    this.#call('makeDirectory', path, () => {
+      let directory = this.#root;
+      for (const name of namesOf(path)) {
+        let next = directory.cached.get(name);
+        if (next === undefined) {
+          next = newDirectory();
+          this.#changeNames([{ directory, name, node: next }]);
+        }
+        if (next.kind !== 'directory') throw refused('create directory', path, 'EEXIST');
+        directory = next;
+      }
+    });
+  }
+
+  rename(from: string, to: string): void {
+    this.#call('rename', to, () => {
+      const source = this.#parent(from, 'rename');
+      const target = this.#parent(to, 'rename');
+      const node = source.directory.cached.get(source.name);
+      if (node === undefined) throw refused('rename', from, 'ENOENT');
+      if (target.directory.cached.get(target.name)?.kind === 'directory')
+        throw refused('rename', to, 'EISDIR');
+      this.#changeNames([
+        { ...source, node: undefined },
+        { ...target, node },
+      ]);
+    });
+  }
+
+  remove(path: string): void {
+    this.#call('remove', path, () => {
+      this.#inode(path, 'remove');
+      this.#changeNames([{ ...this.#parent(path, 'remove'), node: undefined }]);
+    });
+  }
+
+  syncDirectory(path: string): void {
+    const fault = this.#faultOf('syncDirectory', path);
+    if (fault?.kind === 'powerCut') this.#die();
+    if (fault?.kind === 'lie' || CANNOT_SYNC.has(fault?.errno)) return;
+    if (fault !== undefined) throw refused('syncDirectory', path, fault.errno);
+    const directory = this.#directory(path, 'sync directory');
+    const left: (readonly NameChange[])[] = [];
+    for (const changes of this.#pendingNames) {
+      if (changes.some((change) => change.directory === directory)) applyNames(changes);
+      else left.push(changes);
+    }
+    this.#pendingNames = left;
+    this.listener?.named(this.#root);
+  }
+
+  /** Never fails, and does not count as a call. */
+  freeBytes(): number {
+    return this.capacityBytes === Infinity ? Infinity : Math.max(0, this.capacityBytes - this.usedBytes);
+  }
+
+  /** Makes a call, unless it is to fail. At a power cut its change is pending. */
+  #call<T>(kind: CallKind, path: string, make: () => T): T {
+    const fault = this.#faultOf(kind, path);
+    if (fault !== undefined && 'errno' in fault) throw refused(kind, path, fault.errno);
+    const made = make();
+    if (fault?.kind === 'powerCut') this.#die();
+    return made;
+  }
+
+  #faultOf(kind: CallKind, path: string): Fault | undefined {
+    if (this.#isDead) throw new PowerCut();
+    const numberOfKind = (this.#callsOfKind.get(kind) ?? 0) + 1;
+    this.#calls += 1;
+    this.#callsOfKind.set(kind, numberOfKind);
+    return this.intercept?.({ number: this.#calls, numberOfKind, kind, path });
+  }
+
+  #die(): never {
+    this.#isDead = true;
+    throw new PowerCut();
+  }
+
+  #file(path: string, inode: DiskFile, isWritable: boolean): File {
+    let isOpen = true;
+    this.openFiles += 1;
+    const asked = <K extends CallKind>(kind: K): K => {
+      if (!isOpen) throw new StorageError(`Cannot ${kind} "${path}": the file is closed`);
+      if (!isWritable && (kind === 'write' || kind === 'truncate')) throw refused(kind, path, 'EBADF');
+      return kind;
+    };
+    return {
+      write: (bytes, offset) => {
+        const fault = this.#faultOf(asked('write'), path);
+        if (fault?.kind === 'error') throw refused('write', path, fault.errno);
+        const room = this.#roomFor(inode, offset, bytes.length);
+        const taken = fault?.kind === 'shortWrite' ? Math.min(fault.bytes, bytes.length) : bytes.length;
+        // A copy, which slice() of a Buffer is not.
+        const copy = new Uint8Array(bytes.subarray(0, Math.min(taken, room)));
+        changeFile(inode, { kind: 'write', offset, bytes: copy });
+        if (fault?.kind === 'powerCut') this.#die();
+        if (fault !== undefined && 'errno' in fault) throw refused('write', path, fault.errno);
+        if (room < bytes.length) throw refused('write', path, 'ENOSPC');
+      },
+      read: (offset, length, into) =>
+        this.#call(asked('read'), path, () => read(inode.content, offset, length, into)),
+      size: () => this.#call(asked('size'), path, () => inode.content.size),
+      truncate: (size) =>
+        this.#call(asked('truncate'), path, () => {
+          // The system does nothing when the file has this size already, be it only in memory after a failed sync.
+          if (size !== inode.content.size) changeFile(inode, { kind: 'truncate', size });
+        }),
+      sync: () => {
+        const fault = this.#faultOf(asked('sync'), path);
+        if (fault?.kind === 'powerCut') this.#die();
+        if (fault?.kind === 'lie') return;
+        if (fault?.kind === 'dropPages') settle(inode, 'dropped');
+        if (fault !== undefined) throw refused('sync', path, fault.errno);
+        const changes = settle(inode, 'durable');
+        this.listener?.synced(inode, changes);
+      },
+      close: () => {
+        if (isOpen) this.openFiles -= 1;
+        isOpen = false;
+      },
+    };
+  }
+
+  /** The number of bytes of a write that fit on the disk. */
+  #roomFor(inode: DiskFile, offset: number, length: number): number {
+    if (this.capacityBytes === Infinity) return length;
+    const grownMax = inode.content.holeStart + Math.max(0, this.capacityBytes - this.usedBytes);
+    return Math.max(0, Math.min(length, grownMax - offset));
+  }
+
+  /** A file after a power cut. */
+  #survivor(
+    inode: DiskFile,
+    random: Random,
+    how: { readonly keepRatio: number; readonly mode: CrashMode },
+  ): DiskFile {
+    const content = afterCut(inode, (change, held) => {
+      if (random.chance(how.keepRatio)) apply(held, change);
+      else if (change.kind === 'write' && how.mode === 'any' && random.chance(0.5))
+        this.#tear(held, change, random);
+    });
+    return fileOf(content);
+  }
+
+  /** Writes a prefix or some sectors of a torn write, and perhaps zeros in place of the rest. */
+  #tear(
+    content: Content,
+    write: { readonly offset: number; readonly bytes: Uint8Array },
+    random: Random,
+  ): void {
+    const { offset, bytes } = write;
+    if (random.chance(0.5)) {
+      apply(content, { kind: 'write', offset, bytes: bytes.subarray(0, random.int(0, bytes.length)) });
+    } else {
+      for (let start = offset; start < offset + bytes.length;) {
+        const end = Math.min(
+          offset + bytes.length,
+          (Math.floor(start / this.#sectorBytes) + 1) * this.#sectorBytes,
+        );
+        const sector = bytes.subarray(start - offset, end - offset);
+        if (random.chance(0.5)) apply(content, { kind: 'write', offset: start, bytes: sector });
+        start = end;
+      }
+    }
+    if (random.chance(0.5)) resize(content, Math.max(content.size, offset + bytes.length));
+  }
+
+  #changeNames(changes: readonly NameChange[]): void {
+    for (const { directory, name, node } of changes) setName(directory.cached, name, node);
+    this.#pendingNames = [...this.#pendingNames, changes];
+  }
+
+  *#inodes(directory: Directory = this.#root): IterableIterator<DiskFile> {
+    for (const node of directory.cached.values()) {
+      if (node.kind === 'directory') yield* this.#inodes(node);
+      else yield node;
+    }
+  }
+
+  #node(path: string): DiskFile | Directory | undefined {
+    let node: DiskFile | Directory | undefined = this.#root;
+    for (const name of namesOf(path)) node = node?.kind === 'directory' ? node.cached.get(name) : undefined;
+    return node;
+  }
+
+  #inode(path: string, action: string): DiskFile {
+    const node = this.#node(path);
+    if (node === undefined) throw refused(action, path, 'ENOENT');
+    if (node.kind === 'directory') throw refused(action, path, 'EISDIR');
+    return node;
+  }
+
+  #directory(path: string, action: string): Directory {
+    const node = this.#node(path);
+    if (node === undefined) throw refused(action, path, 'ENOENT');
+    if (!(node.kind === 'directory')) throw refused(action, path, 'ENOTDIR');
+    return node;
+  }
+
+  #parent(path: string, action: string): { readonly directory: Directory; readonly name: string } {
+    const names = namesOf(path);
+    const name = names.pop();
+    if (name === undefined) throw refused(action, path, 'EISDIR');
+    return { directory: this.#directory(names.join('/'), action), name };
+  }
+}
+
+function newDirectory(): Directory {
+  return { kind: 'directory', cached: new Map(), durable: new Map() };
+}
+
+function namesOf(path: string): string[] {
+  return path.split('/').filter((name) => name !== '' && name !== '.');
+}
+
+function applyNames(changes: readonly NameChange[]): void {
+  for (const { directory, name, node } of changes) setName(directory.durable, name, node);
+}
+
+function setName(
+  names: Map<string, DiskFile | Directory>,
+  name: string,
+  node: DiskFile | Directory | undefined,
+): void {
+  if (node === undefined) names.delete(name);
+  else names.set(name, node);
+}
+
+function refused(action: string, path: string, errno: Errno): StorageError {
+  const cause = Object.assign(new Error(`${errno}: ${ERRNO_TEXT[errno]}`), { code: errno });
+  return new StorageError(`Cannot ${action} "${path}": ${cause.message}`, { cause });
+}

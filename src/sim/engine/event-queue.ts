@@ -1,0 +1,93 @@
+/**
+ * The queue of future events, earliest first. The seed decides the order of simultaneous events.
+ */
+import { at } from '../../lib/assert.ts';
+import type { Random } from '../../lib/random.ts';
+
+interface QueuedEvent<T> {
+  readonly atMs: number;
+  readonly tie: number;
+  readonly event: T;
+}
+
+/** A binary heap of events. */
+export class EventQueue<T> {
+  readonly #random: Random;
+  readonly #heap: QueuedEvent<T>[] = [];
+  #firsts = 0;
+
+  /** @param random draws the order of events at the same time */
+  constructor(random: Random) {
+    this.#random = random;
+  }
+
+  /** The time of the next event; Infinity when there is none. */
+  get nextMs(): number {
+    return this.#heap[0]?.atMs ?? Infinity;
+  }
+
+  /** All events, earliest first. */
+  get inOrder(): readonly T[] {
+    return this.#heap.toSorted((a, b) => (isBefore(a, b) ? -1 : 1)).map(({ event }) => event);
+  }
+
+  push(atMs: number, event: T): void {
+    this.#insert({ atMs, tie: this.#random.uint32(), event });
+  }
+
+  /**
+   * Adds an event that runs before those that `push` adds for the same time. Such events keep their order. Uses no randomness.
+   */
+  pushFirst(atMs: number, event: T): void {
+    this.#firsts += 1;
+    this.#insert({ atMs, tie: this.#firsts - Number.MAX_SAFE_INTEGER, event });
+  }
+
+  #insert(queued: QueuedEvent<T>): void {
+    const heap = this.#heap;
+    let i = heap.length;
+    heap.push(queued);
+    while (i > 0) {
+      const above = (i - 1) >> 1;
+      const parent = at(heap, above);
+      if (isBefore(parent, queued)) break;
+      heap[i] = parent;
+      i = above;
+    }
+    heap[i] = queued;
+  }
+
+  /** Takes the next event; undefined when there is none. */
+  pop(): T | undefined {
+    const heap = this.#heap;
+    const first = heap[0];
+    const last = heap.pop();
+    if (first === undefined || last === undefined) return undefined;
+    if (heap.length > 0) this.#sink(last);
+    return first.event;
+  }
+
+  #sink(queued: QueuedEvent<T>): void {
+    const heap = this.#heap;
+    const end = heap.length;
+    let i = 0;
+    for (;;) {
+      let below = 2 * i + 1;
+      if (below >= end) break;
+      let child = at(heap, below);
+      const other = heap[below + 1];
+      if (other !== undefined && isBefore(other, child)) {
+        below += 1;
+        child = other;
+      }
+      if (isBefore(queued, child)) break;
+      heap[i] = child;
+      i = below;
+    }
+    heap[i] = queued;
+  }
+}
+
+function isBefore<T>(a: QueuedEvent<T>, b: QueuedEvent<T>): boolean {
+  return a.atMs < b.atMs || (a.atMs === b.atMs && a.tie < b.tie);
+}

@@ -1,0 +1,55 @@
+/** Individual messages between simulated nodes, and the frames that carry them. */
+import { ENVELOPES } from '../../net/codec.ts';
+import type { Envelope } from '../../net/protocol.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import { type Choice, only, type Which } from './message-control.ts';
+
+/** A message between two nodes. */
+export interface InFlightMessage {
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly envelope: Envelope;
+  /** Undefined before it is sent. */
+  readonly sentMs?: number | undefined;
+  /** When it arrives; undefined before it is sent. */
+  readonly atMs?: number | undefined;
+}
+
+/** Messages that one node sends to another at once, encoded. */
+export interface Frame {
+  readonly from: NodeId;
+  readonly to: NodeId;
+  bytes: Uint8Array;
+  /** See {@link InFlightMessage}. */
+  readonly sentMs?: number;
+  readonly atMs?: number;
+}
+
+/** The messages of a frame. */
+export function messagesOf({ from, to, bytes, sentMs, atMs }: Readonly<Frame>): readonly InFlightMessage[] {
+  if (bytes.length === 0) return [];
+  return ENVELOPES.decode(bytes).map((envelope) => ({ from, to, envelope, sentMs, atMs }));
+}
+
+/** Removes messages from their frames. */
+export function takeOut(
+  frames: readonly Frame[],
+  choice: Choice<InFlightMessage>,
+  which: Which,
+): readonly InFlightMessage[] {
+  const all = frames.flatMap((frame) => messagesOf(frame).map((message) => ({ frame, message })));
+  const chosen = all.filter(({ message }) => choice(message));
+  const taken = new Set(only(which, chosen));
+  for (const { frame } of taken) {
+    const left = all.filter((each) => each.frame === frame && !taken.has(each));
+    frame.bytes = frameOf(left.map(({ message }) => message));
+  }
+  return [...taken].map(({ message }) => message);
+}
+
+/** Encodes messages as a frame; an empty one for none. */
+export function frameOf(messages: readonly InFlightMessage[]): Uint8Array {
+  return messages.length === 0
+    ? new Uint8Array(0)
+    : ENVELOPES.encode(messages.map(({ envelope }) => envelope));
+}

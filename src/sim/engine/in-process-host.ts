@@ -1,0 +1,50 @@
+/** The host for tests and fuzzing: all nodes run on this thread, and are called directly. */
+import { assert } from '../../lib/assert.ts';
+import { DUTIES } from '../../node/safety-hooks.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import { RULES } from '../../raft/rules.ts';
+import type { Breaker, HostCall, HostResult, NodeHost } from './host.ts';
+import { type DiskHome, SimDisk } from './sim-disk.ts';
+import { SimNode } from './sim-node.ts';
+
+export interface InProcessOptions {
+  readonly seed: string;
+  /** By default no rule can be broken. */
+  readonly breaker?: Breaker | undefined;
+  /** A real directory that mirrors the disk of a node; undefined, and by default: the disk is in memory only. */
+  readonly homeOf?: (id: NodeId) => DiskHome | undefined;
+}
+
+const soundOnly: Breaker = (name) => {
+  assert(name === undefined, `No breaker was given for the rule "${name}"`);
+  return { rules: RULES, duties: DUTIES };
+};
+
+/** Nodes as plain objects. */
+export class InProcessHost implements NodeHost {
+  readonly isAhead = false;
+  readonly #nodes: Map<NodeId, SimNode> = new Map();
+  readonly #options: InProcessOptions;
+
+  constructor(options: InProcessOptions) {
+    this.#options = options;
+  }
+
+  call(id: NodeId, call: HostCall): HostResult {
+    return this.node(id).call(call);
+  }
+
+  /** Returns a node, so that the caller can read its state between calls. */
+  node(id: NodeId): SimNode {
+    const { seed, breaker = soundOnly, homeOf } = this.#options;
+    const node =
+      this.#nodes.get(id) ??
+      new SimNode(new SimDisk({ seed: `${seed}/disk/${id}`, home: homeOf?.(id) }), breaker);
+    this.#nodes.set(id, node);
+    return node;
+  }
+
+  async close(): Promise<void> {
+    // The garbage collector frees everything.
+  }
+}

@@ -1,0 +1,287 @@
+/**
+ * The network between simulated nodes: decides whether, when and how often each frame arrives. A directed link has a latency with a
+ * heavy tail, and may lose, duplicate, replay, reorder and delay frames, or be cut. Like every transport, it never duplicates
+ * forwarded requests and handshakes (net/protocol.ts).
+ */
+import { assert, defined, unreachable } from '../../lib/assert.ts';
+import { Random } from '../../lib/random.ts';
+import { ENVELOPES } from '../../net/codec.ts';
+import type { NodeId } from '../../raft/entry.ts';
+
+/** How a directed link behaves. */
+export interface LinkQuality {
+  /** The lowest latency. */
+  readonly latencyMsMin: number;
+  /** Most frames take up to this much longer. */
+  readonly jitterMs: number;
+  /** Probability that a frame takes `tailFactor` times as long. */
+  readonly tail: number;
+  readonly tailFactor: number;
+  readonly loss: number;
+  /** Probability that a frame is duplicated. */
+  readonly duplicate: number;
+  /** Probability that a frame is followed by an old one. */
+  readonly replay: number;
+  /** Probability that a frame may overtake earlier ones. */
+  readonly reorder: number;
+  /** Limit of the frames in flight; further frames are lost. */
+  readonly framesMax: number;
+}
+
+/** The quality of a link without faults. The caller adds the latency. */
+export const FAULTLESS = {
+  tail: 0,
+  tailFactor: 1,
+  loss: 0,
+  duplicate: 0,
+  replay: 0,
+  reorder: 0,
+  framesMax: 100_000,
+} as const;
+
+/** A frame that will arrive. */
+export interface Arrival {
+  readonly atMs: number;
+  readonly bytes: Uint8Array;
+}
+
+/** Frames that a link keeps to replay them. */
+const REMEMBERED = 16;
+/** Between the arrivals of two frames in order. */
+const GAP_MS = 0.001;
+
+interface SimulatedLink {
+  readonly random: Random;
+  quality: LinkQuality;
+  /** Faults that cut it now: it works again when all have ended. */
+  cuts: number;
+  /** No frame arrives before this. */
+  cloggedUntilMs: number;
+  lastArrivalMs: number;
+  framesInFlight: number;
+  /** Earlier frames belong to a broken connection. */
+  firstFrame: number;
+  nextFrame: number;
+  readonly remembered: Uint8Array[];
+}
+
+/** All links. */
+export class Network {
+  readonly #links: Map<NodeId, Map<NodeId, SimulatedLink>> = new Map();
+  readonly #seed: string;
+  readonly #quality: LinkQuality;
+
+  /** @param options.seed of the run; every link draws from a stream of its own */
+  constructor(options: {
+    readonly nodes: readonly NodeId[];
+    readonly seed: string;
+    readonly quality: LinkQuality;
+  }) {
+    this.#seed = options.seed;
+    this.#quality = options.quality;
+    for (const id of options.nodes) this.add(id);
+  }
+
+  /** Adds a node, with links to all others. */
+  add(id: NodeId): void {
+    assert(!this.#links.has(id), `Node ${id} has its links already`);
+    const own = new Map<NodeId, SimulatedLink>();
+    for (const [other, links] of this.#links) {
+      links.set(id, this.#newLink(other, id));
+      own.set(other, this.#newLink(id, other));
+    }
+    this.#links.set(id, own);
+  }
+
+  /** Whether a node was added. */
+  has(id: NodeId): boolean {
+    return this.#links.has(id);
+  }
+
+  /** Changes how a link behaves. */
+  setQuality(from: NodeId, to: NodeId, quality: LinkQuality): void {
+    this.#link(from, to).quality = quality;
+  }
+
+  /** Cuts a link. Cuts add up: each needs its own {@link mend}. */
+  cut(from: NodeId, to: NodeId): void {
+    this.#link(from, to).cuts += 1;
+  }
+
+  mend(from: NodeId, to: NodeId): void {
+    const link = this.#link(from, to);
+    link.cuts = Math.max(0, link.cuts - 1);
+  }
+
+  /** Holds back all frames of a link until a time. Then they arrive together, in order. */
+  clog(from: NodeId, to: NodeId, untilMs: number): void {
+    const link = this.#link(from, to);
+    link.cloggedUntilMs = Math.max(link.cloggedUntilMs, untilMs);
+  }
+
+  /** A new connection: frames in flight are lost. */
+  reset(from: NodeId, to: NodeId): void {
+    const link = this.#link(from, to);
+    link.firstFrame = link.nextFrame;
+  }
+
+  /** Ends all cuts and delays, and sets the quality of all links. Frames in flight arrive as planned. */
+  heal(quality: LinkQuality): void {
+    for (const links of this.#links.values()) {
+      for (const link of links.values()) {
+        link.cuts = 0;
+        link.cloggedUntilMs = 0;
+        link.lastArrivalMs = 0;
+        link.quality = quality;
+      }
+    }
+  }
+
+  isCut(from: NodeId, to: NodeId): boolean {
+    return this.#link(from, to).cuts > 0;
+  }
+
+  /** Sends a frame. @returns its arrivals, with duplicates and replays; `frame`: its number for {@link arrive} */
+  send(
+    from: NodeId,
+    to: NodeId,
+    bytes: Uint8Array,
+    nowMs: number,
+  ): { readonly frame: number; readonly arrivals: readonly Arrival[] } {
+    const link = this.#link(from, to);
+    const { random, quality } = link;
+    const frame = link.nextFrame++;
+    if (link.cuts > 0 || link.framesInFlight >= quality.framesMax || random.chance(quality.loss))
+      return { frame, arrivals: [] };
+    const arrivals: Arrival[] = [{ atMs: arrivalOf(link, nowMs), bytes }];
+    if (quality.duplicate > 0 && random.chance(quality.duplicate)) {
+      const again = repeatable(bytes);
+      if (again !== undefined) arrivals.push({ atMs: arrivalOf(link, nowMs), bytes: again });
+    }
+    if (quality.replay > 0) {
+      const old = link.remembered[random.int(0, REMEMBERED - 1)];
+      if (old !== undefined && random.chance(quality.replay))
+        arrivals.push({ atMs: nowMs + random.ratio() * 10 * quality.jitterMs, bytes: old });
+      if (random.chance(0.1)) remember(link, bytes);
+    }
+    link.framesInFlight += arrivals.length;
+    return { frame, arrivals };
+  }
+
+  /** To be called when a frame arrives. @returns whether it is delivered: its link may have been cut meanwhile */
+  arrive(from: NodeId, to: NodeId, frame: number): boolean {
+    const link = this.#link(from, to);
+    link.framesInFlight -= 1;
+    return link.cuts === 0 && frame >= link.firstFrame;
+  }
+
+  #link(from: NodeId, to: NodeId): SimulatedLink {
+    return defined(this.#links.get(from)?.get(to), `link from ${from} to ${to}`);
+  }
+
+  #newLink(from: NodeId, to: NodeId): SimulatedLink {
+    return {
+      random: new Random(`${this.#seed}/link/${from}-${to}`),
+      quality: this.#quality,
+      cuts: 0,
+      cloggedUntilMs: 0,
+      lastArrivalMs: 0,
+      framesInFlight: 0,
+      firstFrame: 0,
+      nextFrame: 0,
+      remembered: [],
+    };
+  }
+}
+
+function arrivalOf(link: SimulatedLink, nowMs: number): number {
+  const { random, quality } = link;
+  const factor = quality.tail > 0 && random.chance(quality.tail) ? quality.tailFactor : 1;
+  const usual = quality.latencyMsMin + random.ratio() * quality.jitterMs;
+  let atMs = Math.max(nowMs + usual * factor, link.cloggedUntilMs);
+  const mayOvertake = quality.reorder > 0 && random.chance(quality.reorder);
+  if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + GAP_MS);
+  link.lastArrivalMs = Math.max(link.lastArrivalMs, atMs);
+  return atMs;
+}
+
+function remember(link: SimulatedLink, bytes: Uint8Array): void {
+  const again = repeatable(bytes);
+  if (again === undefined) return;
+  if (link.remembered.length < REMEMBERED) link.remembered.push(again);
+  else link.remembered[link.random.int(0, REMEMBERED - 1)] = again;
+}
+
+/** The messages of a frame that a transport may duplicate, since they carry their own term; undefined for none. */
+function repeatable(bytes: Uint8Array): Uint8Array | undefined {
+  const envelopes = ENVELOPES.decode(bytes);
+  const again = envelopes.filter(
+    ({ kind }) => kind === 'raft' || kind === 'snapshotPart' || kind === 'snapshotAck',
+  );
+  if (again.length === envelopes.length) return bytes;
+  return again.length === 0 ? undefined : ENVELOPES.encode(again);
+}
+
+/** A directed pair of nodes. */
+export type Pair = readonly [from: NodeId, to: NodeId];
+
+/** Every directed pair of different nodes. */
+export function pairsOf(nodes: readonly NodeId[]): readonly Pair[] {
+  return nodes.flatMap((from) => nodes.filter((to) => to !== from).map((to): Pair => [from, to]));
+}
+
+/** The kinds of partitions. */
+export const PARTITIONS = ['halves', 'isolate', 'oneWay', 'bridge', 'ring', 'link'] as const;
+
+export type PartitionKind = (typeof PARTITIONS)[number];
+
+/** The pairs that a partition cuts. @param center the node that is isolated, cut in one direction, or the bridge */
+export function partition(
+  kind: PartitionKind,
+  nodes: readonly NodeId[],
+  center: NodeId,
+  random: Random,
+): readonly Pair[] {
+  const others = random.shuffled(nodes.filter((id) => id !== center));
+  const order = [center, ...others];
+  const all = pairsOf(nodes);
+  switch (kind) {
+    case 'halves': {
+      const size = random.int(1, Math.max(1, nodes.length - 1));
+      const half = new Set(order.slice(0, size));
+      return all.filter(([from, to]) => half.has(from) !== half.has(to));
+    }
+    case 'isolate':
+      return all.filter(([from, to]) => from === center || to === center);
+    case 'oneWay': {
+      const isDeaf = random.chance(0.5);
+      return all.filter(([from, to]) => (isDeaf ? to : from) === center);
+    }
+    case 'bridge': {
+      // Two halves, connected only through the center.
+      const half = new Set(others.slice(0, Math.floor(others.length / 2)));
+      return all.filter(([from, to]) => from !== center && to !== center && half.has(from) !== half.has(to));
+    }
+    case 'ring': {
+      // Each node reaches a majority, and no two the same one. Needs more than three nodes.
+      const reach = Math.ceil(Math.floor(nodes.length / 2) / 2);
+      return all.filter(([from, to]) => {
+        const apart = Math.abs(order.indexOf(from) - order.indexOf(to));
+        return Math.min(apart, nodes.length - apart) > reach;
+      });
+    }
+    case 'link': {
+      const other = others[0];
+      if (other === undefined) return [];
+      const isBothWays = random.chance(0.5);
+      return isBothWays
+        ? [
+            [center, other],
+            [other, center],
+          ]
+        : [[center, other]];
+    }
+    default:
+      return unreachable(kind);
+  }
+}

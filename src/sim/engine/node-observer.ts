@@ -1,0 +1,84 @@
+/** Observes a node after each turn. The cost is proportional to the changes of the log, not to its length. */
+import { at } from '../../lib/assert.ts';
+import { crc32 } from '../../lib/crc32.ts';
+import type { Node } from '../../node/node.ts';
+import type { Entry, LogIndex } from '../../raft/entry.ts';
+import type { Observation } from './host.ts';
+
+const UNCHANGED = { cutAfter: undefined, appended: [] };
+
+/** Observes one run of a node's process. */
+export class NodeObserver {
+  readonly #node: Node;
+  /** The log as last seen: the entry at `#first + i` is `#entries[i]`. */
+  #entries: Entry[] = [];
+  #first: LogIndex = 1;
+  #hashedAt: LogIndex = -1;
+  #stateHash = '';
+
+  constructor(node: Node) {
+    this.#node = node;
+  }
+
+  /** The state of the node, with the changes of its log since the last call; at first the whole log. */
+  look(): Observation {
+    const { raft, storage, isAbstaining, snapshotIndex, base } = this.#node.observe();
+    const { cutAfter, appended } = this.#follow(raft.first, raft.last.index);
+    if (this.#hashedAt !== raft.applied) {
+      this.#hashedAt = raft.applied;
+      this.#stateHash = this.#node.stateHash;
+    }
+    return {
+      raft,
+      storage,
+      isAbstaining,
+      base,
+      cutAfter,
+      appended: appended.map((entry) => ({
+        index: entry.index,
+        term: entry.term,
+        crc: crc32(entry.encoded),
+      })),
+      snapshotIndex,
+      stateHash: this.#stateHash,
+    };
+  }
+
+  #follow(
+    first: LogIndex,
+    last: LogIndex,
+  ): { readonly cutAfter: LogIndex | undefined; readonly appended: readonly Entry[] } {
+    const seenLast = this.#first + this.#entries.length - 1;
+    if (first > this.#first) {
+      this.#entries.splice(0, first - this.#first);
+      this.#first = first;
+    }
+    const kept = this.#keptUpTo(first, last, Math.min(last, this.#first + this.#entries.length - 1));
+    if (kept === last && last === seenLast) return UNCHANGED;
+    const appended = last > kept ? this.#node.tail(last - kept) : [];
+    this.#entries.length = Math.max(0, kept - this.#first + 1);
+    for (const entry of appended) this.#entries.push(entry);
+    return { cutAfter: kept < seenLast && first <= seenLast + 1 ? kept : undefined, appended };
+  }
+
+  /**
+   * The last index up to which the log is unchanged. Entries that the core has not replaced have the same address in memory, and it
+   * always replaces all entries up to the end.
+   */
+  #keptUpTo(first: LogIndex, last: LogIndex, shared: LogIndex): LogIndex {
+    let kept = shared;
+    let step = 1;
+    while (kept >= first) {
+      const from = Math.max(first, kept - step + 1);
+      const tail = this.#node.tail(last - from + 1);
+      while (kept >= from && !isSame(at(tail, kept - from), at(this.#entries, kept - this.#first))) kept -= 1;
+      if (kept >= from) return kept;
+      step *= 4;
+    }
+    return first - 1;
+  }
+}
+
+function isSame(a: Entry, b: Entry): boolean {
+  return a.chunk === b.chunk && a.start === b.start;
+}

@@ -1,0 +1,68 @@
+/** A running hash over all events of a run: equal runs have equal hashes. */
+import { crc32 } from '../../lib/crc32.ts';
+import type { HostResult } from './host.ts';
+
+const scratch = new DataView(new ArrayBuffer(8));
+
+/** Two 32-bit lanes, which both depend on every word. */
+export class RunHash {
+  #a = 0x2545f491;
+  #b = 0x6c078965;
+
+  /** Any number, by its bits. */
+  number(value: number): void {
+    if (value === (value | 0)) return this.#word(value);
+    scratch.setFloat64(0, value);
+    this.#word(scratch.getInt32(0));
+    this.#word(scratch.getInt32(4));
+  }
+
+  text(value: string): void {
+    let h = value.length;
+    for (let i = 0; i < value.length; i++) h = Math.imul(h ^ value.charCodeAt(i), 0x01000193);
+    this.#word(h);
+  }
+
+  bytes(value: Uint8Array): void {
+    this.#word(crc32(value));
+  }
+
+  /** Sixteen hexadecimal digits. */
+  hex(): string {
+    return hex32(this.#a) + hex32(this.#b);
+  }
+
+  #word(word: number): void {
+    const k = Math.imul(word, 0xcc9e2d51);
+    this.#a = Math.imul(this.#a ^ ((k << 15) | (k >>> 17)), 0x85ebca6b) + 0x1b873593;
+    this.#a ^= this.#a >>> 13;
+    this.#b = Math.imul((this.#b ^ word) + this.#a, 0xc2b2ae35);
+    this.#b ^= this.#b >>> 15;
+  }
+}
+
+function hex32(lane: number): string {
+  return (lane >>> 0).toString(16).padStart(8, '0');
+}
+
+/** Adds the result of a call to a node. */
+export function hashResult(hash: RunHash, result: HostResult): void {
+  if (result.kind === 'done') return hash.text(result.what);
+  if (result.kind === 'status') return;
+  for (const { to, bytes } of result.sent) {
+    hash.number(to);
+    hash.bytes(bytes);
+  }
+  for (const { id, reply } of result.replies) {
+    hash.number(id);
+    hash.text(reply.kind);
+  }
+  if (result.kind === 'down') return hash.text(result.reason);
+  const { raft, stateHash } = result.seen;
+  hash.number(raft.term);
+  hash.number(raft.vote);
+  hash.number(raft.commit);
+  hash.number(raft.last.index);
+  hash.number(result.deadlineMs);
+  if (result.seen.appended.length > 0 || result.replies.length > 0) hash.text(stateHash);
+}

@@ -1,0 +1,590 @@
+/**
+ * The scheduler of a simulation: one queue of events in virtual time. It delivers frames between nodes and requests of clients, runs
+ * the nodes' turns, and injects faults. All randomness comes from one seed. It checks nothing itself, but reports everything to an
+ * observer.
+ */
+import { assert, at, defined } from '../../lib/assert.ts';
+import { InFlight } from '../../lib/in-flight.ts';
+import { Random } from '../../lib/random.ts';
+import { ENVELOPES } from '../../net/codec.ts';
+import type { Envelope, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { Config } from '../../raft/membership.ts';
+import type { CrashMode } from './disk.ts';
+import { EventQueue } from './event-queue.ts';
+import {
+  type ActResult,
+  type DiskState,
+  HEALTHY_DISK,
+  type HostCall,
+  type HostResult,
+  type NodeHost,
+  type NodePlan,
+} from './host.ts';
+import { MessageControl } from './message-control.ts';
+import { type LinkQuality, Network } from './network.ts';
+import { type Frame, type InFlightMessage, frameOf, messagesOf, takeOut } from './in-flight-message.ts';
+import { RunHash, hashResult } from './run-hash.ts';
+import {
+  type OutputBatch,
+  type ScheduledNode,
+  ScheduledNodes,
+  type QueuedRequest,
+  outputBatches,
+} from './scheduled-node.ts';
+import { frameText, inWords, resultTexts, traceLine } from './trace.ts';
+
+/** The timing of nodes. */
+export interface Pace {
+  /** A turn keeps a node busy for this long, and up to `turnJitterMs` more. */
+  readonly turnMs: number;
+  readonly turnJitterMs: number;
+  /** One-way latency between a client and a node. */
+  readonly clientMs: number;
+  /** After a pause, timers run before the input that arrived meanwhile. */
+  readonly timersFirst: boolean;
+  /** Frames of a connection are lost when one of its ends restarts. */
+  readonly dropsOldFrames: boolean;
+}
+
+/** Observes everything that happens to nodes. */
+export interface SchedulerObserver {
+  started(node: NodeId, life: number): void;
+  /** After a turn or a start that left the node running. */
+  observed(node: NodeId, result: Extract<HostResult, { readonly kind: 'up' }>): void;
+  /** `inTurn`: in the middle of a turn or a start. */
+  wentDown(node: NodeId, result: Extract<HostResult, { readonly kind: 'down' }>, inTurn: boolean): void;
+  submitted(id: number, node: NodeId, request: Request): void;
+  replied(id: number, reply: Reply): void;
+  /** The node crashed before it answered the request. */
+  lost(id: number): void;
+}
+
+/** The answer to a client: a reply, or `lost` when the node crashed first. */
+export type Answer = Reply | 'lost';
+
+type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
+
+type Event = FrameInFlight | { readonly kind: 'call' | 'alarm'; readonly run: () => void };
+
+interface FrameInFlight extends Frame {
+  readonly kind: 'frame';
+  readonly frame: number;
+}
+
+/** A request, with the callback for its answer. */
+interface PendingRequest extends QueuedRequest {
+  readonly done: (answer: Answer) => void;
+}
+
+/** More events at one moment mean an endless loop. */
+const EVENTS_AT_ONE_TIME_MAX = 10_000;
+/** Added to deadlines, so that rounding never starts a turn too early. */
+const ROUNDING_MS = 1e-6;
+/** How long, and how many, lost frames are kept for the screen: about as long as they would have travelled. */
+const LOST_MS = 5;
+const LOST_MAX = 40;
+const REFUSED: Reply = {
+  kind: 'error',
+  code: 'unavailable',
+  message: 'Connection refused: the node is down',
+};
+
+/** Runs nodes in virtual time. */
+export class Scheduler {
+  readonly network: Network;
+  readonly hash: RunHash = new RunHash();
+  nowMs = 0;
+  /** Events with an effect so far. */
+  events = 0;
+  /**
+   * Events taken from the queue so far, including those without an effect. Alarms do not count, since equal runs may differ in
+   * them.
+   */
+  steps = 0;
+  /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
+  readonly messages: MessageControl<InFlightMessage> = new MessageControl({
+    seize: (choice, which) => {
+      const seized = takeOut(this.#frames, choice, which);
+      for (const { from, to } of seized) this.hash.text(`seize ${from}>${to}`);
+      return seized;
+    },
+    deliver: (messages) => {
+      for (const { from, to, envelope } of messages) this.deliver(from, to, [envelope]);
+    },
+  });
+  readonly #nodes: ScheduledNodes;
+  readonly #plan: Omit<NodePlan, 'id'>;
+  readonly #pace: Pace;
+  readonly #host: NodeHost;
+  readonly #observer: SchedulerObserver;
+  readonly #trace: ((line: string) => void) | undefined;
+  readonly #queue: EventQueue<Event>;
+  readonly #random: Random;
+  readonly #pending: InFlight<PendingRequest> = new InFlight();
+  #requestCount = 0;
+  #eventsNow = 0;
+  #lost: readonly Frame[] = [];
+
+  /** Starts no node. The caller closes the host. */
+  constructor(options: {
+    readonly nodes: readonly NodeId[];
+    readonly plan: Omit<NodePlan, 'id'>;
+    /** Seeds the nodes' own randomness. Default: derived from the seed of the plan. */
+    readonly nodeSeed?: string;
+    /** Election priorities, in the order of `nodes`. */
+    readonly priorities: readonly number[];
+    readonly pace: Pace;
+    readonly quality: LinkQuality;
+    readonly host: NodeHost;
+    readonly observer: SchedulerObserver;
+    readonly trace?: ((line: string) => void) | undefined;
+    /** See {@link ScheduledNodes}. Default 0. */
+    readonly livesBefore?: number;
+  }) {
+    const { nodes, plan, quality } = options;
+    const { seed } = plan;
+    this.#nodes = new ScheduledNodes(seed, options.livesBefore ?? 0);
+    this.#plan = { ...plan, seed: options.nodeSeed ?? `${seed}/node` };
+    this.#pace = options.pace;
+    this.#host = options.host;
+    this.#observer = options.observer;
+    this.#trace = options.trace;
+    this.#queue = new EventQueue(new Random(`${seed}/ties`));
+    this.#random = new Random(`${seed}/clients`);
+    this.network = new Network({ nodes, seed, quality });
+    for (const [i, id] of nodes.entries()) this.#nodes.add(id, at(options.priorities, i));
+  }
+
+  get nodes(): readonly ScheduledNode[] {
+    return this.#nodes.present;
+  }
+
+  node(id: NodeId): ScheduledNode {
+    return this.#nodes.get(id);
+  }
+
+  get up(): readonly ScheduledNode[] {
+    return this.nodes.filter((node) => node.isUp);
+  }
+
+  /** See {@link ScheduledNodes.leader}. */
+  get leader(): NodeId {
+    return this.#nodes.leader;
+  }
+
+  /** See {@link ScheduledNodes.config}. */
+  get config(): Config | undefined {
+    return this.#nodes.config;
+  }
+
+  /** Adds a node with an empty disk, without starting it. It is not a founder: the others must add it as a member. */
+  add(id: NodeId, priority: number): void {
+    if (this.#nodes.has(id)) this.#host.call(id, { kind: 'wipe' });
+    else this.network.add(id);
+    this.#nodes.add(id, priority);
+    this.node(id).isNewcomer = true;
+    this.hash.text(`add ${id}`);
+  }
+
+  /** Removes a stopped node. Messages to it are lost. */
+  remove(id: NodeId): void {
+    this.#nodes.remove(id);
+    this.hash.text(`remove ${id}`);
+  }
+
+  /** The time of the next event; Infinity when there is none. */
+  get nextMs(): number {
+    return this.#queue.nextMs;
+  }
+
+  /** Schedules `run` as an event of the run. */
+  after(delayMs: number, run: () => void): void {
+    this.#at(this.nowMs + delayMs, run);
+  }
+
+  /** Schedules code that is not part of the run, such as a client's timer, before all events at that time. The run stays the same. */
+  alarm(delayMs: number, run: () => void): void {
+    this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'alarm', run });
+  }
+
+  /** Runs events up to `untilMs`, or until `isDone` holds after one. @returns whether it holds */
+  run(untilMs: number, isDone: () => boolean = () => false): boolean {
+    while (this.#queue.nextMs <= untilMs) {
+      this.#step();
+      if (isDone()) return true;
+    }
+    this.nowMs = Math.max(this.nowMs, untilMs);
+    return isDone();
+  }
+
+  /**
+   * Replays up to a position of an earlier run: after `step` steps, at `atMs`. Stops early once `isDone` holds after a step.
+   * @returns whether it got there. The caller compares the hashes, since the run may have diverged
+   */
+  runTo({ step, atMs }: { readonly step: number; readonly atMs: number }, isDone: () => boolean): boolean {
+    while (this.steps < step && this.#queue.nextMs <= atMs) {
+      this.#step();
+      if (isDone()) return false;
+    }
+    this.nowMs = Math.max(this.nowMs, atMs);
+    return true;
+  }
+
+  /** See {@link NodeHost.isAhead}. */
+  get isAhead(): boolean {
+    return this.#host.isAhead;
+  }
+
+  /** Messages in flight, the next to arrive first. */
+  get inFlight(): readonly InFlightMessage[] {
+    return this.#frames.flatMap(messagesOf);
+  }
+
+  /** Messages that the network lost a moment ago. `atMs`: about when they would have arrived. */
+  get lost(): readonly InFlightMessage[] {
+    return this.#lost.filter(({ atMs = 0 }) => atMs > this.nowMs).flatMap(messagesOf);
+  }
+
+  get #frames(): readonly FrameInFlight[] {
+    return this.#queue.inOrder.flatMap((event) => (event.kind === 'frame' ? [event] : []));
+  }
+
+  /** Sends a request to a node, and calls `done` with the answer. @returns its id for the observer */
+  submit(
+    node: NodeId,
+    request: Request,
+    done: PendingRequest['done'] = () => undefined,
+    options: SubmitOptions = { forward: true },
+  ): number {
+    this.#requestCount += 1;
+    const pending = { id: this.#requestCount, request, options, done };
+    this.after(this.#clientMs(), () => this.#arriveRequest(node, pending));
+    return pending.id;
+  }
+
+  /** Starts a node from its disk. @returns whether it runs */
+  start(id: NodeId): boolean {
+    const node = this.node(id);
+    assert(!node.isUp, `n${id} runs already`);
+    node.life += 1;
+    node.clock.restart(this.nowMs, node.random.ratio() * 1000);
+    this.#observer.started(id, node.life);
+    const nowMs = node.clock.read(this.nowMs);
+    const result = this.#host.call(id, {
+      kind: 'start',
+      plan: this.#planOf(node),
+      life: node.life,
+      nowMs,
+      clockRate: node.clock.rate,
+    });
+    this.#trace?.(traceLine(this.nowMs, `n${id}`, `process ${node.life} starts`));
+    if (result.kind === 'up') {
+      node.isUp = true;
+      node.busyUntilMs = this.nowMs;
+      for (const other of this.up) if (other !== node) this.#connect(node, other);
+    }
+    this.#finishTurn(node, result);
+    return node.isUp;
+  }
+
+  #planOf({ id, isNewcomer, priority }: ScheduledNode): NodePlan {
+    const { voters, raft } = this.#plan;
+    const isFounder = voters.includes(id) && !isNewcomer;
+    return { ...this.#plan, id, voters: isFounder ? voters : [], raft: { ...raft, priority } };
+  }
+
+  /** Ends the process of a node: its memory is lost, its disk stays as it is. */
+  crash(id: NodeId): void {
+    this.#end(id, { kind: 'crash' });
+  }
+
+  /** Cuts the power of a node: its memory and unsynced writes are lost. */
+  cutPower(id: NodeId, mode: CrashMode): void {
+    this.#end(id, { kind: 'cutPower', mode });
+  }
+
+  /**
+   * Ends the process of a node and deletes its directory. `isReplaced`: after its next start the node waits to be added as a
+   * member.
+   */
+  wipe(id: NodeId, isReplaced: boolean): void {
+    this.node(id).isNewcomer ||= isReplaced;
+    this.#end(id, { kind: 'wipe' });
+  }
+
+  /** Copies, swaps or damages a node's disk. @returns a description of what was done */
+  tamper(id: NodeId, call: Extract<HostCall, { readonly kind: 'damage' | 'copy' | 'swap' }>): string {
+    const result = this.#host.call(id, call);
+    assert(result.kind === 'done', 'A call on the disk returns what it did');
+    this.hash.text(result.what);
+    return result.what;
+  }
+
+  /** Sets the faults of a node's disk. */
+  setDisk(id: NodeId, state: DiskState): void {
+    this.node(id).syncMs = state.syncMs;
+    this.#host.call(id, { kind: 'disk', state });
+  }
+
+  /** Ends all faults of a node's disk. A call that blocks on the disk returns at once. */
+  mendDisk(id: NodeId): void {
+    this.setDisk(id, HEALTHY_DISK);
+    const node = this.node(id);
+    node.busyUntilMs = Math.min(node.busyUntilMs, this.nowMs);
+    for (const batch of node.delayed) this.#release(node, batch);
+    if (node.isUp) this.#schedule(node);
+  }
+
+  /** Pauses a node, but not its clock. Its input is queued. */
+  pause(id: NodeId, durationMs: number): void {
+    const node = this.node(id);
+    node.pausedUntilMs = Math.max(node.pausedUntilMs, this.nowMs + durationMs);
+    node.wasPaused = true;
+  }
+
+  /**
+   * Pauses a node in the middle of a turn, like a garbage collection: it has read its clock already, and continues with a stale time.
+   * Requests that arrive meanwhile are still part of that turn, as `Node.turn` allows.
+   */
+  stall(id: NodeId, durationMs: number): void {
+    const node = this.node(id);
+    if (!node.isUp || node.nextTurnMs(this.nowMs) === Infinity) return;
+    if (node.busyUntilMs > this.nowMs || node.pausedUntilMs > this.nowMs) return this.pause(id, durationMs);
+    node.turnInput ??= node.takeInput(this.nowMs);
+    node.pausedUntilMs = this.nowMs + durationMs;
+    this.#schedule(node);
+  }
+
+  /** Ends a pause at once. */
+  resume(id: NodeId): void {
+    const node = this.node(id);
+    node.pausedUntilMs = this.nowMs;
+    this.#schedule(node);
+  }
+
+  /** Breaks the connection between two nodes, and opens a new one. */
+  reconnect(a: NodeId, b: NodeId): void {
+    const one = this.node(a);
+    const other = this.node(b);
+    if (!one.isUp || !other.isUp) return;
+    this.#disconnect(one, other);
+    this.#connect(one, other);
+  }
+
+  /** Delivers messages to a node now, without the network. */
+  deliver(from: NodeId, to: NodeId, envelopes: readonly Envelope[]): void {
+    const node = this.node(to);
+    if (!node.isUp || envelopes.length === 0) return;
+    node.frames.push({ from, bytes: ENVELOPES.encode(envelopes) });
+    this.#schedule(node);
+  }
+
+  /** Adds a comment to the trace and the hash. */
+  remark(what: string): void {
+    this.hash.text(what);
+    this.#trace?.(traceLine(this.nowMs, '***', what));
+  }
+
+  #connect(one: ScheduledNode, other: ScheduledNode): void {
+    if (this.#pace.dropsOldFrames) this.#disconnect(one, other);
+    one.connected.add(other.id);
+    other.connected.add(one.id);
+    this.#schedule(one);
+    this.#schedule(other);
+  }
+
+  /** Messages in flight between them are lost, also those that wait for a slow sync. */
+  #disconnect(one: ScheduledNode, other: ScheduledNode): void {
+    this.network.reset(one.id, other.id);
+    this.network.reset(other.id, one.id);
+    for (const batch of one.delayed) batch.sent = batch.sent.filter(({ to }) => to !== other.id);
+    for (const batch of other.delayed) batch.sent = batch.sent.filter(({ to }) => to !== one.id);
+  }
+
+  #at(atMs: number, run: () => void): void {
+    this.#queue.push(atMs, { kind: 'call', run });
+  }
+
+  #step(): void {
+    const atMs = this.#queue.nextMs;
+    const event = defined(this.#queue.pop(), 'event');
+    this.#eventsNow = atMs > this.nowMs ? 0 : this.#eventsNow + 1;
+    assert(this.#eventsNow < EVENTS_AT_ONE_TIME_MAX, 'Too many events at one moment: time does not advance');
+    this.nowMs = Math.max(this.nowMs, atMs);
+    if (event.kind !== 'alarm') this.steps += 1;
+    if (event.kind === 'frame') this.#arrive(event);
+    else event.run();
+  }
+
+  #count(kind: number, detail: number): void {
+    this.events += 1;
+    this.hash.number(this.nowMs);
+    this.hash.number(kind);
+    this.hash.number(detail);
+  }
+
+  #arrive({ from, to, frame, bytes }: FrameInFlight): void {
+    const isDelivered = this.network.arrive(from, to, frame);
+    const node = this.node(to);
+    if (!isDelivered || bytes.length === 0 || !node.isUp) return;
+    this.#count(1, from * 256 + to);
+    this.#trace?.(traceLine(this.nowMs, `n${from}→n${to}`, frameText(bytes)));
+    node.frames.push({ from, bytes });
+    this.#schedule(node);
+  }
+
+  #arriveRequest(to: NodeId, pending: PendingRequest): void {
+    const node = this.node(to);
+    this.#count(2, pending.id);
+    if (!node.isUp) return this.#reply(pending, REFUSED);
+    this.#observer.submitted(pending.id, to, pending.request);
+    this.#trace?.(traceLine(this.nowMs, `n${to}`, `receives ${inWords(pending.request)} (#${pending.id})`));
+    this.#pending.set(pending.id, pending);
+    node.unanswered.add(pending.id);
+    const { id, request, options } = pending;
+    node.requests.push({ id, request, options });
+    this.#schedule(node);
+  }
+
+  #reply(pending: PendingRequest, answer: Answer): void {
+    this.after(this.#clientMs(), () => {
+      this.#count(4, pending.id);
+      pending.done(answer);
+    });
+  }
+
+  #clientMs(): number {
+    return this.#pace.clientMs * (0.5 + this.#random.ratio());
+  }
+
+  #schedule(node: ScheduledNode): void {
+    const turnMs = node.nextTurnMs(this.nowMs);
+    // The queued turn stays when the next one is due later: most timers are reset before they fire.
+    if (turnMs >= node.turnMs) return;
+    node.turnMs = turnMs;
+    const stamp = (node.stamp += 1);
+    this.#at(turnMs, () => this.#turn(node, stamp));
+  }
+
+  #turn(node: ScheduledNode, stamp: number): void {
+    if (stamp !== node.stamp || !node.isUp) return;
+    node.turnMs = Infinity;
+    if (node.nextTurnMs(this.nowMs) > this.nowMs) return this.#schedule(node);
+    this.#count(3, node.id);
+    const isTimersOnly = node.wasPaused && this.#pace.timersFirst && node.hasInput;
+    node.wasPaused = false;
+    const call = isTimersOnly ? this.#timersTurn(node) : this.#fullTurn(node);
+    if (isTimersOnly) this.#trace?.(traceLine(this.nowMs, `n${node.id}`, 'wakes up, timers first'));
+    for (const peer of call.connected)
+      this.#trace?.(traceLine(this.nowMs, `n${node.id}`, `has a new connection to n${peer}`));
+    this.#finishTurn(node, this.#host.call(node.id, call));
+  }
+
+  #timersTurn({ clock }: ScheduledNode): Turn {
+    const nowMs = clock.read(this.nowMs);
+    const input = { connected: [], frames: [], requests: [] };
+    return { kind: 'turn', nowMs, clockRate: clock.rate, stalledMs: 0, heardEverything: false, ...input };
+  }
+
+  #fullTurn(node: ScheduledNode): Turn {
+    const { nowMs, connected, frames } = node.turnInput ?? node.takeInput(this.nowMs);
+    node.turnInput = undefined;
+    const { requests } = node;
+    node.requests = [];
+    const stalledMs = node.clock.read(this.nowMs) - nowMs;
+    const input = { connected, frames, requests };
+    return { kind: 'turn', nowMs, clockRate: node.clock.rate, stalledMs, heardEverything: true, ...input };
+  }
+
+  #finishTurn(node: ScheduledNode, result: HostResult): void {
+    assert(result.kind === 'up' || result.kind === 'down', 'A turn or a start leaves a node up or down');
+    this.#record(node, result);
+    for (const batch of outputBatches(result)) {
+      node.delayed.add(batch);
+      if (batch.afterMs === 0) this.#release(node, batch);
+      else this.after(batch.afterMs, () => this.#release(node, batch));
+    }
+    if (result.kind === 'down') {
+      // It crashed after it had sent these.
+      for (const { id } of result.replies) node.unanswered.delete(id);
+      return this.#wentDown(node, result, true);
+    }
+    node.seen = result.seen;
+    node.config = result.seen.raft.config;
+    const { turnMs, turnJitterMs } = this.#pace;
+    node.busyUntilMs = this.nowMs + turnMs + node.random.ratio() * turnJitterMs + result.diskMs;
+    node.timerMs = node.clock.whenItShows(result.deadlineMs) + ROUNDING_MS;
+    this.#schedule(node);
+    this.#observer.observed(node.id, result);
+  }
+
+  #release(node: ScheduledNode, batch: OutputBatch): void {
+    if (!node.delayed.delete(batch)) return;
+    const { afterMs, sent, replies } = batch;
+    if (afterMs > 0) this.#count(5, node.id);
+    for (const { to, bytes } of sent) this.#send(node.id, to, bytes);
+    for (const { id, reply } of replies) {
+      this.#observer.replied(id, reply);
+      node.unanswered.delete(id);
+      const pending = this.#pending.get(id);
+      this.#pending.delete(id);
+      if (pending !== undefined) this.#reply(pending, reply);
+    }
+  }
+
+  #send(from: NodeId, to: NodeId, sent: Uint8Array): void {
+    // A client may add any id as a member, without a node for it.
+    if (!this.network.has(to)) return;
+    const bytes = this.messages.isIdle ? sent : this.#passing(from, to, sent);
+    if (bytes.length === 0) return;
+    const { frame, arrivals } = this.network.send(from, to, bytes, this.nowMs);
+    for (const arrival of arrivals)
+      this.#queue.push(arrival.atMs, { kind: 'frame', from, to, frame, sentMs: this.nowMs, ...arrival });
+    if (arrivals.length > 0) return;
+    const lost = { from, to, bytes, sentMs: this.nowMs, atMs: this.nowMs + LOST_MS };
+    this.#lost = [...this.#lost.slice(1 - LOST_MAX), lost];
+  }
+
+  /** The messages of a frame that are neither held nor dropped. */
+  #passing(from: NodeId, to: NodeId, bytes: Uint8Array): Uint8Array {
+    const all = messagesOf({ from, to, bytes });
+    const passing = all.filter((message) => this.messages.passes(message));
+    return passing.length === all.length ? bytes : frameOf(passing);
+  }
+
+  #end(
+    id: NodeId,
+    call: { readonly kind: 'crash' | 'wipe' } | { readonly kind: 'cutPower'; readonly mode: CrashMode },
+  ): void {
+    const node = this.node(id);
+    const result = this.#host.call(id, call);
+    assert(result.kind === 'down', 'A node is down after a crash');
+    if (!node.isUp) return;
+    this.#record(node, result);
+    node.delayed.clear();
+    this.#wentDown(node, result, false);
+  }
+
+  #wentDown(
+    node: ScheduledNode,
+    result: Extract<HostResult, { readonly kind: 'down' }>,
+    inTurn: boolean,
+  ): void {
+    const lost = [...node.unanswered];
+    node.clear();
+    for (const id of lost) {
+      const pending = this.#pending.get(id);
+      this.#pending.delete(id);
+      this.#observer.lost(id);
+      if (pending !== undefined) this.#reply(pending, 'lost');
+    }
+    this.#observer.wentDown(node.id, result, inTurn);
+  }
+
+  #record({ id }: ScheduledNode, result: ActResult): void {
+    hashResult(this.hash, result);
+    if (this.#trace === undefined) return;
+    for (const text of resultTexts(result)) this.#trace(traceLine(this.nowMs, `n${id}`, text));
+  }
+}

@@ -1,0 +1,150 @@
+/**
+ * Parses the syntax that the demo's prompt and all scripts share: nodes, groups and message selectors.
+ */
+import type { Envelope } from '../../net/protocol.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { Message } from '../../raft/messages.ts';
+import type { Choice, Which } from './message-control.ts';
+import type { InFlightMessage } from './in-flight-message.ts';
+
+/** Groups of nodes that cannot reach each other. */
+export type Groups = readonly (readonly NodeId[])[];
+
+/** Selects messages on one of these links and of one of these kinds. An empty list selects all. */
+export interface Selector {
+  /** 0: any node. */
+  readonly links: readonly { readonly from: NodeId; readonly to: NodeId }[];
+  readonly kinds: readonly string[];
+  readonly which: Which;
+}
+
+type Kind =
+  | Message['kind']
+  | Exclude<Envelope['kind'], 'raft'>
+  | 'preVote'
+  | 'preVoteReply'
+  | 'snapshot'
+  | 'report';
+
+const KINDS: Readonly<Record<Kind, true>> = {
+  vote: true,
+  voteReply: true,
+  preVote: true,
+  preVoteReply: true,
+  append: true,
+  appendReply: true,
+  appendReject: true,
+  heartbeat: true,
+  heartbeatReply: true,
+  rebase: true,
+  lossNotice: true,
+  timeoutNow: true,
+  readRequest: true,
+  readReply: true,
+  forward: true,
+  forwarded: true,
+  snapshot: true,
+  snapshotPart: true,
+  snapshotAck: true,
+  snapshotEnd: true,
+  report: true,
+  hello: true,
+  refusal: true,
+  alarm: true,
+  audit: true,
+};
+
+/** An `expect` that did not hold, or a `run until` that timed out. */
+export class ExpectationFailure extends Error {
+  override readonly name = 'ExpectationFailure';
+}
+
+/** The word that selectors use for the kind of a Raft message. */
+export function wordOf(message: Message): string {
+  if (message.kind === 'vote') return message.pre ? 'preVote' : 'vote';
+  if (message.kind === 'voteReply') return message.pre ? 'preVoteReply' : 'voteReply';
+  return message.kind;
+}
+
+/** Like {@link wordOf}, for any message between nodes. */
+export function envelopeWord(envelope: Envelope): string {
+  return envelope.kind === 'raft' ? wordOf(envelope.message) : envelope.kind;
+}
+
+/**
+ * Parses `append n1>n2`, `vote 1>`, `next votes from n2`, `2nd append n1>n2`. A plural includes the replies: `votes` are
+ * `vote`, `preVote`, and the replies to both.
+ *
+ * @returns undefined for a word that is neither a link nor a kind of message
+ */
+export function selectorOf(text: string): Selector | undefined {
+  const links: Selector['links'][number][] = [];
+  const kinds: string[] = [];
+  let which: Selector['which'] = 'all';
+  const words = text.replaceAll(/\bfrom (\S+)/g, '$1>').replaceAll(/\bto (\S+)/g, '>$1');
+  for (const word of words.split(/\s+/).filter((each) => each !== '')) {
+    const [sender = '', receiver] = word.split('>');
+    const from = sender === '' ? 0 : nodeOf(sender);
+    const to = receiver === '' ? 0 : nodeOf(receiver ?? '');
+    if (word === 'next' || word === 'first') which = 'next';
+    else if (word === 'last') which = word;
+    else if (/^\d{1,4}(st|nd|rd|th)$/.test(word)) which = Number.parseInt(word, 10);
+    else if (from !== undefined && to !== undefined) links.push({ from, to });
+    else if (Object.hasOwn(KINDS, word.replace(/s$/, ''))) kinds.push(word);
+    else return undefined;
+  }
+  return { links, kinds, which };
+}
+
+/** `2nd`. */
+export function ordinal(n: number): string {
+  const isTeen = n % 100 > 10 && n % 100 < 20;
+  return `${n}${isTeen ? 'th' : (['th', 'st', 'nd', 'rd'][n % 10] ?? 'th')}`;
+}
+
+/** The selector as it can be typed. */
+export function selectorText({ links, kinds, which }: Selector): string {
+  const linkTexts = links.map(({ from, to }) => {
+    if (to === 0) return `from n${from}`;
+    return from === 0 ? `to n${to}` : `n${from}>n${to}`;
+  });
+  return [
+    ...(which === 'all' ? [] : [typeof which === 'number' ? ordinal(which) : which]),
+    ...kinds,
+    ...linkTexts,
+  ].join(' ');
+}
+
+/** Whether a selector matches a message on this link. */
+export function selects({ links, kinds }: Selector, from: NodeId, to: NodeId, kind: string): boolean {
+  const isOnLink = links.some(
+    (link) => (link.from === 0 || link.from === from) && (link.to === 0 || link.to === to),
+  );
+  const isOfKind = kinds.some(
+    (word) =>
+      word === kind || (word.endsWith('s') && kind.toLowerCase().includes(word.slice(0, -1).toLowerCase())),
+  );
+  return (links.length === 0 || isOnLink) && (kinds.length === 0 || isOfKind);
+}
+
+/** A selector as a predicate on messages in flight. */
+export function choiceOf(selector: Selector): Choice<InFlightMessage> {
+  return ({ from, to, envelope }) => selects(selector, from, to, envelopeWord(envelope));
+}
+
+/** Stands for the leader at the moment when a command is carried out. */
+export const LEADER: NodeId = 0;
+
+/** Parses `n3` or `3`. @returns undefined for anything else */
+export function nodeOf(text: string): NodeId | undefined {
+  const [, number] = /^n?([1-9]\d{0,3})$/.exec(text) ?? [];
+  return number === undefined ? undefined : Number(number);
+}
+
+/** Parses `n1 n2 | n3`. @returns undefined for anything but disjoint groups */
+export function groupsOf(text: string): Groups | undefined {
+  const groups = text.split('|').map((group) => group.trim().split(/\s+/).map(nodeOf));
+  const ids = groups.flat();
+  if (ids.includes(undefined) || new Set(ids).size < ids.length) return undefined;
+  return groups.map((group) => group.filter((each) => each !== undefined));
+}

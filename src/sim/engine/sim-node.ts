@@ -1,0 +1,233 @@
+/**
+ * A simulated node: the real `Node` on a simulated disk, which survives its crashes. Executes the calls of the scheduler, and returns
+ * all output of the node. Runs on any thread.
+ */
+import { AssertionError, assert, defined, unreachable } from '../../lib/assert.ts';
+import { ContradictionError, CorruptionError, StorageError, messageOf } from '../../lib/errors.ts';
+import { EVERYTHING } from '../../lib/key-range.ts';
+import { Random } from '../../lib/random.ts';
+import { ENVELOPES } from '../../net/codec.ts';
+import type { Envelope } from '../../net/protocol.ts';
+import { Node } from '../../node/node.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { CheckpointStore } from '../../storage/checkpoint.ts';
+import { openDataDirectory } from '../../storage/data-directory.ts';
+import type { FileSystem } from '../../storage/fs.ts';
+import { openStore } from '../../storage/open-store.ts';
+import { type CrashFileSystem, type CrashMode, PowerCut } from './disk.ts';
+import {
+  type Breaker,
+  type DownCause,
+  type Grant,
+  type HostCall,
+  type HostResult,
+  type NodeOutput,
+} from './host.ts';
+import { NodeObserver } from './node-observer.ts';
+import { DATA_DIRECTORY, type SimDisk } from './sim-disk.ts';
+
+type Start = Extract<HostCall, { readonly kind: 'start' }>;
+type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
+
+/** A node with its disk, running or not. */
+export class SimNode {
+  readonly disk: SimDisk;
+  readonly #breaker: Breaker;
+  #node: Node | undefined;
+  #store: CheckpointStore | undefined;
+  #observer: NodeObserver | undefined;
+  #life = 0;
+  #isAwake = false;
+  /** Time and rate of the node's clock at the beginning of this call, and how long the thread was paused since. */
+  #clock: Pick<Turn, 'nowMs' | 'clockRate' | 'stalledMs'> = { nowMs: 0, clockRate: 1, stalledMs: 0 };
+  #output = noOutput();
+  /** Requests without a reply. */
+  readonly #open: Set<number> = new Set();
+
+  /** How much unsynced data survives a power cut during a call. */
+  crashMode: CrashMode = 'any';
+
+  /** @param disk used by the node alone while it runs */
+  constructor(disk: SimDisk, breaker: Breaker) {
+    this.disk = disk;
+    this.#breaker = breaker;
+  }
+
+  get fs(): CrashFileSystem {
+    return this.disk.fs;
+  }
+
+  /** Undefined while it is down. */
+  get node(): Node | undefined {
+    return this.#node;
+  }
+
+  /** All keys and values of the running node as one string, to compare stores. */
+  get rows(): string {
+    const { engine } = defined(this.#store, 'store');
+    const versions = [...engine.scan(EVERYTHING, Number.MAX_SAFE_INTEGER)];
+    return versions.map(({ key, value }) => `${key}=${value}`).join(' ');
+  }
+
+  /** Makes the present call of the disk take longer. */
+  stall(ms: number): void {
+    this.disk.busyMs += ms;
+  }
+
+  /** Executes one call. A node that fails is `down`; an invalid call throws. */
+  call(call: HostCall): HostResult {
+    switch (call.kind) {
+      case 'start':
+        return this.#attempt(() => this.#start(call));
+      case 'turn':
+        assert(this.#node !== undefined, 'No node runs');
+        return this.#attempt(() => this.#turn(call));
+      case 'crash':
+        return this.#down('requested', 'crashed');
+      case 'cutPower':
+      case 'wipe':
+        return this.#down('requested', this.disk.obey(call));
+      case 'disk':
+      case 'damage':
+      case 'copy':
+      case 'swap':
+        assert(
+          this.#node === undefined || call.kind === 'disk' || call.kind === 'copy',
+          'Only the disk of a stopped node is changed',
+        );
+        return { kind: 'done', what: this.disk.obey(call) };
+      case 'status':
+        return { kind: 'status', status: defined(this.#node, 'running node').localStatus(call.nowMs) };
+      default:
+        return unreachable(call);
+    }
+  }
+
+  #attempt(run: () => void): HostResult {
+    this.disk.busyMs = 0;
+    this.#isAwake = false;
+    try {
+      run();
+    } catch (error) {
+      if (error instanceof PowerCut) this.disk.losePower(this.crashMode);
+      return this.#down(causeOf(error), reasonOf(error));
+    }
+    return this.#up();
+  }
+
+  #start({ plan, life, nowMs, clockRate }: Start): void {
+    assert(this.#node === undefined, 'The node runs already');
+    this.#life = life;
+    this.#clock = { nowMs, clockRate, stalledMs: 0 };
+    const { incarnation } = openDataDirectory({
+      fs: this.fs,
+      path: DATA_DIRECTORY,
+      cluster: plan.cluster,
+      nodeId: plan.id,
+      engine: plan.storage.kind,
+      newIncarnation: () => `n${plan.id}-${life}`,
+    });
+    const { rules, duties } = this.#breaker(plan.broken);
+    const random = new Random(`${plan.seed}/${plan.id}/${life}`);
+    const env = {
+      fs: this.fs,
+      transport: {
+        send: (to: NodeId, envelopes: readonly Envelope[]) => this.#send(life, to, envelopes),
+      },
+      openStore: (fs: FileSystem, path: string) => {
+        this.#store = openStore({ fs, directory: path, choice: plan.storage });
+        return this.#store;
+      },
+      random,
+      ids: random,
+      secrets: new Random(`${plan.seed}/${plan.id}/${life}/secrets`),
+      // A slow sync blocks the thread in the middle of a turn.
+      nowMs: () => this.#clock.nowMs + this.#clock.stalledMs + this.#clock.clockRate * this.disk.busyMs,
+      wake: () => {
+        if (this.#life === life) this.#isAwake = true;
+      },
+      flushReplies: () => undefined,
+    };
+    const node = new Node(env, { ...plan, rules, duties, directory: DATA_DIRECTORY, incarnation }, nowMs);
+    this.#node = node;
+    this.#observer = new NodeObserver(node);
+    this.#isAwake = true;
+  }
+
+  #turn(turn: Turn): void {
+    const node = defined(this.#node, 'running node');
+    this.#clock = turn;
+    for (const peer of turn.connected) node.connected(peer);
+    for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES.decode(bytes));
+    for (const { id, request, options } of turn.requests) {
+      this.#open.add(id);
+      node.submit(request, options, (reply) => {
+        assert(this.#open.delete(id), `Request ${id} was answered twice`);
+        this.#output.replies.push({ id, reply, afterMs: this.disk.busyMs });
+      });
+    }
+    this.#isAwake = false;
+    node.turn(turn.nowMs, turn.heardEverything);
+  }
+
+  #send(life: number, to: NodeId, envelopes: readonly Envelope[]): void {
+    if (life !== this.#life) return;
+    this.#output.sent.push({ to, bytes: ENVELOPES.encode(envelopes), afterMs: this.disk.busyMs });
+    for (const envelope of envelopes) {
+      if (envelope.kind !== 'raft') continue;
+      this.#output.messages += 1;
+      const { message } = envelope;
+      if (message.kind === 'voteReply' && message.granted && !message.pre)
+        this.#output.granted.push({ term: message.term, candidate: message.to });
+      if (message.kind === 'vote' && !message.pre)
+        this.#output.granted.push({ term: message.term, candidate: message.from });
+    }
+  }
+
+  #up(): HostResult {
+    const node = defined(this.#node, 'running node');
+    return {
+      kind: 'up',
+      ...this.#takeOutput(),
+      deadlineMs: this.#isAwake ? this.#clock.nowMs : node.deadlineMs,
+      diskMs: this.disk.busyMs,
+      events: node.takeEvents().events,
+      seen: defined(this.#observer, 'observer').look(),
+    };
+  }
+
+  #down(cause: DownCause, reason: string): HostResult {
+    this.#node = undefined;
+    this.#observer = undefined;
+    this.#life += 1; // ignores what the old node still sends
+    this.fs.openFiles = 0; // as the operating system closes the files of a process
+    this.#open.clear();
+    return { kind: 'down', reason, cause, ...this.#takeOutput() };
+  }
+
+  #takeOutput(): ReturnType<typeof noOutput> {
+    const output = this.#output;
+    this.#output = noOutput();
+    return output;
+  }
+}
+
+function noOutput(): {
+  readonly sent: NodeOutput['sent'][number][];
+  readonly replies: NodeOutput['replies'][number][];
+  readonly granted: Grant[];
+  messages: number;
+} {
+  return { sent: [], replies: [], granted: [], messages: 0 };
+}
+
+function causeOf(error: unknown): DownCause {
+  if (error instanceof PowerCut) return 'powerCut';
+  if (error instanceof CorruptionError || error instanceof ContradictionError) return 'corruption';
+  return error instanceof StorageError ? 'storage' : 'bug';
+}
+
+function reasonOf(error: unknown): string {
+  if (error instanceof AssertionError) return `broke an assertion: ${error.message}`;
+  return messageOf(error);
+}

@@ -1,0 +1,86 @@
+/**
+ * Checks the responses to clients: each request has at most one, errors have a known code, no two writes have the same index, and
+ * a retried command of a session gets the same response (I18, I30).
+ */
+import { isErrorCode } from '../../lib/errors.ts';
+import type { CommandSession } from '../../kv/command.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import { operationIn } from '../../net/request-kinds.ts';
+import type { LogIndex } from '../../raft/entry.ts';
+import { fail } from './violation.ts';
+
+/** The kind of a successful response, by the kind of the request. */
+const RESPONSES: Readonly<Record<Request['kind'] | 'operation', Reply['kind']>> = {
+  operation: 'done',
+  /** A write that opens a session. */
+  write: 'session',
+  query: 'read',
+  changeMembers: 'ok',
+  transferLeader: 'leader',
+  status: 'status',
+  ready: 'ok',
+  compact: 'ok',
+};
+
+export class Answers {
+  readonly #requests: Map<number, Request> = new Map();
+  /** The response to each (session, seq), as text, until the client has acknowledged it. */
+  readonly #sessions: Map<number, Map<number, string>> = new Map();
+  /** The write that was acknowledged with each index. */
+  readonly #indexes: Map<LogIndex, string> = new Map();
+
+  /** A node received a request. `id` is never used again. */
+  submitted(id: number, request: Request): void {
+    this.#requests.set(id, request);
+    const session = operationIn(request)?.session;
+    if (session === undefined) return;
+    const answers = this.#sessions.get(session.id);
+    if (answers === undefined) return;
+    for (const seq of answers.keys()) if (seq < session.ackedBelow) answers.delete(seq);
+  }
+
+  /** The node crashed before it answered. */
+  lost(id: number): void {
+    this.#requests.delete(id);
+  }
+
+  /** A node answered. */
+  replied(id: number, reply: Reply): void {
+    const request = this.#requests.get(id);
+    if (request === undefined) fail('I30 one answer', `request ${id} was answered twice, or was never sent`);
+    this.#requests.delete(id);
+    if (reply.kind === 'error') {
+      if (!isErrorCode(reply.code))
+        fail('I30 classified errors', `request ${id} ended with "${String(reply.code)}": ${reply.message}`);
+      return;
+    }
+    const command = operationIn(request);
+    const kind = command?.kind ?? request.kind;
+    if (reply.kind !== RESPONSES[kind]) fail('I30 one answer', `a ${kind} was answered with ${reply.kind}`);
+    if (reply.kind !== 'done') return;
+    const session = command?.session;
+    const write = session === undefined ? `request ${id}` : nameOf(session);
+    const other = this.#indexes.get(reply.index);
+    if (other !== undefined && other !== write)
+      fail('I18 exactly once', `${write} was acknowledged with index ${reply.index}, like ${other} before`);
+    this.#indexes.set(reply.index, write);
+    if (session !== undefined) this.#compare(session, reply);
+  }
+
+  #compare(session: CommandSession, reply: Reply): void {
+    const answers = this.#sessions.get(session.id) ?? new Map<number, string>();
+    this.#sessions.set(session.id, answers);
+    const text = JSON.stringify(reply, (_, value: unknown) => {
+      if (typeof value === 'bigint') return String(value);
+      return value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : value;
+    });
+    const known = answers.get(session.seq);
+    if (known === undefined) answers.set(session.seq, text);
+    else if (known !== text)
+      fail('I18 exactly once', `${nameOf(session)} was answered with ${known}, then with ${text}`);
+  }
+}
+
+function nameOf(session: CommandSession): string {
+  return `command ${session.seq} of session ${session.id}`;
+}

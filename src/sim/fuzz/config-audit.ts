@@ -1,0 +1,128 @@
+/**
+ * Checks configurations (I13, and the majorities of I1 and I9): configurations change one at a time, and voters change only
+ * through joint consensus (§6, thesis §4.3). It counts majorities in the simplest way, independently of the core.
+ */
+import type { LogIndex, NodeId } from '../../raft/entry.ts';
+import type { RaftStatus } from '../../raft/messages.ts';
+import { type Config, describeConfig } from '../../raft/membership.ts';
+import type { Observation } from '../engine/host.ts';
+import { fail } from './violation.ts';
+
+/** The voters of a configuration. */
+export type Members = Pick<Config, 'voters' | 'outgoing'>;
+
+export class ConfigAudit {
+  /** The configuration at each observed position, as text. */
+  readonly #positions: Map<string, string> = new Map();
+  /** The newest committed configuration. */
+  committed: { readonly index: LogIndex; readonly config: Members };
+  /** The configuration of the leader of the highest term, committed or not. */
+  leaders: { readonly term: number; readonly config: Members };
+
+  /** @param voters the first voters of the cluster */
+  constructor(voters: readonly NodeId[]) {
+    const config: Members = { voters, outgoing: [] };
+    this.committed = { index: 0, config };
+    this.leaders = { term: 0, config };
+  }
+
+  /**
+   * Checks the configuration of a node after a turn.
+   *
+   * @param last its previous observation since its start
+   * @param hash of its log up to the configuration; undefined when that is compacted
+   * @param commit the highest index that any node has committed
+   */
+  observed(
+    seen: Observation,
+    last: Observation | undefined,
+    hash: number | undefined,
+    commit: LogIndex,
+  ): void {
+    const { raft } = seen;
+    const isNew =
+      last === undefined || last.raft.configIndex !== raft.configIndex || seen.cutAfter !== undefined;
+    if (isNew) {
+      this.#comparePosition(raft, hash);
+      if (last !== undefined) this.#compareWithLast(seen, last, commit);
+    }
+    if (raft.role === 'leader' && raft.term >= this.leaders.term)
+      this.leaders = { term: raft.term, config: raft.config };
+    // A node may commit one configuration and append the next in the same turn. One that a snapshot replaced may be uncommitted.
+    const isInLog = last !== undefined && isKept(last, seen) && last.raft.configIndex > seen.base.index;
+    for (const { configIndex: index, config } of isInLog ? [last.raft, raft] : [raft])
+      if (index <= raft.commit && index > this.committed.index) this.committed = { index, config };
+  }
+
+  /** Equal logs have the same configuration at a position. */
+  #comparePosition({ id, config, configIndex }: RaftStatus, hash: number | undefined): void {
+    if (hash === undefined || configIndex === 0) return;
+    const position = `${configIndex}/${hash}`;
+    const text = textOf(config);
+    const known = this.#positions.get(position);
+    if (known === undefined) this.#positions.set(position, text);
+    else if (known !== text)
+      fail(
+        'I13 configuration safety',
+        `n${id} has the members ${text} at ${configIndex}, another has ${known}`,
+      );
+  }
+
+  #compareWithLast(seen: Observation, last: Observation, commit: LogIndex): void {
+    const now = seen.raft;
+    const before = last.raft;
+    if (now.configIndex <= before.configIndex || !isKept(last, seen)) return;
+    if (before.configIndex > commit)
+      fail(
+        'I13 configuration safety',
+        `n${now.id} has the configurations ${before.configIndex} and ${now.configIndex} uncommitted at once`,
+      );
+    // Checked only for a leader, and only if there can be no other configuration between the two.
+    const isNext = now.configIndex === before.last.index + 1 || now.commit <= before.last.index;
+    const isSameLeader = now.role === 'leader' && before.role === 'leader' && now.term === before.term;
+    if (!isSameLeader || !isNext || mayFollow(before.config, now.config)) return;
+    fail(
+      'I13 configuration safety',
+      `n${now.id} goes from the members ${textOf(before.config)} to ${textOf(now.config)} at ${now.configIndex}`,
+    );
+  }
+}
+
+/** Whether the last configuration that was observed is still in the log. */
+function isKept(last: Observation, { cutAfter = Infinity }: Observation): boolean {
+  return cutAfter >= last.raft.configIndex;
+}
+
+/** After a joint configuration come its new voters alone; voters change only through a joint one. */
+function mayFollow(before: Members, after: Members): boolean {
+  if (before.outgoing.length > 0) return after.outgoing.length === 0 && isSame(after.voters, before.voters);
+  return isSame(after.outgoing.length > 0 ? after.outgoing : after.voters, before.voters);
+}
+
+function isSame(a: readonly NodeId[], b: readonly NodeId[]): boolean {
+  return a.length === b.length && a.every((id) => b.includes(id));
+}
+
+function textOf(config: Config): string {
+  return [describeConfig(config), ...config.promoting.map((id) => `promoting n${id}`)].join(', ');
+}
+
+/** Whether a majority of the voters agrees, and in a joint configuration also a majority of the old voters (§6). */
+export function isQuorum(
+  { voters, outgoing }: Pick<Config, 'voters' | 'outgoing'>,
+  agrees: (id: NodeId) => boolean,
+): boolean {
+  return isMajority(voters, agrees) && (outgoing.length === 0 || isMajority(outgoing, agrees));
+}
+
+function isMajority(voters: readonly NodeId[], agrees: (id: NodeId) => boolean): boolean {
+  let count = 0;
+  for (const id of voters) if (agrees(id)) count += 1;
+  return 2 * count > voters.length;
+}
+
+/** The configuration after all pending promotions. */
+export function whenPromoted(config: Config): Config {
+  const { voters, promoting } = config;
+  return { ...config, voters: [...voters, ...promoting.filter((id) => !voters.includes(id))] };
+}

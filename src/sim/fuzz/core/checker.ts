@@ -1,0 +1,393 @@
+/**
+ * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the paper, and the invariants that they
+ * depend on. The cost depends only on what has changed. It observes all messages, writes and turns, across crashes, and shares no
+ * code with the rules that it checks.
+ */
+import { at, defined } from '../../../lib/assert.ts';
+import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
+import { type Config, decodeConfig, describeConfig } from '../../../raft/membership.ts';
+import type { Message, RaftStatus, Write } from '../../../raft/messages.ts';
+import { isQuorum } from '../config-audit.ts';
+import { Elections } from '../elections.ts';
+import { checkMonotonic } from '../invariants.ts';
+import { type ModelSnapshot, hashAfter, proposalOf } from './model-log.ts';
+import type { Replica } from './replica.ts';
+import { fail } from '../violation.ts';
+
+/** More entries than any run has, so that a position fits in one small integer. */
+const INDEX_LIMIT = 16_384;
+
+/** A log up to an index, with the term in which it was observed. */
+interface Known {
+  readonly term: Term;
+  readonly index: LogIndex;
+  readonly hash: number;
+}
+
+/** The last observation of a node. */
+interface Seen {
+  life: number;
+  status: RaftStatus | undefined;
+  /** For a leader, its term and the end of its log. */
+  led: Known | undefined;
+  /** For a leader, the match index of each peer. */
+  readonly matches: Map<NodeId, { readonly match: LogIndex; readonly since: LogIndex }>;
+  durableTerm: Term;
+  /** The last acknowledged log: the disk keeps it while the node follows that leader. */
+  acked: Known | undefined;
+}
+
+interface Committed {
+  /** Hash of the log up to here. */
+  readonly hash: number;
+  readonly term: Term;
+  /** 0 for none. */
+  readonly proposal: number;
+  /** The term in which it was committed; never decreases. */
+  readonly inTerm: Term;
+}
+
+export class CoreChecker {
+  readonly #nodes: readonly Replica[];
+  readonly #seen: readonly Seen[];
+  readonly #elections: Elections = new Elections();
+  /** The hash of the log up to each position that any log ever had. */
+  readonly #hashes: Map<number, number> = new Map();
+  /** The committed log, by index. */
+  readonly #committed: Committed[] = [{ hash: 0, term: 0, proposal: 0, inTerm: 0 }];
+  /** The configuration of the leader that committed last: a majority of it has all committed entries. */
+  #config: Config;
+
+  constructor(nodes: readonly Replica[]) {
+    this.#nodes = nodes;
+    this.#config = at(nodes, 0).config;
+    this.#seen = nodes.map(() => ({
+      life: 0,
+      status: undefined,
+      led: undefined,
+      matches: new Map(),
+      durableTerm: 0,
+      acked: undefined,
+    }));
+  }
+
+  /** The last committed index. */
+  get committedIndex(): LogIndex {
+    return this.#committed.length - 1;
+  }
+
+  /** The end of the committed log. */
+  get end(): { readonly index: LogIndex; readonly hash: number } {
+    return { index: this.committedIndex, hash: at(this.#committed, this.committedIndex).hash };
+  }
+
+  /** A node has a new disk, and is not bound by the votes and acknowledgements of the old one. */
+  wiped(node: Replica): void {
+    Object.assign(this.#seenOf(node), { durableTerm: 0, acked: undefined });
+  }
+
+  /** The proposal committed at `index`, 0 for none; undefined after the last committed index. */
+  proposalAt(index: LogIndex): number | undefined {
+    return this.#committed[index]?.proposal;
+  }
+
+  /** Whether the log up to `index`, with this hash, is committed. */
+  isCommitted(index: LogIndex, hash: number | undefined): boolean {
+    return hash !== undefined && this.#committed[index]?.hash === hash;
+  }
+
+  /** The hash of the log up to a position; undefined if no log ever had it. */
+  hashOf(index: LogIndex, term: Term): number | undefined {
+    return index === 0 ? 0 : this.#hashes.get(key(index, term));
+  }
+
+  /** A node has sent a message: the state on which it depends must be durable (I3), and a node votes once a term (I2). */
+  sent(node: Replica, message: Message): void {
+    if (message.kind === 'appendReply') this.#acknowledged(node, message);
+    else if (message.kind === 'voteReply' && message.granted && !message.pre)
+      this.#voted(node, message.term, message.to);
+    else if (message.kind === 'vote' && !message.pre) this.#voted(node, message.term, node.id);
+  }
+
+  /**
+   * A node has won an election: no other node leads the term (I1), and its log has all entries committed in earlier terms (I6).
+   * It may win late, when later terms have begun.
+   */
+  won(node: Replica, term: Term): void {
+    if (node.isWitness) fail('I31 data is kept', `n${node.id} leads term ${term} and keeps no data`);
+    const { hard } = node.disk;
+    // Its own vote, which is in no message if it has no peers.
+    if (hard.term === term && hard.vote === node.id) this.#voted(node, term, node.id);
+    this.#elections.won(node, term, [node.memory.config]);
+    const { memory } = node;
+    let last = this.committedIndex;
+    while (at(this.#committed, last).inTerm >= term) last -= 1;
+    if (memory.baseIndex < last && memory.hashAt(last) !== at(this.#committed, last).hash)
+      fail('I6 leader completeness', `n${node.id} leads term ${term} without the committed entry ${last}`);
+  }
+
+  /** A core has output a write: logs with the same index and term at a position are equal up to there (I5). */
+  wrote(node: Replica, write: Write): void {
+    for (const { index, term, kind } of write.append?.entries ?? []) {
+      const hash = defined(node.memory.hashAt(index), 'hash of a new entry');
+      const position = key(index, term);
+      const known = this.#hashes.get(position);
+      if (known === undefined) this.#hashes.set(position, hash);
+      else if (known !== hash)
+        fail('I5 log matching', `two logs up to ${index}@${term} differ, as n${node.id} shows`);
+      if (kind === 'config' && node.role === 'leader' && node.term === term) this.#checkChange(node, index);
+    }
+    const { memory } = node;
+    const first = memory.entries[0];
+    if (first !== undefined && first.term < memory.baseTerm)
+      fail(
+        'I5 log matching',
+        `entry ${first.index}@${first.term} of n${node.id} follows a snapshot of term ${memory.baseTerm}`,
+      );
+  }
+
+  /**
+   * A leader has committed its log up to `index`. Newly committed entries are on a majority of disks (I9), and no node that lacks
+   * them could win an election (I6). Entries that were committed before are unchanged (I10).
+   *
+   * @param onNew called for each newly committed proposal
+   */
+  committed(node: Replica, index: LogIndex, onNew: (proposal: number, index: LogIndex) => void): void {
+    const before = this.committedIndex;
+    for (let i = before + 1; i <= index; i++) {
+      const entry = defined(node.memory.entryAt(i), 'a committed entry');
+      const hash = defined(node.memory.hashAt(i), 'hash of a committed entry');
+      const proposal = entry.kind === 'command' ? proposalOf(entry) : 0;
+      const inTerm = Math.max(node.term, at(this.#committed, i - 1).inTerm);
+      this.#committed.push({ hash, term: entry.term, proposal, inTerm });
+      if (proposal !== 0) onNew(proposal, i);
+    }
+    this.#compareCommitted(node, index);
+    if (this.committedIndex === before) return;
+    this.#config = node.effective;
+    this.#checkDurable();
+    this.#checkElectable();
+  }
+
+  /** A core has output entries to apply: they are committed, and the same on all nodes (I10). */
+  toApply(node: Replica, entries: readonly Entry[]): void {
+    for (const { index } of entries) this.#compareCommitted(node, index);
+  }
+
+  /** A state machine has applied an entry: in order, and the same entry as all other nodes (I7). */
+  applied(node: Replica, entry: Entry): void {
+    if (entry.index !== node.applied + 1)
+      fail('I7 state machine safety', `n${node.id} applies ${entry.index} after ${node.applied}`);
+    node.applied = entry.index;
+    node.stateHash = hashAfter(node.stateHash, entry);
+    if (entry.kind === 'config') node.config = defined(decodeConfig(entry.payload), 'a configuration');
+    this.#checkState(node);
+  }
+
+  /** A snapshot has replaced the state machine of a node: never by an earlier state (I12). */
+  installed(node: Replica, snapshot: ModelSnapshot): void {
+    const { index } = snapshot.position;
+    if (index < node.applied)
+      fail('I12 monotonic', `a snapshot puts n${node.id} back from ${node.applied} to ${index}`);
+    node.applied = index;
+    node.stateHash = snapshot.hash;
+    node.config = snapshot.config;
+    this.#checkState(node);
+  }
+
+  /** A write has become durable. `kept`: the last unchanged index of the log. */
+  persisted(node: Replica, kept: LogIndex): void {
+    const seen = this.#seenOf(node);
+    const { hard, log } = node.disk;
+    if (hard.term < log.lastTerm)
+      fail('I11 order', `the disk of n${node.id} has an entry of term ${log.lastTerm} before that term`);
+    if (hard.term < seen.durableTerm)
+      fail('I12 monotonic', `the durable term of n${node.id} went from ${seen.durableTerm} to ${hard.term}`);
+    seen.durableTerm = hard.term;
+    if (kept < this.committedIndex) this.#checkDurable();
+    // Acknowledged entries stay while the node follows the same leader (§5.3).
+    const { acked } = seen;
+    if (acked?.term !== hard.term || log.baseIndex > acked.index || node.disk.isIncomplete) return;
+    if (log.hashAt(acked.index) !== acked.hash)
+      fail(
+        'I3 durable before reply',
+        `n${node.id} has acknowledged ${acked.index} in term ${hard.term} and dropped it`,
+      );
+  }
+
+  /** A node has finished a turn that may have changed its state. */
+  turned(node: Replica, status: RaftStatus): void {
+    const { commit, applied, last } = status;
+    const base = status.first - 1;
+    if (base > commit || applied > commit || commit > last.index)
+      fail(
+        'I11 order',
+        `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`,
+      );
+    // Up to the base, the index of a configuration is no longer known.
+    const { configIndex } = node.memory;
+    if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasFailed)
+      fail(
+        'I13 configuration safety',
+        `n${node.id} uses the members of entry ${status.configIndex}, but those of ${configIndex} are the newest in its log`,
+      );
+    if (last.index !== node.memory.lastIndex && !node.hasFailed)
+      fail('I11 order', `the writes of n${node.id} do not describe its log`);
+    node.commit = commit;
+    const seen = this.#seenOf(node);
+    if (seen.life === node.life && seen.status !== undefined) checkMonotonic(seen.status, status);
+    seen.life = node.life;
+    seen.status = status;
+    if (status.role === 'leader') this.#checkLeader(node, seen, status);
+    else seen.led = undefined;
+  }
+
+  /**
+   * A leader changes the members: the previous change and an entry of its own term must be committed (§6; Ongaro, raft-dev,
+   * July 2015).
+   */
+  #checkChange(node: Replica, index: LogIndex): void {
+    const { memory, term } = node;
+    const { commit } = node.core.status;
+    const before = memory.configBefore(index);
+    if (before > commit)
+      fail(
+        'I13 configuration safety',
+        `n${node.id} has the members of ${before} and of ${index} uncommitted`,
+      );
+    if (memory.termAt(commit) !== term)
+      fail(
+        'I13 configuration safety',
+        `n${node.id} changes members at ${index}, and has committed nothing of its term ${term}`,
+      );
+  }
+
+  #compareCommitted(node: Replica, index: LogIndex): void {
+    const known = this.#committed[index]?.hash;
+    // A snapshot may have replaced it within the turn.
+    if (index < node.memory.baseIndex && known !== undefined) return;
+    if (known !== undefined && known === node.memory.hashAt(index)) return;
+    const why =
+      known === undefined ? 'which no leader has committed' : 'where another log was committed before';
+    fail('I10 committed is immutable', `n${node.id} commits ${index}, ${why}`);
+  }
+
+  #voted(node: Replica, term: Term, candidate: NodeId): void {
+    this.#elections.voted({ id: node.id, directory: node.disk.since }, term, candidate);
+    const { hard } = node.disk;
+    if (hard.term > term || (hard.term === term && hard.vote === candidate)) return;
+    fail(
+      'I3 durable before reply',
+      `n${node.id} announces its vote for n${candidate} in term ${term}, but its disk has one for n${hard.vote} in ${hard.term}`,
+    );
+  }
+
+  #acknowledged(node: Replica, message: Extract<Message, { readonly kind: 'appendReply' }>): void {
+    const { hard, log } = node.disk;
+    const { match, term } = message;
+    const durable = log.hashAt(match);
+    const own = node.memory.hashAt(match);
+    const isOld = match < log.baseIndex;
+    // In a later term it may have truncated what it acknowledged in this one.
+    const isOther = own !== undefined && own !== durable && node.term === term;
+    if (hard.term < term || (!isOld && (durable === undefined || isOther)))
+      fail(
+        'I3 durable before reply',
+        `n${node.id} acknowledges ${match} in term ${term}, its disk ends at ${log.lastIndex} in term ${hard.term}`,
+      );
+    const leader = at(this.#nodes, message.to - 1);
+    const theirs = leader.role === 'leader' && leader.term === term ? leader.memory.hashAt(match) : undefined;
+    if (!isOld && theirs !== undefined && theirs !== durable)
+      fail('I5 log matching', `n${node.id} acknowledges ${match} to n${leader.id}, and holds another log`);
+    const seen = this.#seenOf(node);
+    if (durable === undefined || (seen.acked?.term === term && seen.acked.index >= match)) return;
+    seen.acked = { term, index: match, hash: durable };
+  }
+
+  /** A leader never changes its log except by appending (I4), and its match indexes are right. */
+  #checkLeader(node: Replica, seen: Seen, status: RaftStatus): void {
+    const { memory } = node;
+    const { term } = status;
+    const { led } = seen;
+    if (led?.term !== term) seen.matches.clear();
+    else if (memory.baseIndex <= led.index && memory.hashAt(led.index) !== led.hash)
+      fail('I4 leader append-only', `n${node.id} changed its log as leader of term ${term}`);
+    seen.led = { term, index: memory.lastIndex, hash: memory.lastHash };
+    for (const { id, match } of status.peers) {
+      // A member that was removed and added again begins at 0.
+      const since = memory.config.since.get(id) ?? 0;
+      const known = seen.matches.get(id);
+      const before = known === undefined || known.since !== since ? 0 : known.match;
+      const { disk } = at(this.#nodes, id - 1);
+      // The leader forgets the entries that a damaged follower reports as lost.
+      if (match < before && !disk.isDamaged)
+        fail('I12 monotonic', `the match index of n${id} at n${node.id} went from ${before} to ${match}`);
+      if (match === known?.match && since === known.since) continue;
+      seen.matches.set(id, { match, since });
+      if (disk.hard.term > term || match <= disk.log.baseIndex || since < disk.since) continue;
+      const ours = memory.hashAt(match);
+      if (ours !== undefined && disk.log.hashAt(match) !== ours)
+        fail('I9 committed is durable', `n${node.id} believes that n${id} holds its entry ${match}`);
+    }
+  }
+
+  #checkState(node: Replica): void {
+    const known = this.#committed[node.applied]?.hash;
+    if (known === undefined)
+      fail('I7 state machine safety', `n${node.id} applies ${node.applied}, which is not committed`);
+    if (known !== node.stateHash)
+      fail(
+        'I7 state machine safety',
+        `n${node.id} has a state at ${node.applied} that differs from the committed one`,
+      );
+  }
+
+  /** The last committed entry, and so all others, are on the disks of a majority. */
+  #checkDurable(): void {
+    const index = this.committedIndex;
+    const { hash } = at(this.#committed, index);
+    const holds = (id: NodeId): boolean => {
+      const { log, isIncomplete } = at(this.#nodes, id - 1).disk;
+      return log.baseIndex > index || log.hashAt(index) === hash || isIncomplete;
+    };
+    const isKept = this.#nodes.some(({ id, isWitness }) => !isWitness && holds(id));
+    if (!isKept && this.#nodes.some(({ isWitness }) => isWitness))
+      fail('I31 data is kept', `entry ${index} is committed, but only witnesses have it on disk`);
+    if (isQuorum(this.#config, holds)) return;
+    const holders = this.#nodes.filter(({ id }) => holds(id)).map(({ id }) => `n${id}`);
+    fail(
+      'I9 committed is durable',
+      `entry ${index} is committed and on the disks of ${holders.join(' ')} only: ${describeConfig(this.#config)}`,
+    );
+  }
+
+  /** With the current disks, no node without the last committed entry could win an election (§5.4.1, §5.4.2). */
+  #checkElectable(): void {
+    const index = this.committedIndex;
+    const { hash } = at(this.#committed, index);
+    for (const candidate of this.#nodes) {
+      const { log, isIncomplete } = candidate.disk;
+      if (log.baseIndex > index || log.hashAt(index) === hash || isIncomplete) continue;
+      const votes = (id: NodeId): boolean => {
+        const { log: own, isIncomplete: abstains } = at(this.#nodes, id - 1).disk;
+        if (abstains) return false;
+        return (
+          own.lastTerm < log.lastTerm || (own.lastTerm === log.lastTerm && own.lastIndex <= log.lastIndex)
+        );
+      };
+      if (isQuorum(log.config, votes))
+        fail(
+          'I6 leader completeness',
+          `entry ${index}@${at(this.#committed, index).term} is committed, and n${candidate.id} could win without it`,
+        );
+    }
+  }
+
+  #seenOf(node: Replica): Seen {
+    return at(this.#seen, node.id - 1);
+  }
+}
+
+function key(index: LogIndex, term: Term): number {
+  return term * INDEX_LIMIT + index;
+}

@@ -1,0 +1,67 @@
+/**
+ * The clients of a simulated run. They send requests with pauses, without waiting for responses: mostly to the leader, and
+ * sometimes to a deposed leader.
+ */
+import { Random } from '../../../lib/random.ts';
+import type { Event } from '../../../raft/messages.ts';
+import type { Replica } from './replica.ts';
+import type { Watcher } from './observers.ts';
+import type { CoreCluster } from './core-cluster.ts';
+
+/** Limit for the requests of a run, so that its log stays short. */
+const REQUESTS_MAX = 800;
+
+export class Clients implements Watcher {
+  readonly #cluster: CoreCluster;
+  readonly #eager: Random;
+  #isOpen = true;
+
+  constructor(cluster: CoreCluster) {
+    this.#cluster = cluster;
+    const { name, clients, eagerness } = cluster.plan;
+    this.#eager = new Random(`${name}/eager`);
+    for (let i = 1; i <= clients; i++) this.#requestLater(new Random(`${name}/client${i}`));
+    if (eagerness > 0) cluster.watchers.add(this);
+  }
+
+  /** Stops sending requests. */
+  close(): void {
+    this.#isOpen = false;
+    this.#cluster.watchers.delete(this);
+  }
+
+  /** Sends a request to a new leader at once, in some cases. */
+  event(node: Replica, event: Event): boolean {
+    if (event.kind !== 'role' || event.to !== 'leader') return false;
+    const random = this.#eager;
+    if (!random.chance(this.#cluster.plan.eagerness)) return false;
+    const kind = random.chance(0.6) ? 'read' : 'propose';
+    this.#cluster.time.after(random.ratio() * random.ratio() * 5, () => this.#request(node, kind, 1, random));
+    return false;
+  }
+
+  #requestLater(random: Random): void {
+    const { time, plan } = this.#cluster;
+    time.after(plan.thinkMs * 2 * random.ratio(), () => {
+      if (!this.#isOpen) return;
+      const kind = random.chance(plan.readShare) ? 'read' : 'propose';
+      this.#request(this.#choose(random), kind, random.chance(0.8) ? 1 : random.int(2, 5), random);
+      this.#requestLater(random);
+    });
+  }
+
+  #request(node: Replica, kind: 'read' | 'propose', count: number, random: Random): void {
+    const cluster = this.#cluster;
+    if (!this.#isOpen || cluster.requests.length >= REQUESTS_MAX) return;
+    cluster.request(node, kind, count, random.int(4, cluster.plan.payloadBytesMax));
+  }
+
+  /** Chooses a node, mostly a leader, possibly of an old term. */
+  #choose(random: Random): Replica {
+    const { nodes, leader, plan } = this.#cluster;
+    if (random.chance(0.1)) return random.pick(nodes);
+    if (leader !== undefined && !random.chance(plan.stubbornness)) return leader;
+    const believed = nodes.filter((node) => node.role === 'leader');
+    return believed.length === 0 ? random.pick(nodes) : random.pick(believed);
+  }
+}

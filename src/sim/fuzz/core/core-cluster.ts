@@ -1,0 +1,569 @@
+/**
+ * A simulated cluster of Raft cores, with models of disks, links and time. It passes each event to its core, executes the core's output,
+ * and reports everything to the checker. Clients, disturbances and healing act through its methods.
+ */
+import { assert, at, defined } from '../../../lib/assert.ts';
+import { Random } from '../../../lib/random.ts';
+import { type LogIndex, type NodeId, stubsOf } from '../../../raft/entry.ts';
+import { type MemberChange, bootstrapConfig, membersOf } from '../../../raft/membership.ts';
+import type { Event, Input, RequestOutcome, Output, Write } from '../../../raft/messages.ts';
+import { Raft } from '../../../raft/raft.ts';
+import { describeEvent } from '../../../node/events.ts';
+import type { Breaker } from '../../engine/host.ts';
+import { CoreChecker } from './checker.ts';
+import { commandOf } from './model-log.ts';
+import { Replica, refuses } from './replica.ts';
+import type { CorePlan } from './plan.ts';
+import { CoreNetwork } from './links.ts';
+import type { ScriptHooks, Watcher } from './observers.ts';
+import { type Request, Requests } from './requests.ts';
+import { Stability } from './stability.ts';
+import { ModelDisk, Stubs } from './disk.ts';
+import { RealLog } from './real-log.ts';
+import { compareLogs, adoptLog } from './survivors.ts';
+import { Timeline } from './timeline.ts';
+import { Transfers } from './transfers.ts';
+import { messageLine, outcomeText } from './trace.ts';
+import { Paths } from '../report.ts';
+import { checkLease } from '../leadership.ts';
+import { fail } from '../violation.ts';
+
+export class CoreCluster {
+  readonly plan: CorePlan;
+  readonly nodes: readonly Replica[];
+  readonly network: CoreNetwork;
+  readonly time: Timeline;
+  readonly checker: CoreChecker;
+  readonly paths: Paths = new Paths();
+  readonly requests: Requests = new Requests();
+  readonly transfers: Transfers;
+  readonly watchers: Set<Watcher> = new Set();
+  readonly trace: ((line: string) => void) | undefined;
+  /** Largest delay of timers. */
+  timerLateMs = 0;
+  /** Probability that the report of a finished sync is delayed until the next sync. */
+  reportLateness = 0;
+  readonly #stubs: Stubs = new Stubs();
+  readonly #code: ReturnType<Breaker>;
+  readonly #hooks: ScriptHooks | undefined;
+  readonly #stability: Stability;
+  readonly #random: Random;
+
+  /**
+   * @param code the rules and duties, one of which may be broken
+   * @param hooks of a script that delivers all messages itself
+   */
+  constructor(
+    plan: CorePlan,
+    code: ReturnType<Breaker>,
+    trace?: (line: string) => void,
+    hooks?: ScriptHooks,
+  ) {
+    this.#hooks = hooks;
+    this.plan = plan;
+    this.trace = trace;
+    this.#code = code;
+    this.#random = new Random(`${plan.name}/world`);
+    this.time = new Timeline(this.#random.fork('order'));
+    const { witnesses } = plan;
+    const voters = Array.from({ length: plan.voters }, (_, i) => i + 1);
+    const founders = {
+      ...bootstrapConfig(voters),
+      witnesses: witnesses.filter((id) => voters.includes(id)),
+    };
+    const nobody = bootstrapConfig([]);
+    this.nodes = Array.from(
+      { length: plan.nodes },
+      (_, i) => new Replica(i + 1, i < plan.voters ? founders : nobody, witnesses.includes(i + 1)),
+    );
+    this.checker = new CoreChecker(this.nodes);
+    this.network = new CoreNetwork(plan, this.nodes, this.time, (message) => {
+      const [from, to] = [this.node(message.from), this.node(message.to)];
+      if (!refuses(from, to) && !refuses(to, from)) this.#arrive(to, { kind: 'message', message });
+    });
+    this.transfers = new Transfers(plan, this.network, this.time, (node, input, delayMs) =>
+      this.give(node, input, delayMs),
+    );
+    this.#stability = new Stability(plan.nodes);
+    for (const node of this.nodes) {
+      node.sync = plan.sync;
+      node.disk.real = this.#newLog(node);
+      hooks?.prepare(node);
+      this.start(node);
+    }
+  }
+
+  node(id: NodeId): Replica {
+    return at(this.nodes, id - 1);
+  }
+
+  get running(): readonly Replica[] {
+    return this.nodes.filter((node) => node.raft !== undefined);
+  }
+
+  /** The running leader of the highest term, if there is one. */
+  get leader(): Replica | undefined {
+    let best: Replica | undefined;
+    for (const node of this.nodes)
+      if (node.role === 'leader' && (best === undefined || node.term > best.term)) best = node;
+    return best;
+  }
+
+  /** Adds a line to the trace. */
+  traceLine(text: () => string): void {
+    this.trace?.(`${this.time.nowMs.toFixed(3).padStart(10)}  ${text()}`);
+  }
+
+  /** Gives a core an input, after a delay or in the next turn, unless the node crashes before. */
+  give(node: Replica, input: Input, delayMs = 0): void {
+    if (delayMs > 0) this.#later(node, delayMs, () => this.#arrive(node, input));
+    else this.#arrive(node, input);
+  }
+
+  /** Starts a node from its disk. */
+  start(node: Replica): void {
+    assert(node.raft === undefined, 'The node is running');
+    const { disk } = node;
+    const { position, hash, config } = disk.snapshot;
+    disk.log.compact(position.index);
+    node.life += 1;
+    node.memory = disk.log.copy();
+    node.effective = node.memory.config;
+    node.term = disk.hard.term;
+    node.commit = position.index;
+    node.hasFailed = false;
+    const nowMs = node.clock.read(this.time.nowMs);
+    this.traceLine(() => `n${node.id} starts in term ${node.term}, its log ends at ${disk.log.lastIndex}`);
+    const random = new Random(`${this.plan.name}/n${node.id}/${node.life}`);
+    node.raft = new Raft({
+      id: node.id,
+      voters: config.voters,
+      nowMs,
+      hard: disk.hard,
+      abstainBelow: disk.lost,
+      base: position,
+      baseConfig: config,
+      entries:
+        disk.real?.recovered.entries ??
+        (node.isWitness ? stubsOf(disk.log.entries, Infinity) : disk.log.entries),
+      random,
+      ids: random,
+      config: {
+        ...this.plan.raft,
+        priority: at(this.plan.priorities, node.id - 1),
+        witness: node.isWitness,
+      },
+      rules: this.#code.rules,
+    });
+    node.applied = position.index;
+    node.stateHash = hash;
+    node.config = config;
+    this.#stability.started(node, nowMs);
+    // With a broken rule, a core may count more than its snapshot as applied: then the state machine applies those entries.
+    const { applied } = node.raft.status;
+    const replayed = disk.log.entries.filter((entry) => entry.index <= applied);
+    for (const entry of replayed) this.checker.applied(node, entry);
+    if (replayed.length > 0) this.#hooks?.applied(node, replayed);
+    this.#settleTurn(node, true);
+  }
+
+  /** Crashes a node. The oldest `kept` of its pending writes become durable, the others are lost. */
+  crash(node: Replica, kept: number): void {
+    const { disk } = node;
+    if (node.raft === undefined) return;
+    const { real } = disk;
+    if (real === undefined)
+      for (let left = Math.min(kept, disk.outstanding); left > 0; left--) this.#writeOldest(node);
+    else {
+      real.cutPower(disk.givenUpTo(Infinity));
+      this.checker.persisted(node, adoptLog(node, real, this.checker, this.#stubs));
+    }
+    this.traceLine(() => `n${node.id} crashes, ${disk.outstanding} writes are lost`);
+    disk.lose();
+    node.die();
+    // Clients learn that their connections broke.
+    for (const id of node.pendingRequests) this.requests.end(id, 'unknown');
+    node.pendingRequests.clear();
+  }
+
+  /**
+   * Replaces the disk of a node by an empty one, and restarts it: it waits to be added.
+   * @returns false, and does nothing, unless its removal is committed
+   */
+  wipe(node: Replica): boolean {
+    const { leader, checker } = this;
+    if (leader === undefined || leader.commit < checker.committedIndex) return false;
+    const { memory, commit, term } = leader;
+    const isSettled = memory.configIndex <= commit && memory.termAt(commit) === term;
+    if (!isSettled || membersOf(memory.config).includes(node.id)) return false;
+    this.crash(node, 0);
+    this.traceLine(() => `n${node.id} gets an empty disk`);
+    node.disk = new ModelDisk(bootstrapConfig([]), checker.end);
+    node.disk.real = this.#newLog(node);
+    checker.wiped(node);
+    this.network.forget();
+    // A whole node takes messages before requests, and none of a member that it has just added before their handshake.
+    for (const other of this.nodes)
+      other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
+    this.start(node);
+    return true;
+  }
+
+  /** Pauses a node: its timers do not fire and its input waits, but its disk works on. */
+  pause(node: Replica): void {
+    if (node.raft !== undefined) node.isPaused = true;
+  }
+
+  /** Ends a pause. `timersFirst`: the node handles its timer before its input, as a naive host would. */
+  resume(node: Replica, timersFirst: boolean): void {
+    if (node.raft === undefined || !node.isPaused) return;
+    node.isPaused = false;
+    const nowMs = node.clock.read(this.time.nowMs);
+    this.#stability.excused(node, nowMs);
+    if (timersFirst) node.core.step(nowMs, { kind: 'tick' });
+    this.#turn(node);
+    if (node.raft === undefined) return;
+    if (!timersFirst) node.core.step(nowMs, { kind: 'tick' });
+    // Also without input: the timer may have produced output.
+    this.#settleTurn(node, false);
+  }
+
+  /** Sends `count` requests of a client in one input. A node that is down refuses the connection. */
+  request(node: Replica, kind: 'propose' | 'read', count: number, payloadBytes: number): void {
+    if (node.raft === undefined) return;
+    const ids = Array.from({ length: count }, () => this.begin(kind, node));
+    this.traceLine(() => `a client sends n${node.id}: ${kind} ${ids.join(' ')}`);
+    if (kind === 'read') {
+      const mode = this.plan.raft.leaseReads === true && count === 1 ? 'lease' : 'index';
+      return this.#arrive(node, { kind: 'read', ids, mode });
+    }
+    const proposals = ids.map((id) => ({
+      id,
+      payload: commandOf(id, new Uint8Array(Math.max(0, payloadBytes - 4))),
+    }));
+    this.#arrive(node, { kind: 'propose', proposals });
+  }
+
+  /** Sends an operator's request for a membership change to `node`. */
+  change(node: Replica, changes: readonly MemberChange[]): void {
+    if (node.raft === undefined) return;
+    this.#arrive(node, { kind: 'changeMembers', id: this.begin('change', node), changes });
+  }
+
+  /** Sends an operator's request to `node` to transfer its leadership to `to`; 0 for any voter. */
+  transfer(node: Replica, to: NodeId): void {
+    if (node.raft === undefined) return;
+    this.#arrive(node, { kind: 'transfer', id: this.begin('transfer', node), to });
+  }
+
+  /** Takes a snapshot of the applied state, and compacts the log, except for the last `keeps` entries before it. */
+  compact(node: Replica, keeps: number): void {
+    if (!node.isPaused) this.compactAt(node, node.applied, keeps);
+  }
+
+  /** Takes a snapshot of the state at `index`, and compacts the log in the same way. */
+  compactAt(node: Replica, index: LogIndex, keeps: number): void {
+    const { disk } = node;
+    const term = disk.log.termAt(index);
+    // During a shortage a newer snapshot may be waiting for space.
+    if (node.raft === undefined || node.hasFailed || node.isShort) return;
+    if (index <= disk.snapshot.position.index || term === undefined || index < node.memory.baseIndex) return;
+    const hash = defined(disk.log.hashAt(index), 'hash of the applied log');
+    const config = index === node.applied ? node.config : node.core.log.configAt(index);
+    const from = Math.max(0, index - keeps);
+    disk.keepSnapshot({ position: { index, term }, hash, config }, from);
+    disk.real?.compact({ index, term }, from);
+    node.memory.compact(from);
+    this.traceLine(() => `n${node.id} takes a snapshot at ${index}`);
+    node.core.step(node.clock.read(this.time.nowMs), { kind: 'compact', index: from });
+  }
+
+  /** Gives inputs to a core in one turn. */
+  hand(node: Replica, inputs: readonly Input[]): void {
+    for (const input of inputs) this.#step(node, input, inputs.length === 1);
+    this.#settleTurn(node, false);
+  }
+
+  /** Makes the oldest `count` writes of a disk durable. */
+  persist(node: Replica, count: number): void {
+    const { oldest, outstanding } = node.disk;
+    const done = Math.min(count, outstanding);
+    if (oldest === undefined || done === 0) return;
+    for (let left = done; left > 0; left--) this.#writeOldest(node);
+    this.hand(node, [{ kind: 'persisted', seq: oldest.seq + done - 1 }]);
+  }
+
+  /** Lets the timer of a node fire again. */
+  thaw(node: Replica): void {
+    node.isFrozen = false;
+    this.#schedule(node);
+  }
+
+  /** Begins a sync of all pending writes of a node, if its disk works and is idle. */
+  sync(node: Replica): void {
+    const { disk, sync } = node;
+    const isIdle = !node.isSyncing && !node.isStuck && !node.hasFailed;
+    if (node.raft === undefined || !isIdle || disk.outstanding === 0) return;
+    node.isSyncing = true;
+    const delayMs = sync.minMs + sync.spanMs * this.#random.ratio();
+    const { givenSeq } = disk;
+    this.#later(node, delayMs, () => this.#synced(node, givenSeq));
+  }
+
+  /** Lets the syncs of a disk complete again. */
+  unstick(node: Replica): void {
+    node.isStuck = false;
+    this.sync(node);
+  }
+
+  /** Begins a request. @returns its number */
+  begin(kind: Request['kind'], node: Replica): number {
+    const { id } = this.requests.begin(kind, node.id, this.checker.committedIndex);
+    node.pendingRequests.add(id);
+    return id;
+  }
+
+  /** The real log of a new disk, if the plan has one. */
+  #newLog(node: Replica): RealLog | undefined {
+    const { name, segmentBytesMax } = this.plan;
+    if (segmentBytesMax === undefined) return undefined;
+    const random = new Random(`${name}/log${node.id}/${node.life}`);
+    return new RealLog({ segmentBytesMax, duties: this.#code.duties, random });
+  }
+
+  /** Calls `act` after a delay, unless the node crashes before. @returns the time */
+  #later(node: Replica, delayMs: number, act: () => void): number {
+    const { life } = node;
+    return this.time.after(delayMs, () => {
+      if (node.raft !== undefined && node.life === life) act();
+    });
+  }
+
+  #arrive(node: Replica, input: Input): void {
+    if (node.raft === undefined) return;
+    if (node.isPaused || this.plan.turnMs > 0) {
+      node.inbox.push(input);
+      if (node.isTurnDue || node.isPaused) return;
+      node.isTurnDue = true;
+      this.#later(node, this.plan.turnMs * this.#random.ratio(), () => {
+        node.isTurnDue = false;
+        if (!node.isPaused) this.#turn(node);
+      });
+      return;
+    }
+    this.#step(node, input, true);
+    this.#settleTurn(node, false);
+  }
+
+  #turn(node: Replica): void {
+    const { inbox } = node;
+    if (inbox.length === 0) return;
+    node.inbox = [];
+    this.hand(node, inbox);
+  }
+
+  #step(node: Replica, input: Input, isAlone: boolean): void {
+    const nowMs = node.clock.read(this.time.nowMs);
+    if (input.kind === 'message') {
+      const { message } = input;
+      if (this.trace !== undefined) this.traceLine(() => messageLine(message, '→'));
+      // This may change the match index at a leader without output.
+      if (message.kind === 'appendReply') node.hasNews = true;
+      this.#stability.arrives(node, message, nowMs, isAlone, this.plan.raft.electionMs);
+    } else if (input.kind === 'persisted') {
+      node.persistedSeq = Math.max(node.persistedSeq, input.seq);
+      this.#stability.persisted(node, input.seq);
+      this.#applyUpTo(node, input.seq);
+    }
+    node.core.step(nowMs, input);
+  }
+
+  #tick(node: Replica): void {
+    if (this.time.nowMs < node.tickAtMs) return;
+    node.tickAtMs = Infinity;
+    if (node.isPaused || node.isFrozen) return;
+    node.lateness = this.#random.ratio();
+    const nowMs = node.clock.read(this.time.nowMs);
+    const { deadlineMs } = node.core;
+    // The conversion between clocks rounds.
+    if (nowMs + 1e-6 < deadlineMs) return this.#schedule(node);
+    node.core.step(Math.max(nowMs, deadlineMs), { kind: 'tick' });
+    this.#settleTurn(node, false);
+    if (node.raft !== undefined) this.#stability.ticked(node, nowMs, this.plan.raft, this.timerLateMs);
+  }
+
+  /** Schedules the timer of a node. */
+  #schedule(node: Replica): void {
+    const { deadlineMs } = node.core;
+    if (deadlineMs === Infinity || node.isPaused) return;
+    const delayMs = Math.max(0, node.clock.whenItShows(deadlineMs) - this.time.nowMs);
+    const lateMs = this.timerLateMs * node.lateness;
+    if (this.time.nowMs + delayMs + lateMs >= node.tickAtMs) return;
+    node.tickAtMs = this.#later(node, delayMs + lateMs, () => this.#tick(node));
+  }
+
+  /** Executes all output of a core, and checks its state if it may have changed. */
+  #settleTurn(node: Replica, isFirst: boolean): void {
+    const raft = node.core;
+    let isChanged = isFirst || node.hasNews;
+    node.hasNews = false;
+    for (let output = raft.drain(); output !== undefined; output = raft.drain()) {
+      isChanged ||= output.write !== undefined || output.events.length > 0 || output.apply.length > 0;
+      if (!this.#execute(node, output)) return;
+    }
+    if (isChanged) this.checker.turned(node, raft.status);
+    this.#schedule(node);
+  }
+
+  /** @returns false when the node has crashed meanwhile */
+  #execute(node: Replica, output: Output): boolean {
+    const { write } = output;
+    let crashes = false;
+    if (write !== undefined) this.#given(node, write);
+    const installed = write?.snapshot?.position.index;
+    for (const event of output.events) crashes = this.#noted(node, event, installed) || crashes;
+    if (output.apply.length > 0) {
+      this.checker.toApply(node, output.apply);
+      const entries = this.#stubs.filled(output.apply);
+      node.waiting.push({ seq: node.disk.givenSeq, entries, snapshot: undefined });
+    }
+    for (const message of output.send) {
+      this.checker.sent(node, message);
+      if (this.#hooks === undefined) this.network.send(message);
+      else this.#hooks.send(message);
+      for (const watcher of this.watchers) crashes = watcher.sent?.(node, message) === true || crashes;
+    }
+    if (crashes) {
+      // Mostly before the write of the same output is durable.
+      this.crash(node, this.#random.chance(0.25) ? Infinity : 0);
+      return false;
+    }
+    for (const to of output.snapshotTo)
+      if (this.#hooks === undefined) this.transfers.send(node, this.node(to));
+      else this.#hooks.sendSnapshot(node, to);
+    for (const outcome of output.outcomes) this.#settle(node, outcome);
+    if (write !== undefined) this.#persist(node);
+    if (node.persistedSeq >= node.disk.givenSeq) this.#applyUpTo(node, node.disk.givenSeq);
+    return true;
+  }
+
+  /** Gives a write to the disk, and updates the checker's copy of the core's log. */
+  #given(node: Replica, given: Write): void {
+    const write = this.#stubs.write(node, given);
+    const snapshot = this.transfers.installedBy(node, write, this.checker);
+    node.disk.give(write, snapshot, given);
+    if (node.isStuck) this.#hooks?.writing(node, given);
+    this.#stability.wrote(node, write.seq, node.clock.read(this.time.nowMs));
+    node.memory.write(write, snapshot);
+    if (snapshot !== undefined) node.effective = node.memory.config;
+    node.term = write.hard?.term ?? node.term;
+    if (snapshot !== undefined) node.waiting.push({ seq: write.seq, entries: [], snapshot });
+    this.checker.wrote(node, write);
+  }
+
+  /** @param installed end of a snapshot in the same output */
+  #noted(node: Replica, event: Event, installed: LogIndex | undefined): boolean {
+    const text = describeEvent(event, node.role === 'leader');
+    this.traceLine(() => `n${node.id} ${text}`);
+    this.paths.add(node.disk.outstanding > 0 ? `${text}, its disk behind` : text);
+    this.#hooks?.event(node, event, text);
+    this.#stability.event(node, event, node.clock.read(this.time.nowMs));
+    if (event.kind === 'contradiction') fail('I10 committed is immutable', `n${node.id}: ${event.why}`);
+    if (event.kind === 'loss' && !this.node(event.node).disk.isDamaged)
+      fail('I3 durable before reply', `n${event.node}: ${event.why}`);
+    if (event.kind === 'config') node.configChanged(event, installed);
+    if (event.kind === 'commit')
+      this.checker.committed(node, event.index, (id, index) => this.requests.committed(id, index));
+    if (event.kind === 'role') {
+      node.role = event.to;
+      node.term = Math.max(node.term, event.term);
+      if (event.to === 'leader') {
+        this.checker.won(node, event.term);
+        const won = { winner: node.id, term: event.term };
+        for (const { raft, clock } of this.running)
+          if (raft !== node.raft) checkLease(won, raft?.status, clock.read(this.time.nowMs));
+      }
+    }
+    let crashes = false;
+    for (const watcher of this.watchers) crashes = watcher.event(node, event) || crashes;
+    return crashes;
+  }
+
+  #settle(node: Replica, outcome: RequestOutcome): void {
+    const text = outcomeText(outcome);
+    this.traceLine(() => `n${node.id} answers: ${text}`);
+    this.paths.add(text);
+    node.pendingRequests.delete(outcome.id);
+    this.#hooks?.settled(node, outcome);
+    this.requests.settle(node.id, outcome, (index) => this.checker.proposalAt(index));
+  }
+
+  /** Makes a write durable: at once, or by a sync later. */
+  #persist(node: Replica): void {
+    const isInstant = node.sync.minMs + node.sync.spanMs === 0;
+    if (!isInstant || node.isSyncing || node.isStuck || node.failsNextSync || node.isPaused)
+      return this.sync(node);
+    for (const report of this.#flush(node, node.disk.givenSeq)) this.#step(node, report, true);
+  }
+
+  /** A sync of all writes up to `seq` has ended. */
+  #synced(node: Replica, seq: number): void {
+    node.isSyncing = false;
+    if (node.isStuck) return;
+    if (node.failsNextSync) {
+      node.hasFailed = true;
+      node.failsNextSync = false;
+      node.disk.real?.failSync(node.disk.givenUpTo(seq));
+      this.traceLine(() => `the disk of n${node.id} fails`);
+      return this.#arrive(node, { kind: 'persistFailed' });
+    }
+    const reports = this.#flush(node, seq);
+    this.sync(node);
+    // A delayed report arrives with the next one, or alone after a while.
+    const isLate = this.reportLateness > 0 && this.#random.chance(this.reportLateness);
+    for (const report of reports)
+      if (report.kind !== 'persisted' || !isLate) this.#arrive(node, report);
+      else if (!node.isSyncing) this.give(node, report, 1 + this.#random.ratio() * this.plan.raft.electionMs);
+  }
+
+  /** Makes all writes up to `seq` durable, or tries again later if the disk is full. @returns the reports for the core */
+  #flush(node: Replica, seq: number): readonly Input[] {
+    const { disk } = node;
+    const wasShort = node.isShort;
+    node.isShort = disk.real?.write(disk.givenUpTo(seq)) === false;
+    if (node.isShort || wasShort) this.#stability.excused(node, node.clock.read(this.time.nowMs));
+    if (node.isShort) {
+      node.isSyncing = true;
+      this.#later(node, this.plan.raft.electionMs / 4, () => this.#synced(node, disk.givenSeq));
+      return [{ kind: 'shortage', isShort: true }];
+    }
+    for (let write = disk.oldest; write !== undefined && write.seq <= seq; write = disk.oldest)
+      this.#writeOldest(node);
+    if (disk.real?.shouldTryRestart === true) compareLogs(node, disk.real.tryRestart());
+    const persisted: Input = { kind: 'persisted', seq };
+    return wasShort ? [{ kind: 'shortage', isShort: false }, persisted] : [persisted];
+  }
+
+  #writeOldest(node: Replica): void {
+    this.checker.persisted(node, node.disk.sync());
+  }
+
+  /** Applies the entries and snapshots whose writes are durable now. */
+  #applyUpTo(node: Replica, seq: number): void {
+    const { waiting, applied } = node;
+    let done = 0;
+    for (const { seq: needed, entries, snapshot } of waiting) {
+      if (needed > seq) break;
+      done += 1;
+      if (snapshot !== undefined) this.checker.installed(node, snapshot);
+      for (const entry of entries) this.checker.applied(node, entry);
+      if (entries.length > 0) this.#hooks?.applied(node, entries);
+    }
+    if (done === 0) return;
+    waiting.splice(0, done);
+    if (node.applied === applied) return;
+    node.core.step(node.clock.read(this.time.nowMs), { kind: 'applied', index: node.applied });
+    if (node.applied - node.disk.snapshot.position.index >= this.plan.snapshotEntries)
+      this.compact(node, this.plan.snapshotKeeps);
+  }
+}

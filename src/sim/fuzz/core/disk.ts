@@ -1,0 +1,158 @@
+/**
+ * The model of a replica's disk: its durable state, and pending writes. A power cut keeps a random prefix of the pending writes.
+ * No write is torn, and no durable data are lost.
+ */
+import { assert, defined } from '../../../lib/assert.ts';
+import type { Entry, LogIndex } from '../../../raft/entry.ts';
+import type { Config } from '../../../raft/membership.ts';
+import type { HardState, LostLog, Write } from '../../../raft/messages.ts';
+import type { RealLog } from './real-log.ts';
+import type { Replica } from './replica.ts';
+import { fail } from '../violation.ts';
+import { ModelLog, type ModelSnapshot } from './model-log.ts';
+
+/** A write that is not durable yet. */
+interface Given {
+  readonly write: Write;
+  /** The write as the core has output it, for the real log. */
+  readonly given: Write;
+  /** The snapshot that the write installs; undefined for none. */
+  readonly snapshot: ModelSnapshot | undefined;
+}
+
+/** The disk of one replica, which survives its crashes. */
+export class ModelDisk {
+  hard: HardState = { term: 0, vote: 0, commit: 0 };
+  snapshot: ModelSnapshot;
+  log: ModelLog;
+  /** The real log, in runs with one: it decides what survives a power cut. */
+  real: RealLog | undefined;
+  /** Number of the newest write. */
+  givenSeq = 0;
+  /** Lost entries, for the next start of the core; undefined while the loss is unnoticed. */
+  lost: LostLog | undefined;
+  /** Lost entries, noticed or not, with the old end of the log. */
+  #damage: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
+  #given: Given[] = [];
+  /** If this node was added as a member before this index, it had another disk then. */
+  readonly since: LogIndex;
+
+  /**
+   * @param config the first configuration of the cluster
+   * @param before if the disk replaces a lost one: the end of the committed log, which the node lacks until it is added again
+   */
+  constructor(config: Config, before?: { readonly index: LogIndex; readonly hash: number }) {
+    this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };
+    this.log = new ModelLog(config);
+    this.since = before === undefined ? 0 : before.index + 1;
+    if (before !== undefined) this.#damage = { ...before, last: before.index, term: Infinity };
+  }
+
+  get outstanding(): number {
+    return this.#given.length;
+  }
+
+  /** The writes that are not durable, oldest first. */
+  get pending(): readonly Given[] {
+    return this.#given;
+  }
+
+  /** The pending writes up to `seq`, as the core has output them. */
+  givenUpTo(seq: number): readonly Write[] {
+    return this.#given.filter(({ write }) => write.seq <= seq).map(({ given }) => given);
+  }
+
+  /** The oldest write that is not durable. */
+  get oldest(): Write | undefined {
+    return this.#given[0]?.write;
+  }
+
+  /** @param given the write as the core has output it, with stubs on a witness */
+  give(write: Write, snapshot: ModelSnapshot | undefined, given: Write = write): void {
+    assert(write.seq === this.givenSeq + 1, 'Writes are numbered without gaps');
+    this.givenSeq = write.seq;
+    this.#given.push({ write, given, snapshot });
+  }
+
+  /** Makes the oldest write durable. @returns the last unchanged index of the log */
+  sync(): LogIndex {
+    const { write, snapshot } = defined(this.#given.shift(), 'a write');
+    const kept = this.log.write(write, snapshot);
+    if (snapshot !== undefined) this.snapshot = snapshot;
+    this.hard = write.hard ?? this.hard;
+    this.lost = write.lost ?? this.lost;
+    return kept;
+  }
+
+  /** A power cut: pending writes are lost. */
+  lose(): void {
+    this.#given = [];
+    this.givenSeq = 0;
+  }
+
+  /**
+   * Loses the log after `after`. `blind`: the node does not know where its log ended; `unnoticed`: it does not notice the loss
+   */
+  damage(after: LogIndex, how: 'noticed' | 'blind' | 'unnoticed'): void {
+    const { index, hash } = this.log.last;
+    const lost = { index: how === 'blind' ? Infinity : index, term: this.hard.term };
+    this.#damage = { ...lost, last: index, hash };
+    if (how !== 'unnoticed') this.lost = lost;
+    this.log.cut(after);
+  }
+
+  get isDamaged(): boolean {
+    return this.#damage !== undefined;
+  }
+
+  /** Whether lost entries are still missing, so that the node must abstain from elections. */
+  get isIncomplete(): boolean {
+    if (this.#damage === undefined) return false;
+    const { last, hash, term } = this.#damage;
+    return this.log.baseIndex < last && this.log.hashAt(last) !== hash && this.log.lastTerm <= term;
+  }
+
+  /** Stores a snapshot, and compacts the log up to `from`. */
+  keepSnapshot(snapshot: ModelSnapshot, from: LogIndex): void {
+    this.snapshot = snapshot;
+    this.log.compact(from);
+  }
+}
+
+/**
+ * Maps the stubs of witnesses (entries without their payload) to commands. The disk models of witnesses contain the commands, so
+ * that logs and states can be compared with those of other nodes; only their cores have stubs.
+ */
+export class Stubs {
+  /** All commands that any core has written, by position. */
+  readonly #commands: Map<string, Entry> = new Map();
+
+  /**
+   * Converts a write for the disk model.
+   * @throws InvariantViolation when a witness stores commands, or another node stores stubs
+   */
+  write(node: Replica, write: Write): Write {
+    const { append } = write;
+    if (append === undefined) return write;
+    for (const entry of append.entries) {
+      if (entry.kind === (node.isWitness ? 'command' : 'stub'))
+        fail(
+          'I31 data is kept',
+          `n${node.id}, ${node.isWitness ? 'a witness' : 'not a witness'}, keeps entry ${entry.index} as a ${entry.kind}`,
+        );
+      if (entry.kind === 'command') this.#commands.set(key(entry), entry);
+    }
+    return node.isWitness ? { ...write, append: { ...append, entries: this.filled(append.entries) } } : write;
+  }
+
+  /** The same entries with commands in place of stubs. */
+  filled(entries: readonly Entry[]): readonly Entry[] {
+    return entries.map((entry) =>
+      entry.kind === 'stub' ? defined(this.#commands.get(key(entry)), 'the command of a stub') : entry,
+    );
+  }
+}
+
+function key({ index, term }: Entry): string {
+  return `${index}@${term}`;
+}

@@ -1,0 +1,87 @@
+/** The context of a disturbance: its random stream, the cluster, and functions to undo its effects later. */
+import type { Random } from '../../../lib/random.ts';
+import type { Disturbances } from '../fault-schedule.ts';
+import type { CoreLink } from './links.ts';
+import type { Replica } from './replica.ts';
+import type { CoreCluster } from './core-cluster.ts';
+
+/** Begins a disturbance. @returns a description; undefined when it was impossible */
+export type Disturb = (fault: FaultContext) => string | undefined;
+
+/** The context of one disturbance. Once healing begins, it changes nothing more. */
+export class FaultContext {
+  readonly cluster: CoreCluster;
+  readonly random: Random;
+  readonly #disturbances: Disturbances;
+
+  constructor(cluster: CoreCluster, random: Random, disturbances: Disturbances) {
+    this.cluster = cluster;
+    this.random = random;
+    this.#disturbances = disturbances;
+  }
+
+  /** The unit of time of a run: its election timeout. */
+  get unitMs(): number {
+    return this.cluster.plan.raft.electionMs;
+  }
+
+  /** A random time up to `units` election timeouts, mostly short. */
+  span(units: number): number {
+    const r = this.random.ratio();
+    return this.unitMs * units * r * r;
+  }
+
+  /** Calls `act` later, unless healing has begun by then. */
+  later(delayMs: number, act: () => void): void {
+    this.#disturbances.later(delayMs, act);
+  }
+
+  /** A random node, often the leader. */
+  victim(): Replica {
+    const { leader, nodes } = this.cluster;
+    return leader !== undefined && this.random.chance(0.4) ? leader : this.random.pick(nodes);
+  }
+
+  /** Each node with probability `p`, and at least one. */
+  some(p: number): readonly Replica[] {
+    const chosen = this.cluster.nodes.filter(() => this.random.chance(p));
+    return chosen.length > 0 ? chosen : [this.random.pick(this.cluster.nodes)];
+  }
+
+  /** Changes links, and undoes it after `forMs`. @returns that time in whole milliseconds */
+  onLinks(links: readonly CoreLink[], forMs: number, change: (link: CoreLink, by: 1 | -1) => void): number {
+    for (const link of links) change(link, 1);
+    this.later(forMs, () => {
+      for (const link of links) change(link, -1);
+    });
+    return Math.round(forMs);
+  }
+
+  /** All links, those of one node, those in one direction, or one. */
+  someLinks(): { readonly links: readonly CoreLink[]; readonly where: string } {
+    const all = this.cluster.network.links;
+    const { id } = this.victim();
+    switch (this.random.int(0, 4)) {
+      case 0:
+        return { links: all, where: 'all links' };
+      case 1:
+        return {
+          links: all.filter(({ from, to }) => from === id || to === id),
+          where: `the links of n${id}`,
+        };
+      case 2:
+        return { links: all.filter(({ from }) => from === id), where: `the links from n${id}` };
+      case 3:
+        return { links: all.filter(({ to }) => to === id), where: `the links to n${id}` };
+      default: {
+        const { id: to } = this.random.pick(this.cluster.nodes);
+        return { links: all.filter((link) => link.from === id && link.to === to), where: `n${id} to n${to}` };
+      }
+    }
+  }
+}
+
+/** Names of nodes as one text: `n1 n3`. */
+export function names(nodes: readonly { readonly id: number }[]): string {
+  return nodes.map(({ id }) => `n${id}`).join(' ');
+}

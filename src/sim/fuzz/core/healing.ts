@@ -1,0 +1,165 @@
+/**
+ * The second phase of a run: all faults end. At first a minority may stay down; then all nodes run. In bounded time (I27) the
+ * cluster must elect a leader, answer twenty requests, and converge on one log, with no request left pending.
+ */
+import { Random } from '../../../lib/random.ts';
+import { membersOf } from '../../../raft/membership.ts';
+import { isQuorum, whenPromoted } from '../config-audit.ts';
+import type { Replica } from './replica.ts';
+import type { CoreCluster } from './core-cluster.ts';
+import { fail } from '../violation.ts';
+
+/** Limit for an election, in election timeouts. One is at most twice `electionMs`. */
+const ELECTIONS_MAX = 10;
+const OPERATIONS = 20;
+/** Links and disks without faults. */
+const LINK_MIN_MS = 0.2;
+const LINK_SPAN_MS = 1;
+const SYNC = { minMs: 0.2, spanMs: 0.8 };
+/** Limit for replicating an entry, when each is sent alone: the append, the sync, and the reply. */
+const ENTRY_MS = 5;
+
+/** Ends all faults and waits. @throws InvariantViolation when the cluster does not recover in time */
+export function heal(cluster: CoreCluster): void {
+  const random = new Random(`${cluster.plan.name}/healing`);
+  repair(cluster, random);
+  const dead = random.chance(0.5) ? drawMinority(cluster, random) : [];
+  for (const node of dead) cluster.crash(node, random.int(0, node.disk.outstanding));
+  for (const node of cluster.nodes) if (node.raft === undefined && !dead.includes(node)) cluster.start(node);
+  elect(cluster, random);
+  operate(cluster);
+  for (const node of dead) cluster.start(node);
+  converge(cluster);
+}
+
+function repair(cluster: CoreCluster, random: Random): void {
+  cluster.network.hintLowering = 0;
+  cluster.timerLateMs = 0;
+  cluster.reportLateness = 0;
+  for (const link of cluster.network.links) link.heal(LINK_MIN_MS, LINK_SPAN_MS);
+  for (const node of cluster.nodes) {
+    node.clock.setRate(1, cluster.time.nowMs);
+    node.sync = SYNC;
+    node.isStuck = false;
+    node.failsNextSync = false;
+    node.disk.real?.setRoom(Infinity);
+    cluster.resume(node, false);
+    if (node.hasFailed) cluster.crash(node, random.int(0, node.disk.outstanding));
+    cluster.sync(node);
+  }
+}
+
+/** Draws nodes that stay down: the others are a majority in every configuration that any node has. */
+function drawMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
+  const { nodes, plan } = cluster;
+  const configs = nodes.flatMap(({ memory, disk }) => [memory.config, disk.log.config]);
+  // A learner may become a voter by an acknowledgement that it sent just before it crashed.
+  const known = [...configs, ...configs.map(whenPromoted)].filter(({ voters }) => voters.length > 0);
+  const dead = new Set<Replica>();
+  for (let tries = nodes.length; tries > 0; tries--) {
+    const node = random.pick(nodes);
+    if (dead.has(node) || random.chance(0.2)) continue;
+    // If only one copy and witnesses have acknowledged an entry, only that copy can be elected.
+    if (plan.witnesses.length > 0 && !node.isWitness) continue;
+    dead.add(node);
+    if (!known.every((config) => isQuorum(config, (id) => !dead.has(cluster.node(id))))) dead.delete(node);
+  }
+  return [...dead];
+}
+
+/** The limit for an election: longer if nodes let others stand first, because of a slow disk or a low priority. */
+function electionsMs({ plan }: CoreCluster): number {
+  const { raft, priorities } = plan;
+  const patience = priorities.some((priority) => priority < 10) ? 3 : 2;
+  return ELECTIONS_MAX * (2 + patience) * raft.electionMs;
+}
+
+function elect(cluster: CoreCluster, random: Random): void {
+  wait(
+    cluster,
+    electionsMs(cluster),
+    () => 'no leader',
+    () => {
+      if (followed(cluster) !== undefined) return true;
+      // Only a request wakes a quiescent node.
+      const asleep = cluster.running.filter(({ core }) => core.deadlineMs === Infinity);
+      if (asleep.length > 0) cluster.request(random.pick(asleep), 'read', 1, 0);
+      return false;
+    },
+  );
+}
+
+/** The leader that every running member follows. */
+function followed({ leader, running }: CoreCluster): Replica | undefined {
+  if (leader === undefined) return undefined;
+  const members = membersOf(leader.memory.config);
+  const isLost = running.some(({ id, core }) => members.includes(id) && core.leader !== leader.id);
+  return isLost ? undefined : leader;
+}
+
+function operate(cluster: CoreCluster): void {
+  const { counts } = cluster.requests;
+  const wanted = counts.ok + OPERATIONS;
+  const limitMs =
+    electionsMs(cluster) + (cluster.checker.committedIndex + counts.open + OPERATIONS) * ENTRY_MS;
+  const complaint = (): string => `${wanted - counts.ok} of ${OPERATIONS} requests unanswered`;
+  wait(cluster, limitMs, complaint, () => {
+    const missing = wanted - counts.ok;
+    const leader = followed(cluster);
+    if (missing > 0 && leader !== undefined && leader.pendingRequests.size === 0) {
+      cluster.request(leader, 'propose', Math.min(4, missing), 8);
+      cluster.request(leader, 'read', 1, 0);
+    }
+    return missing <= 0;
+  });
+}
+
+function converge(cluster: CoreCluster): void {
+  const entries = cluster.nodes.reduce((most, node) => Math.max(most, node.memory.lastIndex), 0);
+  const limitMs = electionsMs(cluster) + entries * ENTRY_MS + cluster.plan.transferMs * 4;
+  wait(
+    cluster,
+    limitMs,
+    () => 'the logs stay different',
+    () => {
+      const leader = followed(cluster);
+      if (leader === undefined || cluster.requests.counts.open > 0) return false;
+      const { lastHash, lastIndex, config } = leader.memory;
+      // A witness stays a learner if its vote would leave a majority without data.
+      const isPromotionPending = config.promoting.some((id) => !cluster.node(id).isWitness);
+      if (config.outgoing.length > 0 || isPromotionPending) return false;
+      const members = [...config.voters, ...config.learners].map((id) => cluster.node(id));
+      return members.every(
+        (node) =>
+          node.memory.lastHash === lastHash &&
+          node.commit === lastIndex &&
+          node.applied === lastIndex &&
+          node.disk.log.lastHash === lastHash,
+      );
+    },
+  );
+}
+
+/** Runs until `isDone` holds, or throws after the limit. */
+function wait(cluster: CoreCluster, limitMs: number, complaint: () => string, isDone: () => boolean): void {
+  const endMs = cluster.time.nowMs + limitMs;
+  const stepMs = cluster.plan.raft.electionMs / 10;
+  while (!isDone()) {
+    if (cluster.time.nowMs >= endMs)
+      fail(
+        'I27 liveness',
+        `${complaint()} for ${Math.round(limitMs)} ms after the repair: ${describe(cluster)}`,
+      );
+    const untilMs = cluster.time.nowMs + stepMs;
+    while (cluster.time.next(untilMs));
+  }
+}
+
+function describe({ nodes, requests }: CoreCluster): string {
+  const states = nodes.map((node) => {
+    if (node.raft === undefined) return `n${node.id} down`;
+    const { role, term, commit, applied, last } = node.raft.status;
+    return `n${node.id} ${role} term ${term} log ${last.index} commit ${commit} applied ${applied}`;
+  });
+  return `${requests.counts.open} requests open; ${states.join('; ')}`;
+}

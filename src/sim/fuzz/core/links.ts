@@ -1,0 +1,192 @@
+/**
+ * The network between replicas. Each link has its own faults. They are reference-counted, so that they can overlap. The last
+ * messages of each kind are kept for replays.
+ */
+import { at } from '../../../lib/assert.ts';
+import { Random } from '../../../lib/random.ts';
+import type { NodeId } from '../../../raft/entry.ts';
+import type { Message } from '../../../raft/messages.ts';
+import type { Replica } from './replica.ts';
+import type { CorePlan } from './plan.ts';
+import type { Timeline } from './timeline.ts';
+
+/** Limit of the messages of each kind that are kept. */
+const RECENT_MAX = 96;
+/** Shortest interval between two messages on an ordered link. */
+const APART_MS = 0.001;
+
+export type MessageKind = Message['kind'];
+
+/** The faults of one directed link. Each fault adds to a field, and later subtracts the same. */
+export class CoreLink {
+  readonly from: NodeId;
+  readonly to: NodeId;
+  /** Above 0: all messages are lost. */
+  cuts = 0;
+  /** Above 0: messages are held back. */
+  holds = 0;
+  readonly held: (() => void)[] = [];
+  /** Probabilities that a message is lost, and that it is duplicated. */
+  loss = 0;
+  doubling = 0;
+  minMs = 0;
+  spanMs = 0;
+  /** Kinds of messages that are lost, with the number of faults that drop each kind. */
+  readonly muted: Map<MessageKind, number> = new Map();
+  /** Arrival of the last message, which no later one overtakes on an ordered link. */
+  lastMs = 0;
+  readonly random: Random;
+
+  constructor(from: NodeId, to: NodeId, random: Random) {
+    this.from = from;
+    this.to = to;
+    this.random = random;
+  }
+
+  /** A random latency, mostly short and sometimes long. */
+  latency(): number {
+    const r = this.random.ratio();
+    return this.minMs + this.spanMs * r * r * r;
+  }
+
+  cut(by: 1 | -1): void {
+    this.cuts += by;
+  }
+
+  hold(by: 1 | -1): void {
+    this.holds += by;
+    if (this.holds === 0) this.#release();
+  }
+
+  mute(kind: MessageKind, by: 1 | -1): void {
+    this.muted.set(kind, (this.muted.get(kind) ?? 0) + by);
+  }
+
+  isMuted(kind: MessageKind): boolean {
+    return this.muted.size > 0 && (this.muted.get(kind) ?? 0) > 0;
+  }
+
+  /** Ends all faults, and sends held messages. */
+  heal(minMs: number, spanMs: number): void {
+    this.cuts = 0;
+    this.holds = 0;
+    this.loss = 0;
+    this.doubling = 0;
+    this.minMs = minMs;
+    this.spanMs = spanMs;
+    this.muted.clear();
+    this.#release();
+  }
+
+  /** Sends held messages, in order. */
+  #release(): void {
+    for (const send of this.held.splice(0)) send();
+  }
+}
+
+/** The links of one run. */
+export class CoreNetwork {
+  /** Every link from one node to another. */
+  readonly links: readonly CoreLink[];
+  /** The links by their ends. */
+  readonly #byEnds: readonly CoreLink[];
+  /** Probability that the hint of a rejection is lowered, as if the peer had found a less precise hint. */
+  hintLowering = 0;
+  readonly #nodes: readonly Replica[];
+  readonly #time: Timeline;
+  readonly #isOrdered: boolean;
+  readonly #arrive: (message: Message) => void;
+  readonly #recent: Map<MessageKind, { next: number; readonly ring: Message[] }> = new Map();
+
+  /** @param arrive delivers a message to its receiver, whether it runs or not */
+  constructor(plan: CorePlan, nodes: readonly Replica[], time: Timeline, arrive: (message: Message) => void) {
+    this.#arrive = arrive;
+    this.#nodes = nodes;
+    this.#time = time;
+    this.#isOrdered = plan.isOrdered;
+    const ids = nodes.map(({ id }) => id);
+    this.#byEnds = ids.flatMap((from) =>
+      ids.map((to) => new CoreLink(from, to, new Random(`${plan.name}/link${from}-${to}`))),
+    );
+    this.links = this.#byEnds.filter(({ from, to }) => from !== to);
+    for (const link of this.links) {
+      link.minMs = plan.linkMinMs;
+      link.spanMs = plan.linkSpanMs;
+    }
+  }
+
+  link(from: NodeId, to: NodeId): CoreLink {
+    return at(this.#byEnds, (from - 1) * this.#nodes.length + to - 1);
+  }
+
+  /** The last messages of a kind, delivered or not, oldest first. */
+  recent(kind: MessageKind): readonly Message[] {
+    const kept = this.#recent.get(kind);
+    return kept === undefined ? [] : [...kept.ring.slice(kept.next), ...kept.ring.slice(0, kept.next)];
+  }
+
+  /** Delivers a message after a delay, even if the receiver has restarted. @param over the connection on which it was sent */
+  carry(message: Message, delayMs: number, over: number = this.#connection(message)): void {
+    this.#time.after(delayMs, () => {
+      if (over === this.#connection(message)) this.#arrive(message);
+    });
+  }
+
+  /** Identifies a connection: the number grows when either end gets a new disk. */
+  #connection({ from, to }: Message): number {
+    return at(this.#nodes, from - 1).disk.since + at(this.#nodes, to - 1).disk.since;
+  }
+
+  /** Forgets all messages, so that none is replayed. */
+  forget(): void {
+    this.#recent.clear();
+  }
+
+  /** Sends a message over its link, with the link's faults. */
+  send(message: Message): void {
+    const { from, to, term, kind } = message;
+    this.#time.hash.number(((term * 16 + from) * 16 + to) * 16 + kind.length);
+    this.#remember(message);
+    const link = this.link(from, to);
+    if (link.cuts > 0 || link.isMuted(kind)) return;
+    const sent =
+      kind === 'appendReject' && this.hintLowering > 0 ? this.#withLowerHint(message, link) : message;
+    if (link.loss > 0 && link.random.chance(link.loss)) return;
+    if (link.holds > 0) {
+      const over = this.#connection(message);
+      link.held.push(() => this.carry(sent, link.latency(), over));
+      return;
+    }
+    const { nowMs } = this.#time;
+    const latencyMs = link.latency();
+    const arrivesMs = this.#isOrdered
+      ? Math.max(link.lastMs + APART_MS, nowMs + latencyMs)
+      : nowMs + latencyMs;
+    link.lastMs = Math.max(link.lastMs, arrivesMs);
+    this.carry(sent, arrivesMs - nowMs);
+    if (link.doubling > 0 && link.random.chance(link.doubling))
+      this.carry(sent, latencyMs * (1 + 10 * link.random.ratio()));
+  }
+
+  #remember(message: Message): void {
+    let kept = this.#recent.get(message.kind);
+    if (kept === undefined) {
+      kept = { next: 0, ring: [] };
+      this.#recent.set(message.kind, kept);
+    }
+    kept.ring[kept.next] = message;
+    kept.next = (kept.next + 1) % RECENT_MAX;
+  }
+
+  /** Lowers the hint of a rejection, unless it says how much of a damaged log is left. */
+  #withLowerHint(message: Message, { random }: CoreLink): Message {
+    if (message.kind !== 'appendReject' || message.lost === true) return message;
+    if (!random.chance(this.hintLowering)) return message;
+    const memory = this.#nodes[message.from - 1]?.memory;
+    if (memory === undefined) return message;
+    const index = random.int(memory.baseIndex, Math.max(memory.baseIndex, message.hint.index));
+    const term = memory.termAt(index);
+    if (term === undefined || index >= message.hint.index) return message;
+    return { ...message, hint: { index, term } };
+  }
+}

@@ -1,0 +1,81 @@
+/** Faults for real logs: full disks, and conflicting entries that arrive in the same turn as a snapshot. */
+import { defined } from '../../../lib/assert.ts';
+import { stubsOf } from '../../../raft/entry.ts';
+import type { Input, Message } from '../../../raft/messages.ts';
+import type { Watcher } from './observers.ts';
+import type { Replica } from './replica.ts';
+import { type Disturb, type FaultContext, names } from './fault-context.ts';
+
+type Append = Extract<Message, { readonly kind: 'append' }>;
+
+/** The disturbances by kind. */
+export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', Disturb>> = {
+  /** The disk may become full anywhere within a write. */
+  'full disk': (fault) => {
+    const nodes = fault.some(0.3);
+    const forMs = fault.span(10);
+    for (const node of nodes) node.disk.real?.setRoom(fault.random.int(0, 300));
+    fault.later(forMs, () => {
+      for (const node of nodes) node.disk.real?.setRoom(Infinity);
+    });
+    return `fill the disks of ${names(nodes)} for ${Math.round(forMs)} ms`;
+  },
+  /**
+   * In one turn, a node receives entries that replace others on its disk, and a snapshot that ends among them. A leader sends both when it
+   * commits and compacts them at the wrong moment.
+   */
+  'early snapshot': (fault) => {
+    const { cluster } = fault;
+    const watcher: Watcher = {
+      sent: (leader, message) => {
+        const node = cluster.node(message.to);
+        if (message.kind !== 'append' || !replaces(message, node)) return false;
+        const inputs = withSnapshot(fault, leader, message);
+        if (inputs.length === 0) return false;
+        cluster.watchers.delete(watcher);
+        fault.later(0, () => {
+          if (node.raft !== undefined && !node.isPaused) cluster.hand(node, inputs);
+        });
+        return false;
+      },
+      event: () => false,
+    };
+    cluster.watchers.add(watcher);
+    return 'a snapshot comes with the next entries that replace others';
+  },
+};
+
+/** Whether the append replaces entries on the receiver's disk. */
+function replaces({ entries }: Append, { disk }: Replica): boolean {
+  const [first] = entries;
+  const term = first === undefined ? undefined : disk.log.termAt(first.index);
+  return term !== undefined && term !== first?.term;
+}
+
+/**
+ * Returns the append as it was before its entries were committed, with all entries up to now, and a snapshot that ends before the last of
+ * them. A witness gets only the position of the snapshot.
+ *
+ * @returns nothing while too few are committed
+ */
+function withSnapshot({ random, cluster }: FaultContext, leader: Replica, message: Append): readonly Input[] {
+  const { prev, from, to, term, round } = message;
+  const { memory, core, commit } = leader;
+  const end = Math.max(commit, prev.index + message.entries.length);
+  const last = Math.min(commit, end - 1);
+  if (last <= prev.index || prev.index < memory.baseIndex) return [];
+  const index = random.int(prev.index + 1, last);
+  const position = { index, term: defined(memory.termAt(index), 'a term in the log') };
+  const config = core.log.configAt(index);
+  const { isWitness } = cluster.node(to);
+  const all = memory.entries.slice(prev.index - memory.baseIndex, end - memory.baseIndex);
+  const entries = isWitness ? stubsOf(all, Infinity) : all;
+  const append = { ...message, entries, commit: Math.min(message.commit, prev.index) };
+  cluster.transfers.keep({ position, hash: defined(memory.hashAt(index), 'a hash in the log'), config });
+  return [
+    { kind: 'message', message: append },
+    isWitness
+      ? { kind: 'message', message: { kind: 'rebase', from, to, term, position, config, round } }
+      : { kind: 'snapshotArrived', snapshot: { from, term, position, config } },
+  ];
+}

@@ -1,0 +1,173 @@
+/**
+ * A log with a rolling hash at each position, so that logs are compared in one step. It is used by the disk models, and for the
+ * checker's copies of the cores' logs.
+ */
+import { assert, at, defined } from '../../../lib/assert.ts';
+import { crc32 } from '../../../lib/crc32.ts';
+import { ENTRY_HEADER_BYTES, type Entry, type LogIndex, type Term } from '../../../raft/entry.ts';
+import { LogHashes, rolled } from '../log-hashes.ts';
+import { type Config, decodeConfig } from '../../../raft/membership.ts';
+import type { LogPosition, Write } from '../../../raft/messages.ts';
+
+/** A snapshot: its position, with the hash of the log up to there in place of the state. */
+export interface ModelSnapshot {
+  readonly position: LogPosition;
+  readonly hash: number;
+  /** In effect at the position. */
+  readonly config: Config;
+}
+
+interface IndexedConfig {
+  readonly index: LogIndex;
+  readonly config: Config;
+}
+
+/** The hash of a log after one more entry. */
+export function hashAfter(before: number, entry: Entry): number {
+  return rolled(before, entry.term, entry.kind === 'command' ? proposalOf(entry) : crc32(entry.encoded));
+}
+
+/** A command of a simulated client: its number, followed by any bytes. */
+export function commandOf(id: number, rest: Uint8Array): Uint8Array {
+  const payload = new Uint8Array(4 + rest.length);
+  for (let i = 0; i < 4; i++) payload[i] = (id >>> (8 * i)) & 0xff;
+  payload.set(rest, 4);
+  return payload;
+}
+
+/** The number at the start of a simulated client's command. */
+export function proposalOf(entry: Entry): number {
+  const { encoded } = entry;
+  const i = ENTRY_HEADER_BYTES;
+  return at(encoded, i) | (at(encoded, i + 1) << 8) | (at(encoded, i + 2) << 16) | (at(encoded, i + 3) << 24);
+}
+
+export class ModelLog {
+  baseTerm: Term = 0;
+  /** The configuration at the base, and all later ones. */
+  #configs: IndexedConfig[];
+  #entries: Entry[] = [];
+  #hashes: LogHashes = new LogHashes();
+
+  /** @param config in effect at the base */
+  constructor(config: Config) {
+    this.#configs = [{ index: 0, config }];
+  }
+
+  /** The configuration in effect: the newest in the log, committed or not. */
+  get config(): Config {
+    return at(this.#configs, this.#configs.length - 1).config;
+  }
+
+  /** The index of that configuration. */
+  get configIndex(): LogIndex {
+    return at(this.#configs, this.#configs.length - 1).index;
+  }
+
+  /** The index of the last configuration before `index`, or the base. */
+  configBefore(index: LogIndex): LogIndex {
+    return this.#configs.findLast((each) => each.index < index)?.index ?? 0;
+  }
+
+  get baseIndex(): LogIndex {
+    return this.#hashes.first;
+  }
+
+  get entries(): readonly Entry[] {
+    return this.#entries;
+  }
+
+  get lastIndex(): LogIndex {
+    return this.#hashes.last;
+  }
+
+  get lastTerm(): Term {
+    return this.#entries.at(-1)?.term ?? this.baseTerm;
+  }
+
+  get lastHash(): number {
+    return this.#hashes.end;
+  }
+
+  /** The last position, with the hash of the log. */
+  get last(): { readonly index: LogIndex; readonly term: Term; readonly hash: number } {
+    return { index: this.lastIndex, term: this.lastTerm, hash: this.lastHash };
+  }
+
+  /** The hash of the log up to `index`; undefined after its end and before its base. */
+  hashAt(index: LogIndex): number | undefined {
+    return this.#hashes.at(index);
+  }
+
+  entryAt(index: LogIndex): Entry | undefined {
+    return this.#entries[index - this.baseIndex - 1];
+  }
+
+  termAt(index: LogIndex): Term | undefined {
+    return index === this.baseIndex ? this.baseTerm : this.entryAt(index)?.term;
+  }
+
+  /** Executes a write, which may install `snapshot`. @returns the last unchanged index */
+  write(write: Write, snapshot: ModelSnapshot | undefined): LogIndex {
+    let kept = this.lastIndex;
+    if (write.snapshot !== undefined) {
+      kept = write.snapshot.position.index;
+      this.startOver(defined(snapshot, 'the snapshot of a write'), write.snapshot.keepLog);
+    }
+    if (write.append === undefined) return kept;
+    const { after } = write.append;
+    assert(after >= this.baseIndex && after <= this.lastIndex, 'A write leaves a gap in the log');
+    kept = Math.min(kept, after);
+    this.cut(after);
+    for (const entry of write.append.entries) this.push(entry);
+    return kept;
+  }
+
+  push(entry: Entry): void {
+    assert(entry.index === this.lastIndex + 1, 'A gap in the log');
+    this.#hashes.push(hashAfter(this.lastHash, entry));
+    this.#entries.push(entry);
+    if (entry.kind !== 'config') return;
+    const config = defined(decodeConfig(entry.payload), 'a configuration');
+    this.#configs.push({ index: entry.index, config });
+  }
+
+  /** Truncates the log after `index`. */
+  cut(index: LogIndex): void {
+    const kept = Math.max(this.baseIndex, index);
+    this.#entries.splice(kept - this.baseIndex);
+    this.#hashes.cutAfter(kept);
+    while (this.#configs.length > 1 && at(this.#configs, this.#configs.length - 1).index > index)
+      this.#configs.pop();
+  }
+
+  /** Compacts the log up to `index`. */
+  compact(index: LogIndex): void {
+    if (index <= this.baseIndex) return;
+    const count = index - this.baseIndex;
+    assert(count <= this.#entries.length, 'Compaction is ahead of the log');
+    this.baseTerm = at(this.#entries, count - 1).term;
+    this.#entries.splice(0, count);
+    this.#hashes.forgetBelow(index);
+    while (this.#configs.length > 1 && at(this.#configs, 1).index <= index) this.#configs.shift();
+  }
+
+  copy(): ModelLog {
+    const log = new ModelLog(this.config);
+    log.#configs = this.#configs.slice();
+    log.baseTerm = this.baseTerm;
+    log.#entries = this.#entries.slice();
+    log.#hashes = this.#hashes.copy();
+    return log;
+  }
+
+  /** Restarts the log after a snapshot. `keepLog`: later entries stay. */
+  startOver({ position, hash, config }: ModelSnapshot, keepLog = false): void {
+    const kept = keepLog ? this.#entries.filter((entry) => entry.index > position.index) : [];
+    this.baseTerm = position.term;
+    this.#entries = [];
+    this.#hashes.reset(position.index, hash);
+    this.#configs = [{ index: position.index, config }];
+    for (const entry of kept) this.push(entry);
+  }
+}

@@ -1,0 +1,258 @@
+/** Faults of replicas, their disks and clocks, and disruptive requests of clients and operators. */
+import type { Event, Message } from '../../../raft/messages.ts';
+import { type MemberChange, isAddition } from '../../../raft/membership.ts';
+import { changesText, drawChanges } from '../member-changes.ts';
+import { drawRate } from '../../engine/clock.ts';
+import type { Replica } from './replica.ts';
+import { type Disturb, type FaultContext, names } from './fault-context.ts';
+import type { Watcher } from './observers.ts';
+
+/** After such a fast restart the term is usually unchanged. */
+const FAST_RESTART_MS = 20;
+
+type Trigger = (node: Replica, what: Message | Event) => boolean;
+
+/** Messages and events that trigger the crash of a node. */
+const TRIGGERS: readonly { readonly what: string; readonly matches: Trigger }[] = [
+  {
+    what: 'requests a vote',
+    matches: (_, what) => what.kind === 'vote' && 'pre' in what && 'last' in what && !what.pre,
+  },
+  { what: 'grants a vote', matches: (_, what) => what.kind === 'voteReply' && what.granted && !what.pre },
+  { what: 'acknowledges', matches: (_, what) => what.kind === 'appendReply' },
+  { what: 'sends entries', matches: (_, what) => what.kind === 'append' && what.entries.length > 0 },
+  {
+    what: 'sends a message with a write pending',
+    matches: (node, what) => 'round' in what && node.disk.outstanding > 0,
+  },
+  { what: 'wins', matches: (_, what) => what.kind === 'role' && what.to === 'leader' },
+  { what: 'stands for election', matches: (_, what) => what.kind === 'role' && what.to === 'candidate' },
+  { what: 'commits', matches: (_, what) => what.kind === 'commit' },
+  { what: 'drops entries', matches: (_, what) => what.kind === 'truncate' },
+  { what: 'installs a snapshot', matches: (node, what) => what.kind === 'snapshot' && what.peer !== node.id },
+];
+
+type Disks = 'slow disks' | 'late reports' | 'slow disk' | 'stuck disk' | 'failing disk' | 'compact';
+type Clocks = 'uneven clocks' | 'late timers' | 'pause' | 'clock';
+type Orders = 'campaign' | 'unreachable' | 'burst' | 'members' | 'turnover' | 'transfer';
+
+/** The disturbances by kind. */
+export const NODE_FAULTS: Readonly<
+  Record<'crash' | 'crash all' | 'trap' | Disks | Clocks | Orders, Disturb>
+> = {
+  crash: (fault) => {
+    const node = fault.victim();
+    return `crash n${node.id} for ${Math.round(crash(fault, node))} ms`;
+  },
+  'crash all': (fault) => {
+    const chosen = fault.random.chance(0.5) ? fault.cluster.nodes : fault.some(0.6);
+    for (const node of chosen) crash(fault, node);
+    return `crash ${names(chosen)}`;
+  },
+  trap,
+  'slow disks': (fault) => {
+    const slowest = { minMs: fault.span(0.1), spanMs: fault.span(0.6) };
+    for (const node of fault.some(0.5)) node.sync = slowest;
+    return `some disks take up to ${Math.round(slowest.minMs + slowest.spanMs)} ms`;
+  },
+  'late reports': ({ cluster, random }) => {
+    cluster.reportLateness = random.ratio() * 0.8;
+    return `${Math.round(cluster.reportLateness * 100)} % of reports of a sync are kept for the next`;
+  },
+  'slow disk': (fault) => {
+    const nodes = fault.some(0.4);
+    const spanMs = fault.span(2);
+    const forMs = fault.span(10);
+    for (const node of nodes) {
+      node.sync = { minMs: spanMs / 4, spanMs };
+      fault.later(forMs, () => {
+        node.sync = fault.cluster.plan.sync;
+      });
+    }
+    return `slow disks of ${names(nodes)}: up to ${Math.round(spanMs)} ms for ${Math.round(forMs)} ms`;
+  },
+  'stuck disk': (fault) => {
+    const node = fault.victim();
+    const forMs = fault.span(6);
+    node.isStuck = true;
+    fault.later(forMs, () => fault.cluster.unstick(node));
+    return `stop the disk of n${node.id} for ${Math.round(forMs)} ms`;
+  },
+  /** The node is restarted later with a working disk. */
+  'failing disk': (fault) => {
+    const node = fault.victim();
+    node.failsNextSync = node.raft !== undefined;
+    fault.later(fault.span(10), () => {
+      node.failsNextSync = false;
+      if (node.hasFailed) crash(fault, node);
+    });
+    return `fail the next sync of n${node.id}`;
+  },
+  compact: (fault) => {
+    const nodes = fault.some(0.5);
+    const keeps = fault.random.pick([0, 0, 1, 5]);
+    for (const node of nodes) fault.cluster.compact(node, keeps);
+    return `compact ${names(nodes)}`;
+  },
+  'uneven clocks': (fault) => {
+    const { nodes, time, plan } = fault.cluster;
+    for (const node of nodes) node.clock.setRate(drawRate(fault.random, plan.clockSpread), time.nowMs);
+    return 'every clock runs at its own rate';
+  },
+  'late timers': (fault) => {
+    fault.cluster.timerLateMs = fault.span(0.3);
+    return `timers come up to ${Math.round(fault.cluster.timerLateMs)} ms late`;
+  },
+  /** Sometimes the node has a pending read when the pause ends. */
+  pause: (fault) => {
+    const { random, cluster } = fault;
+    const node = fault.victim();
+    const forMs = fault.span(8);
+    const timersFirst = random.chance(0.5);
+    const hasRead = random.chance(0.5);
+    cluster.pause(node);
+    fault.later(forMs * (1 - random.ratio() ** 4), () => {
+      if (hasRead && node.isPaused) cluster.request(node, 'read', 1, 0);
+    });
+    fault.later(forMs, () => cluster.resume(node, timersFirst));
+    return `pause n${node.id} for ${Math.round(forMs)} ms`;
+  },
+  clock: (fault) => {
+    const node = fault.victim();
+    const rate = drawRate(fault.random, fault.cluster.plan.clockSpread);
+    node.clock.setRate(rate, fault.cluster.time.nowMs);
+    return `the clock of n${node.id} runs at ${rate.toFixed(3)}`;
+  },
+  campaign: (fault) => {
+    const nodes = fault.random.chance(0.6) ? [fault.victim()] : fault.some(0.5);
+    for (const node of nodes) fault.cluster.give(node, { kind: 'campaign' });
+    return `let ${names(nodes)} campaign`;
+  },
+  /** A node gets reports that its connection to a peer broke. */
+  unreachable: (fault) => {
+    const { cluster, random } = fault;
+    const node = fault.victim();
+    const peers = cluster.nodes.filter((other) => other !== node);
+    if (peers.length === 0) return undefined;
+    const peer = random.pick(peers);
+    for (let i = random.int(1, 5); i > 0; i--)
+      fault.later(fault.span(2), () => cluster.give(node, { kind: 'unreachable', peer: peer.id }));
+    return `report to n${node.id} that n${peer.id} is unreachable`;
+  },
+  /** Many requests at once, to all leaders and some other nodes. */
+  burst: ({ random, cluster }) => {
+    const count = random.int(3, 20);
+    for (const node of cluster.nodes) {
+      if (node.role !== 'leader' && !random.chance(0.2)) continue;
+      cluster.request(node, 'propose', count, random.int(4, cluster.plan.payloadBytesMax));
+      if (random.chance(0.5)) cluster.request(node, 'read', random.int(1, 4), 0);
+    }
+    return `a burst of ${count} requests`;
+  },
+  members: changeMembers,
+  turnover,
+  transfer: (fault) => {
+    const { cluster, random } = fault;
+    const node = requestTarget(fault);
+    const to = random.chance(0.3) ? 0 : random.pick(cluster.nodes).id;
+    cluster.transfer(node, to);
+    return `transfer leadership from n${node.id} to ${to === 0 ? 'any voter' : `n${to}`}`;
+  },
+};
+
+/** Crashes a node, which keeps a random number of its pending writes, and restarts it later. @returns how long it is down */
+function crash(fault: FaultContext, node: Replica): number {
+  const { random, cluster } = fault;
+  cluster.crash(node, random.chance(0.6) ? 0 : random.int(0, node.disk.outstanding));
+  return restartLater(fault, node);
+}
+
+function restartLater(fault: FaultContext, node: Replica): number {
+  const { random, cluster } = fault;
+  const downMs = random.chance(0.6) ? random.ratio() * 2 * FAST_RESTART_MS : fault.span(8);
+  const { life } = node;
+  fault.later(downMs, () => {
+    if (node.raft === undefined && node.life === life) cluster.start(node);
+  });
+  return downMs;
+}
+
+/** Crashes a node right after a certain message or event, with writes pending; sometimes repeatedly. */
+function trap(fault: FaultContext): string {
+  const { random, cluster } = fault;
+  const target = random.chance(0.5) ? undefined : fault.victim();
+  const { what, matches } = random.pick(TRIGGERS);
+  let left = random.pick([1, 1, 2, 5]);
+  const share = random.pick([1, 1, 0.3]);
+  const trigger = (node: Replica, seen: Message | Event): boolean => {
+    if (left <= 0 || (target !== undefined && node !== target) || !matches(node, seen)) return false;
+    if (!random.chance(share)) return false;
+    left -= 1;
+    if (left === 0) cluster.watchers.delete(watcher);
+    fault.later(0, () => restartLater(fault, node));
+    return true;
+  };
+  const watcher: Watcher = { sent: trigger, event: trigger };
+  cluster.watchers.add(watcher);
+  fault.later(fault.span(30), () => cluster.watchers.delete(watcher));
+  return `crash ${target === undefined ? 'the first node that' : `n${target.id} when it`} ${what}`;
+}
+
+/** Changes members during pending writes and leadership transfers. Removed nodes return with an empty disk. */
+function turnover(fault: FaultContext): string | undefined {
+  const { cluster, random } = fault;
+  const ask = (share: number, act: (leader: Replica) => void): void => {
+    if (cluster.leader !== undefined && random.chance(share)) act(cluster.leader);
+  };
+  const write = (leader: Replica): void => cluster.request(leader, 'propose', 1, 4);
+  const handOver = (leader: Replica): void => cluster.transfer(leader, 0);
+  const back = random.chance(0.5)
+    ? random.shuffled(cluster.nodes).find((node) => cluster.wipe(node))
+    : undefined;
+  ask(0.5, write);
+  ask(0.1, handOver);
+  const wanted = back === undefined ? undefined : [{ kind: 'add', node: back.id, address: '' } as const];
+  const text = changeMembers(fault, wanted);
+  ask(0.5, write);
+  fault.later(fault.span(0.2), () => ask(0.1, handOver));
+  if (back !== undefined && random.chance(0.5)) cutWithOldMembers(fault, back);
+  return text;
+}
+
+/** Partitions a node as soon as it has applied one of the first configurations in the log. */
+function cutWithOldMembers(fault: FaultContext, node: Replica): void {
+  const { network, watchers } = fault.cluster;
+  const links = network.links.filter(({ from, to }) => from === node.id || to === node.id);
+  let left = fault.random.int(1, 3);
+  const watcher: Watcher = {
+    event: ({ id }, { kind }) => {
+      if (id !== node.id || kind !== 'config' || --left > 0) return false;
+      watchers.delete(watcher);
+      fault.onLinks(links, fault.span(20), (link, by) => link.cut(by));
+      return false;
+    },
+  };
+  watchers.add(watcher);
+}
+
+/** @param wanted random changes by default */
+function changeMembers(fault: FaultContext, wanted?: readonly MemberChange[]): string | undefined {
+  const { cluster, random } = fault;
+  const node = requestTarget(fault);
+  const { config } = node.memory;
+  if (config.voters.length === 0) return undefined;
+  const ids = cluster.nodes.map(({ id }) => id);
+  const changes = (wanted ?? drawChanges(config, ids, random)).map((change) =>
+    isAddition(change) && cluster.node(change.node).isWitness
+      ? ({ ...change, kind: 'addWitness' } as const)
+      : change,
+  );
+  cluster.change(node, changes);
+  return `request at n${node.id}: ${changesText(changes)}`;
+}
+
+/** Picks the node for a request, mostly the leader. */
+function requestTarget(fault: FaultContext): Replica {
+  const { leader } = fault.cluster;
+  return leader === undefined || fault.random.chance(0.1) ? fault.victim() : leader;
+}

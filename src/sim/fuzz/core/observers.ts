@@ -1,0 +1,25 @@
+/** Interfaces for observers of a simulated cluster of cores. */
+import type { Entry, NodeId } from '../../../raft/entry.ts';
+import type { Event, Message, RequestOutcome, Write } from '../../../raft/messages.ts';
+import type { Replica } from './replica.ts';
+
+/** Observes messages and events, and can crash a node at any of them. */
+export interface Watcher {
+  /** A node has sent a message, and its other output is still pending. @returns true to crash it now */
+  readonly sent?: (node: Replica, message: Message) => boolean;
+  /** A core has reported an event. @returns true to crash the node once its messages are sent */
+  readonly event: (node: Replica, event: Event) => boolean;
+}
+
+/** The hooks of a script, which delivers all messages itself. */
+export interface ScriptHooks {
+  /** Called before the first start of a node, to prepare its disk and clock. */
+  prepare(node: Replica): void;
+  send(message: Message): void;
+  sendSnapshot(node: Replica, to: NodeId): void;
+  event(node: Replica, event: Event, text: string): void;
+  settled(node: Replica, outcome: RequestOutcome): void;
+  applied(node: Replica, entries: readonly Entry[]): void;
+  /** A write was given to the disk. */
+  writing(node: Replica, write: Write): void;
+}

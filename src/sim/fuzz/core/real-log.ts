@@ -1,0 +1,175 @@
+/**
+ * The real log of a replica (node/log-store.ts) on a simulated disk, which may be full, and whose power may be cut within any call.
+ * A checkpoint is only a position here, and durable at once.
+ */
+import { assert } from '../../../lib/assert.ts';
+import { StorageError } from '../../../lib/errors.ts';
+import type { Random } from '../../../lib/random.ts';
+import type { Duties } from '../../../node/safety-hooks.ts';
+import { LogStore, type Recovered } from '../../../node/log-store.ts';
+import type { LogIndex } from '../../../raft/entry.ts';
+import type { LogPosition, Write } from '../../../raft/messages.ts';
+import { CrashFileSystem, PowerCut } from '../../engine/disk.ts';
+
+const DIRECTORY = 'data';
+/** Approximate maximum of file system calls for a write, and for opening the log. */
+const CALLS_A_WRITE = 5;
+const CALLS_TO_OPEN = 12;
+/** Probability that the power fails again while the log is being opened. */
+const SECOND_CUT = 0.2;
+/** Fraction of the writes after which a restart is tried on a copy. */
+const RESTART_SHARE = 0.1;
+
+export interface RealLogOptions {
+  readonly segmentBytesMax: number;
+  readonly duties: Duties;
+  /** A random stream for this log alone. */
+  readonly random: Random;
+}
+
+export class RealLog {
+  readonly #options: RealLogOptions;
+  readonly #checkpoint: { position: LogPosition } = { position: { index: 0, term: 0 } };
+  #fs: CrashFileSystem;
+  #store: LogStore;
+  /** The state that was recovered when the log was last opened. */
+  recovered: Recovered;
+
+  constructor(options: RealLogOptions) {
+    this.#options = options;
+    this.#fs = new CrashFileSystem({ sectorBytes: options.random.pick([16, 64, 512]) });
+    this.#fs.makeDirectory(`${DIRECTORY}/wal`);
+    for (const directory of [DIRECTORY, '']) this.#fs.syncDirectory(directory);
+    ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));
+  }
+
+  /** The position of the newest checkpoint. */
+  get position(): LogPosition {
+    return this.#checkpoint.position;
+  }
+
+  /** Whether to try a restart now. Trying it after each write would take too long. */
+  get shouldTryRestart(): boolean {
+    return this.#options.random.chance(RESTART_SHARE);
+  }
+
+  /** Sets the free space on the disk; Infinity for no limit. */
+  setRoom(bytes: number): void {
+    this.#fs.capacityBytes = this.#fs.usedBytes + bytes;
+  }
+
+  /** Makes writes durable. @returns false after a shortage: then all of them must be written again */
+  write(writes: readonly Write[]): boolean {
+    try {
+      this.#attempt(writes);
+      return true;
+    } catch (error) {
+      if (!this.#isShortage(error)) throw error;
+      return false;
+    }
+  }
+
+  /** Fails the sync of these writes. The log must not be used before the next restart. */
+  failSync(writes: readonly Write[]): void {
+    const kind = this.#options.random.pick(['error', 'dropPages'] as const);
+    this.#fs.intercept = (call) => (call.kind === 'sync' ? { kind, errno: 'EIO' } : undefined);
+    try {
+      this.#attempt(writes);
+    } catch (error) {
+      if (!(error instanceof StorageError)) throw error;
+    }
+    this.#fs.intercept = undefined;
+  }
+
+  /** A checkpoint is durable: compacts the log up to `floor`. Some segments may be removed later. */
+  compact(position: LogPosition, floor: LogIndex): void {
+    this.#checkpoint.position = position;
+    try {
+      this.#store.compact(floor);
+      this.#removeSome();
+    } catch (error) {
+      if (!this.#isShortage(error)) throw error;
+    }
+  }
+
+  /** Cuts the power in a random call while `writes` are in progress, and opens the log again. */
+  cutPower(writes: readonly Write[]): void {
+    this.#untilPowerCut(CALLS_A_WRITE * (writes.length + 1), () => {
+      if (this.#store.hasFailed) return;
+      this.#removeSome();
+      this.#attempt(writes);
+    });
+    this.#restart();
+    while (this.#options.random.chance(SECOND_CUT)) {
+      this.#untilPowerCut(CALLS_TO_OPEN, () => void this.#open(this.#fs));
+      this.#restart();
+    }
+  }
+
+  /** Tries a restart on a copy of the disk. @returns the recovered state */
+  tryRestart(): Recovered {
+    const { store, recovered } = this.#open(this.#fs.copy());
+    store.close();
+    return recovered;
+  }
+
+  /** Writes like a node (node/disk-quota.ts). */
+  #attempt(writes: readonly Write[]): void {
+    for (const write of writes) {
+      const position = write.snapshot?.position;
+      if (position !== undefined && position.index > this.position.index)
+        this.#checkpoint.position = position;
+      this.#store.write(write);
+    }
+    this.#store.sync();
+  }
+
+  #removeSome(): void {
+    while (this.#store.isRemoving && this.#options.random.chance(0.5)) this.#store.removeSlice();
+  }
+
+  #isShortage(error: unknown): boolean {
+    return error instanceof StorageError && error.isShortage && !this.#store.hasFailed;
+  }
+
+  /** Runs a function, and cuts the power in one of the next `callsMax` file system calls, if it makes so many. */
+  #untilPowerCut(callsMax: number, run: () => void): void {
+    const last = this.#fs.calls + this.#options.random.int(1, callsMax);
+    this.#fs.intercept = ({ number }) => (number === last ? { kind: 'powerCut' } : undefined);
+    try {
+      run();
+    } catch (error) {
+      if (!(error instanceof PowerCut) && !this.#isShortage(error)) throw error;
+    }
+  }
+
+  #restart(): void {
+    const { random } = this.#options;
+    const { capacityBytes } = this.#fs;
+    this.#fs = this.#fs.crash(random, random.pick(['any', 'any', 'worst', 'best']));
+    this.#fs.capacityBytes = capacityBytes;
+    try {
+      ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));
+    } catch (error) {
+      if (!(error instanceof StorageError) || !error.isShortage) throw error;
+      // A node on a full disk can start after space was freed.
+      this.setRoom(Infinity);
+      ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));
+    }
+  }
+
+  #open(fs: CrashFileSystem): { readonly store: LogStore; readonly recovered: Recovered } {
+    const { duties, segmentBytesMax } = this.#options;
+    const opened = LogStore.open({
+      fs: duties.fileSystem(fs),
+      directory: DIRECTORY,
+      covered: this.#checkpoint,
+      duties,
+      // A power cut never damages durable data.
+      mayLose: () => false,
+      segmentBytesMax,
+    });
+    assert(opened.recovered.damage === undefined, 'A power cut has damaged the log');
+    return opened;
+  }
+}

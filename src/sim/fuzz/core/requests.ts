@@ -1,0 +1,119 @@
+/** Checks the outcomes of all requests against the committed log. */
+import { assert, at } from '../../../lib/assert.ts';
+import type { LogIndex, NodeId } from '../../../raft/entry.ts';
+import type { RequestOutcome, Refusal } from '../../../raft/messages.ts';
+import { fail } from '../violation.ts';
+
+/** `unknown`: the client cannot know whether it had an effect. */
+export type Verdict = 'open' | 'ok' | 'failed' | 'unknown';
+
+/** The successful outcome of each kind of request. */
+const ANSWERS: Readonly<Record<Request['kind'], string>> = {
+  propose: 'committed',
+  read: 'readable',
+  change: 'committed',
+  transfer: 'transferred',
+};
+
+/** A request of a client. The payload of a proposal contains its number. */
+export interface Request {
+  readonly id: number;
+  readonly kind: 'propose' | 'read' | 'change' | 'transfer';
+  readonly node: NodeId;
+  /** The last committed index when it began. */
+  readonly committedBefore: LogIndex;
+  verdict: Verdict;
+  /** The core's answer; undefined before it. */
+  outcome: RequestOutcome | undefined;
+  /** The index at which it was committed; 0 before. */
+  index: LogIndex;
+}
+
+export class Requests {
+  readonly #all: Request[] = [];
+  readonly counts: Record<Verdict, number> = { open: 0, ok: 0, failed: 0, unknown: 0 };
+
+  get length(): number {
+    return this.#all.length;
+  }
+
+  /** Begins a request at a node. */
+  begin(kind: Request['kind'], node: NodeId, committedBefore: LogIndex): Request {
+    const request: Request = {
+      id: this.#all.length + 1,
+      kind,
+      node,
+      committedBefore,
+      verdict: 'open',
+      outcome: undefined,
+      index: 0,
+    };
+    this.#all.push(request);
+    this.counts.open += 1;
+    return request;
+  }
+
+  get(id: number): Request {
+    return at(this.#all, id - 1);
+  }
+
+  /** Ends a request. A request must end only once. */
+  end(id: number, verdict: Exclude<Verdict, 'open'>): void {
+    const request = this.get(id);
+    if (request.verdict !== 'open') fail('I14 honest outcome', `request ${id} was answered twice`);
+    request.verdict = verdict;
+    this.counts.open -= 1;
+    this.counts[verdict] += 1;
+  }
+
+  /** A core has reported an outcome. `proposalAt`: the proposal committed at an index. */
+  settle(node: NodeId, outcome: RequestOutcome, proposalAt: (index: LogIndex) => number | undefined): void {
+    const request = this.get(outcome.id);
+    if (request.node !== node)
+      fail('I14 honest outcome', `n${node} answers request ${outcome.id}, which went to n${request.node}`);
+    request.outcome = outcome;
+    if (!outcome.ok) {
+      this.end(outcome.id, isCertain(outcome.reason) ? 'failed' : 'unknown');
+      if (request.verdict === 'failed' && request.index > 0)
+        fail('I14 honest outcome', `request ${request.id} was refused and is committed at ${request.index}`);
+      return;
+    }
+    this.end(outcome.id, 'ok');
+    if (ANSWERS[request.kind] !== outcome.kind)
+      fail('I14 honest outcome', `request ${request.id}, a ${request.kind}, was answered ${outcome.kind}`);
+    if (outcome.kind === 'readable') this.#checkRead(request, outcome.index);
+    else if (
+      outcome.kind === 'committed' &&
+      request.kind === 'propose' &&
+      proposalAt(outcome.index) !== request.id
+    )
+      fail(
+        'I14 honest outcome',
+        `request ${request.id} is reported as committed at ${outcome.index}, where ${proposalAt(outcome.index) ?? 'nothing'} is committed`,
+      );
+  }
+
+  /** A proposal was committed, by any leader. */
+  committed(id: number, index: LogIndex): void {
+    assert(id >= 1 && id <= this.#all.length, 'An unknown proposal is committed');
+    const request = this.get(id);
+    if (request.index !== 0)
+      fail('I14 honest outcome', `request ${id} is committed at ${request.index} and again at ${index}`);
+    if (request.verdict === 'failed')
+      fail('I14 honest outcome', `request ${id} was refused and is committed at ${index}`);
+    request.index = index;
+  }
+
+  #checkRead(request: Request, index: LogIndex): void {
+    if (index >= request.committedBefore) return;
+    fail(
+      'I25 linearizable read',
+      `read ${request.id} at n${request.node} sees the log up to ${index}, but ${request.committedBefore} was committed before it began`,
+    );
+  }
+}
+
+/** Whether a refusal says that the request certainly had no effect. */
+export function isCertain(reason: Refusal): boolean {
+  return !('mayCommit' in reason) || !reason.mayCommit;
+}

@@ -1,0 +1,59 @@
+/** Runs one seed with Raft cores on modelled disks, links and clocks. */
+import { Random } from '../../../lib/random.ts';
+import { Disturbances } from '../fault-schedule.ts';
+import type { Breaker } from '../../engine/host.ts';
+import { type RunOptions, type RunResult, type RunSeed, resultOf } from '../report.ts';
+import { Clients } from './clients.ts';
+import { heal } from './healing.ts';
+import { LINK_FAULTS } from './link-faults.ts';
+import { LOG_FAULTS } from './log-faults.ts';
+import { NODE_FAULTS } from './node-faults.ts';
+import { type CorePlan, type DisturbanceKind, planCore, planLog } from './plan.ts';
+import { playShape } from './scenarios.ts';
+import { type Disturb, FaultContext } from './fault-context.ts';
+import { CoreCluster } from './core-cluster.ts';
+
+const DISTURB: Readonly<Record<DisturbanceKind, Disturb>> = {
+  ...LINK_FAULTS,
+  ...LOG_FAULTS,
+  ...NODE_FAULTS,
+  shape: playShape,
+};
+
+/** Runs one seed of the profile `core`; see {@link RunSeed}. It simulates half a minute in some tens of milliseconds. */
+export const runCore: RunSeed = (options: RunOptions, breaker: Breaker): RunResult =>
+  runPlan(planCore(options.seed), options, breaker);
+
+/** Runs one seed of the profile `log`: the same with the real log on simulated disks. */
+export const runLog: RunSeed = (options: RunOptions, breaker: Breaker): RunResult =>
+  runPlan(planLog(options.seed), options, breaker);
+
+/** Runs a plan: that of a seed, or a changed one. */
+export function runPlan(plan: CorePlan, options: RunOptions, breaker: Breaker): RunResult {
+  const cluster = new CoreCluster(plan, breaker(options.broken), options.trace);
+  const { time, paths, requests } = cluster;
+  const disturbances = new Disturbances(time);
+  disturbances.begin(plan.disturbances, options.omit, ({ number, kind }) => {
+    const random = new Random(`${plan.name}/disturbance${number}`);
+    const text = DISTURB[kind](new FaultContext(cluster, random, disturbances));
+    if (text !== undefined) cluster.traceLine(() => `#${number} ${text}`);
+    return text;
+  });
+  const counters = {
+    profile: plan.segmentBytesMax === undefined ? 'core' : 'log',
+    seed: plan.seed,
+    time,
+    operations: requests.counts,
+    disturbances,
+    paths,
+  } as const;
+  return resultOf(counters, () => {
+    const clients = new Clients(cluster);
+    while (time.next(plan.safetyMs));
+    clients.close();
+    disturbances.end();
+    cluster.watchers.clear();
+    heal(cluster);
+    return true;
+  });
+}

@@ -1,0 +1,144 @@
+/**
+ * Checks availability: a leader without a majority (thesis §6.2) or with a stalled disk (hashicorp/raft #503) steps down in time,
+ * and a replica that hears from a live leader does not help to depose it (thesis §4.2.3, §9.6). It ignores cases in which time or
+ * order are uncertain.
+ */
+import { at } from '../../../lib/assert.ts';
+import type { NodeId, Term } from '../../../raft/entry.ts';
+import { successorsIn } from '../../../raft/membership.ts';
+import type { Event, Message } from '../../../raft/messages.ts';
+import { isQuorum } from '../config-audit.ts';
+import type { Replica } from './replica.ts';
+import type { Tuning } from './plan.ts';
+import { fail } from '../violation.ts';
+
+/** Tolerance for the leader to notice, in heartbeats. */
+const SLACK_HEARTBEATS = 4;
+
+/** Times are on the node's own clock. */
+interface Contact {
+  /** By id: the last reply of each node in the leader's term. */
+  readonly repliedMs: number[];
+  /** Missing replies before this do not count: the leader was elected or paused until then. */
+  excusedMs: number;
+  /** The last message of the leader of `heardTerm`; -Infinity for none. */
+  heardMs: number;
+  heardTerm: Term;
+  /** A pre-vote has just arrived while the leader is alive. */
+  mustRefuse: boolean;
+  /** Writes that were not reported to the core as durable, oldest first. */
+  writes: { readonly seq: number; readonly givenMs: number }[];
+}
+
+export class Stability {
+  readonly #contacts: readonly Contact[];
+
+  constructor(count: number) {
+    this.#contacts = Array.from({ length: count }, () => ({
+      repliedMs: Array.from({ length: count }, () => -Infinity),
+      excusedMs: -Infinity,
+      heardMs: -Infinity,
+      heardTerm: 0,
+      mustRefuse: false,
+      writes: [],
+    }));
+  }
+
+  /** A node starts. */
+  started(node: Replica, nowMs: number): void {
+    const contact = this.#of(node.id);
+    contact.heardMs = -Infinity;
+    contact.excusedMs = nowMs;
+    contact.writes = [];
+  }
+
+  /** A core has output a write. */
+  wrote(node: Replica, seq: number, nowMs: number): void {
+    this.#of(node.id).writes.push({ seq, givenMs: nowMs });
+  }
+
+  /** Writes up to `seq` were reported to a core as durable. */
+  persisted(node: Replica, seq: number): void {
+    const { writes } = this.#of(node.id);
+    let done = 0;
+    while (done < writes.length && at(writes, done).seq <= seq) done += 1;
+    writes.splice(0, done);
+  }
+
+  /** A pause of a node has ended. */
+  excused(node: Replica, nowMs: number): void {
+    this.#of(node.id).excusedMs = nowMs;
+  }
+
+  /** A node receives a message. `isAlone`: it is the only input of this turn. */
+  arrives(node: Replica, message: Message, nowMs: number, isAlone: boolean, electionMs: number): void {
+    const contact = this.#of(node.id);
+    const isFollower = isAlone && node.role === 'follower';
+    contact.mustRefuse = false;
+    if (message.kind === 'append' || message.kind === 'heartbeat') {
+      if (message.term < node.term) return;
+      contact.heardMs = isFollower ? nowMs : -Infinity;
+      contact.heardTerm = message.term;
+    } else if (message.kind === 'vote') {
+      const isPlainPreVote = message.pre && message.transfer === undefined;
+      const isAlive = contact.heardTerm === node.term && nowMs - contact.heardMs < electionMs;
+      contact.mustRefuse = isFollower && isPlainPreVote && isAlive;
+    } else if (message.kind !== 'voteReply' && message.term === node.term) {
+      contact.repliedMs[message.from - 1] = nowMs;
+    }
+  }
+
+  /** A core has reported an event. */
+  event(node: Replica, event: Event, nowMs: number): void {
+    const contact = this.#of(node.id);
+    if (event.kind === 'role') {
+      contact.heardMs = -Infinity;
+      if (event.to === 'leader') {
+        contact.repliedMs.fill(-Infinity);
+        contact.excusedMs = nowMs;
+      }
+    }
+    // After a change of members, a transfer or sleep, it has sent no heartbeats for a while.
+    if (event.kind === 'config' || event.kind === 'transfer' || event.kind === 'quiesce')
+      contact.excusedMs = nowMs;
+    if (event.kind === 'vote' && event.pre && event.granted && contact.mustRefuse)
+      fail(
+        'I28 availability',
+        `n${node.id} helps n${event.candidate} to depose the leader of term ${contact.heardTerm}, which it has just heard from`,
+      );
+  }
+
+  /** The timer of a leader has fired: a majority must have replied recently, and its disk must have finished its writes. */
+  ticked(node: Replica, nowMs: number, config: Tuning, lateMs: number): void {
+    if (node.role !== 'leader' || node.isPaused) return;
+    // With a full disk it stays leader as long as no majority could write without it.
+    if (!node.isShort) this.#checkDisk(node, nowMs, config, lateMs);
+    const { repliedMs, excusedMs } = this.#of(node.id);
+    const allowedMs = config.electionMs + SLACK_HEARTBEATS * (config.heartbeatMs + lateMs);
+    const hasReplied = (id: NodeId): boolean =>
+      id === node.id || nowMs - Math.max(at(repliedMs, id - 1), excusedMs) <= allowedMs;
+    if (isQuorum(node.memory.config, hasReplied)) return;
+    fail(
+      'I28 availability',
+      `n${node.id} still leads term ${node.term}, but has no replies from a majority for ${Math.round(allowedMs)} ms`,
+    );
+  }
+
+  /** Ignores a leader that no other node could replace. */
+  #checkDisk(node: Replica, nowMs: number, config: Tuning, lateMs: number): void {
+    const { writes, excusedMs } = this.#of(node.id);
+    const [oldest] = writes;
+    const { config: members } = node.memory;
+    if (oldest === undefined || successorsIn(members, node.id).length === 0) return;
+    const waitedMs = nowMs - Math.max(oldest.givenMs, excusedMs);
+    if (waitedMs <= config.storageStallMs + SLACK_HEARTBEATS * (config.heartbeatMs + lateMs)) return;
+    fail(
+      'I28 availability',
+      `n${node.id} still leads term ${node.term}, but its disk has not finished a write for ${Math.round(waitedMs)} ms`,
+    );
+  }
+
+  #of(id: NodeId): Contact {
+    return at(this.#contacts, id - 1);
+  }
+}

@@ -1,0 +1,81 @@
+/**
+ * Compares the real log of a replica with the model of its disk. While no write is in progress, both are equal. A power cut may keep any
+ * part of the pending writes; then the model adopts the state of the real log.
+ */
+import { equalBytes } from '../../../lib/bytes.ts';
+import type { Recovered } from '../../../node/log-store.ts';
+import type { Entry, LogIndex } from '../../../raft/entry.ts';
+import type { HardState } from '../../../raft/messages.ts';
+import type { CoreChecker } from './checker.ts';
+import type { Stubs } from './disk.ts';
+import { ModelLog } from './model-log.ts';
+import type { RealLog } from './real-log.ts';
+import type { Replica } from './replica.ts';
+import { fail } from '../violation.ts';
+
+type Found = Pick<Recovered, 'hard' | 'entries'>;
+
+/** Checks that a restart recovers all durable data. @param found state after a restart on a copy @throws InvariantViolation */
+export function compareLogs({ id, isWitness, disk }: Replica, found: Found): void {
+  const { log, hard, snapshot } = disk;
+  const { index } = snapshot.position;
+  const entries = log.entries.slice(Math.max(0, index - log.baseIndex));
+  const model = { hard: { ...hard, commit: Math.max(hard.commit, index) }, entries };
+  const isSame = (entry: Entry, i: number): boolean => {
+    const other = found.entries[i];
+    if (other === undefined || entry.index !== other.index || entry.term !== other.term) return false;
+    return isWitness || equalBytes(entry.encoded, other.encoded);
+  };
+  const { term, vote, commit } = found.hard;
+  const isEqual = term === model.hard.term && vote === model.hard.vote && commit === model.hard.commit;
+  if (isEqual && entries.length === found.entries.length && entries.every(isSame)) return;
+  fail('I19 durability', `the disk of n${id} has ${textOf(model)}, and a restart finds ${textOf(found)}`);
+}
+
+/**
+ * The power was cut during the pending writes: the model adopts the remaining log.
+ *
+ * @returns the last index up to which the log is unchanged
+ * @throws InvariantViolation when durable data are lost that no pending write replaces, or the log has entries that it should not have
+ */
+export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker, stubs: Stubs): LogIndex {
+  const { id, disk } = node;
+  const { hard, entries, lost } = real.recovered;
+  const pending = disk.pending;
+  const { index } = real.position;
+  const snapshots = [disk.snapshot, ...pending.flatMap(({ snapshot }) => snapshot ?? [])];
+  const snapshot = snapshots.findLast(({ position }) => position.index === index) ?? disk.snapshot;
+  const log = new ModelLog(snapshot.config);
+  log.startOver(snapshot);
+  const found = `after a power cut n${id} has ${textOf(real.recovered)}`;
+  for (const entry of stubs.filled(entries)) {
+    log.push(entry);
+    if (checker.hashOf(entry.index, entry.term) !== log.lastHash)
+      fail('I5 log matching', `${found}: its entries up to ${entry.index} match no log that ever existed`);
+  }
+  if (hard.commit > log.lastIndex || !checker.isCommitted(hard.commit, log.hashAt(hard.commit)))
+    fail(
+      'I10 committed is immutable',
+      `${found}: its commit index is ${hard.commit}, but that entry is not committed`,
+    );
+  const { term, vote } = disk.hard;
+  if (hard.term < term || (hard.term === term && vote !== 0 && hard.vote !== vote))
+    fail('I12 monotonic', `${found}: it was in term ${term} and had voted for n${vote}`);
+  const kept = Math.min(disk.log.lastIndex, ...pending.map(({ write }) => firstChange(write)));
+  if (kept > index && log.hashAt(kept) !== disk.log.hashAt(kept))
+    fail('I19 durability', `${found}: entry ${kept} was durable, and nothing has replaced it`);
+  Object.assign(disk, { log, hard, lost, snapshot });
+  return kept;
+}
+
+/** The last index that a write does not change. */
+function firstChange({ append, snapshot }: Replica['disk']['pending'][number]['write']): LogIndex {
+  const dropped = snapshot?.keepLog === false ? snapshot.position.index : Infinity;
+  return Math.min(append?.after ?? Infinity, dropped);
+}
+
+function textOf({ hard, entries }: { readonly hard: HardState; readonly entries: readonly Entry[] }): string {
+  const { term, vote, commit } = hard;
+  const log = entries.map((entry) => `${entry.index}@${entry.term}`).join(' ');
+  return `term ${term}, vote ${vote}, commit ${commit}, log ${log || 'empty'}`;
+}

@@ -1,0 +1,45 @@
+/** The virtual time of a run, with a queue of future events and a hash of past ones. */
+import type { Random } from '../../../lib/random.ts';
+import { EventQueue } from '../../engine/event-queue.ts';
+import { RunHash } from '../../engine/run-hash.ts';
+import { fail } from '../violation.ts';
+
+/** With more events, a run would never become idle (I26). */
+const EVENTS_MAX = 600_000;
+
+export class Timeline {
+  nowMs = 0;
+  events = 0;
+  readonly hash: RunHash = new RunHash();
+  readonly #queue: EventQueue<() => void>;
+
+  /** @param random draws the order of simultaneous events */
+  constructor(random: Random) {
+    this.#queue = new EventQueue(random);
+  }
+
+  /** Schedules an event. @returns its time */
+  after(delayMs: number, run: () => void): number {
+    const atMs = this.nowMs + delayMs;
+    this.#queue.push(atMs, run);
+    return atMs;
+  }
+
+  /** Runs the next event up to `untilMs`, or advances the time to `untilMs`. @returns whether there was an event */
+  next(untilMs: number): boolean {
+    const atMs = this.#queue.nextMs;
+    const run = atMs > untilMs ? undefined : this.#queue.pop();
+    if (run === undefined) {
+      this.nowMs = untilMs;
+      return false;
+    }
+    // A script may have advanced the time without events.
+    this.nowMs = Math.max(this.nowMs, atMs);
+    this.events += 1;
+    if (this.events > EVENTS_MAX)
+      fail('I26 bounded traffic', `more than ${EVENTS_MAX} events, and the run is not idle`);
+    this.hash.number(Math.floor(atMs * 1024));
+    run();
+    return true;
+  }
+}

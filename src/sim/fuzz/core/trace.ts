@@ -1,0 +1,90 @@
+/** Formats messages and outcomes of simulated cores as lines of text, for traces. */
+import { unreachable } from '../../../lib/assert.ts';
+import type { LogPosition, Message, RequestOutcome } from '../../../raft/messages.ts';
+
+/** A message with its arrow. */
+export function messageLine(message: Message, arrow: string): string {
+  return `n${message.from}@${message.term} ${arrow} n${message.to} ${messageText(message)}`;
+}
+
+/** The outcome of a request. */
+export function outcomeText(outcome: RequestOutcome): string {
+  if (outcome.ok && outcome.kind === 'transferred') return `transferred to n${outcome.leader}`;
+  if (outcome.ok) {
+    const isLeased = outcome.kind === 'readable' && outcome.validUntilMs !== undefined;
+    return `${outcome.kind} at ${outcome.index}${isLeased ? ' by lease' : ''}`;
+  }
+  const { reason } = outcome;
+  switch (reason.kind) {
+    case 'notLeader':
+      return reason.leader === 0 ? 'refused: no leader known' : `refused: n${reason.leader} leads`;
+    case 'overloaded':
+      return `refused: ${reason.uncommittedBytes} bytes are uncommitted`;
+    case 'configPending':
+      return `refused: the change at ${reason.index} is under way`;
+    case 'noopUncommitted':
+      return 'refused: nothing of this term is committed';
+    case 'invalidChange':
+      return `refused: ${reason.problem} n${reason.node}`;
+    case 'storageFailed':
+      return 'refused: the disk failed';
+    case 'shortage':
+      return reason.mayCommit ? 'unknown: no majority can write' : 'refused: no majority can write';
+    case 'transferring':
+      return `refused: leadership goes to n${reason.to}`;
+    case 'invalidTarget':
+      return `refused: ${reason.problem} n${reason.node}`;
+    case 'transferAborted':
+      return `refused: n${reason.to} did not take over`;
+    case 'tooManyReads':
+      return `refused: ${reason.readsMax} reads wait`;
+    case 'lostLeadership':
+      return reason.mayCommit ? 'unknown: leadership lost, it may commit' : 'refused: leadership lost';
+    default:
+      return unreachable(reason);
+  }
+}
+
+/** A position in a log: `3@1`. */
+export function at(position: LogPosition): string {
+  return `${position.index}@${position.term}`;
+}
+
+function messageText(message: Message): string {
+  switch (message.kind) {
+    case 'vote':
+      return `${message.pre ? 'preVote' : 'vote'} last=${at(message.last)}${message.transfer === undefined ? '' : ` transfer=${message.transfer.round}@${message.transfer.term}`}`;
+    case 'voteReply':
+      return `${message.pre ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'refused'}`;
+    case 'append': {
+      const entries = message.entries.map((entry) => `${at(entry)}${entry.kind === 'stub' ? ' stub' : ''}`);
+      const shown = entries.length > 4 ? `${entries[0]} … ${entries.at(-1)}` : entries.join(' ');
+      return `append prev=${at(message.prev)} [${shown}] commit=${message.commit}`;
+    }
+    case 'rebase':
+      return `rebase ${at(message.position)}`;
+    case 'appendReply':
+      return `appendReply match=${message.match}${message.awaited === true ? ' awaited' : ''}`;
+    case 'appendReject':
+      return `appendReject ${message.rejected} hint=${at(message.hint)}${message.lost === true ? ' lost' : ''}`;
+    case 'heartbeat':
+      return `heartbeat${message.round === 0 ? '' : ` ${message.round}`} commit=${message.commit}${message.quiesce === true ? ' quiesce' : ''}`;
+    case 'heartbeatReply':
+      return `heartbeatReply ${message.round}`;
+    case 'lossNotice':
+      return `lossNotice ${message.index}`;
+    case 'timeoutNow':
+      return `timeoutNow ${message.round}`;
+    case 'readRequest':
+      return `readRequest ${requestNumber(message.id)}`;
+    case 'readReply':
+      return `readReply ${requestNumber(message.id)} at ${message.index}`;
+    default:
+      return unreachable(message);
+  }
+}
+
+/** The number of a follower's read within its run: ids begin at a random multiple of 2^20. */
+function requestNumber(id: number): number {
+  return id % 2 ** 20;
+}

@@ -1,0 +1,73 @@
+/** Transfers snapshots between simulated nodes, and keeps those that have arrived. */
+import { defined } from '../../../lib/assert.ts';
+import type { LogIndex } from '../../../raft/entry.ts';
+import type { Input, Write } from '../../../raft/messages.ts';
+import type { CoreChecker } from './checker.ts';
+import type { CoreNetwork } from './links.ts';
+import type { ModelSnapshot } from './model-log.ts';
+import type { CorePlan } from './plan.ts';
+import type { Replica } from './replica.ts';
+import type { Timeline } from './timeline.ts';
+
+/** Gives a core an input, after a delay or in the next turn, unless the node crashes before. */
+type Give = (node: Replica, input: Input, delayMs: number) => void;
+
+export class Transfers {
+  readonly #plan: Pick<CorePlan, 'transferMs' | 'transferFailure'>;
+  readonly #network: CoreNetwork;
+  readonly #time: Timeline;
+  readonly #give: Give;
+  /** Received snapshots by index. All snapshots at an index are equal, since the states are committed. */
+  readonly #arrived: Map<LogIndex, ModelSnapshot> = new Map();
+
+  constructor(
+    plan: Pick<CorePlan, 'transferMs' | 'transferFailure'>,
+    network: CoreNetwork,
+    time: Timeline,
+    give: Give,
+  ) {
+    this.#plan = plan;
+    this.#network = network;
+    this.#time = time;
+    this.#give = give;
+  }
+
+  /** A node has received a snapshot. */
+  keep(snapshot: ModelSnapshot): void {
+    this.#arrived.set(snapshot.position.index, snapshot);
+  }
+
+  /** The snapshot that a write installs; undefined for none. */
+  installedBy(node: Replica, write: Write, checker: CoreChecker): ModelSnapshot | undefined {
+    if (write.snapshot === undefined) return undefined;
+    const { position } = write.snapshot;
+    if (!node.isWitness) return defined(this.#arrived.get(position.index), 'a snapshot that arrived');
+    // A witness has no data: its snapshot is only a position.
+    const hash = defined(checker.hashOf(position.index, position.term), 'hash where a log begins');
+    return { position, hash, config: node.core.log.configAt(position.index) };
+  }
+
+  /** Sends the newest snapshot of a node, and reports the result to its core. */
+  send(node: Replica, peer: Replica): void {
+    const { transferMs, transferFailure } = this.#plan;
+    const link = this.#network.link(node.id, peer.id);
+    const { term, life } = node;
+    const { snapshot } = node.disk;
+    const { position, config } = snapshot;
+    const { disk } = peer;
+    const delayMs = link.latency() + transferMs * link.random.ratio();
+    const isLost = link.cuts > 0 || link.random.chance(Math.max(transferFailure, link.loss));
+    const arrive = (): boolean => {
+      if (peer.raft === undefined || peer.disk !== disk) return false;
+      this.keep(snapshot);
+      this.#give(peer, { kind: 'snapshotArrived', snapshot: { from: node.id, term, position, config } }, 0);
+      return true;
+    };
+    this.#time.after(delayMs, () => {
+      const ok = !isLost && arrive();
+      if (node.life === life) this.#give(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.latency());
+    });
+    if (!isLost && link.random.chance(link.doubling))
+      this.#time.after(delayMs * (1 + 10 * link.random.ratio()), arrive);
+  }
+}

@@ -1,0 +1,226 @@
+/**
+ * Disk faults: failed calls, full and slow disks, disks that do not sync, bit rot, and lost disks.
+ *
+ * Faults that destroy data affect at most a minority of the disks, and a run has only one kind of them: no cluster survives more.
+ * One such fault is a disk that acknowledges syncs without writing, and then loses power. Its node has lost votes and
+ * acknowledged entries without noticing, so it could be part of a majority that lacks an acknowledged write. Therefore that node
+ * runs partitioned from the others, to check that it starts or refuses to start cleanly. Then its disk is wiped.
+ */
+import type { Random } from '../../lib/random.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { CrashMode, DiskFault, Errno } from '../engine/disk.ts';
+import type { Disturbances } from './fault-schedule.ts';
+import { drawDuration } from './generate.ts';
+import { type DiskState, HEALTHY_DISK, type Observation } from '../engine/host.ts';
+import type { Disturb, Target } from './nemesis.ts';
+
+/** A fault affects one of so many next calls. */
+const CALLS_AHEAD = 60;
+
+type Lasting = 'wipe' | 'bitRot' | 'logRot' | 'lyingDisk';
+type Passing =
+  | ('cutInCall' | 'cutAfterSend' | 'ioError' | 'shortWrite' | 'dropPages')
+  | ('fullDisk' | 'fullDisks' | 'noDescriptors' | 'slowDisk');
+
+/** The random parameters that all kinds share. */
+interface FaultOptions {
+  readonly durationMs: number;
+  /** The number of the call that fails. */
+  readonly atCall: number;
+  readonly errno: Errno;
+}
+
+/** The disks of one run. */
+export class DiskFaults {
+  /** Nodes with damaged data, which may refuse to start, or be refused by others. */
+  readonly damaged: Set<NodeId> = new Set();
+  /** Nodes that have lost votes and acknowledged entries. They no longer count as members, and are not checked. */
+  readonly wiped: Set<NodeId> = new Set();
+  readonly disturb: Readonly<Record<Lasting | Passing, Disturb>>;
+  readonly #target: Target;
+  readonly #disturbances: Disturbances;
+  #damageKind: 'gone' | 'rotten' | undefined;
+  /** Damaged nodes of which only the log is damaged. Once it is repaired they are whole again, and another fault may follow. */
+  readonly #repairable: Set<NodeId> = new Set();
+  /** Nodes whose disks acknowledge syncs without writing, until their power is cut. */
+  readonly #lying: Map<NodeId, Random> = new Map();
+  /** Nodes that run partitioned after such a disk has lost power. */
+  readonly #forgetful: Set<NodeId> = new Set();
+
+  constructor(target: Target, disturbances: Disturbances) {
+    this.#target = target;
+    this.#disturbances = disturbances;
+    this.disturb = { ...this.#dataLoss(), ...this.#passingFaults() };
+  }
+
+  /** Ends all faults: nodes that have lost a part of their data are wiped. */
+  end(): void {
+    for (const id of this.#forgetful) this.#target.scheduler.wipe(id, false);
+    this.#forgetful.clear();
+  }
+
+  /** Notes that a node has taken a turn, in which it may have completed the repair of its log. */
+  observed(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
+    const isWhole = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
+    if (isWhole && this.#repairable.delete(id)) this.damaged.delete(id);
+  }
+
+  /** Cuts the power of a running node. A disk that did not sync loses its data now. */
+  cutPower(id: NodeId, mode: CrashMode): void {
+    const random = this.#lying.get(id);
+    if (random === undefined) this.#target.scheduler.cutPower(id, mode);
+    else this.#endLie(id, random);
+  }
+
+  /** Faults that destroy data, unless the cluster could not survive them. */
+  #dataLoss(): Readonly<Record<Lasting, Disturb>> {
+    const { plan, scheduler, supervisor } = this.#target;
+    return {
+      wipe: (id) => {
+        if (!this.#mayDamage(id, 'gone')) return undefined;
+        this.wiped.add(id);
+        scheduler.wipe(id, false);
+        supervisor.wentDown(id);
+        return `wipe n${id}`;
+      },
+      bitRot: (id) => {
+        if (!this.#mayDamage(id, 'rotten')) return undefined;
+        scheduler.crash(id);
+        return `rot n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flip' })}`;
+      },
+      logRot: (id) => {
+        // A log may be damaged again while it is being repaired.
+        if (!scheduler.node(id).isUp || !(this.#repairable.has(id) || this.#mayDamage(id, 'rotten')))
+          return undefined;
+        this.#repairable.add(id);
+        scheduler.crash(id);
+        return `rot the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flipRecent' })}`;
+      },
+      /** Its syncs do nothing until the power is cut. */
+      lyingDisk: (id, random) => {
+        const durationMs = drawDuration(plan, random);
+        if (!this.#mayDamage(id, 'gone')) return undefined;
+        this.#lying.set(id, random);
+        scheduler.setDisk(id, { ...HEALTHY_DISK, lies: true });
+        this.#disturbances.later(durationMs, () => this.#endLie(id, random));
+        return `let the disk of n${id} lie about syncs for ${Math.round(durationMs)} ms, and cut its power`;
+      },
+    };
+  }
+
+  /** Faults after which the disk works again. */
+  #passingFaults(): Readonly<Record<Passing, Disturb>> {
+    const { plan, scheduler } = this.#target;
+    const arm = (id: NodeId, fault: DiskFault): void =>
+      scheduler.setDisk(id, { ...HEALTHY_DISK, faults: [fault] });
+    const onDisk =
+      (disturb: (id: NodeId, how: FaultOptions, random: Random) => string): Disturb =>
+      (id, random) => {
+        const durationMs = drawDuration(plan, random);
+        if (this.#hasLyingDisk(id)) return undefined;
+        const atCall = random.int(1, CALLS_AHEAD);
+        return disturb(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
+      };
+    return {
+      cutInCall: onDisk((id, { atCall }) => {
+        arm(id, { atCall, fault: { kind: 'powerCut' } });
+        return `cut the power of n${id} in its ${atCall}. call to the disk`;
+      }),
+      cutAfterSend: onDisk((id, _, random) => {
+        // A turn sends before it syncs.
+        arm(id, { atCall: random.int(1, 8), kind: 'sync', fault: { kind: 'powerCut' } });
+        return `cut the power of n${id} in a sync, with its messages sent`;
+      }),
+      ioError: onDisk((id, { atCall, errno }) => {
+        arm(id, { atCall, fault: { kind: 'error', errno } });
+        return `fail the ${atCall}. disk call of n${id} with ${errno}`;
+      }),
+      shortWrite: onDisk((id, { atCall, errno }, random) => {
+        arm(id, { atCall, kind: 'write', fault: { kind: 'shortWrite', errno, bytes: random.int(0, 80) } });
+        return `cut a write of n${id} short`;
+      }),
+      dropPages: onDisk((id, { atCall, errno }) => {
+        arm(id, { atCall, kind: 'sync', fault: { kind: 'dropPages', errno } });
+        return `fail a sync of n${id} and forget what it should have written`;
+      }),
+      fullDisk: onDisk((id, { durationMs }, random) => this.#fill(id, durationMs, random)),
+      /** All nodes share a disk. */
+      fullDisks: (_, random) => {
+        const durationMs = drawDuration(plan, random);
+        const ids = plan.nodes.filter((id) => !this.#hasLyingDisk(id));
+        return ids.map((id) => this.#fill(id, durationMs, random)).join(', ');
+      },
+      noDescriptors: onDisk((id, { durationMs }) =>
+        this.#limit(id, { noDescriptors: true }, durationMs, `let n${id} open no file`),
+      ),
+      slowDisk: onDisk((id, { durationMs }, random) => {
+        const syncMs = random.ratio() * random.ratio() * plan.electionMs * 4;
+        return this.#limit(
+          id,
+          { syncMs },
+          durationMs,
+          `let each sync of n${id} take ${syncMs.toFixed(1)} ms`,
+        );
+      }),
+    };
+  }
+
+  #fill(id: NodeId, durationMs: number, random: Random): string {
+    const freeBytes = random.int(0, 4000);
+    return this.#limit(id, { freeBytes }, durationMs, `leave ${freeBytes} bytes on the disk of n${id}`);
+  }
+
+  #limit(id: NodeId, state: Partial<DiskState>, durationMs: number, what: string): string {
+    const { scheduler } = this.#target;
+    scheduler.setDisk(id, { ...HEALTHY_DISK, ...state });
+    this.#disturbances.later(durationMs, () => {
+      if (!this.#lying.has(id)) scheduler.setDisk(id, HEALTHY_DISK);
+    });
+    return `${what} for ${Math.round(durationMs)} ms`;
+  }
+
+  /** Whether its disk acknowledges syncs without writing, or has done so. */
+  #hasLyingDisk(id: NodeId): boolean {
+    return this.#lying.has(id) || this.#forgetful.has(id);
+  }
+
+  #mayDamage(id: NodeId, kind: 'gone' | 'rotten'): boolean {
+    const { nodes, hasWarmUp } = this.#target.plan;
+    const isOverBudget = this.damaged.size + 1 > Math.floor((nodes.length - 1) / 2);
+    // Before the first handshakes, peers would not notice that a node has lost its directory.
+    const isUnknown = kind === 'gone' && !hasWarmUp;
+    if (isOverBudget || isUnknown || this.damaged.has(id)) return false;
+    if (this.#damageKind !== undefined && this.#damageKind !== kind) return false;
+    this.#damageKind = kind;
+    this.damaged.add(id);
+    return true;
+  }
+
+  #endLie(id: NodeId, random: Random): void {
+    if (!this.#lying.delete(id)) return;
+    const { plan, scheduler, supervisor } = this.#target;
+    const others = plan.nodes.filter((other) => other !== id);
+    this.wiped.add(id);
+    this.#forgetful.add(id);
+    for (const other of others) {
+      scheduler.network.cut(id, other);
+      scheduler.network.cut(other, id);
+      scheduler.network.reset(id, other);
+    }
+    scheduler.setDisk(id, HEALTHY_DISK);
+    scheduler.cutPower(id, random.pick(['any', 'any', 'worst'] as const));
+    supervisor.wentDown(id);
+    this.#disturbances.later(plan.electionMs * (2 + 4 * random.ratio()), () => this.#replace(id, others));
+  }
+
+  #replace(id: NodeId, others: readonly NodeId[]): void {
+    if (!this.#forgetful.delete(id)) return;
+    const { scheduler, supervisor } = this.#target;
+    scheduler.wipe(id, false);
+    supervisor.wentDown(id);
+    for (const other of others) {
+      scheduler.network.mend(id, other);
+      scheduler.network.mend(other, id);
+    }
+  }
+}

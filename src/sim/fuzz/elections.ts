@@ -1,0 +1,52 @@
+/**
+ * Checks the elections of a run, independently of the core: each node votes once a term (I2), and each term has at most one
+ * leader, elected by a majority (I1).
+ */
+import type { NodeId, Term } from '../../raft/entry.ts';
+import { type Members, isQuorum } from './config-audit.ts';
+import { fail } from './violation.ts';
+
+interface Vote {
+  readonly id: NodeId;
+  /** Number of its data directory. With a new one a node has lost its votes, and counts as another voter. */
+  readonly directory: number;
+  readonly candidate: NodeId;
+}
+
+export class Elections {
+  readonly #votes: Map<Term, Vote[]> = new Map();
+  /** The leader of each term, with the number of its start. */
+  readonly #leaders: Map<Term, string> = new Map();
+
+  /** A vote was cast; candidates vote for themselves. */
+  voted({ id, directory }: Omit<Vote, 'candidate'>, term: Term, candidate: NodeId): void {
+    const votes = this.#votes.get(term) ?? [];
+    if (votes.length === 0) this.#votes.set(term, votes);
+    const known = votes.find((vote) => vote.id === id && vote.directory === directory);
+    if (known === undefined) votes.push({ id, directory, candidate });
+    else if (known.candidate !== candidate)
+      fail('I2 one vote a term', `n${id} votes for n${known.candidate} and n${candidate} in term ${term}`);
+  }
+
+  /** A node leads. @param configs the configurations that may have been in effect at its election */
+  won(
+    { id, life }: { readonly id: NodeId; readonly life: number },
+    term: Term,
+    configs: readonly Members[],
+  ): void {
+    const who = `n${id}, life ${life}`;
+    const other = this.#leaders.get(term);
+    if (other !== undefined && other !== who)
+      fail('I1 election safety', `term ${term} is led by ${other} and by ${who}`);
+    this.#leaders.set(term, who);
+    const voters = new Set<NodeId>();
+    for (const vote of this.#votes.get(term) ?? []) if (vote.candidate === id) voters.add(vote.id);
+    if (configs.some((config) => isQuorum(config, (voter) => voters.has(voter)))) return;
+    fail('I1 election safety', `n${id} leads term ${term} with the votes of ${namesOf(voters)}`);
+  }
+}
+
+/** `n1 n2`, or `nobody`. */
+export function namesOf(nodes: ReadonlySet<NodeId>): string {
+  return [...nodes].map((id) => `n${id}`).join(' ') || 'nobody';
+}

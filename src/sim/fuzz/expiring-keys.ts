@@ -1,0 +1,83 @@
+/**
+ * Checks keys with a time to live, separately from the keys of the workload: they are renewed now and then, and must not expire
+ * early.
+ */
+import type { Random } from '../../lib/random.ts';
+import { type Put, leaseFor, putOf } from '../../kv/operation.ts';
+import { writeOf } from '../../net/request-kinds.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import { fail } from './violation.ts';
+import type { WorkloadOptions } from './workload.ts';
+
+/** Number of keys that are renewed and read; older ones are dropped. */
+const KEYS_MAX = 20;
+
+interface Expiring {
+  readonly key: string;
+  readonly ttlMs: number;
+  /** It must not expire before this time. */
+  untilMs: number;
+}
+
+interface ExpiringOptions extends Pick<WorkloadOptions, 'nowMs' | 'ask'> {
+  /** How much faster than real time the clock of a node may run: 0.1 for 10 %. */
+  readonly clockSpread: number;
+}
+
+type Done = Parameters<WorkloadOptions['ask']>[2];
+
+export class ExpiringKeys {
+  readonly #random: Random;
+  readonly #options: ExpiringOptions;
+  readonly #keys: Expiring[] = [];
+  #count = 0;
+  /** When {@link act} next has something to do. */
+  deadlineMs = 0;
+
+  constructor(random: Random, options: ExpiringOptions) {
+    this.#random = random;
+    this.#options = options;
+  }
+
+  /** Writes, renews or reads a key, if that is due. @param up nodes that may get the request */
+  act(up: readonly NodeId[]): void {
+    const random = this.#random;
+    const nowMs = this.#options.nowMs();
+    if (nowMs < this.deadlineMs) return;
+    this.deadlineMs = nowMs + random.int(50, 400);
+    const node = up[random.int(0, Math.max(0, up.length - 1))];
+    if (node === undefined) return;
+    const known = this.#keys[random.int(0, KEYS_MAX)];
+    if (known === undefined) this.#begin(node);
+    else if (random.chance(0.4)) this.#put(node, known, true);
+    else this.#read(node, known);
+  }
+
+  #begin(node: NodeId): void {
+    const ttlMs = this.#random.int(200, this.#random.chance(0.5) ? 3000 : 60_000);
+    this.#put(node, { key: `x${++this.#count}`, ttlMs, untilMs: 0 }, false);
+  }
+
+  #put(node: NodeId, it: Expiring, isRenewal: boolean): void {
+    const sentMs = this.#options.nowMs();
+    const value = isRenewal ? '' : 'v';
+    const put: Put = { ...putOf(it.key, value, leaseFor(it.ttlMs)), ignoreValue: isRenewal };
+    const done: Done = (answer) => {
+      if (answer === 'lost' || answer.kind !== 'done') return;
+      if (answer.result.kind !== 'put') return;
+      it.untilMs = Math.max(it.untilMs, sentMs + it.ttlMs / (1 + this.#options.clockSpread));
+      if (!isRenewal && this.#keys.push(it) > KEYS_MAX) this.#keys.shift();
+    };
+    this.#options.ask(node, writeOf(put), done, { forward: true, repeat: true });
+  }
+
+  #read(node: NodeId, it: Expiring): void {
+    const done: Done = (answer) => {
+      if (answer === 'lost' || answer.kind !== 'read') return;
+      if (answer.result.kind !== 'row' || answer.result.row !== undefined) return;
+      const earlyMs = it.untilMs - this.#options.nowMs();
+      if (earlyMs > 0) fail('I32 time to live', `${it.key} expired ${Math.ceil(earlyMs)} ms early`);
+    };
+    this.#options.ask(node, { kind: 'query', query: { kind: 'row', key: it.key } }, done, { forward: true });
+  }
+}

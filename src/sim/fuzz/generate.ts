@@ -1,0 +1,270 @@
+/**
+ * Draws the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their times. It uses swarm
+ * testing (Groce and others, 2012): runs that each omit some kinds of faults reach more states than runs with a little of all kinds.
+ */
+import { Random } from '../../lib/random.ts';
+import { PRIORITY_MAX, type RaftConfig } from '../../raft/config.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { LsmOptions } from '../../storage/lsm/table-format.ts';
+import { clockSpread } from '../engine/clock.ts';
+import type { Planned } from './fault-schedule.ts';
+import type { NodePlan } from '../engine/host.ts';
+import { FAULTLESS, type LinkQuality } from '../engine/network.ts';
+import type { NodeProfile } from './report.ts';
+import type { Pace } from '../engine/scheduler.ts';
+
+/** The kinds of disturbance. */
+export const FAULTS = [
+  'partition',
+  'flap',
+  'hunt',
+  'noise',
+  'clog',
+  'reconnect',
+  'pause',
+  'drift',
+  'crash',
+  'powerCut',
+  'blackout',
+  'cutInCall',
+  'cutAfterSend',
+  'ioError',
+  'shortWrite',
+  'dropPages',
+  'fullDisk',
+  'slowDisk',
+  'lyingDisk',
+  'trap',
+  'wipe',
+  'replace',
+  'bitRot',
+  'members',
+  'transfer',
+  'fullDisks',
+  'noDescriptors',
+  'depose',
+  'logRot',
+  'rotTrap',
+] as const;
+
+export type FaultKind = (typeof FAULTS)[number];
+
+/** The plan of a run. */
+export interface RunPlan {
+  /** The first voters, `node.voters`, and nodes that wait to be added. */
+  readonly nodes: readonly NodeId[];
+  readonly node: Omit<NodePlan, 'id'> & { readonly raft: Pick<RaftConfig, 'leaseDrift' | 'storageStallMs'> };
+  readonly electionMs: number;
+  readonly heartbeatMs: number;
+  /** In the order of `nodes`. */
+  readonly priorities: readonly number[];
+  /** Largest deviation of a clock's rate from 1, which leases allow for. */
+  readonly clockSpread: number;
+  readonly pace: Pace;
+  /** Link quality in the calm phases, and in the phase with disturbances. */
+  readonly calm: LinkQuality;
+  readonly rough: LinkQuality;
+  /** Whether a leader is elected before the first disturbance. Otherwise nodes have had no handshakes, and none may be wiped. */
+  readonly hasWarmUp: boolean;
+  readonly roughMs: number;
+  /** 1 to 8: with more, checking linearizability would take too long. */
+  readonly clients: number;
+  readonly keys: number;
+  /** Longest pause of a client between two operations. */
+  readonly thinkMsMax: number;
+  /** Whether clients scan: then all keys must be checked together, which takes longer. */
+  readonly scans: boolean;
+  /** A client's request timeout. It is longer than the node's, so that the client sees the node's errors. */
+  readonly clientTimeoutMs: number;
+  readonly disturbances: readonly Planned<FaultKind>[];
+}
+
+/** Faults that a profile excludes. No run has both lost disks and membership changes, which determine how many disks may be lost. */
+const EXCLUDED: Readonly<Record<NodeProfile, readonly FaultKind[]>> = {
+  full: ['members', 'replace'],
+  membership: ['wipe', 'lyingDisk', 'bitRot'],
+  disk: ['members', 'replace'],
+  lease: ['members', 'replace', 'wipe', 'lyingDisk', 'bitRot'],
+  damage: ['members', 'replace', 'wipe', 'lyingDisk'],
+};
+/** Faults that occur only in the profiles that list them below. */
+const SPECIAL: readonly FaultKind[] = ['fullDisks', 'noDescriptors', 'depose', 'logRot', 'rotTrap'];
+/** Additional faults of a profile. */
+const FAVOURED: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
+  disk: [
+    'powerCut',
+    'blackout',
+    'cutInCall',
+    'cutAfterSend',
+    'ioError',
+    'shortWrite',
+    'dropPages',
+    'fullDisk',
+    'slowDisk',
+    'lyingDisk',
+    'trap',
+    'bitRot',
+    'fullDisks',
+    'noDescriptors',
+  ],
+  membership: ['members', 'members', 'members', 'replace', 'hunt', 'crash', 'partition', 'transfer', 'pause'],
+  lease: ['pause', 'pause', 'drift', 'partition', 'clog', 'hunt', 'slowDisk', 'transfer'],
+  damage: ['depose', 'depose', 'depose', 'depose', 'rotTrap', 'rotTrap', 'logRot', 'logRot'],
+};
+/** Operations that clients would do in a run without faults; with faults it is at least about half of them. */
+const OPERATIONS_MIN = 100;
+const SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
+
+/** Draws a run. Equal seeds give equal runs. */
+export function drawRun(profile: NodeProfile, seed: number, broken: string | undefined): RunPlan {
+  const name = `${profile}/${seed}`;
+  const random = new Random(`${name}/plan`);
+  // Only a minority of the logs may be damaged, and fewer than three nodes have none.
+  const size = Math.max(random.pick(SIZES), profile === 'damage' ? 3 : 1);
+  const electionMs = random.pick([400, 700, 1400, 1400, 2500]);
+  const heartbeatMs = Math.max(2, Math.floor(electionMs / random.pick([2, 3, 5, 5, 5])));
+  const tuning = drawTuning(profile, random, { electionMs, heartbeatMs });
+  const calm: LinkQuality = {
+    latencyMsMin: 0.02 + random.ratio() * 0.2,
+    jitterMs: random.ratio() * Math.min(5, heartbeatMs / 4),
+    ...FAULTLESS,
+  };
+  const common = FAULTS.filter((kind) => !SPECIAL.includes(kind));
+  const share = profile === 'damage' ? 0.15 : 0.5;
+  const kinds = common.filter((kind) => random.chance(share) && !EXCLUDED[profile].includes(kind));
+  const spares = profile === 'membership' ? random.int(1, 4) : 0;
+  const favoured = FAVOURED[profile] ?? [];
+  const roughMs = Math.min(40_000, random.int(30, 80) * electionMs);
+  const clients = random.int(1, 8);
+  const hasWarmUp = random.chance(0.7);
+  return {
+    nodes: Array.from({ length: size + spares }, (_, i) => i + 1),
+    node: {
+      ...tuning,
+      ...drawStorage(profile, name),
+      voters: Array.from({ length: size }, (_, i) => i + 1),
+      seed: name,
+      broken,
+    },
+    electionMs,
+    heartbeatMs,
+    priorities: drawPriorities(new Random(`${name}/priorities`), size + spares),
+    clockSpread: clockSpread(tuning.raft.leaseDrift),
+    pace: {
+      turnMs: 0.02 + random.ratio() * 0.1,
+      turnJitterMs: random.pick([0.1, 0.5, 2]),
+      clientMs: random.pick([0.05, 0.5, 2]),
+      timersFirst: random.chance(0.5),
+      dropsOldFrames: random.chance(0.5),
+    },
+    calm,
+    rough: roughen(calm, random, electionMs),
+    hasWarmUp,
+    roughMs,
+    clients,
+    keys: random.pick([1, 2, 4, 8, 20]),
+    // Few clients in a short run need short pauses.
+    thinkMsMax: Math.min(random.pick([0.2, 1, 1, 4]) * electionMs, (clients * roughMs) / OPERATIONS_MIN),
+    scans: random.chance(0.2),
+    clientTimeoutMs: tuning.requestTimeoutMs + 2000,
+    disturbances: drawDisturbances({ roughMs, electionMs, random, kinds: [...kinds, ...favoured] }),
+  };
+}
+
+/** Draws priorities: usually the same for all nodes, sometimes different ones. */
+export function drawPriorities(random: Random, count: number, alike = 0.8): readonly number[] {
+  if (random.chance(alike)) return Array.from({ length: count }, () => PRIORITY_MAX);
+  return Array.from({ length: count }, () => random.int(0, PRIORITY_MAX));
+}
+
+/** Settings of the nodes, including unreasonable ones. */
+function drawTuning(
+  profile: NodeProfile,
+  random: Random,
+  { electionMs, heartbeatMs }: { readonly electionMs: number; readonly heartbeatMs: number },
+): Omit<RunPlan['node'], 'voters' | 'seed' | 'broken' | keyof Storage> {
+  const leaseReads = random.chance(profile === 'lease' ? 0.9 : 0.15);
+  return {
+    raft: {
+      electionMs,
+      heartbeatMs,
+      appendBytesMax: random.pick([1, 100, 400, 4000, 1_048_576]),
+      inflightMessagesMax: random.pick([1, 2, 8, 256]),
+      inflightBytesMax: random.pick([200, 4000, 8_388_608]),
+      leaseReads,
+      leaseDrift: random.pick([0.1, 0.1, 0.3, 0.5]),
+      storageStallMs: random.pick([0.5, 2, 2]) * electionMs,
+      quiesceAfterMs: !leaseReads && random.chance(0.2) ? random.pick([1, 4]) * electionMs : 0,
+    },
+    cluster: 'simulation',
+    requestTimeoutMs: Math.min(4000, random.pick([4, 8, 20]) * electionMs),
+    snapshotEntries: random.pick([5, 20, 20, 100, 1_000_000]),
+    trailingEntries: random.pick([0, 1, 5, 20, 1000]),
+    segmentBytesMax: random.pick([512, 1024, 4096, 65_536]),
+  };
+}
+
+type Storage = Pick<NodePlan, 'historyRevisions' | 'reserveBytes' | 'storage'>;
+
+/**
+ * Draws the storage, with trees so small that they flush and compact all the time. It uses a random stream of its own, so that it does not
+ * change anything else.
+ */
+function drawStorage(profile: NodeProfile, name: string): Storage {
+  const random = new Random(`${name}/storage`);
+  const historyRevisions = random.pick([1, 10, 50, 100_000]);
+  const options: LsmOptions = {
+    memtableBytesMax: random.pick([2048, 4096, 16_384]),
+    tableBytesMax: random.pick([1024, 2048, 4096]),
+    blockBytes: random.pick([128, 512, 1024]),
+    bloomBitsPerKey: random.pick([1, 10]),
+    cacheBytesMax: random.pick([0, 2048, 1_048_576]),
+    level0Tables: random.pick([1, 2, 4]),
+    level0TablesMax: random.pick([5, 8, 16]),
+    level1Bytes: random.pick([2048, 8192, 65_536]),
+    levelFactor: random.pick([2, 4, 10]),
+    openTablesMax: random.pick([2, 8, 1000]),
+  };
+  const hasTree = profile !== 'membership' && profile !== 'lease' && random.chance(0.5);
+  const reserveBytes = random.pick([500, 2000, 8000]);
+  return {
+    historyRevisions,
+    reserveBytes,
+    storage: hasTree ? { kind: 'lsm', options } : { kind: 'memory' },
+  };
+}
+
+/** Links with lasting faults, in most runs. */
+function roughen(calm: LinkQuality, random: Random, electionMs: number): LinkQuality {
+  const some = (p: number, value: () => number): number => (random.chance(p) ? value() : 0);
+  if (random.chance(0.3)) return calm;
+  return {
+    ...calm,
+    jitterMs: calm.jitterMs + some(0.4, () => (random.ratio() * electionMs) / 6),
+    tail: some(0.5, () => random.ratio() * 0.02),
+    tailFactor: random.int(5, 100),
+    loss: some(0.4, () => random.ratio() * random.ratio() * 0.2),
+    duplicate: some(0.5, () => random.ratio() * 0.3),
+    replay: some(0.4, () => random.ratio() * 0.1),
+    reorder: some(0.5, () => random.ratio()),
+    framesMax: random.chance(0.2) ? random.int(4, 64) : 100_000,
+  };
+}
+
+function drawDisturbances(options: {
+  readonly roughMs: number;
+  readonly electionMs: number;
+  readonly random: Random;
+  readonly kinds: readonly FaultKind[];
+}): readonly Planned<FaultKind>[] {
+  const { roughMs, electionMs, random, kinds } = options;
+  if (kinds.length === 0) return [];
+  const count = random.int(0, Math.floor(roughMs / (electionMs * random.pick([0.5, 1, 4]))));
+  const times = Array.from({ length: count }, () => random.ratio() * roughMs).toSorted((a, b) => a - b);
+  return times.map((atMs, i) => ({ number: i + 1, atMs, kind: random.pick(kinds) }));
+}
+
+/** Duration of a fault: a fraction of an election timeout up to several. */
+export function drawDuration({ electionMs }: RunPlan, random: Random): number {
+  return electionMs * random.pick([0.3, 1, 3, 10]) * (0.5 + random.ratio());
+}

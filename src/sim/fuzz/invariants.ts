@@ -1,0 +1,417 @@
+/**
+ * The invariants of a cluster, checked after every turn: the properties in Figure 3 of the paper, and the invariants that they
+ * depend on. It uses only the observed states of nodes, across crashes, and its cost depends on what has changed.
+ *
+ * It throws the first violation, which ends the run.
+ */
+import { assert, defined } from '../../lib/assert.ts';
+import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
+import type { LogPosition, RaftStatus } from '../../raft/messages.ts';
+import { ConfigAudit, isQuorum } from './config-audit.ts';
+import { Elections, namesOf } from './elections.ts';
+import type { Grant, HostResult, Observation } from '../engine/host.ts';
+import { LogHashes, rolled } from './log-hashes.ts';
+import { fail } from './violation.ts';
+
+/** Far more indexes than a run has, so that (term, index) fits in one exact number. */
+const INDEXES = 2 ** 32;
+
+type Up = Extract<HostResult, { readonly kind: 'up' }>;
+type Down = Pick<Extract<HostResult, { readonly kind: 'down' }>, 'cause' | 'reason' | 'granted'>;
+type Progress = Pick<RaftStatus, 'id' | 'term' | 'vote' | 'commit' | 'applied'>;
+
+/** The state of one node, across its restarts. */
+interface Tracked {
+  readonly id: NodeId;
+  /** Number of data directories before this one: with a new one it is a new node to Raft. */
+  readonly directory: number;
+  life: number;
+  /**
+   * Whether it counts as having all committed entries. Either its disk may have more than was observed, because the node crashed or the disk
+   * failed in the middle of a turn. Or the disk has lost entries and the node abstains: then it elects no candidate without them.
+   * That lasts until the restored entries are durable: after a crash before that, the node abstains again.
+   */
+  mayHoldMore: boolean;
+  readonly log: LogHashes;
+  /** The last durable index that was observed. */
+  durable: LogIndex;
+  /** The last observation since its start. */
+  seen: Observation | undefined;
+  /** The durable term and vote, which survive a crash. */
+  hardTerm: Term;
+  hardVote: NodeId;
+}
+
+/** The committed entry at an index. */
+interface Committed {
+  readonly hash: number;
+  /** The term in which it was seen committed: leaders of later terms must have it. */
+  readonly term: Term;
+}
+
+/** Checks one run. Every event must be reported to it, in order. */
+export class Invariants {
+  readonly #configs: ConfigAudit;
+  readonly #nodes: Map<NodeId, Tracked> = new Map();
+  readonly #elections: Elections = new Elections();
+  /** By (term, index): the hash of the log up to there, for all positions that any log ever had. */
+  readonly #positions: Map<number, number> = new Map([[0, 0]]);
+  readonly #committed: Map<LogIndex, Committed> = new Map();
+  #commit: LogIndex = 0;
+  /** The hash of the state machine at each applied index that was observed. */
+  readonly #states: Map<LogIndex, string> = new Map();
+
+  /** @param options.voters the first voters of the cluster */
+  constructor(options: { readonly voters: readonly NodeId[] }) {
+    this.#configs = new ConfigAudit(options.voters);
+  }
+
+  /** The nodes start with a snapshot from before this run, as after a restore. */
+  restored({ term, index }: LogPosition): void {
+    this.#positions.set(keyOf(term, index), rolled(0, term, index));
+  }
+
+  /** A node starts for the `life`-th time. */
+  started(node: NodeId, life: number): void {
+    const tracked = this.#tracked(node);
+    tracked.life = life;
+    tracked.seen = undefined;
+  }
+
+  /** A node went down; its directory stays. `inTurn`: during a turn or a start, so that the state of its disk is unknown. */
+  wentDown(node: NodeId, { cause, reason, granted }: Down, inTurn: boolean): void {
+    const tracked = this.#tracked(node);
+    for (const { term, candidate } of granted) this.#elections.voted(tracked, term, candidate);
+    tracked.seen = undefined;
+    tracked.mayHoldMore ||= inTurn;
+    if (cause === 'bug') fail('I30 assertion', `n${node} died: ${reason}`);
+  }
+
+  /** The directory of a node was deleted, with its log and votes. */
+  wiped(node: NodeId): void {
+    const { directory } = this.#tracked(node);
+    this.#nodes.set(node, newcomer(node, directory + 1));
+  }
+
+  /** Checks the state of a node after a turn or a start. */
+  observed(node: NodeId, { seen, granted }: Pick<Up, 'seen' | 'granted'>): void {
+    const tracked = this.#tracked(node);
+    const last = tracked.seen;
+    if (last !== undefined && granted.length === 0 && isUnchanged(last, seen)) return;
+    this.#checkVotes(tracked, seen.raft, granted);
+    if (seen.storage === 'failed') {
+      this.#observedFailed(tracked, seen);
+      return;
+    }
+    this.#checkOrder(tracked, seen);
+    this.#checkMonotonic(tracked, last, seen.raft);
+    const isOldLeader = last !== undefined && isLeaderStill(last.raft, seen.raft);
+    if (isOldLeader) this.#checkAppendOnly(tracked, seen);
+    if (last === undefined) this.#recovered(tracked, seen);
+    else this.#followLog(tracked, seen);
+    if (seen.raft.role === 'leader' && !isOldLeader) this.#checkNewLeader(tracked, last, seen.raft);
+    tracked.durable = Math.min(seen.raft.durable, tracked.log.last);
+    const isRestoring = last !== undefined && tracked.mayHoldMore && tracked.durable < tracked.log.last;
+    tracked.mayHoldMore = seen.isAbstaining || isRestoring;
+    if (seen.raft.role === 'leader') this.#checkMatches(tracked, last, seen.raft);
+    this.#checkCommit(tracked, last, seen);
+    this.#checkState(tracked, last, seen);
+    tracked.seen = seen;
+    // In a shortage they are not durable yet: no vote has left the node, and a crash undoes them.
+    if (!isShort(seen)) {
+      tracked.hardTerm = seen.raft.term;
+      tracked.hardVote = seen.raft.vote;
+    }
+  }
+
+  #tracked(id: NodeId): Tracked {
+    const tracked = this.#nodes.get(id) ?? newcomer(id, 0);
+    this.#nodes.set(id, tracked);
+    return tracked;
+  }
+
+  /** I2: a node votes once a term, also across restarts. */
+  #checkVotes(tracked: Tracked, raft: RaftStatus, granted: readonly Grant[]): void {
+    if (raft.role === 'leader') this.#elections.voted(tracked, raft.term, tracked.id);
+    for (const { term, candidate } of granted) {
+      this.#elections.voted(tracked, term, candidate);
+      if (term > raft.term || (term === raft.term && raft.vote !== candidate))
+        fail(
+          'I3 durable before reply',
+          `n${tracked.id} announced its vote for n${candidate} in term ${term} but has voted for n${raft.vote} in term ${raft.term}`,
+        );
+    }
+  }
+
+  /** The disk of a node failed. Its contents are seen at the next start. */
+  #observedFailed(tracked: Tracked, seen: Observation): void {
+    if (seen.raft.role === 'leader')
+      fail('I3 durable before reply', `n${tracked.id} leads with a disk that failed`);
+    tracked.mayHoldMore = true;
+    tracked.seen = undefined;
+  }
+
+  /** I11: each of these indexes is a bound for the next. In a shortage, an accepted snapshot may not be written yet. */
+  #checkOrder(tracked: Tracked, seen: Observation): void {
+    const { raft, snapshotIndex, base } = seen;
+    const promised = Math.min(raft.durable, raft.first - 1);
+    const isWaiting = isShort(seen) && (promised < raft.first - 1 || promised <= tracked.durable);
+    const isOrdered =
+      (isWaiting || (base.index <= snapshotIndex && raft.first - 1 <= snapshotIndex)) &&
+      snapshotIndex <= raft.applied &&
+      raft.applied <= raft.commit &&
+      raft.commit <= raft.last.index &&
+      raft.durable <= raft.last.index &&
+      raft.last.term <= raft.term;
+    if (isOrdered) return;
+    fail(
+      'I11 order',
+      `n${tracked.id} has first ${raft.first}, snapshot ${snapshotIndex}, applied ${raft.applied}, commit ${raft.commit}, ` +
+        `durable ${raft.durable}, last ${raft.last.index}@${raft.last.term}, term ${raft.term}`,
+    );
+  }
+
+  /** I12, for durable values also across restarts. */
+  #checkMonotonic({ id, hardTerm, hardVote }: Tracked, last: Observation | undefined, now: RaftStatus): void {
+    checkMonotonic({ id, term: hardTerm, vote: hardVote, commit: 0, applied: 0 }, now);
+    if (last !== undefined) checkMonotonic(last.raft, now);
+  }
+
+  /** The first observation after a start has the whole log: no committed and durable entry may be missing (I9, for one disk). */
+  #recovered(tracked: Tracked, seen: Observation): void {
+    const { log } = tracked;
+    const index = Math.min(this.#commit, tracked.durable);
+    const held = log.at(index);
+    log.reset(seen.base.index, this.#baseHash(tracked, seen));
+    this.#append(tracked, seen);
+    const isHeld = held !== undefined && held === this.#committed.get(index)?.hash;
+    if (isHeld && !seen.isAbstaining && seen.base.index <= index && log.at(index) !== held)
+      fail('I9 committed is durable', `n${tracked.id} lost entry ${index}, which it had on its disk`);
+  }
+
+  #followLog(tracked: Tracked, seen: Observation): void {
+    const { log } = tracked;
+    const { base, cutAfter } = seen;
+    if (cutAfter !== undefined && cutAfter >= log.first) log.cutAfter(cutAfter);
+    if (base.index !== log.first) {
+      const hash = this.#baseHash(tracked, seen);
+      // A snapshot of a peer may end at an entry that conflicts with the own log.
+      if (log.at(base.index) === hash) log.forgetBelow(base.index);
+      else if (base.index < log.first || log.last <= base.index) log.reset(base.index, hash);
+      else
+        fail(
+          'I5 log matching',
+          `n${tracked.id} keeps entries after a snapshot at ${base.index} that contradicts them`,
+        );
+    }
+    this.#append(tracked, seen);
+  }
+
+  /** The hash of the log up to the base of this one. I10: a snapshot contains exactly the committed entries. */
+  #baseHash({ id }: Tracked, { base }: Observation): number {
+    const hash = this.#positions.get(keyOf(base.term, base.index));
+    if (hash === undefined)
+      fail('I5 log matching', `n${id} begins its log after a position that no log ever had`);
+    const known = this.#committed.get(base.index)?.hash;
+    if (known !== undefined && known !== hash)
+      fail(
+        'I10 committed is immutable',
+        `the log of n${id} begins after an entry ${base.index} that is not the committed one`,
+      );
+    return hash;
+  }
+
+  /** I5: logs with the same index and term at a position are equal up to there. */
+  #append({ id, log }: Tracked, { appended, raft }: Observation): void {
+    for (const { index, term, crc } of appended) {
+      const hash = rolled(log.end, term, crc);
+      log.push(hash);
+      const position = keyOf(term, index);
+      const known = this.#positions.get(position);
+      if (known === undefined) this.#positions.set(position, hash);
+      else if (known !== hash)
+        fail('I5 log matching', `the logs up to ${index}@${term} differ, as n${id} shows`);
+    }
+    assert(
+      log.last === raft.last.index && (appended.at(-1)?.term ?? raft.last.term) === raft.last.term,
+      `n${id} reports a log up to ${log.last} and claims ${raft.last.index}@${raft.last.term}`,
+    );
+  }
+
+  /** I4: a leader never truncates its log. */
+  #checkAppendOnly({ id, log }: Tracked, { cutAfter, raft }: Observation): void {
+    if (cutAfter !== undefined && cutAfter < log.last)
+      fail('I4 leader append-only', `n${id} cut its log after ${cutAfter} as leader of term ${raft.term}`);
+  }
+
+  /** I1 and I6. */
+  #checkNewLeader(tracked: Tracked, last: Observation | undefined, raft: RaftStatus): void {
+    const { id, log } = tracked;
+    const { term } = raft;
+    this.#elections.won(tracked, term, last === undefined ? [raft.config] : [raft.config, last.raft.config]);
+    // A node that wins late may lack entries that later terms have committed already.
+    let index = this.#commit;
+    while (index > 0 && (this.#committed.get(index)?.term ?? Infinity) >= term) index -= 1;
+    const known = this.#committed.get(index);
+    if (known === undefined || index < log.first) return;
+    if (log.at(index) !== known.hash)
+      fail('I6 leader completeness', `n${id} leads term ${term} without entry ${index}`);
+  }
+
+  /** I3: acknowledged entries are on the follower's disk, unless a later leader has changed its log. */
+  #checkMatches({ log }: Tracked, last: Observation | undefined, { id, term, peers }: RaftStatus): void {
+    for (const [i, { id: peer, match }] of peers.entries()) {
+      const before = last?.raft.peers[i];
+      if (match === 0 || (before?.id === peer && before.match === match)) continue;
+      const follower = this.#nodes.get(peer);
+      if (follower === undefined || follower.mayHoldMore || follower.directory > 0) continue;
+      if (termOf(follower) > term || match <= follower.log.first || match <= log.first) continue;
+      if (follower.durable >= match && follower.log.at(match) === log.at(match)) continue;
+      fail(
+        'I3 durable before reply',
+        `n${id} believes that n${peer} has its entry ${match} on disk, which has ${follower.durable} entries`,
+      );
+    }
+  }
+
+  /** I7, I9, I10: committed entries are the same on all nodes, and stay on the disks of a majority. */
+  #checkCommit(tracked: Tracked, last: Observation | undefined, seen: Observation): void {
+    const { log, id } = tracked;
+    const { commit, term } = seen.raft;
+    const from = Math.max(last?.raft.commit ?? 0, log.first);
+    for (let index = from + 1; index <= commit; index++) {
+      const hash = defined(log.at(index), 'hash of a committed entry');
+      const known = this.#committed.get(index);
+      if (known === undefined) this.#committed.set(index, { hash, term });
+      else if (known.hash !== hash)
+        fail(
+          'I10 committed is immutable',
+          `n${id} commits an entry ${index} that differs from the one committed before`,
+        );
+    }
+    const isNews = commit > this.#commit;
+    this.#commit = Math.max(this.#commit, commit);
+    this.#configs.observed(seen, last, log.at(seen.raft.configIndex), this.#commit);
+    if (isNews || last === undefined || seen.cutAfter !== undefined) this.#checkDurable();
+    if (seen.raft.role === 'leader' && last !== undefined && commit > last.raft.commit)
+      this.#checkCounted(last, seen);
+  }
+
+  /** I9: the last committed entry is on the disks of a majority. */
+  #checkDurable(): void {
+    const holders = this.#holders(this.#commit);
+    if (holders === undefined) return;
+    // A new configuration takes effect before it is committed, and other nodes may still use the one before.
+    const isHolder = (id: NodeId): boolean => holders.has(id);
+    const { committed, leaders } = this.#configs;
+    // A leader that has committed a joint configuration continues with the new voters in the same turn, in which it may crash unobserved.
+    const isReplaced = this.#commit > committed.index;
+    const settled = isReplaced ? { ...committed.config, outgoing: [] } : committed.config;
+    if (isQuorum(settled, isHolder) || isQuorum(leaders.config, isHolder)) return;
+    fail(
+      'I9 committed is durable',
+      `entry ${this.#commit} is committed and on the disk of ${namesOf(holders)} only`,
+    );
+  }
+
+  /** I9, I13: entries that a leader has just committed are on a majority of its own configuration. */
+  #checkCounted(last: Observation, { raft }: Observation): void {
+    const holders = this.#holders(raft.commit);
+    if (holders === undefined) return;
+    const isHolder = (id: NodeId): boolean => holders.has(id);
+    if (isQuorum(raft.config, isHolder)) return;
+    // It may have committed them first, and then appended a new configuration in the same turn.
+    if (raft.configIndex !== last.raft.configIndex && isQuorum(last.raft.config, isHolder)) return;
+    fail(
+      'I9 committed is durable',
+      `n${raft.id} commits entry ${raft.commit}, which is on the disk of ${namesOf(holders)} only`,
+    );
+  }
+
+  /** The nodes whose disks have the committed log up to `index`; undefined when that is unknown. */
+  #holders(index: LogIndex): ReadonlySet<NodeId> | undefined {
+    const hash = this.#committed.get(index)?.hash;
+    if (hash === undefined) return undefined;
+    const holders = new Set<NodeId>();
+    for (const tracked of this.#nodes.values()) if (holds(tracked, index, hash)) holders.add(tracked.id);
+    return holders;
+  }
+
+  /** I8: equal states at equal applied indexes. */
+  #checkState(tracked: Tracked, last: Observation | undefined, seen: Observation): void {
+    const { applied } = seen.raft;
+    if (last !== undefined && last.raft.applied === applied && last.stateHash === seen.stateHash) return;
+    const known = this.#states.get(applied);
+    if (known === undefined) this.#states.set(applied, seen.stateHash);
+    else if (known !== seen.stateHash)
+      fail(
+        'I8 equal states',
+        `n${tracked.id} at ${applied} has state ${seen.stateHash}, another had ${known}`,
+      );
+  }
+}
+
+function newcomer(id: NodeId, directory: number): Tracked {
+  const log = new LogHashes();
+  const known = { mayHoldMore: false, durable: 0, seen: undefined, hardTerm: 0, hardVote: 0 };
+  return { id, directory, life: 0, log, ...known };
+}
+
+/** I12: term, commit and applied index never decrease, and a vote does not change in its term. */
+export function checkMonotonic(before: Progress, now: Progress): void {
+  const went = (what: string, from: number, to: number): never =>
+    fail('I12 monotonic', `the ${what} of n${now.id} went from ${from} to ${to}`);
+  if (now.term < before.term) went('term', before.term, now.term);
+  if (now.commit < before.commit) went('commit index', before.commit, now.commit);
+  if (now.applied < before.applied) went('applied index', before.applied, now.applied);
+  if (now.term === before.term && before.vote !== 0 && now.vote !== before.vote)
+    went(`vote in term ${now.term}`, before.vote, now.vote);
+}
+
+function holds(tracked: Tracked, index: LogIndex, hash: number): boolean {
+  if (tracked.mayHoldMore || tracked.log.first > index) return true;
+  return tracked.durable >= index && tracked.log.at(index) === hash;
+}
+
+function isLeaderStill(before: RaftStatus, now: RaftStatus): boolean {
+  return before.role === 'leader' && now.role === 'leader' && before.term === now.term;
+}
+
+/** Whether there is nothing to check: the usual case, so it must be fast. */
+function isUnchanged(last: Observation, seen: Observation): boolean {
+  const a = last.raft;
+  const b = seen.raft;
+  return (
+    a.term === b.term &&
+    a.role === b.role &&
+    a.vote === b.vote &&
+    a.commit === b.commit &&
+    a.applied === b.applied &&
+    last.isAbstaining === seen.isAbstaining &&
+    a.durable === b.durable &&
+    a.first === b.first &&
+    a.configIndex === b.configIndex &&
+    a.last.index === b.last.index &&
+    a.last.term === b.last.term &&
+    seen.appended.length === 0 &&
+    seen.cutAfter === undefined &&
+    last.base.index === seen.base.index &&
+    last.snapshotIndex === seen.snapshotIndex &&
+    last.storage === seen.storage &&
+    last.stateHash === seen.stateHash
+  );
+}
+
+/** The highest term in which a node was observed. */
+function termOf({ seen, hardTerm }: Tracked): Term {
+  return seen === undefined ? hardTerm : Math.max(seen.raft.term, hardTerm);
+}
+
+/** Whether a shortage of disk space, descriptors or memory may delay its writes. */
+function isShort({ storage }: Observation): boolean {
+  return storage === 'full' || storage === 'short';
+}
+
+function keyOf(term: Term, index: LogIndex): number {
+  return term * INDEXES + index;
+}

@@ -1,0 +1,68 @@
+/**
+ * Checks leaders: no leader holds a lease while another node leads a later term (thesis §6.4.1), and no node stays leader with a
+ * disk that is too slow (hashicorp/raft #503).
+ */
+import type { NodeId, Term } from '../../raft/entry.ts';
+import type { RaftStatus } from '../../raft/messages.ts';
+import type { ScheduledNode } from '../engine/scheduled-node.ts';
+import { fail } from './violation.ts';
+
+/** Checks the leaders of one run. */
+export class Leadership {
+  readonly #storageStallMs: number;
+  /** The last term that each node led, with the number of its start. */
+  readonly #led: Map<NodeId, { readonly term: Term; readonly life: number }> = new Map();
+
+  /** @param options.storageStallMs the setting of all nodes */
+  constructor(options: { readonly storageStallMs: number }) {
+    this.#storageStallMs = options.storageStallMs;
+  }
+
+  /**
+   * A node has taken a turn.
+   *
+   * @param turn how long the disk blocked the turn, and the number of new entries
+   * @param others all other nodes except those that have lost their votes
+   */
+  observed(
+    node: ScheduledNode,
+    turn: { readonly diskMs: number; readonly appended: number },
+    others: readonly ScheduledNode[],
+    nowMs: number,
+  ): void {
+    const raft = node.seen?.raft;
+    if (raft === undefined || raft.role !== 'leader') return;
+    const before = this.#led.get(node.id);
+    if (before?.term === raft.term && before.life === node.life) return this.#checkDisk(node, turn);
+    this.#led.set(node.id, { term: raft.term, life: node.life });
+    for (const { id, seen, clock } of others)
+      if (id !== node.id) checkLease({ winner: node.id, term: raft.term }, seen?.raft, clock.read(nowMs));
+  }
+
+  /** The node led before this turn, has written in it, and still leads. With a slow disk only a single voter may do that. */
+  #checkDisk(
+    { id, syncMs, clock, seen }: ScheduledNode,
+    turn: { readonly diskMs: number; readonly appended: number },
+  ): void {
+    // It can measure only with its own clock.
+    if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appended === 0) return;
+    if (seen?.raft.config.voters.every((voter) => voter === id) === true) return;
+    fail(
+      'I28 availability',
+      `n${id} is still the leader, although its disk took ${Math.round(turn.diskMs)} ms for a write, and the limit is ${Math.round(this.#storageStallMs)} ms`,
+    );
+  }
+}
+
+/** A node has won a term: `other`, whose clock shows `nowMs`, must not still hold a lease from an earlier term. */
+export function checkLease(
+  { winner, term }: { readonly winner: NodeId; readonly term: Term },
+  other: RaftStatus | undefined,
+  nowMs: number,
+): void {
+  if (other?.role !== 'leader' || other.term >= term || other.leaseUntilMs <= nowMs) return;
+  fail(
+    'I25 linearizable read',
+    `n${winner} leads term ${term}, and n${other.id} may read by its lease of term ${other.term} for ${Math.round(other.leaseUntilMs - nowMs)} ms more`,
+  );
+}

@@ -1,0 +1,294 @@
+/**
+ * Checks liveness: the progress that a cluster must make once faults have ended (I27). First a majority is healthy, while all other nodes
+ * are down, partitioned or slow: the majority must elect a leader, and serve without a long gap (I28). Then all nodes are
+ * healthy: they must get the same log and state, every request must be answered, and no acknowledged write may be lost. The
+ * number of messages since the election must be bounded (I26).
+ */
+import { unreachable } from '../../lib/assert.ts';
+import { Random } from '../../lib/random.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import { type Config, membersOf } from '../../raft/membership.ts';
+import { HEALTHY_DISK } from '../engine/host.ts';
+import type { ScheduledNode } from '../engine/scheduled-node.ts';
+import { Availability } from './service.ts';
+import type { Simulation } from './simulation.ts';
+import { fail } from './violation.ts';
+import { putOf } from '../../kv/operation.ts';
+import { writeOf } from '../../net/request-kinds.ts';
+
+/** Writes that a majority must acknowledge, and their clients. */
+const OPERATIONS = 20;
+const WRITERS = 4;
+/** Election timeouts without an acknowledged write; each is up to twice `electionMs`. */
+const GAP_ELECTIONS = 5;
+/** Latest arrival of messages in flight. */
+const LATE_MS = 2000;
+/** After this delay every node is started. */
+const START_MS = 25;
+/** Election timeouts that a majority may take for an election; each is up to twice `electionMs`. */
+const ELECTIONS = 10;
+/** Delay between two attempts at an operation. */
+const RETRY_MS = 10;
+const CATCH_UP_MS = 30_000;
+
+/** Ends the faults of a run and checks its recovery. Throws the violation. */
+export function recover(run: Simulation): void {
+  const random = new Random(`${run.plan.node.seed}/recovery`);
+  run.supervisor.hold();
+  if (run.plan.nodes.length > run.plan.node.voters.length) endChanges(run);
+  const healthy = healMajority(run, drawMajority(run, random), random);
+  elect(run, healthy);
+  run.traffic.begin(run.scheduler.nowMs);
+  operate(run, healthy, random);
+  bringBack(run);
+  run.traffic.check(run.scheduler.nowMs);
+}
+
+/** The faults of the other nodes in the first phase. */
+const MINORITY_FAULTS = ['dead', 'away', 'deaf', 'dumb', 'slow'] as const;
+
+/** The healthy nodes, and the slow ones, which may lead, too. */
+interface Healthy {
+  readonly core: readonly NodeId[];
+  readonly slow: readonly NodeId[];
+}
+
+/** Lets all nodes complete pending membership changes: before that it is unknown which majority counts. */
+function endChanges(run: Simulation): void {
+  const { scheduler, plan } = run;
+  scheduler.remark('let changes of members come to an end');
+  scheduler.network.heal(plan.calm);
+  for (const { id, isUp } of scheduler.nodes) {
+    scheduler.mendDisk(id);
+    if (isUp) scheduler.resume(id);
+    revive(run, id, 0);
+  }
+  scheduler.run(scheduler.nowMs + 2 * plan.node.requestTimeoutMs + ELECTIONS * 2 * plan.electionMs + LATE_MS);
+}
+
+/** A random majority of the voters; or all undamaged nodes during a membership change, when several configurations may count. */
+function drawMajority(run: Simulation, random: Random): readonly NodeId[] {
+  const { scheduler, nemesis } = run;
+  const known = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
+  const [first] = known.filter(({ voters }) => voters.length > 0);
+  const members = first === undefined ? [] : membersOf(first);
+  // Nodes that wait to be added, or were removed, may have any configuration.
+  const isAgreed = scheduler.nodes.every(
+    ({ id, config }) =>
+      !members.includes(id) || (config !== undefined && first !== undefined && areEqual(config, first)),
+  );
+  const whole = run.sound.filter((id) => !nemesis.disks.damaged.has(id));
+  if (first === undefined || !isAgreed || first.outgoing.length > 0 || first.promoting.length > 0)
+    return whole;
+  const majority = Math.floor(first.voters.length / 2) + 1;
+  const voters = whole.filter((id) => first.voters.includes(id));
+  return random.shuffled(voters).slice(0, majority);
+}
+
+function areEqual(a: Config, b: Config): boolean {
+  return String([a.voters, a.outgoing, a.promoting]) === String([b.voters, b.outgoing, b.promoting]);
+}
+
+function healMajority(run: Simulation, core: readonly NodeId[], random: Random): Healthy {
+  const { scheduler, plan } = run;
+  scheduler.network.heal(plan.calm);
+  const slow: NodeId[] = [];
+  const fates: string[] = [];
+  for (const { id, isUp } of scheduler.nodes) {
+    scheduler.mendDisk(id);
+    if (isUp) scheduler.resume(id);
+    if (core.includes(id)) revive(run, id, random.ratio() * 20);
+    else {
+      const fate = random.pick(MINORITY_FAULTS);
+      injectFault(run, id, fate, random);
+      if (fate === 'slow') slow.push(id);
+      fates.push(`n${id} ${fate}`);
+    }
+  }
+  run.serve(core);
+  run.act();
+  const names = core.map((id) => `n${id}`).join(' ');
+  scheduler.remark(`leave ${names} in peace; ${fates.join(', ') || 'nobody else is there'}`);
+  return { core, slow };
+}
+
+function injectFault(
+  run: Simulation,
+  id: NodeId,
+  fate: (typeof MINORITY_FAULTS)[number],
+  random: Random,
+): void {
+  const { scheduler, plan } = run;
+  const { network } = scheduler;
+  const others = plan.nodes.filter((other) => other !== id);
+  const isUp = scheduler.node(id).isUp;
+  if (fate !== 'dead') revive(run, id, 0);
+  switch (fate) {
+    case 'dead':
+      if (isUp) scheduler.crash(id);
+      return;
+    case 'away':
+    case 'deaf':
+    case 'dumb':
+      for (const other of others) {
+        if (fate !== 'dumb') network.cut(other, id);
+        if (fate !== 'deaf') network.cut(id, other);
+      }
+      return;
+    case 'slow':
+      // A leader that sends one entry at a time must still keep up with its clients.
+      return scheduler.setDisk(id, { ...HEALTHY_DISK, syncMs: (random.ratio() * plan.electionMs) / 5 });
+    default:
+      return unreachable(fate);
+  }
+}
+
+/** The leader among these nodes, followed by the members of its cluster in `core`; undefined without a leader. */
+function membersIn(
+  run: Simulation,
+  core: readonly NodeId[],
+  slow: readonly NodeId[] = [],
+): readonly ScheduledNode[] | undefined {
+  const nodes = core.map((id) => run.scheduler.node(id));
+  const able = [...nodes, ...slow.map((id) => run.scheduler.node(id))];
+  const leaders = able.filter(({ seen }) => seen?.raft.role === 'leader');
+  const [leader] = leaders.toSorted((a, b) => (b.seen?.raft.term ?? 0) - (a.seen?.raft.term ?? 0));
+  if (leader?.config === undefined) return undefined;
+  const members = membersOf(leader.config);
+  return [leader, ...nodes.filter((node) => node !== leader && members.includes(node.id))];
+}
+
+/** Starts a node that is down, and restarts one whose disk has failed. */
+function revive(run: Simulation, id: NodeId, delayMs: number): void {
+  const node = run.scheduler.node(id);
+  if (node.isUp && node.seen?.storage === 'failed') run.scheduler.crash(id);
+  if (!node.isUp) run.supervisor.startAfter(id, delayMs);
+}
+
+function elect(run: Simulation, { core, slow }: Healthy): void {
+  const { scheduler, plan } = run;
+  const withinMs = ELECTIONS * 2 * plan.electionMs + 100;
+  // Requests wake a quiescent cluster, which would not elect a leader otherwise.
+  for (const id of core)
+    scheduler.after(
+      START_MS,
+      () => void scheduler.submit(id, { kind: 'query', query: { kind: 'row', key: 'live' } }),
+    );
+  const isDone = (): boolean => {
+    const members = membersIn(run, core, slow);
+    const raft = members?.[0]?.seen?.raft;
+    return raft !== undefined && members?.every((node) => follows(node, raft.id, raft.term)) === true;
+  };
+  if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
+  const nodes = core.map((id) => scheduler.node(id));
+  fail('I27 liveness', `a healthy majority has no leader after ${withinMs} ms: ${describe(nodes)}`);
+}
+
+function follows({ seen }: ScheduledNode, leader: NodeId, term: number): boolean {
+  return seen !== undefined && seen.raft.leader === leader && seen.raft.term === term;
+}
+
+/** Some clients write one value after the other, and retry failed writes. */
+function operate(run: Simulation, { core, slow }: Healthy, random: Random): void {
+  const { scheduler, plan } = run;
+  const watch = new Availability(GAP_ELECTIONS * 2 * plan.electionMs, scheduler.nowMs);
+  let begun = 0;
+  let done = 0;
+  let asked = 0;
+  const next = (): void => {
+    if (begun < OPERATIONS) write(begun++);
+  };
+  const write = (i: number): void => {
+    const able = membersIn(run, core, slow)?.map(({ id }) => id) ?? core;
+    const value = `value ${String((asked += 1)).padStart(4, '0')}`;
+    const request = writeOf(putOf(`live${i}`, value));
+    scheduler.submit(random.pick(able), request, (answer) => {
+      const isDone = answer !== 'lost' && answer.kind === 'done';
+      if (!isDone) return scheduler.after(RETRY_MS, () => write(i));
+      done += 1;
+      watch.acknowledged(scheduler.nowMs);
+      scheduler.after(random.ratio() * plan.electionMs, next);
+    });
+  };
+  for (let i = 0; i < WRITERS; i++) next();
+  // A leader that sends one entry at a time makes progress, too, while it commits the entries from before the repair.
+  const left = Math.max(...core.concat(slow).map((id) => scheduler.node(id).seen?.raft.last.index ?? 0));
+  let committed = 0;
+  // Meanwhile requests time out and are retried. So it also makes progress while it commits faster than its log grows.
+  let backlogMin = Infinity;
+  const isDone = (): boolean => {
+    const raft = membersIn(run, core, slow)?.[0]?.seen?.raft;
+    if (raft !== undefined && raft.commit > committed) {
+      const backlog = raft.last.index - raft.commit;
+      if (committed < left || backlog < backlogMin) watch.acknowledged(scheduler.nowMs);
+      committed = raft.commit;
+      backlogMin = Math.min(backlogMin, backlog);
+    }
+    if (done < OPERATIONS) watch.check(scheduler.nowMs);
+    return done === OPERATIONS;
+  };
+  // Checks happen only after events.
+  const withinMs = OPERATIONS * GAP_ELECTIONS * 2 * plan.electionMs;
+  if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
+  const nodes = core.map((id) => scheduler.node(id));
+  fail(
+    'I27 liveness',
+    `a healthy majority did ${done} of ${OPERATIONS} writes in ${withinMs} ms: ${describe(nodes)}`,
+  );
+}
+
+function bringBack(run: Simulation): void {
+  const { scheduler, supervisor, plan, workload } = run;
+  scheduler.remark('bring all back');
+  // Damage may be detected only now, and then the node must be restarted.
+  supervisor.release();
+  scheduler.network.heal(plan.calm);
+  for (const id of run.sound) {
+    scheduler.mendDisk(id);
+    revive(run, id, 0);
+  }
+  run.serve(run.sound);
+  run.act();
+  const members = settle(run, 'the nodes do not converge');
+  run.serve(members.map(({ id }) => id));
+  workload.finalReads();
+  run.act();
+  const hashes = new Set(settle(run, 'clients get no response').map(({ seen }) => seen?.stateHash));
+  if (hashes.size > 1)
+    fail('I8 equal states', `after the recovery, the states are ${[...hashes].join(', ')}`);
+}
+
+/** Runs until all members have applied the same log, and no change of members or request is pending. @returns the members */
+function settle(run: Simulation, complaint: string): readonly ScheduledNode[] {
+  const { scheduler, workload, plan } = run;
+  const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;
+  const isSettled = (): boolean => {
+    if (!workload.isIdle || scheduler.nodes.some(({ unanswered }) => unanswered.size > 0)) return false;
+    const members = membersIn(run, run.sound);
+    const last = members?.[0]?.seen?.raft.last.index;
+    return members !== undefined && members.every((node) => isUpToDate(node, last));
+  };
+  const isDone = scheduler.run(untilMs, isSettled);
+  const members = membersIn(run, run.sound);
+  const why = workload.isIdle ? '' : '; clients wait';
+  if (!isDone || members === undefined)
+    fail('I27 liveness', `${complaint}: ${describe(scheduler.nodes)}${why}`);
+  return members;
+}
+
+function isUpToDate({ seen }: ScheduledNode, last: number | undefined): boolean {
+  if (seen === undefined) return false;
+  const { leader, applied, last: own, config } = seen.raft;
+  return leader !== 0 && applied === own.index && own.index === last && config.outgoing.length === 0;
+}
+
+function describe(nodes: readonly ScheduledNode[]): string {
+  return nodes
+    .map(({ id, seen, unanswered }) => {
+      const waiting = unanswered.size > 0 ? `, ${unanswered.size} requests wait` : '';
+      if (seen === undefined) return `n${id} down`;
+      const { role, term, leader, commit, applied, last } = seen.raft;
+      return `n${id} ${role} of n${leader} in term ${term}, commit ${commit}, applied ${applied}, last ${last.index}@${last.term}${waiting}`;
+    })
+    .join('; ');
+}

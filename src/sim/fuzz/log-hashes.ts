@@ -1,0 +1,60 @@
+/**
+ * Rolling hashes of a log: each position has the hash of the log up to there, so that two logs can be compared in one step (log
+ * matching, Raft §5.3).
+ */
+import { at } from '../../lib/assert.ts';
+import type { LogIndex, Term } from '../../raft/entry.ts';
+
+/** The hash of a log after one more entry. @param what a hash of the entry's content */
+export function rolled(before: number, term: Term, what: number): number {
+  let h = Math.imul(before ^ what, 0x85ebca6b);
+  h = Math.imul(h ^ (h >>> 13) ^ term, 0xc2b2ae35);
+  return (h ^ (h >>> 16)) >>> 0;
+}
+
+/** The hashes of the positions from `first` to `last`; earlier ones are compacted. */
+export class LogHashes {
+  first: LogIndex = 0;
+  #hashes: number[] = [0];
+
+  get last(): LogIndex {
+    return this.first + this.#hashes.length - 1;
+  }
+
+  /** The hash of the whole log. */
+  get end(): number {
+    return at(this.#hashes, this.#hashes.length - 1);
+  }
+
+  at(index: LogIndex): number | undefined {
+    return this.#hashes[index - this.first];
+  }
+
+  copy(): LogHashes {
+    const copy = new LogHashes();
+    copy.first = this.first;
+    copy.#hashes = this.#hashes.slice();
+    return copy;
+  }
+
+  push(hash: number): void {
+    this.#hashes.push(hash);
+  }
+
+  /** Starts over with one position. */
+  reset(index: LogIndex, hash: number): void {
+    this.first = index;
+    this.#hashes = [hash];
+  }
+
+  /** Truncates the log after `index`. */
+  cutAfter(index: LogIndex): void {
+    this.#hashes.length = Math.min(this.#hashes.length, index - this.first + 1);
+  }
+
+  /** Compacts the log before `index`, which it must have. */
+  forgetBelow(index: LogIndex): void {
+    this.#hashes.splice(0, index - this.first);
+    this.first = index;
+  }
+}

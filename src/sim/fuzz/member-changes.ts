@@ -1,0 +1,33 @@
+/** Draws random membership changes. Some are invalid by the time they arrive. */
+import { at } from '../../lib/assert.ts';
+import type { Random } from '../../lib/random.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import { type Config, type MemberChange, membersOf } from '../../raft/membership.ts';
+
+/** One to three changes, to take effect together. */
+export function drawChanges(
+  config: Config,
+  nodes: readonly NodeId[],
+  random: Random,
+): readonly MemberChange[] {
+  const members = random.shuffled(membersOf(config));
+  const spares = random.shuffled(nodes.filter((id) => !members.includes(id)));
+  const count = random.chance(0.6) ? 1 : random.int(2, 3);
+  const changes: MemberChange[] = [];
+  for (let i = 0; i < count; i++) {
+    const member = at(members, i % members.length);
+    const spare = spares[i];
+    const isGrowing = spare !== undefined && random.chance(config.voters.length <= 3 ? 0.7 : 0.4);
+    if (isGrowing)
+      changes.push({ kind: random.chance(0.8) ? 'add' : 'addLearner', node: spare, address: '' });
+    else if (config.learners.includes(member) && random.chance(0.7))
+      changes.push({ kind: 'promote', node: member });
+    else changes.push({ kind: 'remove', node: member });
+  }
+  return changes;
+}
+
+/** `add n4, remove n1`. */
+export function changesText(changes: readonly MemberChange[]): string {
+  return changes.map(({ kind, node }) => `${kind} n${node}`).join(', ');
+}

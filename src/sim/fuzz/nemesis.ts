@@ -1,0 +1,324 @@
+/**
+ * Injects the disturbances of a run at their planned times. Each has a random stream of its own, depends only on the state of the cluster
+ * at that moment, and ends by itself. So any of them can be omitted without changing the randomness of others.
+ */
+import { putOf } from '../../kv/operation.ts';
+import { Random } from '../../lib/random.ts';
+import type { Request } from '../../net/protocol.ts';
+import { writeOf } from '../../net/request-kinds.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import { membersOf } from '../../raft/membership.ts';
+import { drawRate } from '../engine/clock.ts';
+import type { CrashMode } from '../engine/disk.ts';
+import type { Observation } from '../engine/host.ts';
+import { DiskFaults } from './disk-faults.ts';
+import { Disturbances } from './fault-schedule.ts';
+import { type FaultKind, type RunPlan, drawDuration } from './generate.ts';
+import { changesText, drawChanges } from './member-changes.ts';
+import { PARTITIONS, type Pair, partition } from '../engine/network.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
+import type { Supervisor } from './supervisor.ts';
+
+/** Replacing a machine: intervals in election timeouts, and limits, of checks for its removal and of requests to add the new one. */
+const CHECK_EVERY = 0.5;
+const CHECKS_MAX = 24;
+const REQUEST_EVERY = 2;
+const REQUESTS_MAX = 4;
+/** The most writes that a leader gets while it is being deposed. */
+const DEPOSED_WRITES_MAX = 30;
+
+/** The cluster to disturb. */
+export interface Target {
+  readonly scheduler: Scheduler;
+  readonly supervisor: Supervisor;
+  readonly plan: RunPlan;
+  /** Called when a node is replaced by a new one, without its log and votes. */
+  readonly replaced: (id: NodeId) => void;
+}
+
+/** Begins a disturbance of a node. @returns its description; undefined when it was impossible */
+export type Disturb = (id: NodeId, random: Random) => string | undefined;
+
+/** The disturbances of one run. */
+export class Nemesis {
+  readonly disks: DiskFaults;
+  readonly disturbances: Disturbances;
+  readonly #target: Target;
+  /** Each is called with the next node that truncates its log. */
+  readonly #traps: ((id: NodeId) => void)[] = [];
+  readonly #disturb: Readonly<Record<FaultKind, Disturb>>;
+
+  constructor(target: Target) {
+    this.#target = target;
+    this.disturbances = new Disturbances(target.scheduler);
+    this.disks = new DiskFaults(target, this.disturbances);
+    this.#disturb = { ...this.#ofLinks(), ...this.#ofNodes(), ...this.#ofMembers(), ...this.disks.disturb };
+  }
+
+  /** Schedules all disturbances except those in `omit`. Their times count from now. */
+  begin(omit: ReadonlySet<number> | undefined): void {
+    const { plan, scheduler } = this.#target;
+    this.disturbances.begin(plan.disturbances, omit, ({ number, kind }) => {
+      const random = new Random(`${plan.node.seed}/disturbance/${number}`);
+      const text = this.#disturb[kind](this.#pickNode(random), random);
+      if (text !== undefined) scheduler.remark(text);
+      return text;
+    });
+  }
+
+  /** No disturbance begins or ends from now on. */
+  stop(): void {
+    this.disturbances.end();
+    this.disks.end();
+  }
+
+  /** A node has taken a turn. */
+  observed(id: NodeId, seen: Observation): void {
+    this.disks.observed(id, seen);
+    if (seen.cutAfter !== undefined && !this.disturbances.isOver) this.#traps.pop()?.(id);
+  }
+
+  /** Damages the log of a node that has just replaced entries. If that record is lost, the replaced entries come back. */
+  #rotSoon(id: NodeId, random: Random): void {
+    const { plan, scheduler } = this.#target;
+    this.disturbances.later(random.ratio() * random.ratio() * plan.electionMs, () => {
+      const text = this.disks.disturb.logRot(id, random);
+      if (text !== undefined) scheduler.remark(text);
+    });
+  }
+
+  #crashSoon(id: NodeId, random: Random): void {
+    this.disturbances.later(random.ratio() * random.ratio() * 20, () => {
+      if (!this.#target.scheduler.node(id).isUp) return;
+      if (random.chance(0.5)) this.#target.scheduler.crash(id);
+      else this.disks.cutPower(id, 'any');
+    });
+  }
+
+  /** Picks a node, often the leader, since that finds more. */
+  #pickNode(random: Random): NodeId {
+    const { plan, scheduler } = this.#target;
+    const anyone = random.pick(plan.nodes);
+    return random.chance(0.4) && scheduler.leader !== 0 ? scheduler.leader : anyone;
+  }
+
+  #ofLinks(): Readonly<
+    Record<'partition' | 'flap' | 'noise' | 'clog' | 'reconnect' | 'hunt' | 'depose', Disturb>
+  > {
+    const { plan, scheduler } = this.#target;
+    const { network } = scheduler;
+    const draw = (id: NodeId, random: Random) => {
+      const durationMs = drawDuration(plan, random);
+      const how = random.pick(PARTITIONS);
+      const pairs = partition(how, plan.nodes, id, random);
+      const other = random.pick(plan.nodes);
+      const forMs = `for ${Math.round(durationMs)} ms`;
+      return { id, pairs, where: `(${how}) around n${id}`, other, durationMs, forMs };
+    };
+    const around =
+      (disturb: (links: ReturnType<typeof draw>, random: Random) => string | undefined): Disturb =>
+      (id, random) =>
+        plan.nodes.length < 2 ? undefined : disturb(draw(id, random), random);
+    return {
+      partition: around(({ pairs, where, durationMs, forMs }) => {
+        this.#cut(pairs, durationMs);
+        return `partition ${where} ${forMs}`;
+      }),
+      flap: around(({ pairs, where, durationMs, forMs }, random) => {
+        this.#flap(pairs, random.int(2, 6), durationMs / 6);
+        return `flap ${where} ${forMs}`;
+      }),
+      noise: around(({ pairs, where, durationMs, forMs }, random) => {
+        const loss = random.ratio() * 0.3;
+        const jitterMs = random.ratio() * plan.electionMs;
+        for (const [from, to] of pairs)
+          network.setQuality(from, to, { ...plan.rough, loss, jitterMs, duplicate: random.ratio() * 0.3 });
+        this.disturbances.later(durationMs, () => {
+          for (const [from, to] of pairs) network.setQuality(from, to, plan.rough);
+        });
+        return `make links ${where} lose ${Math.round(loss * 100)} % and take up to ${Math.round(jitterMs)} ms ${forMs}`;
+      }),
+      clog: around(({ pairs, where, durationMs, forMs }) => {
+        for (const [from, to] of pairs) network.clog(from, to, scheduler.nowMs + durationMs);
+        return `clog links ${where} ${forMs}`;
+      }),
+      reconnect: around(({ id, other }) => {
+        if (other === id) return undefined;
+        scheduler.reconnect(id, other);
+        return `break the connection of n${id} and n${other}`;
+      }),
+      hunt: (_, random) => {
+        const times = random.int(2, 8);
+        this.#hunt(times, random);
+        return `hunt ${times} leaders, one after the other`;
+      },
+      depose: (_, random) => this.#depose(random),
+    };
+  }
+
+  /** Isolates the leader and gives it writes, which the next leader will replace. */
+  #depose(random: Random): string | undefined {
+    const { plan, scheduler } = this.#target;
+    const { leader } = scheduler;
+    if (leader === 0) return undefined;
+    const durationMs = plan.electionMs * (1.5 + 2 * random.ratio());
+    const writes = random.int(1, DEPOSED_WRITES_MAX);
+    this.#cut(partition('isolate', plan.nodes, leader, random), durationMs);
+    for (let i = 0; i < writes; i++) {
+      const request = writeOf(putOf('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
+      this.disturbances.later((random.ratio() * plan.electionMs) / 4, () => {
+        if (scheduler.node(leader).isUp) scheduler.submit(leader, request);
+      });
+    }
+    return `isolate the leader n${leader} with ${writes} writes for ${Math.round(durationMs)} ms`;
+  }
+
+  /** Cuts links for a while. @param then called when they are repaired */
+  #cut(pairs: readonly Pair[], durationMs: number, then: () => void = () => undefined): void {
+    const { network } = this.#target.scheduler;
+    for (const [from, to] of pairs) network.cut(from, to);
+    this.disturbances.later(durationMs, () => {
+      for (const [from, to] of pairs) network.mend(from, to);
+      then();
+    });
+  }
+
+  #flap(pairs: readonly Pair[], times: number, everyMs: number): void {
+    this.#cut(pairs, everyMs, () => {
+      if (times > 1) this.disturbances.later(everyMs, () => this.#flap(pairs, times - 1, everyMs));
+    });
+  }
+
+  /**
+   * Partitions or crashes one leader after the other, and repairs each before the next one. So logs end in entries of many terms that only
+   * few nodes have (Figure 8 of the paper).
+   */
+  #hunt(times: number, random: Random): void {
+    const { plan, scheduler } = this.#target;
+    const { leader } = scheduler;
+    const { nodes, electionMs } = plan;
+    if (leader !== 0 && random.chance(0.5)) scheduler.crash(leader);
+    else if (leader !== 0) {
+      const pairs = partition(random.chance(0.5) ? 'isolate' : 'halves', nodes, leader, random);
+      this.#cut(pairs, electionMs * (0.5 + 2 * random.ratio()));
+    }
+    if (times > 1)
+      this.disturbances.later(electionMs * (0.5 + 2.5 * random.ratio()), () => this.#hunt(times - 1, random));
+  }
+
+  #ofNodes(): Readonly<
+    Record<'pause' | 'drift' | 'trap' | 'rotTrap' | 'crash' | 'powerCut' | 'blackout', Disturb>
+  > {
+    const { plan, scheduler } = this.#target;
+    return {
+      pause: (id, random) => {
+        const durationMs = drawDuration(plan, random) / 2;
+        const isWithinTurn = random.chance(0.5);
+        if (isWithinTurn) scheduler.stall(id, durationMs);
+        else scheduler.pause(id, durationMs);
+        return `pause n${id} ${isWithinTurn ? 'within a turn ' : ''}for ${Math.round(durationMs)} ms`;
+      },
+      drift: (id, random) => {
+        const rate = drawRate(random, plan.clockSpread);
+        scheduler.node(id).clock.setRate(rate, scheduler.nowMs);
+        return `let the clock of n${id} go ${rate.toFixed(3)} times as fast`;
+      },
+      trap: (_, random) => {
+        for (let i = random.int(1, 3); i > 0; i--) this.#traps.push((id) => this.#crashSoon(id, random));
+        return 'crash whoever drops the end of its log';
+      },
+      rotTrap: (_, random) => {
+        this.#traps.push((id) => this.#rotSoon(id, random));
+        return 'rot the log of whoever drops its end';
+      },
+      crash: (id) => {
+        if (!scheduler.node(id).isUp) return undefined;
+        scheduler.crash(id);
+        return `crash n${id}`;
+      },
+      powerCut: (id, random) => {
+        if (!scheduler.node(id).isUp) return undefined;
+        this.disks.cutPower(id, drawMode(random));
+        return `cut the power of n${id}`;
+      },
+      blackout: (_, random) => {
+        const mode = drawMode(random);
+        for (const { id } of scheduler.up) this.disks.cutPower(id, mode);
+        return 'cut the power of all nodes';
+      },
+    };
+  }
+
+  #ofMembers(): Readonly<Record<'members' | 'replace' | 'transfer', Disturb>> {
+    const { plan, scheduler } = this.#target;
+    return {
+      members: (_, random) => {
+        const { config } = scheduler;
+        if (config === undefined) return undefined;
+        const changes = drawChanges(config, plan.nodes, random);
+        this.#request({ kind: 'changeMembers', changes }, random);
+        return `change members: ${changesText(changes)}`;
+      },
+      replace: (id, random) => {
+        const members = scheduler.config === undefined ? [] : membersOf(scheduler.config);
+        if (!members.includes(id) || members.length < 2) return undefined;
+        this.#request({ kind: 'changeMembers', changes: [{ kind: 'remove', node: id }] }, random);
+        this.#awaitRemoval(id, random, CHECKS_MAX);
+        return `replace the machine of n${id}`;
+      },
+      transfer: (id, random) => {
+        this.#request({ kind: 'transferLeader', to: random.chance(0.7) ? id : 0 }, random);
+        return `hand leadership over to n${id}`;
+      },
+    };
+  }
+
+  /** Sends an operator's request to a running node, and ignores the response. */
+  #request(request: Request, random: Random): void {
+    const { scheduler } = this.#target;
+    if (scheduler.up.length > 0) scheduler.submit(random.pick(scheduler.up).id, request);
+  }
+
+  /**
+   * Replaces a machine like an operator: removes the member, deletes its directory once all nodes know of the removal, and adds a new
+   * machine with an empty directory and the same id.
+   */
+  #awaitRemoval(id: NodeId, random: Random, looks: number): void {
+    const { plan, scheduler, supervisor, replaced } = this.#target;
+    this.disturbances.later(plan.electionMs * CHECK_EVERY, () => {
+      if (!this.#isGone(id)) return looks > 1 ? this.#awaitRemoval(id, random, looks - 1) : undefined;
+      scheduler.remark(`n${id} is removed: replace its machine`);
+      replaced(id);
+      scheduler.wipe(id, true);
+      supervisor.wentDown(id);
+      this.#add(id, random, REQUESTS_MAX);
+    });
+  }
+
+  /** Whether the removal of a node is committed, and no node, running or not, still has it in its configuration. */
+  #isGone(id: NodeId): boolean {
+    const { scheduler } = this.#target;
+    const { leader } = scheduler;
+    const raft = leader === 0 ? undefined : scheduler.node(leader).seen?.raft;
+    if (raft === undefined || raft.configIndex > raft.commit || raft.config.outgoing.length > 0) return false;
+    // The node may lead itself, while the others are too new to have a configuration.
+    if (membersOf(raft.config).includes(id)) return false;
+    return scheduler.nodes.every(
+      ({ id: other, config }) => other === id || config === undefined || !membersOf(config).includes(id),
+    );
+  }
+
+  #add(id: NodeId, random: Random, asks: number): void {
+    const { plan, scheduler } = this.#target;
+    this.disturbances.later(plan.electionMs * REQUEST_EVERY, () => {
+      const { config } = scheduler;
+      if (config === undefined || membersOf(config).includes(id)) return;
+      this.#request({ kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] }, random);
+      if (asks > 1) this.#add(id, random, asks - 1);
+    });
+  }
+}
+
+function drawMode(random: Random): CrashMode {
+  return random.chance(0.5) ? 'any' : random.chance(0.7) ? 'worst' : 'best';
+}

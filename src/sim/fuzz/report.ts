@@ -1,0 +1,147 @@
+/**
+ * The report of a simulated run, in the same form for all profiles. Fuzzing campaigns, shrinking and result tables use only this
+ * report.
+ */
+
+import { messageOf } from '../../lib/errors.ts';
+import type { Disturbances } from './fault-schedule.ts';
+import type { Breaker } from '../engine/host.ts';
+import type { RunHash } from '../engine/run-hash.ts';
+import { InvariantViolation } from './violation.ts';
+
+/** The kinds of runs. `core` runs only Raft cores on modelled disks, `log` the same with the real log; the others run whole nodes. */
+export const PROFILES = ['core', 'log', 'full', 'membership', 'disk', 'lease', 'damage'] as const;
+
+export type ProfileName = (typeof PROFILES)[number];
+/** The profiles that run whole nodes. */
+export type NodeProfile = Exclude<ProfileName, 'core' | 'log'>;
+
+export interface RunOptions {
+  readonly seed: number;
+  /** Name of a rule or duty to break, for lessons and mutation tests; undefined for none. */
+  readonly broken?: string;
+  /**
+   * Numbers of disturbances to omit. Each has a random stream of its own, so that omitting one changes nothing else: this is how a failing
+   * run is shrunk.
+   */
+  readonly omit?: ReadonlySet<number>;
+  /** Called with a line of text for each event. */
+  readonly trace?: (line: string) => void;
+}
+
+/** A disturbance that has happened, such as a fault or a change of members. */
+export interface Disturbance {
+  /** Its number within the run, for `omit`. */
+  readonly number: number;
+  readonly atMs: number;
+  /** A description: `cut n1 from n2 n3`. */
+  readonly text: string;
+}
+
+/** The statistics of a run. */
+export interface RunReport {
+  readonly profile: ProfileName;
+  readonly seed: number;
+  readonly simulatedMs: number;
+  readonly events: number;
+  /** Hash of all events and their outcomes: equal for equal runs. */
+  readonly hash: string;
+  readonly operations: { readonly ok: number; readonly failed: number; readonly unknown: number };
+  /** How often each kind of fault happened. */
+  readonly faults: Readonly<Record<string, number>>;
+  /** See {@link Paths}. */
+  readonly paths: readonly string[];
+  /** Whether the run proves nothing, because too few operations succeeded or its history could not be checked. */
+  readonly isVacuous: boolean;
+}
+
+/**
+ * The rare paths that a run has covered. A path is identified by the text of an event, without its numbers. A campaign that never
+ * covers a path proves nothing about it.
+ */
+export class Paths {
+  readonly #texts: Set<string> = new Set();
+  /** Hashes of the texts without digits, blanks and the `n` of node names. Most texts are known already, so this must be fast. */
+  readonly #hashes: Set<number> = new Set();
+
+  get all(): readonly string[] {
+    return [...this.#texts].toSorted();
+  }
+
+  add(sentence: string): void {
+    let hash = 0;
+    for (let i = 0; i < sentence.length; i++) {
+      const code = sentence.charCodeAt(i);
+      if (code > 57 ? code !== 110 : code > 32 && code < 48) hash = Math.imul(hash ^ code, 0x01000193);
+    }
+    if (this.#hashes.has(hash)) return;
+    this.#hashes.add(hash);
+    this.#texts.add(sentence.replaceAll(/\d+(?: n\d+)*/g, '#'));
+  }
+}
+
+/** The violation that ended a run. */
+export interface RunFailure {
+  /** The name of the violated invariant: `I1 election safety`, `I25 linearizable read`, `I27 liveness`. */
+  readonly invariant: string;
+  /** The observation, in one sentence. */
+  readonly message: string;
+  readonly atMs: number;
+  readonly event: number;
+  /** All disturbances that happened before, in order. */
+  readonly script: readonly Disturbance[];
+}
+
+export interface RunResult {
+  readonly report: RunReport;
+  /** Undefined when all invariants held. */
+  readonly failure: RunFailure | undefined;
+}
+
+/** With fewer successful operations a run proves nothing. */
+const OPERATIONS_MIN = 20;
+
+/**
+ * Executes a run, and returns its result.
+ *
+ * @param run its counters, which change meanwhile
+ * @param go executes the run; it throws a violation, and returns false when the history could not be checked
+ */
+export function resultOf(
+  run: {
+    readonly profile: ProfileName;
+    readonly seed: number;
+    readonly time: { readonly nowMs: number; readonly events: number; readonly hash: RunHash };
+    readonly operations: RunReport['operations'];
+    readonly disturbances: Disturbances;
+    readonly paths: Paths;
+  },
+  go: () => boolean,
+): RunResult {
+  const { profile, seed, time, disturbances, paths } = run;
+  let failure: RunFailure | undefined;
+  let isJudged = true;
+  try {
+    isJudged = go();
+  } catch (error) {
+    const invariant = error instanceof InvariantViolation ? error.invariant : 'I30 assertion';
+    const { nowMs: atMs, events: event } = time;
+    failure = { invariant, message: messageOf(error), atMs, event, script: disturbances.script };
+  }
+  const { ok, failed, unknown } = run.operations;
+  const report: RunReport = {
+    profile,
+    seed,
+    simulatedMs: time.nowMs,
+    events: time.events,
+    hash: time.hash.hex(),
+    operations: { ok, failed, unknown },
+    faults: disturbances.counts,
+    paths: paths.all,
+    isVacuous: ok < OPERATIONS_MIN || !isJudged,
+  };
+  return { report, failure };
+}
+
+/** Runs one seed. A violation is part of the result, and never thrown. */
+export type RunSeed = (options: RunOptions, breaker: Breaker) => RunResult;

@@ -1,0 +1,62 @@
+/** Runs the seeds of a profile: one, or a batch with totals; and shrinks a failing run. */
+import { runCore, runLog } from './core/run.ts';
+import type { ProfileName, RunFailure, RunOptions, RunResult } from './report.ts';
+import type { SeedRange } from './seeds.ts';
+import { type Shrunk, shrink } from './shrink.ts';
+import { runNodes } from './simulation.ts';
+import { NO_TOTALS, type Totals, add, totalsOf } from './totals.ts';
+import { breaker } from '../mutants/index.ts';
+
+/** One in this many seeds runs twice, and both runs must have the same events. */
+export const DOUBLED_EVERY = 20;
+
+/** A batch of seeds for one thread. */
+export interface Batch {
+  readonly profile: ProfileName;
+  readonly seeds: SeedRange;
+  readonly broken: string | undefined;
+  readonly doubledEvery: number;
+  /** Ends with the first failure. */
+  readonly stopsAtFailure: boolean;
+}
+
+/** Runs one seed. Throws only for an unknown name in `broken`. */
+export function simulate(profile: ProfileName, options: RunOptions): RunResult {
+  if (profile === 'core') return runCore(options, breaker);
+  if (profile === 'log') return runLog(options, breaker);
+  return runNodes(profile)(options, breaker);
+}
+
+/** Runs a batch, some of its seeds twice. */
+export function runBatch(batch: Batch): Totals {
+  const { profile, seeds, broken, doubledEvery, stopsAtFailure } = batch;
+  let totals = NO_TOTALS;
+  for (let seed = seeds.from; seed <= seeds.to; seed++) {
+    const options: RunOptions = broken === undefined ? { seed } : { seed, broken };
+    const first = simulate(profile, options);
+    const isDoubled = doubledEvery > 0 && seed % doubledEvery === 0;
+    const result = isDoubled ? compare(first, simulate(profile, options)) : first;
+    totals = add(totals, totalsOf(result, isDoubled));
+    if (stopsAtFailure && result.failure !== undefined) break;
+  }
+  return totals;
+}
+
+/** Finds a shorter run that fails in the same way. */
+export function shrinkFailure(
+  profile: ProfileName,
+  options: RunOptions,
+  failure: RunFailure,
+  runsMax: number,
+): Shrunk {
+  return shrink((shorter) => simulate(profile, shorter), options, failure, runsMax);
+}
+
+/** @returns the first run, as failed if the second one differs */
+function compare(first: RunResult, second: RunResult): RunResult {
+  if (first.failure !== undefined || first.report.hash === second.report.hash) return first;
+  const message = `one run ended with ${first.report.hash} after ${first.report.events} events, the other with ${second.report.hash} after ${second.report.events}`;
+  const { simulatedMs, events } = first.report;
+  const failure = { invariant: 'determinism', message, atMs: simulatedMs, event: events, script: [] };
+  return { report: first.report, failure };
+}

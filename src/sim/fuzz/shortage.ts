@@ -1,0 +1,137 @@
+/**
+ * Checks a shortage that hits all nodes at once, as if they shared a machine, without other faults (I28). While all disks are
+ * full, the leader stays, reads succeed, and writes are answered soon; afterwards writes succeed under the same leader. No
+ * shortage stops a node for good.
+ */
+import { putOf } from '../../kv/operation.ts';
+import { Random } from '../../lib/random.ts';
+import type { Request } from '../../net/protocol.ts';
+import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
+import type { Simulation } from './simulation.ts';
+import type { ScheduledNode } from '../engine/scheduled-node.ts';
+import { fail } from './violation.ts';
+import { writeOf } from '../../net/request-kinds.ts';
+
+const NAME = 'I28 availability';
+/** Duration of a shortage, and limit for each answer, in election timeouts. */
+const SHORTAGE_ELECTIONS = 12;
+const ANSWER_ELECTIONS = 4;
+/** Limit for an election afterwards, in election timeouts. */
+const ELECTIONS = 20;
+/** Requests during a shortage, and writes that must succeed afterwards. */
+const REQUESTS = 24;
+const WRITES_AFTER = 4;
+const KEY = 'short';
+const READ: Request = { kind: 'query', query: { kind: 'row', key: KEY } };
+
+/** Causes shortages in a cluster without faults: of disk space, then of file descriptors. Throws the violation. */
+export function checkShortages(run: Simulation): void {
+  const { plan } = run;
+  const random = new Random(`${plan.node.seed}/shortage`);
+  checkShortage(run, random, {
+    what: 'fill all disks at once',
+    disk: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.node.reserveBytes - 1) }),
+    keepsLeader: true,
+  });
+  // The leader may change: nodes need a new file, without which they cannot write, at different times.
+  const disk = { ...HEALTHY_DISK, noDescriptors: true };
+  checkShortage(run, random, { what: 'let no node open a file', disk: () => disk, keepsLeader: false });
+}
+
+function checkShortage(
+  run: Simulation,
+  random: Random,
+  shortage: { readonly what: string; readonly disk: () => DiskState; readonly keepsLeader: boolean },
+): void {
+  const { scheduler, plan, sound } = run;
+  const nodes = sound.map((id) => scheduler.node(id));
+  // A snapshot that is being written would free space later, and its node would have an advantage over the others.
+  scheduler.run(scheduler.nowMs + plan.electionMs);
+  const watch = new Watch(run, nodes, shortage.keepsLeader);
+  scheduler.remark(shortage.what);
+  for (const { id } of nodes) scheduler.setDisk(id, shortage.disk());
+  const shortageMs = SHORTAGE_ELECTIONS * plan.electionMs;
+  for (let i = 0; i < REQUESTS; i++) {
+    const isRead = random.chance(0.5);
+    const { id } = random.pick(nodes);
+    scheduler.after(random.ratio() * shortageMs, () => {
+      if (isRead) watch.ask(id, READ, shortage.keepsLeader ? 'read' : undefined);
+      else watch.ask(id, writeOf(putOf(KEY, `${i}`)), undefined);
+    });
+  }
+  watch.run(shortageMs + ANSWER_ELECTIONS * plan.electionMs, true);
+  scheduler.remark('nothing lacks any more');
+  for (const { id } of nodes) scheduler.mendDisk(id);
+  // Each node notices the end by itself, and reports it to the leader in its next heartbeat reply.
+  watch.run((shortage.keepsLeader ? ANSWER_ELECTIONS : ELECTIONS) * plan.electionMs, false);
+  for (let i = 0; i < WRITES_AFTER; i++) {
+    const { id } = random.pick(nodes);
+    watch.ask(id, writeOf(putOf(KEY, `after ${i}`)), 'done');
+  }
+  watch.run(ANSWER_ELECTIONS * plan.electionMs, false);
+}
+
+/** Sends requests, and checks that every node runs and the leader stays. */
+class Watch {
+  readonly #run: Simulation;
+  readonly #nodes: readonly ScheduledNode[];
+  /** The leader that must stay, and its term; undefined when it may change. */
+  #leader: { readonly node: ScheduledNode; readonly term: number } | undefined;
+  /** Whether all nodes have noticed the shortage. */
+  #hasBegun = false;
+  /** The index of each node's snapshot when the shortage began. */
+  readonly #snapshots: ReadonlyMap<number, number | undefined>;
+  readonly #open: Map<number, { readonly what: string; readonly sinceMs: number }> = new Map();
+
+  constructor(run: Simulation, nodes: readonly ScheduledNode[], keepsLeader: boolean) {
+    this.#run = run;
+    this.#nodes = nodes;
+    this.#snapshots = new Map(nodes.map(({ id, seen }) => [id, seen?.snapshotIndex]));
+    const node = nodes.find(({ seen }) => seen?.raft.role === 'leader');
+    if (node === undefined) fail(NAME, 'there is no leader, although there are no faults');
+    this.#leader = keepsLeader ? { node, term: node.seen?.raft.term ?? 0 } : undefined;
+  }
+
+  /** @param expected the kind of the reply; undefined for any */
+  ask(node: number, request: Request, expected: 'read' | 'done' | undefined): void {
+    const { scheduler } = this.#run;
+    const what = `${request.kind} at n${node}`;
+    const id = scheduler.submit(node, request, (answer) => {
+      this.#open.delete(id);
+      if (answer === 'lost') fail(NAME, `n${node} went down during a ${what}`);
+      if (expected === undefined || answer.kind === expected) return;
+      const why = answer.kind === 'error' ? `${answer.code}, ${answer.message}` : answer.kind;
+      fail(NAME, `a ${what} is answered with ${why}`);
+    });
+    this.#open.set(id, { what, sinceMs: scheduler.nowMs });
+  }
+
+  run(forMs: number, isDuringShortage: boolean): void {
+    const { scheduler } = this.#run;
+    scheduler.run(scheduler.nowMs + forMs, () => {
+      this.#hasBegun ||= this.#nodes.every(({ seen }) => seen?.storage !== 'ok');
+      // A node that has freed space by compaction can write again, and may become leader.
+      if (isDuringShortage && this.#nodes.some((node) => this.#hasFreedSpace(node))) this.#leader = undefined;
+      this.#check(scheduler.nowMs);
+      return false;
+    });
+  }
+
+  /** A node that reports no shortage may only not have noticed it yet, unless all had, or it has saved a snapshot since. */
+  #hasFreedSpace({ id, seen }: ScheduledNode): boolean {
+    return seen?.storage === 'ok' && (this.#hasBegun || seen.snapshotIndex !== this.#snapshots.get(id));
+  }
+
+  #check(nowMs: number): void {
+    for (const { id, seen } of this.#nodes)
+      if (seen === undefined || seen.storage === 'failed') fail(NAME, `n${id} has stopped`);
+    if (this.#leader === undefined) return;
+    const { node, term } = this.#leader;
+    const raft = node.seen?.raft;
+    if (raft?.role !== 'leader' || raft.term !== term)
+      fail(NAME, `n${node.id} no longer leads term ${term}, although no other node can write`);
+    const withinMs = ANSWER_ELECTIONS * this.#run.plan.electionMs;
+    for (const { what, sinceMs } of this.#open.values())
+      if (nowMs - sinceMs > withinMs) fail(NAME, `a ${what} has no answer after ${Math.round(withinMs)} ms`);
+  }
+}

@@ -1,0 +1,264 @@
+/**
+ * Runs one seed with whole nodes, not only Raft cores. At first clients work under all kinds of faults. Then a majority is
+ * healthy, and must elect a leader and serve. Then all nodes are healthy, and must converge. Invariants are checked after every
+ * turn, and the history of the clients at the end.
+ */
+import { Random } from '../../lib/random.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import { membersOf } from '../../raft/membership.ts';
+import { Answers } from './answers.ts';
+import { type RunPlan, drawRun } from './generate.ts';
+import { ExpiringKeys } from './expiring-keys.ts';
+import type { Breaker, HostResult, NodeHost } from '../engine/host.ts';
+import { InProcessHost } from '../engine/in-process-host.ts';
+import { Invariants } from './invariants.ts';
+import { Leadership } from './leadership.ts';
+import { recover } from './liveness.ts';
+import { Nemesis } from './nemesis.ts';
+import {
+  Paths,
+  type NodeProfile,
+  type RunOptions,
+  type RunResult,
+  type RunSeed,
+  resultOf,
+} from './report.ts';
+import { type Answer, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
+import { TrafficMeter } from './service.ts';
+import { checkShortages } from './shortage.ts';
+import { Supervisor } from './supervisor.ts';
+import { rotDeposedLeader, tamper } from './tampering.ts';
+import { type InvariantName, fail } from './violation.ts';
+import { Workload, type WorkloadOptions } from './workload.ts';
+
+/** Polling interval of idle clients. */
+const IDLE_MS = 1;
+
+/** Events of nodes that prove a violation, with the invariant. */
+const PROOFS: ReadonlyMap<string, InvariantName> = new Map([
+  ['loss', 'I3 durable before reply'],
+  ['contradiction', 'I10 committed is immutable'],
+  ['audit', 'I8 equal states'],
+]);
+
+type Up = Extract<HostResult, { readonly kind: 'up' }>;
+type Down = Extract<HostResult, { readonly kind: 'down' }>;
+
+/** Creates the host of a run. */
+export type HostMaker = (options: {
+  readonly nodes: readonly NodeId[];
+  readonly seed: string;
+  readonly breaker: Breaker;
+}) => NodeHost;
+
+/** Returns the function that runs a seed of this profile. @param makeHost by default, all nodes run on this thread */
+export function runNodes(
+  profile: NodeProfile,
+  makeHost: HostMaker = (options) => new InProcessHost(options),
+): RunSeed {
+  return (options, breaker) => {
+    const plan = drawRun(profile, options.seed, options.broken);
+    const host = makeHost({ nodes: plan.nodes, seed: plan.node.seed, breaker });
+    try {
+      return new Simulation(profile, options, plan, host).run();
+    } finally {
+      void host.close();
+    }
+  };
+}
+
+/** The state of one run, which its phases share. */
+export class Simulation implements SchedulerObserver {
+  readonly plan: RunPlan;
+  readonly scheduler: Scheduler;
+  readonly supervisor: Supervisor;
+  readonly nemesis: Nemesis;
+  readonly workload: Workload;
+  readonly #expiring: ExpiringKeys;
+  readonly traffic: TrafficMeter;
+  readonly profile: NodeProfile;
+  readonly options: RunOptions;
+  readonly #invariants: Invariants;
+  readonly #answers: Answers = new Answers();
+  readonly #leadership: Leadership;
+  readonly #paths: Paths = new Paths();
+  /** Nodes to which clients send requests. */
+  #served: readonly NodeId[];
+  #mayBegin = true;
+  /** Nodes that run on an old copy of their disk, and are not checked. */
+  readonly distrusted: Set<NodeId> = new Set();
+  /** Whether a disk has lost durable data: then nodes may report it. */
+  #hasLostData = false;
+  #actAtMs = Infinity;
+
+  constructor(profile: NodeProfile, options: RunOptions, plan: RunPlan, host: NodeHost) {
+    this.profile = profile;
+    this.options = options;
+    this.plan = plan;
+    this.#served = plan.nodes;
+    this.#invariants = new Invariants({ voters: plan.node.voters });
+    this.#leadership = new Leadership({ storageStallMs: plan.node.raft.storageStallMs });
+    this.traffic = new TrafficMeter({ members: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
+    const { node, calm: quality, electionMs } = plan;
+    const { seed } = node;
+    const scheduler = new Scheduler({ ...plan, ...options, plan: node, quality, host, observer: this });
+    this.scheduler = scheduler;
+    this.supervisor = new Supervisor(scheduler, { seed, electionMs });
+    const replaced = (id: NodeId): void => this.#invariants.wiped(id);
+    this.nemesis = new Nemesis({ scheduler, supervisor: this.supervisor, plan, replaced });
+    const wire: Pick<WorkloadOptions, 'nowMs' | 'ask'> = {
+      nowMs: () => scheduler.nowMs,
+      ask: (to, request, done, manner) => {
+        const answered = (answer: Answer): void => {
+          done(answer);
+          this.act();
+        };
+        scheduler.submit(to, request, answered, manner);
+      },
+    };
+    this.workload = new Workload({ ...plan, seed, ...wire });
+    this.#expiring = new ExpiringKeys(new Random(`${seed}/expiring`), { ...plan, ...wire });
+  }
+
+  /** Runs all phases. */
+  run(): RunResult {
+    const { profile, options, scheduler: time, workload, nemesis } = this;
+    const { seed } = options;
+    const { disturbances } = nemesis;
+    const counters = { profile, seed, time, operations: workload.counts, disturbances, paths: this.#paths };
+    return resultOf(counters, () => {
+      this.#begin();
+      this.#disturb();
+      recover(this);
+      if (profile === 'disk') {
+        checkShortages(this);
+        tamper(this);
+      }
+      if (profile === 'damage') rotDeposedLeader(this);
+      return workload.judge();
+    });
+  }
+
+  /** Nodes that still have their data. */
+  get sound(): readonly NodeId[] {
+    return this.plan.nodes.filter(
+      (id) => !this.nemesis.disks.wiped.has(id) && !this.supervisor.givenUp.has(id),
+    );
+  }
+
+  /** Records that a node has lost durable data without noticing. */
+  lostData(id: NodeId): void {
+    this.#hasLostData = true;
+    this.#invariants.wiped(id);
+  }
+
+  /** Whether a node is checked. */
+  #counts(id: NodeId): boolean {
+    return !this.nemesis.disks.wiped.has(id) && !this.distrusted.has(id);
+  }
+
+  /** From now on clients send requests only to these nodes, and begin no new operations. */
+  serve(nodes: readonly NodeId[]): void {
+    this.#served = nodes;
+    this.#mayBegin = false;
+  }
+
+  /** Lets the clients continue. Call it whenever they may have something to do. */
+  act(): void {
+    const { workload, scheduler } = this;
+    const up = this.#served.filter((id) => scheduler.node(id).isUp && this.#belongs(id));
+    workload.act(up, this.#mayBegin);
+    if (this.#mayBegin) this.#expiring.act(up);
+    else if (workload.isIdle) return;
+    const expiringMs = this.#mayBegin ? this.#expiring.deadlineMs : Infinity;
+    const waitMs = Math.min(workload.deadlineMs, expiringMs) - scheduler.nowMs;
+    const atMs = scheduler.nowMs + (waitMs > 0 ? waitMs : IDLE_MS);
+    if (atMs >= this.#actAtMs) return;
+    this.#actAtMs = atMs;
+    scheduler.after(atMs - scheduler.nowMs, () => {
+      if (this.#actAtMs !== atMs) return;
+      this.#actAtMs = Infinity;
+      this.act();
+    });
+  }
+
+  /** Whether clients may use this node: not before it is added, and not after it was removed. */
+  #belongs(id: NodeId): boolean {
+    if (this.plan.nodes.length === this.plan.node.voters.length) return true;
+    const { config } = this.scheduler;
+    return config === undefined || membersOf(config).includes(id);
+  }
+
+  started(node: NodeId, life: number): void {
+    this.traffic.started(node);
+    if (this.#counts(node)) this.#invariants.started(node, life);
+  }
+
+  observed(node: NodeId, result: Up): void {
+    this.traffic.worked(node, result.messages, result.seen.appended.length);
+    if (this.#counts(node)) this.#judgeTurn(node, result);
+    for (const { text } of result.events) this.#paths.add(text);
+    if (result.seen.storage === 'failed') this.supervisor.diskFailed(node);
+    this.nemesis.observed(node, result.seen);
+  }
+
+  #judgeTurn(node: NodeId, result: Up): void {
+    this.#invariants.observed(node, result);
+    for (const { kind, text } of result.events) {
+      const broken = PROOFS.get(kind);
+      if (broken === undefined || (kind === 'loss' && this.#hasLostData)) continue;
+      fail(broken, `n${node} ${text}`);
+    }
+    const { scheduler, nemesis } = this;
+    const others = scheduler.nodes.filter(({ id }) => !nemesis.disks.wiped.has(id));
+    const turn = { diskMs: result.diskMs, appended: result.seen.appended.length };
+    this.#leadership.observed(scheduler.node(node), turn, others, scheduler.nowMs);
+  }
+
+  wentDown(node: NodeId, result: Down, inTurn: boolean): void {
+    const { cause, reason } = result;
+    const isDamaged = this.nemesis.disks.damaged.has(node);
+    if (cause === 'corruption' && !isDamaged)
+      fail('I19 durability', `n${node} reports corruption on an undamaged disk: ${reason}`);
+    if (this.#counts(node)) this.#invariants.wentDown(node, result, inTurn);
+    else if (cause === 'bug') fail('I30 assertion', `n${node} died: ${reason}`);
+    this.#paths.add(`is down: ${cause}${inTurn ? ' in a turn' : ''}`);
+    if (cause === 'corruption') this.supervisor.givenUp.add(node);
+    else this.supervisor.wentDown(node);
+  }
+
+  submitted(id: number, _node: NodeId, request: Request): void {
+    this.#answers.submitted(id, request);
+    if (request.kind === 'query') this.traffic.readReceived();
+  }
+
+  replied(id: number, reply: Reply): void {
+    this.#answers.replied(id, reply);
+    this.#paths.add(`answers ${reply.kind === 'error' ? reply.code : reply.kind}`);
+  }
+
+  lost(id: number): void {
+    this.#answers.lost(id);
+  }
+
+  #begin(): void {
+    const { plan, scheduler } = this;
+    for (const [i, id] of plan.nodes.entries()) this.supervisor.startAfter(id, i);
+    if (!plan.hasWarmUp) return;
+    const untilMs = 40 * plan.electionMs + 1000;
+    const founders = plan.node.voters.map((id) => scheduler.node(id));
+    const isReady = (): boolean => founders.every(({ seen }) => (seen?.raft.applied ?? 0) >= 1);
+    if (!scheduler.run(untilMs, isReady))
+      fail('I27 liveness', `no leader in the first ${untilMs} ms, although there were no faults`);
+  }
+
+  #disturb(): void {
+    const { plan, scheduler } = this;
+    scheduler.network.heal(plan.rough);
+    this.nemesis.begin(this.options.omit);
+    this.act();
+    scheduler.run(scheduler.nowMs + plan.roughMs);
+    this.nemesis.stop();
+  }
+}

@@ -1,0 +1,74 @@
+/**
+ * Restarts crashed nodes after a while, and kills those whose disk has failed, like a service manager.
+ */
+import { Random } from '../../lib/random.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
+
+/** The shortest delay of a restart. */
+const QUICK_MS = 20;
+
+/** Restarts the nodes of one run. */
+export class Supervisor {
+  readonly #scheduler: Scheduler;
+  readonly #electionMs: number;
+  readonly #randoms: ReadonlyMap<NodeId, Random>;
+  /** Nodes with a scheduled start. */
+  readonly #waiting: Set<NodeId> = new Set();
+  /** Nodes that will never be started again. */
+  readonly givenUp: Set<NodeId> = new Set();
+  /** Starts that were scheduled before the last {@link hold} are cancelled. */
+  #epoch = 0;
+  #isHeld = false;
+
+  /** @param options.electionMs scale for the delays */
+  constructor(
+    scheduler: Scheduler,
+    { seed, electionMs }: { readonly seed: string; readonly electionMs: number },
+  ) {
+    this.#scheduler = scheduler;
+    this.#electionMs = electionMs;
+    this.#randoms = new Map(scheduler.nodes.map(({ id }) => [id, new Random(`${seed}/supervisor/${id}`)]));
+  }
+
+  /** A node is down. */
+  wentDown(id: NodeId): void {
+    const random = this.#randoms.get(id);
+    if (random === undefined || this.#isHeld || this.#waiting.has(id)) return;
+    const slowMs = this.#electionMs * (0.2 + 10 * random.ratio() * random.ratio());
+    this.startAfter(id, random.chance(0.4) ? QUICK_MS : slowMs);
+  }
+
+  /** The disk of a running node has failed: kills the node. */
+  diskFailed(id: NodeId): void {
+    const random = this.#randoms.get(id);
+    if (random === undefined || this.#waiting.has(id)) return;
+    const life = this.#scheduler.node(id).life;
+    this.#scheduler.after(10 + random.ratio() * 500, () => {
+      const node = this.#scheduler.node(id);
+      if (node.isUp && node.life === life) this.#scheduler.crash(id);
+    });
+  }
+
+  startAfter(id: NodeId, delayMs: number): void {
+    const epoch = this.#epoch;
+    this.#waiting.add(id);
+    this.#scheduler.after(delayMs, () => {
+      if (epoch !== this.#epoch) return;
+      this.#waiting.delete(id);
+      if (!this.#scheduler.node(id).isUp && !this.givenUp.has(id)) this.#scheduler.start(id);
+    });
+  }
+
+  /** Ends a {@link hold}. */
+  release(): void {
+    this.#isHeld = false;
+  }
+
+  /** Restarts no nodes from now on, except by {@link startAfter}. */
+  hold(): void {
+    this.#epoch += 1;
+    this.#waiting.clear();
+    this.#isHeld = true;
+  }
+}

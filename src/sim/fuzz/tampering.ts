@@ -1,0 +1,151 @@
+/**
+ * Checks two disk faults that no checksum detects: an old copy of a data directory is restored, or a log loses its end. In a cluster
+ * without other faults the result is certain: peers refuse the old copy, and lost entries are replicated again by the same leader, before
+ * there is a second failure. It also checks that a leader repairs a rotten log by itself, which later elections would hide.
+ */
+import { assert, defined } from '../../lib/assert.ts';
+import { Random } from '../../lib/random.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { Simulation } from './simulation.ts';
+import type { ScheduledNode } from '../engine/scheduled-node.ts';
+import { fail } from './violation.ts';
+import { putOf } from '../../kv/operation.ts';
+import { writeOf } from '../../net/request-kinds.ts';
+
+const WRITES = 5;
+/** Limit for each step in election timeouts, which are up to twice `electionMs`. */
+const ELECTIONS_MAX = 20;
+
+/** Tampers with the disk of one node, in some runs. Throws the violation. */
+export function tamper(run: Simulation): void {
+  const { plan, scheduler, nemesis, sound } = run;
+  const random = new Random(`${plan.node.seed}/tampering`);
+  const isWhole = nemesis.disks.damaged.size === 0 && sound.length === plan.nodes.length;
+  if (!isWhole || plan.node.voters.length < 3 || random.chance(0.5)) return;
+  run.supervisor.hold();
+  const followers = plan.nodes.filter((id) => id !== scheduler.leader);
+  const id = random.pick(followers);
+  if (random.chance(0.5)) restoreOldCopy(run, id);
+  else cutLog(run, id, random);
+}
+
+/** Deposes the leader, and damages its log after it has replaced its last entries. Throws the violation. */
+export function rotDeposedLeader(run: Simulation): void {
+  const { plan, scheduler, nemesis, supervisor } = run;
+  if (nemesis.disks.damaged.size > 0) return;
+  supervisor.hold();
+  const { id } = leaderOf(run).raft;
+  scheduler.remark(`depose n${id}, and then rot its log`);
+  const others = plan.nodes.filter((other) => other !== id);
+  for (const other of others) {
+    scheduler.network.cut(id, other);
+    scheduler.network.cut(other, id);
+    // A request wakes a quiescent node, which would not stand for election otherwise.
+    scheduler.submit(other, { kind: 'query', query: { kind: 'row', key: 'tampered' } });
+  }
+  for (let i = 0; i < 4 * WRITES; i++)
+    scheduler.submit(id, writeOf(putOf('tampered', `never committed ${i}`)));
+  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
+  if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
+    fail('I27 liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
+  scheduler.network.heal(plan.calm);
+  write(run);
+  awaitConvergence(run, `n${id} was deposed`);
+  scheduler.remark(nemesis.disks.disturb.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot');
+  scheduler.start(id);
+  // A node that does not know how far its log went abstains until the next term, but it must catch up all the same.
+  const { commit } = leaderOf(run).raft;
+  const hasCaughtUp = (): boolean => (scheduler.node(id).seen?.raft.applied ?? 0) >= commit;
+  if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp))
+    fail(
+      'I27 liveness',
+      `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`,
+    );
+}
+
+function restoreOldCopy(run: Simulation, id: NodeId): void {
+  const { scheduler } = run;
+  scheduler.remark(`put an old copy of the disk of n${id} back`);
+  scheduler.tamper(id, { kind: 'copy' });
+  scheduler.crash(id);
+  scheduler.start(id);
+  awaitConvergence(run, `n${id} has started again`);
+  write(run);
+  const acknowledged = matchOf(run, id);
+  scheduler.crash(id);
+  scheduler.tamper(id, { kind: 'swap' });
+  run.distrusted.add(id);
+  scheduler.start(id);
+  write(run);
+  // It must still be refused after another start.
+  scheduler.crash(id);
+  scheduler.start(id);
+  write(run);
+  if (matchOf(run, id) !== acknowledged)
+    fail('I19 durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
+  scheduler.crash(id);
+  scheduler.tamper(id, { kind: 'swap' });
+  run.distrusted.delete(id);
+  scheduler.start(id);
+  awaitConvergence(run, `n${id} is on its own disk again`);
+}
+
+function cutLog(run: Simulation, id: NodeId, random: Random): void {
+  const { scheduler, plan } = run;
+  const leader = leaderOf(run);
+  scheduler.crash(id);
+  run.lostData(id);
+  scheduler.remark(`${scheduler.tamper(id, { kind: 'damage', how: 'cut' })} of n${id}`);
+  scheduler.start(id);
+  awaitConvergence(run, `n${id} has lost the end of its log`);
+  if (leaderOf(run).raft.term !== leader.raft.term)
+    fail('I28 availability', `n${id} lost the end of its log, and that caused a new election`);
+  const others = random.shuffled(plan.nodes.filter((other) => other !== id));
+  const spare = Math.floor((plan.nodes.length - 1) / 2);
+  for (const other of others.slice(0, spare)) scheduler.crash(other);
+  write(run);
+}
+
+/** Runs until all nodes have applied the same log, and may vote. */
+function awaitConvergence({ scheduler, plan }: Simulation, why: string): void {
+  const isEqual = (): boolean => {
+    const { leader } = scheduler;
+    if (leader === 0) return false;
+    const last = scheduler.node(leader).seen?.raft.last.index;
+    return scheduler.nodes.every(
+      ({ seen }) =>
+        seen !== undefined && seen.raft.applied === last && seen.raft.leader === leader && !seen.isAbstaining,
+    );
+  };
+  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
+  if (!scheduler.run(scheduler.nowMs + withinMs, isEqual))
+    fail('I27 liveness', `${why}, and after ${withinMs} ms the nodes have not converged`);
+}
+
+/** Some writes, one after the other, at the leader. */
+function write({ scheduler, plan }: Simulation): void {
+  let done = 0;
+  const next = (): void => {
+    const [first] = scheduler.up;
+    const to = scheduler.leader === 0 ? defined(first, 'a node that runs').id : scheduler.leader;
+    const value = String(scheduler.events).padStart(10, '0');
+    scheduler.submit(to, writeOf(putOf('tampered', value)), (answer) => {
+      if (answer !== 'lost' && answer.kind === 'done') done += 1;
+      if (done < WRITES) scheduler.after(plan.electionMs / 4, next);
+    });
+  };
+  next();
+  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs + 2 * plan.node.requestTimeoutMs;
+  if (!scheduler.run(scheduler.nowMs + withinMs, () => done === WRITES))
+    fail('I27 liveness', `only ${done} of ${WRITES} writes were answered in ${withinMs} ms`);
+}
+
+function leaderOf({ scheduler }: Simulation): NonNullable<ScheduledNode['seen']> {
+  assert(scheduler.leader !== 0, 'A healthy cluster has a leader');
+  return defined(scheduler.node(scheduler.leader).seen, 'a leader that runs');
+}
+
+/** The leader's match index of this node. */
+function matchOf(run: Simulation, id: NodeId): number | undefined {
+  return leaderOf(run).raft.peers.find((peer) => peer.id === id)?.match;
+}

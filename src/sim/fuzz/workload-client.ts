@@ -1,0 +1,252 @@
+/**
+ * A simulated client. It sends one operation at a time, retries it where that is safe, and records the outcome: done, certainly
+ * not done, or unknown.
+ */
+import type { Action, Outcome } from '../linearizability/history.ts';
+import type { CommandSession } from '../../kv/command.ts';
+import { type KeyValue, type Query, casOf, deletionOf, putOf } from '../../kv/operation.ts';
+import { unreachable } from '../../lib/assert.ts';
+import { displayText, fromLatin1, latin1OfText } from '../../lib/bytes.ts';
+import { keysWith } from '../../lib/key-range.ts';
+import type { Random } from '../../lib/random.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import { OPEN_SESSION, operationIn, writeOf } from '../../net/request-kinds.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { Answer } from '../engine/scheduler.ts';
+import { fail } from './violation.ts';
+import type { Workload } from './workload.ts';
+
+/** Attempts at one operation. */
+const ATTEMPTS_MAX = 6;
+const BACKOFF_MS_MAX = 40;
+
+const ALL_KEYS: Query = { kind: 'page', range: keysWith('k'), revision: 0, limit: 1000 };
+const READ_ALL: Request = { kind: 'query', query: ALL_KEYS };
+
+/** An operation without its response; a transaction is a scan. */
+type Plan = Action | { readonly kind: 'openSession' };
+
+interface Task {
+  readonly plan: Plan;
+  readonly request: Request;
+  readonly start: bigint;
+  readonly isFinal: boolean;
+  attempts: number;
+  mayHaveHappened: boolean;
+}
+
+export class WorkloadClient {
+  readonly #workload: Workload;
+  readonly #random: Random;
+  readonly #usesSession: boolean;
+  #process: number;
+  #session: { readonly id: number; nextSeq: number } | undefined;
+  #task: Task | undefined;
+  /** The request in flight. */
+  #inFlight: symbol | undefined;
+  /** The leader that the last error reported. */
+  #hint: NodeId = 0;
+  #lastSeen: Map<string, string | undefined> = new Map();
+  /** When {@link act} has something to do: a timeout, a retry or a new operation. */
+  wakeMs: number = 0;
+
+  constructor(workload: Workload, random: Random, usesSession: boolean) {
+    this.#workload = workload;
+    this.#random = random;
+    this.#usesSession = usesSession;
+    this.#process = workload.newProcess();
+  }
+
+  get isIdle(): boolean {
+    return this.#task === undefined;
+  }
+
+  /** Continues if something is due. @param up nodes that may get a request @param mayBegin whether it may begin a new operation */
+  act(up: readonly NodeId[], mayBegin: boolean): void {
+    if (this.#workload.nowMs < this.wakeMs) return;
+    const task = this.#task ?? (mayBegin ? this.#begin(this.#plan(), false) : undefined);
+    if (task === undefined) return;
+    if (this.#inFlight === undefined) this.#attempt(task, up);
+    else this.#answered(task, 'lost');
+  }
+
+  /** Reads one key, and retries until it succeeds. The client must be idle. */
+  readFinally(key: string): void {
+    this.#begin({ kind: 'get', key, value: undefined }, true);
+    this.wakeMs = this.#workload.nowMs;
+  }
+
+  #plan(): Plan {
+    if (this.#usesSession && this.#session === undefined) return { kind: 'openSession' };
+    const random = this.#random;
+    const { keys, options } = this.#workload;
+    const key = random.pick(keys);
+    const draw = random.int(0, 99);
+    if (draw < 30) return { kind: 'get', key, value: undefined };
+    if (draw < 36 && options.scans) return scanOf(keys, new Map());
+    if (draw < 46) return { kind: 'delete', key, existed: undefined };
+    const value = this.#workload.newValue();
+    if (draw < 66) return { kind: 'cas', key, value, expected: this.#lastSeen.get(key), swapped: undefined };
+    return { kind: 'set', key, value };
+  }
+
+  #begin(plan: Plan, isFinal: boolean): Task {
+    const request = this.#request(plan);
+    const start = this.#workload.stamp();
+    this.#task = { plan, request, start, isFinal, attempts: 0, mayHaveHappened: false };
+    return this.#task;
+  }
+
+  #request(plan: Plan): Request {
+    switch (plan.kind) {
+      case 'openSession':
+        return OPEN_SESSION;
+      case 'txn':
+        return READ_ALL;
+      case 'get':
+        return { kind: 'query', query: { kind: 'row', key: latin1OfText(plan.key) } };
+      case 'delete':
+        return writeOf(deletionOf(latin1OfText(plan.key)), this.#tag());
+      case 'set':
+        return writeOf(putOf(latin1OfText(plan.key), latin1OfText(plan.value)), this.#tag());
+      case 'cas': {
+        const expected = plan.expected === undefined ? undefined : latin1OfText(plan.expected);
+        const put = casOf(latin1OfText(plan.key), expected, latin1OfText(plan.value));
+        return writeOf({ ...put, prevKv: true }, this.#tag());
+      }
+      default:
+        return unreachable(plan);
+    }
+  }
+
+  #tag(): CommandSession | undefined {
+    const session = this.#session;
+    if (session === undefined) return undefined;
+    const seq = session.nextSeq++;
+    return { id: session.id, seq, ackedBelow: seq };
+  }
+
+  #attempt(task: Task, up: readonly NodeId[]): void {
+    const { nowMs, options } = this.#workload;
+    const hinted = up.includes(this.#hint) ? this.#hint : undefined;
+    const node = hinted ?? up[this.#random.int(0, up.length - 1)];
+    this.#hint = 0;
+    if (node === undefined) {
+      this.wakeMs = nowMs + BACKOFF_MS_MAX;
+      return;
+    }
+    task.attempts += 1;
+    this.wakeMs = nowMs + options.clientTimeoutMs;
+    const request = Symbol('request');
+    this.#inFlight = request;
+    const done = (answer: Answer): void => {
+      if (this.#inFlight === request) this.#answered(task, answer);
+    };
+    this.#workload.ask(node, task.request, done, { forward: this.#random.chance(0.7), repeat: true });
+  }
+
+  /** `lost`: the node crashed, or the client timed out. */
+  #answered(task: Task, answer: Answer): void {
+    this.#inFlight = undefined;
+    if (answer === 'lost') {
+      task.mayHaveHappened = true;
+      this.#again(task);
+    } else if (answer.kind === 'error') this.#refused(task, answer);
+    else this.#succeeded(task, answer);
+  }
+
+  #refused(task: Task, reply: Extract<Reply, { kind: 'error' }>): void {
+    if (reply.code === 'unknown') task.mayHaveHappened = true;
+    if (reply.code === 'session_expired') {
+      this.#session = undefined;
+      return this.#giveUp(task);
+    }
+    this.#hint = reply.leader?.id ?? 0;
+    this.#again(task);
+  }
+
+  /** Retries where that is safe, else ends the operation. */
+  #again(task: Task): void {
+    const isHarmless =
+      !isWrite(task.plan) || !task.mayHaveHappened || operationIn(task.request)?.session !== undefined;
+    if (isHarmless && (task.isFinal || task.attempts < ATTEMPTS_MAX))
+      this.wakeMs = this.#workload.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
+    else this.#giveUp(task);
+  }
+
+  #succeeded(task: Task, reply: Reply): void {
+    const { plan } = task;
+    if (plan.kind === 'openSession') {
+      if (reply.kind === 'session') this.#session = { id: reply.id, nextSeq: 1 };
+      return this.#rest();
+    }
+    const result = reply.kind === 'read' || reply.kind === 'done' ? reply.result : undefined;
+    if (plan.kind === 'txn' && result?.kind === 'page') {
+      const values = new Map(
+        result.rows.map((row) => [displayText(fromLatin1(row.key)), displayText(row.value)]),
+      );
+      return this.#end(task, scanOf(this.#workload.keys, values));
+    }
+    if (plan.kind === 'get' && result?.kind === 'row') return this.#saw(task, plan.key, result.row);
+    if (plan.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
+      // A refused compare-and-set is a read of the current value.
+      this.#saw(task, plan.key, result.previous);
+      if (this.#lastSeen.get(plan.key) !== plan.expected) return;
+      fail(
+        'I7 state machine safety',
+        `a compare-and-set of ${plan.key} was refused, although the key had the expected value`,
+      );
+    }
+    if (plan.kind === 'delete' && result?.kind === 'deleteRange') {
+      this.#lastSeen.set(plan.key, undefined);
+      return this.#end(task, { ...plan, existed: result.deleted > 0 });
+    }
+    if ((plan.kind === 'set' || plan.kind === 'cas') && result?.kind === 'put') {
+      this.#lastSeen.set(plan.key, plan.value);
+      return this.#end(task, plan.kind === 'cas' ? { ...plan, swapped: true } : plan);
+    }
+    task.mayHaveHappened = true;
+    this.#giveUp(task);
+  }
+
+  /** Ends an operation that has read the row of a key. */
+  #saw(task: Task, key: string, row: KeyValue | undefined): void {
+    const value = row && displayText(row.value);
+    this.#lastSeen.set(key, value);
+    this.#end(task, { kind: 'get', key, value });
+  }
+
+  #end({ start }: Task, action: Action): void {
+    const end = this.#workload.stamp();
+    this.#workload.ended({ process: this.#process, action, start, end, outcome: 'ok' });
+    this.#rest();
+  }
+
+  /** Ends an operation without success. */
+  #giveUp({ plan, start, mayHaveHappened }: Task): void {
+    if (plan.kind !== 'openSession') {
+      const outcome: Outcome = mayHaveHappened && isWrite(plan) ? 'unknown' : 'fail';
+      const end = outcome === 'fail' ? this.#workload.stamp() : undefined;
+      this.#workload.ended({ process: this.#process, action: plan, start, end, outcome });
+    }
+    // The operation may still take effect, so the old process never continues in the history.
+    if (mayHaveHappened) this.#process = this.#workload.newProcess();
+    this.#rest();
+  }
+
+  #rest(): void {
+    this.#task = undefined;
+    const { nowMs, options } = this.#workload;
+    this.wakeMs = nowMs + this.#random.int(0, options.thinkMsMax);
+  }
+}
+
+/** Whether an operation may write. */
+export function isWrite({ kind }: Plan): boolean {
+  return kind === 'set' || kind === 'cas' || kind === 'delete';
+}
+
+/** An atomic read of all keys. */
+function scanOf(keys: readonly string[], values: ReadonlyMap<string, string>): Action {
+  return { kind: 'txn', steps: keys.map((key) => ({ kind: 'get', key, value: values.get(key) })) };
+}

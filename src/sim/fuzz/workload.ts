@@ -1,0 +1,120 @@
+/**
+ * The simulated clients of a run. They share only a few keys, so that their operations conflict. The workload sends requests
+ * through a function, and is independent of the scheduler.
+ */
+import { judgeHistory } from '../linearizability/check.ts';
+import { HistoryClock, type Operation } from '../linearizability/history.ts';
+import { Random } from '../../lib/random.ts';
+import type { RunPlan } from './generate.ts';
+import type { Request, SubmitOptions } from '../../net/protocol.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import type { Answer } from '../engine/scheduler.ts';
+import { fail } from './violation.ts';
+import { WorkloadClient, isWrite } from './workload-client.ts';
+
+export interface WorkloadOptions extends Pick<
+  RunPlan,
+  'clients' | 'keys' | 'clientTimeoutMs' | 'thinkMsMax' | 'scans'
+> {
+  readonly seed: string;
+  readonly nowMs: () => number;
+  /** Sends a request to a node. `done` is called at most once. */
+  readonly ask: (
+    node: NodeId,
+    request: Request,
+    done: (answer: Answer) => void,
+    manner: SubmitOptions,
+  ) => void;
+}
+
+/** The clients of one run. Deterministic: equal seeds and equal answers give equal requests. */
+export class Workload {
+  readonly options: WorkloadOptions;
+  readonly keys: readonly string[];
+  /** Operations that have ended, in the order of their ends. */
+  readonly history: Operation[] = [];
+  /** Outcomes of operations; reads without a response count as failed. */
+  readonly counts: { ok: number; failed: number; unknown: number } = { ok: 0, failed: 0, unknown: 0 };
+  readonly #clients: readonly WorkloadClient[];
+  readonly #clock: HistoryClock = new HistoryClock();
+  /** The time of the last call or response. */
+  nowMs = 0;
+  #processes = 0;
+  #values = 0;
+  /** Keys left for the final reads; undefined before {@link finalReads}. */
+  #finalKeys: string[] | undefined;
+
+  constructor(options: WorkloadOptions) {
+    this.options = options;
+    this.keys = Array.from({ length: options.keys }, (_, i) => `k${i}`);
+    const random = new Random(`${options.seed}/workload`);
+    this.#clients = Array.from(
+      { length: options.clients },
+      (_, i) => new WorkloadClient(this, random.fork(`client ${i}`), i % 2 === 0),
+    );
+  }
+
+  /** Whether no operation is pending and no final read is left. */
+  get isIdle(): boolean {
+    return (this.#finalKeys ?? []).length === 0 && this.#clients.every((client) => client.isIdle);
+  }
+
+  /** When {@link act} next has something to do. */
+  get deadlineMs(): number {
+    return Math.min(...this.#clients.map(({ wakeMs }) => wakeMs));
+  }
+
+  /** Lets every client continue. @param up nodes that clients may use @param mayBegin whether they may begin new operations */
+  act(up: readonly NodeId[], mayBegin: boolean): void {
+    this.nowMs = this.options.nowMs();
+    for (const client of this.#clients) {
+      const key = client.isIdle ? this.#finalKeys?.pop() : undefined;
+      if (key !== undefined) client.readFinally(key);
+      client.act(up, mayBegin && this.#finalKeys === undefined);
+    }
+  }
+
+  /** Begins no new operations, and reads every key once more, so that lost writes are found. */
+  finalReads(): void {
+    this.#finalKeys ??= this.keys.toReversed();
+  }
+
+  /** Checks whether the history is linearizable (I25). Throws the violation. @returns false when it takes too long to decide */
+  judge(): boolean {
+    const verdict = judgeHistory(this.history);
+    if (verdict.kind !== 'violation') return verdict.kind === 'linearizable';
+    const { lines, reason } = verdict.explanation;
+    return fail('I25 linearizable read', `${lines.map(({ text }) => text).join('; ')}: ${reason}`);
+  }
+
+  /** Sends a request of a client. Only a reply updates {@link nowMs}. */
+  ask(node: NodeId, request: Request, done: (answer: Answer) => void, manner: SubmitOptions): void {
+    const answered = (answer: Answer): void => {
+      if (answer !== 'lost') this.nowMs = this.options.nowMs();
+      done(answer);
+    };
+    this.options.ask(node, request, answered, manner);
+  }
+
+  /** A unique time stamp for the history. */
+  stamp(): bigint {
+    return this.#clock.stamp(this.nowMs);
+  }
+
+  newProcess(): number {
+    return this.#processes++;
+  }
+
+  /** A value that was never written. */
+  newValue(): string {
+    return `v${++this.#values}`;
+  }
+
+  /** Records an operation that has ended. */
+  ended(operation: Operation): void {
+    const { action, outcome } = operation;
+    this.counts[outcome === 'fail' ? 'failed' : outcome] += 1;
+    // A read without a response does not matter to the check.
+    if (outcome === 'ok' || isWrite(action)) this.history.push(operation);
+  }
+}

@@ -1,0 +1,43 @@
+/** Reports what a simulation has not tried. The verdict that it had too little time is the only one that depends on the machine. */
+import { OxideError } from '../../lib/errors.ts';
+
+/** How far a simulation came. */
+interface Progress {
+  readonly spentMs: number;
+  readonly tried: number;
+  /** Undefined if no run has ended. */
+  readonly places: number | undefined;
+  /** Whether it was still loading a module. */
+  readonly isLoading: boolean;
+  /** The events of the last run. */
+  readonly lines: readonly string[];
+}
+
+/** The first runs, which show the places. */
+const BEGINNING = 3;
+/** Some reserve, since the machine has other work, too. */
+const AMPLE = 1.5;
+/** How much more time to advise if not even one run has ended. */
+const MORE = 4;
+
+/** The error says what was not tried, how much time the simulation needs, and how to set the timeout. */
+export function untried({ spentMs, tried, places, isLoading, lines }: Progress): OxideError {
+  const factor = places === undefined ? MORE : (AMPLE * (places + BEGINNING)) / (tried + BEGINNING);
+  const seconds = 5 * Math.ceil((factor * spentMs) / 5000);
+  const spent = `${spentMs / 1000} s`;
+  const advice = `How far a simulation gets depends on the machine. This one stopped after ${spent}, before a test runner would time out.
+With simulate({ timeoutMs: ${seconds}_000 }, …) it may take up to that long. Raise the test runner's timeout to match.`;
+  const why =
+    places !== undefined
+      ? `No fault found, but only ${tried} of ${places} places were tried. Give the test ${seconds} s.`
+      : isLoading
+        ? `A module was still loading after ${spent}. Give the test ${seconds} s.`
+        : `A run does not end in time: its test still waits after ${spent}. Does it wait for a server that never returns? If not, give the test ${seconds} s.`;
+  const log = places === undefined && lines.length > 0 ? `So far:\n\n${lines.join('\n')}\n\n` : '';
+  return new OxideError('untried', `${why}\n\n${log}${advice}\n`);
+}
+
+/** The warning that a test has passed without waiting for these processes. */
+export function describeAbandoned(names: readonly string[]): string {
+  return `A simulation passes, but its test ends before ${names.join(' and ')} could finish anything, so that code was not tested. Wait for a process with "await spawn(…).done", or let a server run with "await sleep(…)"`;
+}

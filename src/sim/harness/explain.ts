@@ -1,0 +1,110 @@
+/** Explains a failure: finds the fewest faults that lead to it, lists the events, and saves the run for a replay. */
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { types } from 'node:util';
+import { messageOf } from '../../lib/errors.ts';
+import { isOfUser } from './real-resources.ts';
+import type { RunResult } from './run.ts';
+
+interface Repetition {
+  /** Runs it again, with only the named faults. `isLogged`: see `RunChoice`. */
+  readonly again: (only?: ReadonlySet<string>, isLogged?: boolean) => Promise<RunResult>;
+  /** See `RealResources`. */
+  readonly places: ReadonlySet<string>;
+  /** Whether it has one fault, and is known to pass without it. */
+  readonly isSimple: boolean;
+}
+
+/** @returns the error of the run, with its events */
+export async function explained(
+  seed: number,
+  failed: RunResult,
+  { again, places, isSimple }: Repetition,
+): Promise<unknown> {
+  const second = await again(undefined, isSimple);
+  if (second.log.shape !== failed.log.shape)
+    return extended(failed.error, unlike(seed, failed, second, places));
+  const shown = isSimple ? second : await again(await minimizeFaults(failed, again), true);
+  // The failure may depend on global state of the first runs.
+  if (!shown.isFailed) return extended(failed.error, unlike(seed, failed, shown, places));
+  const { error, atMs, story, faults, text } = shown;
+  const seconds = (atMs / 1000).toFixed(3);
+  const ofAll = faults.length === failed.faults.length ? '' : ` of its ${failed.faults.length}`;
+  const cause =
+    faults.length === 0
+      ? 'without faults'
+      : `with ${faults.length}${ofAll} fault${faults.length === 1 && ofAll === '' ? '' : 's'}`;
+  const real = places.size === 0 ? '' : `It uses something real:\n${listed(places)}\n\n`;
+  return extended(
+    error,
+    `Seed ${seed} fails after ${seconds} s of virtual time, ${cause}:
+
+${story.lines.join('\n')}
+
+${real}Again, only this one:  OXIDE_SEED=${seed}
+Watch the store:       npx oxide-kv replay ${save(`seed-${seed}-${failed.log.hash.slice(0, 4)}.okv`, await text())}
+`,
+  );
+}
+
+/**
+ * Removes faults for as long as the run fails with the same error: first all, then halves, and at last single ones (Zeller and
+ * Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). It has no time limit, so every machine gives the same report.
+ */
+async function minimizeFaults(failed: RunResult, again: Repetition['again']): Promise<ReadonlySet<string>> {
+  let needed = failed.faults;
+  for (let size = needed.length; size > 0; size = Math.min(Math.floor(size / 2), needed.length)) {
+    // The last faults go first, because most of them began after the damage was done.
+    for (let end = needed.length; end > 0; end -= size) {
+      const fewer = [...needed.slice(0, Math.max(0, end - size)), ...needed.slice(end)];
+      const tried = await again(new Set(fewer));
+      if (tried.isFailed && originOf(tried.error) === originOf(failed.error)) needed = fewer;
+    }
+  }
+  return new Set(needed);
+}
+
+/** Identifies an error by the line that threw it: its message may have other numbers in another run. */
+function originOf(error: unknown): string {
+  const lines = types.isNativeError(error) ? (error.stack ?? '').split('\n') : [];
+  return lines.find(isOfUser) ?? messageOf(error);
+}
+
+const CHANGING =
+  'Either something outside of the test changes from run to run, such as a counter or random numbers that a library caches, or code saved a reference to a function such as randomUUID before the simulation began';
+
+/** The warning that values differ between two runs, although all events are the same. */
+export function changing(one: RunResult, other: RunResult): string {
+  return `Values change from run to run of a simulation: ${one.log.differenceTo(other.log)}. ${CHANGING}`;
+}
+
+/** The error that two runs of a seed differ, with possible reasons. */
+export function unlike(seed: number, one: RunResult, other: RunResult, places: ReadonlySet<string>): string {
+  const why = places.size === 0 ? `${CHANGING}.` : `It uses something real:\n${listed(places)}`;
+  return `Seed ${seed} cannot be repeated: one run has ${one.log.differenceTo(other.log)}.\n${why}\n`;
+}
+
+/** Lists places, one per line. */
+export function listed(places: ReadonlySet<string>): string {
+  return [...places].map((place) => `  ${place}`).join('\n');
+}
+
+/** Writes a file to a folder that is not under version control. @returns its path */
+function save(name: string, text: string): string {
+  const folder = existsSync('node_modules') ? join('node_modules', '.cache') : tmpdir();
+  const path = join(folder, 'oxide-kv', name);
+  mkdirSync(join(folder, 'oxide-kv'), { recursive: true });
+  writeFileSync(path, `${text}\n`);
+  return path;
+}
+
+/** Adds text to an error. It stays the same object, so that a test runner still shows its line and the difference. */
+function extended(error: unknown, text: string): unknown {
+  if (!types.isNativeError(error)) return new Error(`${messageOf(error)}\n\n${text}`, { cause: error });
+  const { message, stack = '' } = error;
+  const value = `${message}\n\n${text}`;
+  Object.defineProperty(error, 'message', { value, configurable: true, writable: true });
+  error.stack = stack.replace(message, () => value);
+  return error;
+}

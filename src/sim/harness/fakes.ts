@@ -1,0 +1,141 @@
+/** Replacements for functions of Node.js that simulated code calls: clocks, random numbers and output. */
+import { format } from 'node:util';
+import type { Random } from '../../lib/random.ts';
+import { valueAt } from '../../lib/validate.ts';
+import type { Ids } from './ids.ts';
+
+/** The environment of a simulated process. */
+export interface ProcessEnvironment {
+  /** For decisions: the same numbers in each run of a seed. */
+  readonly random: Random;
+  /** For ids, which never repeat. */
+  readonly ids: Ids;
+  readonly pid: number;
+  /** Monotonic. */
+  nowMs(): number;
+  /** The wall clock, which may be wrong. */
+  wallMs(): number;
+  /** Calls back after `ms`, once or repeatedly. @returns a function that stops the timer */
+  timer(ms: number, run: () => void, repeats: boolean): () => void;
+  /** Takes a line of output. */
+  print(text: string): void;
+  /** Takes an uncaught error. */
+  fail(error: unknown): void;
+  /** Ends it, as `process.exit()` does. */
+  exit(code: number): never;
+}
+
+/** Replaces a function of Node.js in a simulated process. `real`: that function, as a method of `self`. */
+export type StandIn = (
+  env: ProcessEnvironment,
+  args: readonly unknown[],
+  real: (...args: readonly unknown[]) => unknown,
+  self: unknown,
+) => unknown;
+export type StandIns = Readonly<Record<string, StandIn>>;
+
+/** One or two random elements count as numbers for a decision, more as an id. */
+const ID_LENGTH_MIN = 3;
+const ID_BYTES_MIN = 4;
+/** A random number from a range this large counts as an id, too. */
+const ID_RANGE_MIN = 2 ** 32;
+
+/** @param into an ArrayBuffer, or any view of one; `offset` and `size` count its elements */
+function fill(env: ProcessEnvironment, into: unknown, offset: unknown = 0, size?: unknown): unknown {
+  const isView = ArrayBuffer.isView(into);
+  if (!isView && !(into instanceof ArrayBuffer))
+    throw new TypeError('Random bytes need a typed array or an ArrayBuffer to fill');
+  const elementBytes = Number(valueAt(into, 'BYTES_PER_ELEMENT') ?? 1);
+  const length = into.byteLength / elementBytes - Number(offset);
+  const all = isView ? new Uint8Array(into.buffer, into.byteOffset, into.byteLength) : new Uint8Array(into);
+  const from = Number(offset) * elementBytes;
+  const count = typeof size === 'number' ? size : length;
+  const bytes = all.subarray(from, from + count * elementBytes);
+  if (count >= ID_LENGTH_MIN && bytes.length >= ID_BYTES_MIN) env.ids.fill(bytes);
+  else for (let i = 0; i < bytes.length; i++) bytes[i] = env.random.int(0, 255);
+  return into;
+}
+
+/** Passes a result to the callback in the last argument, if there is one. */
+function toCallback(env: ProcessEnvironment, args: readonly unknown[], result: unknown): unknown {
+  const last = args.at(-1);
+  if (typeof last !== 'function') return result;
+  env.timer(0, () => void Reflect.apply(last, undefined, [null, result]), false);
+  return undefined;
+}
+
+function randomUuid(env: ProcessEnvironment): string {
+  const hex = Buffer.alloc(16);
+  env.ids.fill(hex);
+  hex[6] = 0x40 | (hex.readUInt8(6) & 0x0f);
+  hex[8] = 0x80 | (hex.readUInt8(8) & 0x3f);
+  return hex.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+}
+
+function randomInt(env: ProcessEnvironment, args: readonly unknown[]): unknown {
+  const [one = 0, two = Number.NaN] = args.map(Number);
+  const [min, end] = Number.isNaN(two) ? [0, one] : [one, two];
+  if (end - min <= ID_RANGE_MIN) return toCallback(env, args, env.random.int(min, end - 1));
+  const id = Buffer.alloc(6);
+  env.ids.fill(id);
+  return toCallback(env, args, min + (id.readUIntBE(0, id.length) % (end - min)));
+}
+
+const randomBytes: StandIn = (env, args) => toCallback(env, args, fill(env, Buffer.alloc(Number(args[0]))));
+
+/** Random numbers of `node:crypto` and of the browser's `crypto`. */
+export const CHANCE: StandIns = {
+  randomUUID: randomUuid,
+  getRandomValues: (env, [into]) => fill(env, into),
+  randomBytes,
+  pseudoRandomBytes: randomBytes,
+  randomFill: (env, args) => toCallback(env, args, fill(env, ...placeIn(args))),
+  randomFillSync: (env, args) => fill(env, ...placeIn(args)),
+  randomInt,
+};
+
+function placeIn([into, ...place]: readonly unknown[]): [unknown, ...unknown[]] {
+  return [into, ...place.filter((each) => typeof each === 'number')];
+}
+
+/** `process.hrtime()`. */
+export function hrtime(env: ProcessEnvironment, [since]: readonly unknown[]): readonly [number, number] {
+  const [seconds = 0, rest = 0] = Array.isArray(since) ? since.map(Number) : [];
+  const ns = Math.round(env.nowMs() * 1e6) - seconds * 1e9 - rest;
+  return [Math.floor(ns / 1e9), ((ns % 1e9) + 1e9) % 1e9];
+}
+
+/** `process.uptime()` and `os.uptime()`. */
+export function uptime(env: ProcessEnvironment): number {
+  return env.nowMs() / 1000;
+}
+
+/** Calls a method that not every version of Node.js has. */
+function call(on: unknown, method: string, ...args: readonly unknown[]): unknown {
+  const found: unknown = on instanceof Object ? Reflect.get(on, method) : undefined;
+  return typeof found === 'function' ? Reflect.apply(found, on, args) : undefined;
+}
+
+function instant(env: ProcessEnvironment): unknown {
+  return call(valueAt(globalThis, 'Temporal', 'Instant'), 'fromEpochMilliseconds', env.wallMs());
+}
+
+const inZone: StandIn = (env, [zone = new Intl.DateTimeFormat().resolvedOptions().timeZone]) =>
+  call(instant(env), 'toZonedDateTimeISO', zone);
+const partOf =
+  (method: string): StandIn =>
+  (...of) =>
+    call(inZone(...of), method);
+
+/** `Temporal.Now` of newer versions. */
+export const TEMPORAL_NOW: StandIns = {
+  instant,
+  zonedDateTimeISO: inZone,
+  plainDateTimeISO: partOf('toPlainDateTime'),
+  plainDateISO: partOf('toPlainDate'),
+  plainTimeISO: partOf('toPlainTime'),
+};
+
+const print: StandIn = (env, args) => env.print(format(...args));
+/** Output becomes part of the log of events. */
+export const CONSOLE: StandIns = { log: print, info: print, debug: print, warn: print, error: print };

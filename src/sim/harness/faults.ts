@@ -1,0 +1,228 @@
+/**
+ * The faults of a run. A fault of a process begins at one of its steps, not at a time: so it hits the gap between a read and its write as
+ * often as a long sleep. Each fault ends by itself, and has a random stream of its own, so that leaving one out does not change the others.
+ * At most one node has a fault at a time, so that correct code can always continue.
+ */
+import { at } from '../../lib/assert.ts';
+import { Random } from '../../lib/random.ts';
+import type { FaultControls } from './api.ts';
+import { type Holder, Locks } from './locks.ts';
+import type { SupervisedProcess } from './supervised-process.ts';
+import { type EventLog, TIMER } from './event-log.ts';
+import type { SimulatedStore } from './simulated-store.ts';
+
+/** A process or a node. */
+export interface Target extends FaultControls {
+  readonly name: string;
+  /** Its clock is wrong from now on. */
+  skew(): void;
+  /** Its clock is right again. */
+  adjust(): void;
+}
+
+/** By the method that begins a fault: its text, the method that ends it, and its longest duration. */
+const FAULTS = {
+  freeze: { text: 'is paused', end: 'thaw', msMax: 40_000 },
+  crash: { text: 'is killed, and down', end: 'restart', msMax: 10_000 },
+  // Shorter than the timeout of a client, with time for an election.
+  isolate: { text: 'is cut off', end: 'rejoin', msMax: 5000 },
+  skew: { text: 'has a wrong clock', end: 'adjust', msMax: 40_000 },
+} as const;
+type Fault = keyof typeof FAULTS;
+const ALL_FAULTS = ['freeze', 'crash', 'isolate', 'skew'] as const;
+
+/** A fault of one process, just before one of its steps. */
+export interface SingleFault {
+  readonly process: string;
+  /** From 1, before its first restart. */
+  readonly step: number;
+  readonly fault: Fault;
+  readonly ms: number;
+}
+
+/** `ms` outlasts the longest lock that the process holds at that step. */
+export interface LongFault extends SingleFault {
+  /** Fallbacks for a test that ends before the fault does, longest first: one duration per shorter lock, and one for no lock. */
+  readonly shorterMs: readonly number[];
+}
+
+/** The faults of a run: none, one, or those of its seed. `only`: leaves out all but the named ones. */
+export type FaultPlan =
+  | { readonly kind: 'none' }
+  | { readonly kind: 'single'; readonly single: SingleFault }
+  | { readonly kind: 'seed'; readonly seed: number; readonly only: ReadonlySet<string> | undefined };
+
+/** Whether nodes of the store get faults too: they do in about half of the runs with several faults. */
+export function harmsNodes(plan: FaultPlan): boolean {
+  return plan.kind === 'seed' && new Random(`${plan.seed}/faults/nodes`).chance(0.5);
+}
+
+const MS_MIN = 5;
+/** Most steps of a process until a fault. Their number is drawn on a logarithmic scale. */
+const STEPS_MAX = 150;
+const NODE_GAP_MS = 4000;
+const NODE_MS_MAX = 4000;
+/** Between two faults of nodes, to catch up. */
+const NODE_REST_MS = 1000;
+
+/** The next fault of a process, in its present life. */
+interface PlannedFault {
+  readonly life: number;
+  /** Counts the faults in a life, from 1. */
+  readonly nth: number;
+  readonly atStep: number;
+  readonly random: Random;
+}
+
+interface Reporting {
+  readonly log: (text: string) => void;
+  readonly locks: Locks;
+}
+
+export class Faults {
+  /** Names of the injected faults. */
+  readonly done: string[] = [];
+  readonly #plan: FaultPlan;
+  readonly #store: SimulatedStore;
+  readonly #reporting: Reporting;
+  /** The kinds of this run. Few kinds find bugs that others would hide (Groce et al., "Swarm testing", 2012). */
+  readonly #kinds: readonly Fault[];
+  readonly #planned: Map<SupervisedProcess, PlannedFault> = new Map();
+  readonly #ends: Set<() => void> = new Set();
+  #isOver = false;
+  /** Their total duration. The test may hang for so much longer. */
+  totalMs = 0;
+
+  constructor(plan: FaultPlan, store: SimulatedStore, reporting: Reporting) {
+    this.#plan = plan;
+    this.#store = store;
+    this.#reporting = reporting;
+    const random = this.#random('kinds');
+    const kinds = ALL_FAULTS.filter(() => random.chance(0.6));
+    this.#kinds = kinds.length > 0 ? kinds : ALL_FAULTS;
+    if (harmsNodes(plan)) this.#disturbNodes(random);
+  }
+
+  /** Called before each step of a process. */
+  stepping(supervised: SupervisedProcess): void {
+    const plan = this.#plan;
+    if (this.#isOver || plan.kind === 'none' || supervised.isDone) return;
+    const { name, life, process } = supervised;
+    if (plan.kind === 'single') {
+      const { single } = plan;
+      if (name === single.process && life === 1 && process.steps === single.step)
+        this.#inject(supervised, single.fault, single.ms, `${name}.${single.step}`);
+      return;
+    }
+    let planned = this.#planned.get(supervised);
+    if (planned?.life !== life) planned = this.#planNext(supervised, 1);
+    if (process.steps < planned.atStep) return;
+    const { nth, random } = planned;
+    this.#planNext(supervised, nth + 1);
+    const fault = random.pick(this.#kinds);
+    const ttlMs =
+      fault === 'isolate' ? 0 : (this.#reporting.locks.ttlsOf(name, this.#store.time.nowMs())[0] ?? 0);
+    const msMax = Math.max(FAULTS[fault].msMax, ttlMs + SINGLE_MS_MIN);
+    const ms = MS_MIN * (msMax / MS_MIN) ** random.ratio();
+    if (fault !== 'crash' || supervised.restarts)
+      this.#inject(supervised, fault, ms, `${name}${life}.${nth}`);
+  }
+
+  /** Whether a fault has not ended yet. */
+  get isOn(): boolean {
+    return this.#ends.size > 0;
+  }
+
+  /** Ends all faults, and injects no more. */
+  end(): void {
+    this.#isOver = true;
+    for (const end of this.#ends) end();
+  }
+
+  #random(what: string): Random {
+    return new Random(`${this.#plan.kind === 'seed' ? this.#plan.seed : 0}/faults/${what}`);
+  }
+
+  #planNext(supervised: SupervisedProcess, nth: number): PlannedFault {
+    const { name, life, process } = supervised;
+    const random = this.#random(`${name}${life}.${nth}`);
+    const atStep = process.steps + Math.floor(STEPS_MAX ** random.ratio());
+    const planned = { life, nth, atStep, random };
+    this.#planned.set(supervised, planned);
+    return planned;
+  }
+
+  /** Injects faults into one node after the other. */
+  #disturbNodes(random: Random): void {
+    const gapMs = NODE_GAP_MS * random.pick([0.25, 1, 1, 4]);
+    const next = (nth: number, restMs: number): void =>
+      this.#store.alarm(restMs - Math.log(1 - random.ratio()) * gapMs, () => {
+        if (this.#isOver) return;
+        const own = this.#random(`node.${nth}`);
+        const nodes = this.#store.clusters.flatMap((cluster) => cluster.nodes);
+        const leader = own.chance(0.5) ? nodes.find(({ isLeader }) => isLeader) : undefined;
+        const ms = 100 + own.ratio() * NODE_MS_MAX;
+        this.#inject(leader ?? own.pick(nodes), own.pick(this.#kinds), ms, `node.${nth}`);
+        next(nth + 1, ms + NODE_REST_MS);
+      });
+    next(1, 0);
+  }
+
+  #inject(target: Target, fault: Fault, ms: number, name: string): void {
+    if (this.#plan.kind === 'seed' && this.#plan.only?.has(name) === false) return;
+    this.done.push(name);
+    const { text, end } = FAULTS[fault];
+    this.totalMs += ms;
+    this.#reporting.log(`${target.name} ${text} for ${Math.round(ms)} ms`);
+    target[fault]();
+    const once = (): void => {
+      if (this.#ends.delete(once)) target[end]();
+    };
+    this.#ends.add(once);
+    this.#store.alarm(Math.round(ms), once);
+  }
+}
+
+/** By how much they outlast the locks that a process holds. Locks of other services may be this short. */
+const SINGLE_MS_MIN = 2000;
+
+/**
+ * All single faults of a program, in a fixed order: each of its processes is paused, killed or loses an answer, once at each place where it
+ * waits, until its locks have expired.
+ *
+ * @param log of a run without faults
+ */
+export function singleFaults(
+  log: EventLog,
+  processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[],
+): readonly LongFault[] {
+  return (['freeze', 'crash', 'isolate'] as const).flatMap((fault) =>
+    processes.flatMap(({ name, restarts }) => {
+      if (fault === 'crash' && !restarts) return [];
+      const places = log.placesOf(name);
+      // Only a step with an answer can lose one.
+      const chosen = [...new Set(places)].filter((place) => fault !== 'isolate' || !place.endsWith(TIMER));
+      const steps = chosen.map((place) => places.indexOf(place) + 1);
+      return durationsAt(log, name, steps).map((all, i) => {
+        const [ms = 0, ...shorterMs] =
+          fault === 'isolate' ? [Math.min(FAULTS.isolate.msMax, all[0] ?? 0)] : all;
+        return { process: name, step: at(steps, i), fault, ms, shorterMs };
+      });
+    }),
+  );
+}
+
+/** For each of these steps of a process, the durations of a fault that outlasts its locks, longest first. */
+function durationsAt(log: EventLog, name: string, steps: readonly number[]): readonly (readonly number[])[] {
+  const holder: Holder = { name, isDead: false, stoppedMs: undefined };
+  const locks = new Locks();
+  const chosen = new Set(steps);
+  let step = 0;
+  return log.entries.flatMap(({ who, what, atMs }) => {
+    if (who !== name || what.kind !== 'step') return [];
+    const { request, reply } = what;
+    if (request !== undefined && reply !== undefined) locks.answered({ holder, atMs }, request, reply);
+    step += 1;
+    return chosen.has(step) ? [[...locks.ttlsOf(name, atMs), 0].map((ttlMs) => ttlMs + SINGLE_MS_MIN)] : [];
+  });
+}

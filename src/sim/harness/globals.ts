@@ -1,0 +1,227 @@
+/**
+ * Replaces the clocks, timers and random numbers of Node.js, its console and its `process`. Each replacement checks its caller: code of a
+ * simulated process gets virtual time, and all other code, such as the test runner, the original function.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import nodeCrypto from 'node:crypto';
+import { syncBuiltinESMExports } from 'node:module';
+import timers from 'node:timers';
+import timersPromises from 'node:timers/promises';
+import { types } from 'node:util';
+import { messageOf } from '../../lib/errors.ts';
+import { isObject, valueAt } from '../../lib/validate.ts';
+import {
+  CHANCE,
+  CONSOLE,
+  type ProcessEnvironment,
+  type StandIn,
+  type StandIns,
+  TEMPORAL_NOW,
+  hrtime,
+  uptime,
+} from './fakes.ts';
+import { PERFORMANCE } from './timeline.ts';
+import { PROMISES, SCHEDULER, TIMERS, abortAfter, timerOf } from './timers.ts';
+
+/** The environment of the code that runs now; undefined for code that is not simulated. */
+export const CALLER: AsyncLocalStorage<ProcessEnvironment> = new AsyncLocalStorage<ProcessEnvironment>();
+
+const UNCAUGHT: ReadonlySet<unknown> = new Set(['unhandledRejection', 'uncaughtException']);
+const LISTENING = ['on', 'once', 'addListener', 'prependListener', 'prependOnceListener'];
+
+interface Replaced {
+  readonly owner: object;
+  readonly name: string;
+  readonly was: PropertyDescriptor | undefined;
+}
+
+/** Present replacements, oldest first. `users`: the simulations that need them. */
+const replaced: Replaced[] = [];
+const standIns: WeakSet<object> = new WeakSet();
+let users = 0;
+
+function put(owner: object, name: string, by: PropertyDescriptor): void {
+  const was = Object.getOwnPropertyDescriptor(owner, name);
+  replaced.push({ owner, name, was });
+  const { enumerable = true } = was ?? {};
+  Object.defineProperty(owner, name, { enumerable, configurable: true, ...by });
+}
+
+function putValue(owner: object, name: string, value: object): void {
+  put(owner, name, { value, writable: true });
+}
+
+/** Replaces `owner[name]` for simulated callers. All others still get the real function. */
+function replace(owner: object, name: string, simulated: StandIn): void {
+  const real: unknown = Reflect.get(owner, name);
+  if (typeof real !== 'function' || standIns.has(real)) return;
+  // Node.js makes it call another function that is replaced.
+  if (Object.getOwnPropertyDescriptor(owner, name)?.configurable === false) return;
+  const standIn = function (this: unknown, ...args: unknown[]): unknown {
+    const env = CALLER.getStore();
+    const goOn = (...given: readonly unknown[]): unknown => Reflect.apply(real, this, given);
+    return env === undefined ? goOn(...args) : simulated(env, args, goOn, this);
+  };
+  // With its properties: `promisify` needs them.
+  Object.defineProperties(standIn, Object.getOwnPropertyDescriptors(real));
+  standIns.add(standIn);
+  putValue(owner, name, standIn);
+}
+
+function replaceAll(owner: unknown, by: StandIns): void {
+  // Not every realm has all of them.
+  if (typeof owner !== 'object' && typeof owner !== 'function') return;
+  for (const [name, simulated] of Object.entries(by)) replace(owner ?? {}, name, simulated);
+}
+
+function replaceClearing(owner: object): void {
+  for (const name of ['clearTimeout', 'clearInterval', 'clearImmediate']) {
+    const real: unknown = Reflect.get(owner, name);
+    if (typeof real !== 'function' || standIns.has(real)) continue;
+    const clear = (given: unknown): void =>
+      void (timerOf(given, CALLER.getStore())?.close() ?? Reflect.apply(real, undefined, [given]));
+    standIns.add(clear);
+    putValue(owner, name, clear);
+  }
+}
+
+/** The arguments of `Date`. For a simulated caller without any, its own time. */
+function dated(args: readonly unknown[]): readonly unknown[] {
+  const env = args.length === 0 ? CALLER.getStore() : undefined;
+  return env === undefined ? args : [env.wallMs()];
+}
+
+function replaceDate(realm: object): void {
+  const real: unknown = Reflect.get(realm, 'Date');
+  if (typeof real !== 'function' || standIns.has(real)) return;
+  replaceAll(real, { now: (env) => env.wallMs() });
+  const date = new Proxy(real, {
+    construct: (target, args, newTarget): object => Reflect.construct(target, dated(args), newTarget),
+    apply: (target) => String(Reflect.construct(target, dated([]))),
+  });
+  standIns.add(date);
+  putValue(realm, 'Date', date);
+  putValue(Reflect.get(real, 'prototype'), 'constructor', date);
+}
+
+/** Replaces a property for simulated readers. */
+function replaceProperty(
+  owner: object,
+  name: string,
+  simulated: (env: ProcessEnvironment, real: () => unknown) => unknown,
+): void {
+  const was = Object.getOwnPropertyDescriptor(owner, name);
+  if (was === undefined) return;
+  const get: unknown = Reflect.get(was, 'get');
+  if (typeof get === 'function' && standIns.has(get)) return;
+  const standIn = function (this: unknown): unknown {
+    const env = CALLER.getStore();
+    const real = (): unknown => (typeof get === 'function' ? Reflect.apply(get, this, []) : was.value);
+    return env === undefined ? real() : simulated(env, real);
+  };
+  standIns.add(standIn);
+  put(owner, name, { get: standIn });
+}
+
+/** Formats the present time by default. */
+function replaceFormats({ prototype }: typeof Intl.DateTimeFormat): void {
+  replaceAll(prototype, { formatToParts: (env, [date], real) => real(date ?? env.wallMs()) });
+  replaceProperty(prototype, 'format', (env, real) => {
+    const format = real();
+    return (date: unknown = env.wallMs()): unknown =>
+      typeof format === 'function' ? Reflect.apply(format, undefined, [date]) : undefined;
+  });
+}
+
+/** Gives responses a `Date` header in virtual time. Node.js would take it from a clock of its own. */
+const writeHead: StandIn = (env, args, real, response) => {
+  if (response instanceof Object && Reflect.get(response, 'sendDate') === true) {
+    const call = (method: string, ...of: readonly string[]): unknown =>
+      Reflect.apply(Reflect.get(response, method), response, of);
+    if (call('hasHeader', 'date') === false) call('setHeader', 'Date', new Date(env.wallMs()).toUTCString());
+  }
+  return real(...args);
+};
+
+/** Vitest keeps timers of its own for functions such as `vi.waitFor()`. */
+function timersOfVitest(): unknown {
+  const symbol = Object.getOwnPropertySymbols(globalThis).find(
+    ({ description }) => description === 'vitest:SAFE_TIMERS',
+  );
+  return symbol && Reflect.get(globalThis, symbol);
+}
+
+function replaceEverything(realm: object): void {
+  const kept = timersOfVitest();
+  for (const owner of [globalThis, realm, timers, ...(isObject(kept) ? [kept] : [])]) {
+    replaceAll(owner, TIMERS);
+    replaceClearing(owner);
+  }
+  for (const owner of [globalThis, realm]) {
+    const of = (name: string): unknown => Reflect.get(owner, name);
+    replaceAll(of('AbortSignal'), { timeout: abortAfter });
+    replaceAll(of('Math'), { random: (env) => env.random.ratio() });
+    replaceAll(of('performance'), PERFORMANCE);
+    replaceAll(of('crypto'), CHANCE);
+    replaceAll(of('console'), CONSOLE);
+    replaceAll(valueAt(of('Temporal'), 'Now'), TEMPORAL_NOW);
+    replaceDate(owner);
+  }
+  replaceAll(timersPromises, PROMISES);
+  replaceAll(timersPromises.scheduler, SCHEDULER);
+  replaceAll(nodeCrypto, CHANCE);
+  const clock = Reflect.getPrototypeOf(performance);
+  if (clock !== null) replaceProperty(clock, 'timeOrigin', (env) => env.wallMs() - env.nowMs());
+  replaceFormats(Intl.DateTimeFormat);
+  // Pages have no such modules.
+  replaceAll(process.getBuiltinModule?.('node:os'), { uptime });
+  replaceAll(process.getBuiltinModule?.('node:http').ServerResponse.prototype, { writeHead });
+  replaceProperty(process, 'pid', ({ pid }) => pid);
+  const warnings = new Set<string>();
+  replaceAll(process, {
+    // Every run would repeat the warnings of the one before.
+    emitWarning: (_, args, real) => {
+      const text = messageOf(args[0]);
+      // Node.js prints a warning with the console, which would be the simulated one.
+      if (!warnings.has(text)) CALLER.exit(() => real(...args));
+      warnings.add(text);
+    },
+    hrtime,
+    uptime,
+    exit: (env, [code]) => env.exit(Number(code ?? process.exitCode ?? 0)),
+    abort: (env) => env.exit(134),
+    // Handlers would outlive the simulation, and no signal ever comes.
+    ...Object.fromEntries(LISTENING.map((name) => [name, () => process])),
+  });
+  replaceAll(process.hrtime, { bigint: (env) => BigInt(Math.round(env.nowMs() * 1e6)) });
+  replace(process, 'emit', (env, args, real) => {
+    const [event, error, promise] = args;
+    if (!UNCAUGHT.has(event)) return real(...args);
+    // Promise libraries only warn, where promises of Node.js end the process.
+    if (event === 'unhandledRejection' && !types.isPromise(promise))
+      env.print(`Unhandled: ${messageOf(error)}`);
+    else env.fail(error);
+    return true;
+  });
+  // For modules that have imported a function by its name.
+  syncBuiltinESMExports();
+}
+
+/**
+ * Installs all replacements. Returns a function that releases them: the last caller's release restores the originals.
+ *
+ * @param realm the global object of the user's code: some test runners create one for each file
+ */
+export function simulateGlobals(realm: object): () => void {
+  users += 1;
+  replaceEverything(realm);
+  return () => {
+    users -= 1;
+    if (users > 0) return;
+    for (const { owner, name, was } of replaced.splice(0).toReversed()) {
+      if (was === undefined) Reflect.deleteProperty(owner, name);
+      else Object.defineProperty(owner, name, was);
+    }
+    syncBuiltinESMExports();
+  };
+}

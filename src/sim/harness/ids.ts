@@ -1,0 +1,63 @@
+/** Random ids of simulated processes, and a comparison of runs that ignores them. */
+import { Random } from '../../lib/random.ts';
+
+/** A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed. */
+export type Mark = Uint8Array;
+
+/** For runs that may repeat the ids of others. */
+const NO_MARK: Mark = new Uint8Array(16);
+/** Starts at random: earlier programs may have left files named by their ids. */
+let run = Math.floor(Math.random() * 4096 ** 4);
+
+/**
+ * The mark of a new run: its number in digits of twelve bits, the last digit first, each in the lower half of four bytes. So short ids, and
+ * beginnings of long ones, are unique, too; and the upper half, from the seed, decides how ids sort.
+ */
+export function newMark(): Mark {
+  run = (run + 1) % 4096 ** 4;
+  const mark = new DataView(new ArrayBuffer(16));
+  for (let i = 0; i < 4; i++) mark.setUint32(4 * i, Math.floor(run / 4096 ** i) % 4096);
+  return new Uint8Array(mark.buffer);
+}
+
+/** Draws the ids of a process. They have a random stream of their own: a library that draws some in advance changes no other number. */
+export class Ids {
+  readonly #random: Random;
+  readonly #mark: Mark;
+
+  constructor(seed: string, mark: Mark = NO_MARK) {
+    this.#random = new Random(`${seed}/ids`);
+    this.#mark = mark;
+  }
+
+  fill(bytes: Uint8Array): void {
+    for (let i = 0; i < bytes.length; i++)
+      bytes[i] = this.#random.int(0, 255) ^ (this.#mark[i % this.#mark.length] ?? 0);
+  }
+}
+
+/** The group matches what is certainly random: padded base64, and names of temporary files. The rest matches any long word. */
+const WORD = /([\w+/-]{10,99}={1,2}|(?<=[/\\](?:tmp|[Tt]emp|T)[/\\]+)[\w.-]+)|[\w-]{8,}/g;
+/** Typical ids of nanoid and base64url. */
+const MIXED = /^(?=.*[a-z])(?=.*[A-Z]).{20}/;
+/** Also a UUID, or its beginning. A time in milliseconds has 13 digits, and is none. */
+const HEX = /(?<![\da-f])(?:[\da-f]{2}){4,}(?![\da-f])(?:-(?:[\da-f]{2}){2,})*/gi;
+
+/** Replaces each random id by a number, in order of appearance. Texts that differ only in their ids become equal. */
+export class Numbering {
+  readonly #numbers: Map<string, number> = new Map();
+
+  of(text: string): string {
+    return text.replaceAll(WORD, (word: string, random?: string) =>
+      random !== undefined || MIXED.test(word)
+        ? this.#number(word)
+        : word.replaceAll(HEX, (id) => this.#number(id)),
+    );
+  }
+
+  #number(id: string): string {
+    const number = this.#numbers.get(id) ?? this.#numbers.size + 1;
+    this.#numbers.set(id, number);
+    return `#${number}`;
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * The locks of a run: keys with a time to live that a process created because they were absent. A lock was tested only if it expired while
+ * its holder could do nothing about it, and another process took it.
+ */
+import {
+  type Compare,
+  type Operation,
+  type OperationResult,
+  type Put,
+  type TxnStep,
+  type TxnStepResult,
+  ttlMsIn,
+} from '../../kv/operation.ts';
+import { contains, singleKeyOf } from '../../lib/key-range.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import { operationIn } from '../../net/request-kinds.ts';
+import { shown } from './event-log.ts';
+
+/** A process in one of its lives. */
+export interface Holder {
+  readonly name: string;
+  readonly isDead: boolean;
+  /** Since when it is frozen or dead; undefined while it runs. */
+  readonly stoppedMs: number | undefined;
+}
+
+/** A lock expired while its holder was frozen or dead, and another process, or a later life of the holder, took it. */
+export interface Takeover {
+  readonly lock: string;
+  readonly from: string;
+  readonly fromWas: 'frozen' | 'dead';
+  readonly to: string;
+  /** In virtual time. */
+  readonly atMs: number;
+}
+
+interface Lock {
+  readonly holder: Holder;
+  readonly ttlMs: number;
+  /** The store ends it at this time or a little later. */
+  readonly untilMs: number;
+}
+
+/** The process that sent a request, and when the store answered. */
+interface Caller {
+  readonly holder: Holder;
+  readonly atMs: number;
+}
+
+/** A key that lives longer is no lock, but a record, for example of served requests. */
+const LOCK_MS_MAX = 3_600_000;
+/** The longest time from an operation in the store to its answer. */
+const ANSWER_MS_MAX = 100;
+
+export class Locks {
+  readonly takeovers: Takeover[] = [];
+  readonly #held: Map<string, Lock> = new Map();
+
+  /** To be called with each answer of the store, even if the process never gets it. */
+  answered(caller: Caller, request: Request, reply: Reply): void {
+    if (reply.kind !== 'done') return;
+    const operation = operationIn(request)?.operation;
+    if (operation !== undefined) this.#follow(operation, reply.result, caller);
+  }
+
+  /** The times to live of the locks that a process holds, longest first. */
+  ttlsOf(name: string, atMs: number): readonly number[] {
+    const own = [...this.#held.values()].filter(
+      ({ holder, ttlMs, untilMs }) => holder.name === name && ttlMs <= LOCK_MS_MAX && untilMs > atMs,
+    );
+    return [...new Set(own.map(({ ttlMs }) => ttlMs))].toSorted((a, b) => b - a);
+  }
+
+  #follow(
+    step: Operation | TxnStep,
+    result: OperationResult | TxnStepResult,
+    caller: Caller,
+    absent: ReadonlySet<string> = new Set(),
+  ): void {
+    if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
+      const isNew = absent.has(step.key) || (step.onlyIf !== undefined && step.onlyIf.value === undefined);
+      if (isNew) this.#take(step, caller);
+      else this.#rewrite(step, caller);
+    }
+    if (step.kind === 'deleteRange' && result.kind === 'deleteRange') {
+      const key = singleKeyOf(step.range);
+      const gone = key === undefined ? [...this.#held.keys()] : [key];
+      for (const each of gone) if (contains(step.range, each)) this.#held.delete(each);
+    }
+    if (step.kind !== 'txn' || result.kind !== 'txn') return;
+    const keys = new Set(result.succeeded ? step.compares.flatMap(absentKey) : []);
+    for (const [i, each] of (result.succeeded ? step.success : step.failure).entries()) {
+      const response = result.responses[i];
+      if (response !== undefined) this.#follow(each, response, caller, keys);
+    }
+  }
+
+  #take({ key, lease }: Put, { holder, atMs }: Caller): void {
+    const before = this.#held.get(key);
+    const hasExpired = before !== undefined && atMs + ANSWER_MS_MAX >= before.untilMs;
+    if (hasExpired && before.holder !== holder) {
+      const { name, isDead, stoppedMs = Infinity } = before.holder;
+      const fromWas = isDead ? 'dead' : 'frozen';
+      if (stoppedMs <= before.untilMs)
+        this.takeovers.push({ lock: shown(key), from: name, fromWas, to: holder.name, atMs });
+    }
+    const ttlMs = ttlMsIn(lease) ?? Infinity;
+    this.#held.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
+  }
+
+  /** Its holder renews it, or sets its time to live afterwards. */
+  #rewrite({ key, lease, ignoreLease }: Put, { holder, atMs }: Caller): void {
+    const lock = this.#held.get(key);
+    if (lock === undefined || ignoreLease) return;
+    const ttlMs = ttlMsIn(lease) ?? Infinity;
+    if (lock.holder === holder) this.#held.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
+    else this.#held.delete(key);
+  }
+}
+
+/** The key that a condition requires to be absent. */
+function absentKey(compare: Compare): readonly string[] {
+  const { kind, range, result, operand } = compare;
+  const key = singleKeyOf(range);
+  const isAbsent = kind !== 'value' && kind !== 'lease' && result === 'equal' && operand === 0;
+  return isAbsent && key !== undefined ? [key] : [];
+}

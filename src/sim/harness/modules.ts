@@ -1,0 +1,20 @@
+/** Detects whether modules are being loaded. Neither promises nor hooks of Node.js show that. */
+import { valueAt } from '../../lib/validate.ts';
+
+/** Resources of the module loader: files, or the thread of custom loaders. */
+const OF_LOADERS = /^(?:FSReq|MessagePort)/;
+
+function openCount(): number {
+  return process.getActiveResourcesInfo().filter((name) => OF_LOADERS.test(name)).length;
+}
+
+/** To be created while nothing is loading. */
+export class Modules {
+  readonly #openBefore: number = openCount();
+
+  get areLoading(): boolean {
+    // Vitest has a second loader.
+    const resolving = valueAt(globalThis, '__vitest_worker__', 'resolvingModules');
+    return (resolving instanceof Set && resolving.size > 0) || openCount() > this.#openBefore;
+  }
+}

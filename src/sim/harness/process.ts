@@ -1,0 +1,259 @@
+/** A simulated process: its clocks, its timers, its connection to the store, and its faults. */
+import type { Clock } from '../../client/clock.ts';
+import { Random } from '../../lib/random.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import type { Program } from '../time-travel/virtual-clients.ts';
+import { CALLER } from './globals.ts';
+import { Ids, type Mark } from './ids.ts';
+import type { Holder } from './locks.ts';
+import type { ProcessEnvironment } from './fakes.ts';
+import type { ProcessEvent } from './event-log.ts';
+import type { SimulatedStore } from './simulated-store.ts';
+
+/** Every run begins at this time on wall clocks. */
+const EPOCH_MS = Date.UTC(2026, 0, 1);
+const CLOCK_OFF_MS_MAX = 5000;
+/** Code that reads a clock so often in a row polls it: from then on, each reading takes a little time. */
+const READINGS_MAX = 2000;
+const READING_MS = 0.01;
+
+/** As on Linux. */
+const PID_MAX = 4_194_304;
+
+/** Gets the events of a process. */
+export interface Observer {
+  /** The store has answered. The process gets the answer now, later or never. */
+  answered(request: Request, reply: Reply): void;
+  /** Called before each step, so that a fault can come first. */
+  stepping(): void;
+  happened(what: ProcessEvent): void;
+  /** It has an uncaught error. */
+  failed(error: unknown): void;
+  /** It has called `process.exit()`. */
+  exited(code: number): void;
+}
+
+/** The time between a start of a process and its end. */
+interface Life {
+  /** From 1. */
+  readonly life: number;
+  /** The mark of the run, for random ids. */
+  readonly mark?: Mark | undefined;
+}
+
+/** One life of a process. */
+export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
+  readonly name: string;
+  readonly random: Random;
+  readonly ids: Ids;
+  readonly pid: number;
+  readonly store: SimulatedStore;
+  readonly #observer: Observer;
+  /** By how much its wall clock is ahead. */
+  #wallOffMs = 0;
+  #isDead = false;
+  stoppedMs: number | undefined;
+  isConnected = true;
+  /** It has started, and has neither used its client nor set a timer yet: perhaps it loads modules. */
+  isLoading = false;
+  /** How often its own code has resumed, after a timer or an answer. */
+  steps = 0;
+  lastStepMs = 0;
+  /** Whether it has waited for more than responses: a timer of its own code has fired, or a watch has had an event. */
+  hasWaited = false;
+  /** Timers of its own code, as opposed to those of its clients. */
+  timerCount = 0;
+  #isFrozen = false;
+  /** How often it has read a clock, or set a timer without a delay, since it last waited. `#aheadMs`: by how much that has advanced its clocks. */
+  #readCount = 0;
+  #aheadMs = 0;
+  /** Calls that came while it was frozen. */
+  #late: { readonly run: () => void; readonly isTimer: boolean }[] = [];
+
+  constructor(name: string, { life, mark }: Life, store: SimulatedStore, observer: Observer) {
+    const seed = `${store.seed}/${name}/${life}`;
+    this.name = name;
+    this.random = new Random(seed);
+    this.ids = new Ids(seed, mark);
+    this.pid = new Random(`${seed}/pid`).int(2, PID_MAX);
+    this.store = store;
+    this.#observer = observer;
+    this.lastStepMs = store.time.nowMs();
+  }
+
+  /** Starts its own code. */
+  start(run: () => unknown): void {
+    const begin = async (): Promise<void> => {
+      try {
+        await run();
+      } catch (error) {
+        this.fail(error);
+      }
+      this.isLoading = false;
+    };
+    this.soon(() => {
+      this.isLoading = true;
+      void begin();
+    });
+  }
+
+  get isDead(): boolean {
+    return this.#isDead;
+  }
+
+  /** Ends it: no promise continues, and no `finally` runs. */
+  kill(): void {
+    this.#isDead = true;
+    this.stoppedMs ??= this.store.time.nowMs();
+  }
+
+  nowMs(): number {
+    this.#aheadMs += this.#pollingMs();
+    return this.store.time.nowMs() + this.#aheadMs;
+  }
+
+  wallMs(): number {
+    return Math.floor(EPOCH_MS + this.nowMs() + this.#wallOffMs);
+  }
+
+  timer(ms: number, run: () => void, repeats: boolean): () => void {
+    this.isLoading = false;
+    this.timerCount += 1;
+    const stop = this.#timer(ms === 0 ? this.#pollingMs() : ms, run, repeats, true);
+    return () => {
+      if (stop()) this.timerCount -= 1;
+    };
+  }
+
+  /** For timers of clients. */
+  soon(run: () => void): void {
+    this.#timer(0, run, false, false);
+  }
+
+  every(ms: number, run: () => void): () => void {
+    return this.#timer(ms, run, true, false);
+  }
+
+  print(text: string): void {
+    if (!this.isDead) this.#observer.happened({ kind: 'text', text });
+  }
+
+  fail(error: unknown): void {
+    if (!this.isDead) this.#observer.failed(error);
+  }
+
+  exit(code: number): never {
+    if (!this.isDead) this.#observer.exited(code);
+    // Stops the code after the call. The process is dead, so the error has no effect.
+    throw new Error(`The process has ended with code ${code}`);
+  }
+
+  deliver(run: () => void, request?: Request, reply?: Reply): void {
+    const isStep = request !== undefined;
+    if (request !== undefined && reply !== undefined) this.#observer.answered(request, reply);
+    if (!isStep) this.hasWaited = true;
+    const answeredMs = this.store.time.nowMs();
+    this.#readCount = 0;
+    this.#resume(
+      () => {
+        if (isStep) this.#observer.happened({ kind: 'step', request, reply, answeredMs });
+        run();
+      },
+      { isStep, isTimer: false },
+    );
+  }
+
+  /** Pauses it, but not its clocks. */
+  freeze(): void {
+    this.#isFrozen = true;
+    this.stoppedMs ??= this.store.time.nowMs();
+  }
+
+  thaw(): void {
+    if (!this.#isFrozen) return;
+    this.#isFrozen = false;
+    if (!this.isDead) this.stoppedMs = undefined;
+    // Node.js runs timers first. Each call is an event of its own, so that promises run in between.
+    const late = this.#late.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
+    this.#late = [];
+    for (const { run, isTimer } of late)
+      this.store.alarm(0, () => this.#resume(run, { isStep: false, isTimer }));
+  }
+
+  /** Disconnects it from the store. */
+  isolate(): void {
+    this.isConnected = false;
+  }
+
+  rejoin(): void {
+    if (this.isConnected) return;
+    this.isConnected = true;
+    for (const { clients } of this.store.clusters) clients.reconnect(this);
+  }
+
+  /** Makes its wall clock jump. */
+  skew(): void {
+    this.#wallOffMs = this.random.int(-CLOCK_OFF_MS_MAX, CLOCK_OFF_MS_MAX);
+  }
+
+  adjust(): void {
+    this.#wallOffMs = 0;
+  }
+
+  #pollingMs(): number {
+    this.#readCount += 1;
+    return this.#readCount > READINGS_MAX ? READING_MS : 0;
+  }
+
+  /** @returns a function that stops the timer, and returns whether it was active */
+  #timer(ms: number, run: () => void, repeats: boolean, isStep: boolean): () => boolean {
+    let isOn = true;
+    const stop = (): boolean => {
+      const wasOn = isOn;
+      isOn = false;
+      return wasOn;
+    };
+    const fire = (): void => {
+      if (!isOn) return;
+      if (repeats) arm();
+      else if (stop() && isStep) this.timerCount -= 1;
+      if (isStep) {
+        this.hasWaited = true;
+        this.#observer.happened({ kind: 'step' });
+      }
+      run();
+    };
+    const arm = (): void =>
+      this.store.alarm(ms, () => {
+        if (ms >= 1) this.#readCount = 0;
+        if (isOn) this.#resume(fire, { isStep, isTimer: true });
+      });
+    arm();
+    return stop;
+  }
+
+  /** Runs its code, now or when it is thawed. */
+  #resume(
+    run: () => void,
+    { isStep, isTimer }: { readonly isStep: boolean; readonly isTimer: boolean },
+  ): void {
+    if (this.isDead) return;
+    if (isStep && !this.#isFrozen) {
+      this.steps += 1;
+      this.lastStepMs = this.nowMs();
+      this.#observer.stepping();
+      // The fault may have broken its connections: then the answer is lost.
+      if (!isTimer && !this.isConnected) return;
+    }
+    if (this.#isFrozen) this.#late.push({ run, isTimer });
+    else if (!this.isDead) this.store.time.runClientCode(() => CALLER.run(this, () => this.#attempt(run)));
+  }
+
+  #attempt(run: () => void): void {
+    try {
+      run();
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+}

@@ -1,0 +1,183 @@
+/** Tracks real resources that simulated code uses, such as files, sockets and threads, and the lines that open them. */
+import { AsyncResource, createHook, executionAsyncId } from 'node:async_hooks';
+import { performance } from 'node:perf_hooks';
+import { setTimeout } from 'node:timers';
+import { valueAt } from '../../lib/validate.ts';
+import { CALLER } from './globals.ts';
+import { Modules } from './modules.ts';
+
+/** Resources that stay within the process. */
+const INNER = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;
+/** Work that ends by itself, with the same result each time. Native addons, such as bcrypt, call theirs a `…Worker`. */
+const WORK = /REQ|JOB|^FILEHANDLE|^Immediate|Worker$/;
+/** Resources that may compute for a long time before they respond. */
+const SLOW = /^(?:FSREQ|PROCESS|WORKER)|Worker$/;
+const NAMES: readonly (readonly [type: RegExp, what: string])[] = [
+  [/^(?:FS|FILE|DIR|STAT)/, 'a file'],
+  [/^(?:TCP|TLS|UDP|PIPE|HTTP|GETADDR|GETNAME|QUERY)/, 'a socket'],
+  [/^PROCESS/, 'a child process'],
+  [/^(?:WORKER|MESSAGEPORT)/, 'a thread'],
+  [/^Timeout/, 'a real timer from a function that was saved before the simulation began'],
+];
+const PLACES_MAX = 5;
+/** Stack frames that are searched for a line of the user. */
+const FRAMES_MAX = 30;
+/** How long, in real time, virtual time waits for a resource that may never respond, and for one that is {@link SLOW}. */
+const WAIT_MS_MAX = 1000;
+const SLOW_WAIT_MS_MAX = 60_000;
+
+interface Resource {
+  readonly type: string;
+  /** The reference is weak, because some resources end only when they are collected. */
+  readonly handle: WeakRef<object>;
+}
+
+/** The state of simulated code. */
+interface Code {
+  /** It waits neither for time nor for an answer. */
+  readonly isIdle: boolean;
+  /** A process has started, and has not done anything yet. Perhaps it loads a module, which cannot be detected. */
+  readonly isLoading: boolean;
+  /** The run is over. */
+  readonly isStopped: boolean;
+}
+
+/** Tracks them until it is closed. That makes simulated code slow. */
+export class RealResources {
+  readonly modules: Modules = new Modules();
+  /** The first lines that opened a resource, in words. */
+  readonly places: Set<string> = new Set();
+  /** Whether there was any resource. */
+  hasSeen = false;
+  /** Whether it has waited in vain for a process to load. */
+  #isInVain = false;
+  /** Work in progress, and open resources. */
+  readonly #open: Map<number, Resource> = new Map();
+  /** By resource: the line of the user's code that opened it. */
+  readonly #lines: Map<number, string> = new Map();
+  readonly #hook: ReturnType<typeof createHook> = createHook({
+    init: (id, type, _, resource) => {
+      if (type === 'PROMISE' || CALLER.getStore() === undefined) return;
+      // Libraries create these for their own tasks, such as the requests that they handle.
+      if (resource instanceof AsyncResource) return;
+      // Node.js uses such timers itself.
+      if (type === 'Timeout' && !holdsProcess(resource)) return;
+      // Work that Node.js does later for a call has no line of its own.
+      const line = callingLine() ?? this.#lines.get(executionAsyncId());
+      if (line !== undefined) this.#lines.set(id, line);
+      if (INNER.test(type)) return;
+      this.hasSeen = true;
+      this.#open.set(id, { type, handle: new WeakRef(resource) });
+      const [, what] = NAMES.find(([of]) => of.test(type)) ?? [];
+      // Unnamed work, such as a hash, always has the same result.
+      if (what === undefined || this.places.size >= PLACES_MAX) return;
+      if (line !== undefined) this.places.add(`${what} ${line}`);
+      else if (this.places.size === 0) this.places.add(what);
+    },
+    after: (id) => {
+      // A compression calls back once for each chunk.
+      if (this.#open.get(id)?.type !== 'ZLIB') this.#ended(id);
+    },
+    destroy: (id) => this.#ended(id),
+  });
+
+  constructor() {
+    this.#hook.enable();
+  }
+
+  /** Whether virtual time has to wait: for work, and for open resources if simulated code waits for nothing else. */
+  isAwaited(code: Code): boolean {
+    return this.#getPatienceMs(code) > 0;
+  }
+
+  /** Waits in real time until nothing is awaited. It gives up only on resources that may never respond. */
+  async rest(code: Code): Promise<void> {
+    let [patienceMs, sinceMs] = [0, 0];
+    while (!code.isStopped) {
+      const presentMs = this.#getPatienceMs(code);
+      if (presentMs === 0) return;
+      // The time spent on slow work does not count against the resource that comes next.
+      if (presentMs !== patienceMs) [patienceMs, sinceMs] = [presentMs, performance.now()];
+      this.hasSeen = true;
+      if (performance.now() - sinceMs > patienceMs && !this.modules.areLoading) {
+        this.#isInVain = code.isLoading;
+        for (const [id, { type }] of this.#open) if (type !== 'ZLIB') this.#open.delete(id);
+        return;
+      }
+      await new Promise((resolve) => void setTimeout(resolve, 1));
+    }
+  }
+
+  #getPatienceMs(code: Code): number {
+    let ms = !this.#isInVain && code.isLoading ? WAIT_MS_MAX : 0;
+    for (const resource of this.#open.values()) ms = Math.max(ms, getPatienceMs(resource, code));
+    return ms;
+  }
+
+  /** Forgets all places. @returns whether there was any resource */
+  startOver(): boolean {
+    const { hasSeen } = this;
+    this.hasSeen = false;
+    this.places.clear();
+    return hasSeen;
+  }
+
+  close(): void {
+    this.#hook.disable();
+    // Node.js keeps tracking the end of each promise until another hook is enabled.
+    createHook({ init: () => undefined })
+      .enable()
+      .disable();
+    this.#open.clear();
+  }
+
+  #ended(id: number): void {
+    this.#open.delete(id);
+    this.#lines.delete(id);
+  }
+}
+
+/** How long virtual time waits for a resource, in real time. 0 means that it does not wait in the present state of the code. */
+function getPatienceMs({ type, handle }: Resource, code: Code): number {
+  const resource = handle.deref();
+  if (resource === undefined) return 0;
+  if (type === 'ZLIB') return isCompressing(resource) ? Infinity : 0;
+  // A job of node:crypto that has a callback is certain to call it. Synchronous jobs have none.
+  if (typeof Reflect.get(resource, 'ondone') === 'function') return Infinity;
+  if (!WORK.test(type) && !(code.isIdle && holdsProcess(resource))) return 0;
+  return SLOW.test(type) ? SLOW_WAIT_MS_MAX : WAIT_MS_MAX;
+}
+
+/** Whether a handle of node:zlib has a chunk in the thread pool. It keeps the chunk after an error, which destroys its stream. */
+function isCompressing(handle: object): boolean {
+  const owner = Object.getOwnPropertySymbols(handle).find(
+    ({ description }) => description === 'owner_symbol',
+  );
+  if (owner === undefined || valueAt(Reflect.get(handle, owner), 'destroyed') !== false) return false;
+  return ArrayBuffer.isView(Reflect.get(handle, 'buffer'));
+}
+
+/** Whether it keeps the process running: not after `unref()`. */
+function holdsProcess(resource: object): boolean {
+  const hasRef: unknown = Reflect.get(resource, 'hasRef');
+  return typeof hasRef !== 'function' || Reflect.apply(hasRef, resource, []) !== false;
+}
+
+/** The user's line that is running, as "at …". */
+function callingLine(): string | undefined {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = FRAMES_MAX;
+  const lines = (new Error('place').stack ?? '').split('\n').slice(1);
+  Error.stackTraceLimit = stackTraceLimit;
+  return lines.find(isOfUser)?.trim();
+}
+
+/** The folder of this package. */
+const OWN = new URL('../../..', import.meta.url).pathname;
+
+/** Whether a line of a stack trace is user code. */
+export function isOfUser(line: string): boolean {
+  return (
+    /^\s+at .*:\d+:\d+\)?$/.test(line) && !/node:|node_modules/.test(line) && !line.includes(`${OWN}src/`)
+  );
+}

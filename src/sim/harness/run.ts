@@ -1,0 +1,301 @@
+/** One run of a test: its body, its processes and its store, in one virtual time. */
+import { OxideError, messageOf } from '../../lib/errors.ts';
+import type { FaultControls, ProcessContext, SimulatedProcess, Simulation, SpawnOptions } from './api.ts';
+import { type FaultPlan, Faults } from './faults.ts';
+import type { Mark } from './ids.ts';
+import { Locks, type Takeover } from './locks.ts';
+import { SupervisedProcess } from './supervised-process.ts';
+import type { RealResources } from './real-resources.ts';
+import { type Observer, SimProcess } from './process.ts';
+import { clientOf } from './simulated-client.ts';
+import { type ProcessEvent, type EventLog, textOf } from './event-log.ts';
+import { serviceOn } from './service.ts';
+import { SimulatedStore } from './simulated-store.ts';
+import { Story, getStoreOrder } from './story.ts';
+
+export type Body = (simulation: Simulation) => unknown;
+
+export interface RunChoice {
+  /** Seeds the store, and all random numbers. */
+  readonly seed: number;
+  readonly nodes: number;
+  readonly faults: FaultPlan;
+  /** See `SimulateOptions`. */
+  readonly limitMs: number;
+  /** Ends the run, which throws the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+  /** For random ids that no other run has. */
+  readonly mark?: Mark;
+  /** Gets all events. */
+  readonly log: EventLog;
+  /** Gets the events for the report, which the caller may need even if the run is aborted. */
+  readonly story?: Story;
+  /** Virtual time waits for the real work that it tracks. */
+  readonly resources?: RealResources | undefined;
+  /** Whether the recording of the store contains the events, too. */
+  readonly isLogged?: boolean;
+}
+
+/** The result of a run. */
+export interface RunResult {
+  readonly isFailed: boolean;
+  readonly error: unknown;
+  readonly atMs: number;
+  /** Its hash is equal for equal runs. */
+  readonly log: EventLog;
+  readonly story: Story;
+  /** Names of the faults that have happened. */
+  readonly faults: readonly string[];
+  /** Whether it ended before a fault did. */
+  readonly isCutShort: boolean;
+  /** The locks that were tested. */
+  readonly takeovers: readonly Takeover[];
+  /** Whether the test or a process could see how many nodes the store has. */
+  readonly hasShownNodes: boolean;
+  readonly processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[];
+  /** The names of the processes that the test has started, but has not given the time to work. */
+  readonly abandoned: readonly string[];
+  /** The text of the store's run, for `oxide-kv replay`. */
+  readonly text: () => Promise<string>;
+}
+
+/** Nodes of the store, by default. */
+export const NODES = 3;
+/** The same for a store without faults: clients get the same answers, in half the time. */
+export const NODES_UNHARMED = 1;
+/** More virtual time than any test needs. A longer run could not be replayed. */
+const RUN_MS_MAX = 86_400_000;
+
+/** Runs the body once. */
+export async function play(choice: RunChoice, body: Body): Promise<RunResult> {
+  const run = new Run(choice);
+  try {
+    return await run.play(body);
+  } finally {
+    run.close();
+  }
+}
+
+class Run {
+  readonly #choice: RunChoice;
+  readonly #store: SimulatedStore;
+  readonly #faults: Faults;
+  readonly #log: EventLog;
+  readonly #story: Story;
+  readonly #locks: Locks = new Locks();
+  /** The process of the body. */
+  readonly #test: SimProcess;
+  readonly #supervised: SupervisedProcess[] = [];
+  #ending: Pick<RunResult, 'isFailed' | 'error'> | undefined;
+
+  constructor(choice: RunChoice) {
+    this.#choice = choice;
+    this.#log = choice.log;
+    this.#story = choice.story ?? new Story();
+    this.#store = new SimulatedStore(choice.seed, choice.nodes);
+    this.#faults = new Faults(choice.faults, this.#store, {
+      log: (text) => this.#record('fault', { kind: 'text', text }),
+      locks: this.#locks,
+    });
+    this.#test = this.#newProcess('test', 1, {
+      stepping: () => undefined,
+      exited: () =>
+        this.#fail(new Error('The test calls process.exit(), which would end the test runner too')),
+    });
+  }
+
+  async play(body: Body): Promise<RunResult> {
+    const store = this.#store;
+    const { time } = store;
+    await store.begin();
+    this.#test.start(async () => {
+      await body(this.#simulation());
+      this.#ending ??= { isFailed: false, error: undefined };
+    });
+    const { resources, signal } = this.#choice;
+    let ending = this.#ending;
+    while (ending === undefined) {
+      const endMs = this.#endMs;
+      const mustLook = (): boolean =>
+        this.#ending !== undefined ||
+        this.isStopped ||
+        resources?.isAwaited(this) === true ||
+        this.#endMs !== endMs;
+      const isInTime = await time.runFor(endMs - time.nowMs(), mustLook);
+      await resources?.rest(this);
+      signal?.throwIfAborted();
+      if (!isInTime && endMs === this.#endMs) this.#fail(new Error(this.#timeoutText));
+      ending = this.#ending;
+    }
+    return {
+      ...ending,
+      atMs: time.nowMs(),
+      log: this.#log,
+      story: this.#story,
+      faults: this.#faults.done,
+      isCutShort: this.#faults.isOn,
+      takeovers: this.#locks.takeovers,
+      hasShownNodes: store.clusters.some(({ hasShownNodes }) => hasShownNodes),
+      processes: this.#supervised,
+      abandoned: this.#findAbandoned(),
+      text: () => store.text,
+    };
+  }
+
+  /**
+   * A test may end while its servers run. But a process is abandoned if it has never resumed, or if the test has waited for nothing but
+   * the responses to its own requests.
+   */
+  #findAbandoned(): readonly string[] {
+    const test = this.#test;
+    const hasTestWaited =
+      test.hasWaited ||
+      test.lastStepMs < this.#store.time.nowMs() ||
+      this.#supervised.some(({ isDone }) => isDone);
+    return this.#supervised
+      .filter(({ isDone, life, process }) => !isDone && life === 1 && process.stoppedMs === undefined)
+      .filter(({ process }) => !hasTestWaited || (process.steps === 0 && !process.hasWaited))
+      .map(({ name }) => name);
+  }
+
+  /** Stops all simulated code. */
+  close(): void {
+    this.#store.time.close();
+    for (const process of this.#processes) process.kill();
+  }
+
+  get #processes(): readonly SimProcess[] {
+    return [this.#test, ...this.#supervised.map(({ process }) => process)];
+  }
+
+  /** When the body counts as hanging. */
+  get #endMs(): number {
+    const { timerCount, lastStepMs } = this.#test;
+    if (timerCount > 0) return RUN_MS_MAX;
+    return Math.min(RUN_MS_MAX, lastStepMs + this.#choice.limitMs + this.#faults.totalMs);
+  }
+
+  get #timeoutText(): string {
+    const seconds = this.#choice.limitMs / 1000;
+    return `The test hangs: it has waited for ${seconds} s of virtual time without any progress. If it may wait that long, set limitMs`;
+  }
+
+  get isLoading(): boolean {
+    return this.#ending === undefined && this.#processes.some((each) => each.isLoading && !each.isDead);
+  }
+
+  get isStopped(): boolean {
+    return this.#choice.signal?.aborted === true;
+  }
+
+  get isIdle(): boolean {
+    const isAsked = this.#store.clusters.some(({ clients }) => clients.hasPending);
+    if (this.#ending !== undefined || isAsked) return false;
+    return this.#processes.every(({ isDead, timerCount }) => isDead || timerCount === 0);
+  }
+
+  #fail(error: unknown): void {
+    this.#ending ??= { isFailed: true, error };
+  }
+
+  #newProcess(name: string, life: number, own: Pick<Observer, 'stepping' | 'exited'>): SimProcess {
+    const { mark } = this.#choice;
+    const process: SimProcess = new SimProcess(name, { life, mark }, this.#store, {
+      ...own,
+      answered: (request, reply) => {
+        this.#locks.answered({ holder: process, atMs: this.#store.time.nowMs() }, request, reply);
+        // The revisions of different clusters cannot be compared.
+        const order = this.#store.clusters.length === 1 ? getStoreOrder(request, reply) : undefined;
+        this.#report(name, { kind: 'step', request, reply }, order);
+      },
+      happened: (what) => this.#record(name, what),
+      failed: (error) => {
+        const text = `ends with an error: ${messageOf(error)}`;
+        if (name !== 'test') this.#record(name, { kind: 'text', text });
+        this.#fail(error);
+      },
+    });
+    return process;
+  }
+
+  #record(who: string, what: ProcessEvent): void {
+    this.#log.add(this.#store.time.nowMs(), who, what);
+    if (what.kind === 'text') this.#report(who, what);
+  }
+
+  /** Adds an event to the report. A request belongs there when the store responds, even if its process is paused or dead. */
+  #report(who: string, what: ProcessEvent, order?: number): void {
+    this.#story.add({ atMs: this.#store.time.nowMs(), who, what, order });
+    const text = this.#choice.isLogged === true ? textOf(what) : '';
+    if (text !== '') this.#store.act({ kind: 'command', text: `${who}: ${text}` });
+  }
+
+  #simulation(): Simulation {
+    const client = clientOf(this.#test);
+    const store = this.#store;
+    const nodes = store.nodes.map((node) => ({
+      id: node.id,
+      get isLeader() {
+        return node.isLeader;
+      },
+      ...this.#logged(node.name, node),
+    }));
+    return {
+      name: 'test',
+      client,
+      get nodes() {
+        store.hasShownNodes = true;
+        return nodes;
+      },
+      spawn: (name, run, options) => this.#spawn(name, run, options),
+      service: (object) => serviceOn(this.#test, object),
+      settle: async () => {
+        this.#faults.end();
+        for (const cluster of this.#store.clusters) cluster.act({ kind: 'heal' });
+        await client.get('');
+      },
+    };
+  }
+
+  #spawn(
+    name: string,
+    run: (context: ProcessContext) => unknown,
+    { restarts = false }: SpawnOptions = {},
+  ): SimulatedProcess {
+    if (name === 'test' || this.#supervised.some((supervised) => supervised.name === name))
+      throw new OxideError('bad_request', `There is a process "${name}" already`);
+    const supervised: SupervisedProcess = new SupervisedProcess({
+      name,
+      restarts,
+      begin: (life) =>
+        this.#newProcess(name, life, {
+          stepping: () => this.#faults.stepping(supervised),
+          exited: (code) => {
+            this.#record(name, { kind: 'text', text: `exits with code ${code}` });
+            if (code === 0 || restarts) supervised.exit();
+            else this.#fail(new Error(`${name} exits with code ${code}`));
+          },
+        }),
+      run: (process) => run({ name, client: clientOf(process) }),
+    });
+    this.#supervised.push(supervised);
+    this.#test.isLoading = false;
+    return { name, done: supervised.done, ...this.#logged(name, supervised) };
+  }
+
+  /** The same controls, which log each use. */
+  #logged(name: string, controls: FaultControls): FaultControls {
+    const logged = (fault: keyof FaultControls) => (): void => {
+      this.#record('test', { kind: 'text', text: `${fault} ${name}` });
+      controls[fault]();
+    };
+    return {
+      crash: logged('crash'),
+      restart: logged('restart'),
+      freeze: logged('freeze'),
+      thaw: logged('thaw'),
+      isolate: logged('isolate'),
+      rejoin: logged('rejoin'),
+    };
+  }
+}

@@ -1,0 +1,279 @@
+/** Runs asynchronous code many times against a simulated store, in virtual time and with faults. A failure reports its events. */
+import { performance } from 'node:perf_hooks';
+import { OxideError } from '../../lib/errors.ts';
+import { type OptionShapes, checkFunction, checkOptions } from '../../lib/options.ts';
+import { abortSignal, flag, isObject, natural, number } from '../../lib/validate.ts';
+import { RunHash } from '../engine/run-hash.ts';
+import type { SimulateOptions, SimulationReport } from './api.ts';
+import { changing, explained, listed, unlike } from './explain.ts';
+import { type FaultPlan, type LongFault, harmsNodes, singleFaults } from './faults.ts';
+import { CALLER, simulateGlobals } from './globals.ts';
+import { newMark } from './ids.ts';
+import { RealResources } from './real-resources.ts';
+import { type Body, NODES, NODES_UNHARMED, type RunResult, play } from './run.ts';
+import { EventLog } from './event-log.ts';
+import { Story } from './story.ts';
+import { describeAbandoned, untried } from './coverage.ts';
+
+const RULES: OptionShapes<SimulateOptions> = {
+  seeds: natural(1),
+  timeoutMs: number(1, 86_400_000),
+  nodes: natural(1, 9),
+  faults: flag,
+  limitMs: number(1, 86_400_000),
+  signal: abortSignal,
+};
+/** Test runners stop a test after that. */
+const TIMEOUT_MS = 5000;
+/** The fraction of that time after which the simulation gives its verdict. */
+const VERDICT = 0.9;
+/** When all single faults are done, runs with several faults go on up to this number, and this real time. */
+const RUNS = 200;
+const SPARE_MS = 3000;
+/** Why a search ends early. */
+const OUT_OF_TIME = new Error('The time is up');
+const LIMIT_MS = 600_000;
+/** Runs until two in a row must be equal. */
+const REPEATS_MAX = 2;
+
+/**
+ * Runs `body` against a simulated store, once for each seed. Rejects with the first error of the body or a process, and adds the events
+ * that have led to it. With `OXIDE_SEED` in the environment, only that seed runs.
+ */
+export async function simulate(options: SimulateOptions, body: Body): Promise<SimulationReport> {
+  checkFunction('simulate({}, …)', body);
+  const { seeds, timeoutMs = TIMEOUT_MS, ...others } = checkOptions('simulate()', options, RULES);
+  if (CALLER.getStore() !== undefined)
+    throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
+  // Jest gives each file a global object of its own, which only functions of that file can reach.
+  const realm: unknown = await body.constructor('return globalThis')();
+  const leave = simulateGlobals(isObject(realm) ? realm : globalThis);
+  const search = new Search(others, body);
+  try {
+    const chosen = seedsIn(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
+    return await (chosen === undefined ? search.runInTime(timeoutMs) : search.run(chosen));
+  } finally {
+    search.close();
+    leave();
+  }
+}
+
+function seedsIn(text: string | undefined): readonly [number, number] | undefined {
+  if (text === undefined || text === '') return undefined;
+  const seed = Number(text);
+  if (Number.isSafeInteger(seed) && seed > 0) return [seed, seed];
+  throw new OxideError('bad_request', `OXIDE_SEED is "${text}", expected the number of a seed`);
+}
+
+type SearchOptions = Omit<SimulateOptions, 'seeds' | 'timeoutMs'>;
+
+/** Looks for a seed that fails. */
+class Search {
+  readonly #options: SearchOptions;
+  readonly #body: Body;
+  readonly #stop: AbortController = new AbortController();
+  readonly #forward = (): void => this.#stop.abort(this.#options.signal?.reason);
+  #timer: NodeJS.Timeout | undefined;
+  /** The real time at which the verdict is due; undefined if the number of runs is given. */
+  #deadlineMs: number | undefined;
+  /** A run without faults that passed. */
+  #faultless: RunResult | undefined;
+  /** The faults of seeds 2 and up: none, and then each single fault of a process. Empty until a run without faults has passed. */
+  #plans: (LongFault | undefined)[] = [];
+  /** The nodes of the store in these runs. */
+  #nodes = NODES_UNHARMED;
+  #runs = 0;
+  /** Single faults so far. */
+  #tried = 0;
+  #virtualMs = 0;
+  readonly #hash: RunHash = new RunHash();
+  /** The events of the present run. */
+  #story = new Story();
+  /** Only while runs need it, since it makes them slow. */
+  #resources: RealResources | undefined = new RealResources();
+
+  constructor(options: SearchOptions, body: Body) {
+    this.#options = options;
+    this.#body = body;
+    if (options.signal?.aborted === true) this.#forward();
+    options.signal?.addEventListener('abort', this.#forward);
+  }
+
+  /** Tries every single fault, and more if there is time. Rejects with `untried` if there is too little. */
+  async runInTime(timeoutMs: number): Promise<SimulationReport> {
+    const beganMs = performance.now();
+    const isTimeLeft = (): boolean => performance.now() < beganMs + SPARE_MS;
+    this.#deadlineMs = beganMs + VERDICT * timeoutMs;
+    this.#startTimer();
+    try {
+      await this.#run((seed) => this.#isPlanned(seed) || (seed <= RUNS && isTimeLeft()));
+    } catch (error) {
+      if (error !== OUT_OF_TIME) throw error;
+      if (this.#faultless !== undefined && this.#runs === 0) this.#count(this.#faultless);
+      const tried = this.#tried;
+      const places = this.#faultless && this.#plans.length - 1;
+      const isLoading = this.#resources?.modules.areLoading === true;
+      if (places === undefined || tried < places)
+        throw untried({
+          spentMs: VERDICT * timeoutMs,
+          tried,
+          places,
+          isLoading,
+          lines: this.#story.lines,
+        });
+    }
+    return this.#report;
+  }
+
+  #startTimer(): void {
+    if (this.#deadlineMs === undefined) return;
+    const leftMs = Math.max(0, this.#deadlineMs - performance.now());
+    this.#timer = setTimeout(() => this.#stop.abort(OUT_OF_TIME), leftMs);
+  }
+
+  /** Runs these seeds, however long it takes. */
+  async run([first, last]: readonly [number, number]): Promise<SimulationReport> {
+    await this.#run((seed) => seed <= last, first);
+    return this.#report;
+  }
+
+  /** @param first comes after seeds 1 and 2, which show where faults can be injected */
+  async #run(isWanted: (seed: number) => boolean, first = 3): Promise<void> {
+    for (let seed = 1; isWanted(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, first)) {
+      const result = await (seed === 1 ? this.#begin() : this.#try(seed));
+      this.#count(result);
+      if (seed === 2) this.#look(result);
+      if (this.#singleOf(seed) !== undefined) this.#tried += 1;
+    }
+  }
+
+  #count({ atMs, log }: RunResult): void {
+    this.#runs += 1;
+    this.#virtualMs += atMs;
+    this.#hash.text(log.hash);
+  }
+
+  get #report(): SimulationReport {
+    return { runs: this.#runs, virtualMs: this.#virtualMs, hash: this.#hash.hex() };
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#options.signal?.removeEventListener('abort', this.#forward);
+    this.#resources?.close();
+  }
+
+  /** Runs the first seed twice: to find where processes wait, and to check that a run can be repeated. */
+  async #begin(): Promise<RunResult> {
+    // It may have loaded modules, so its failure does not count.
+    let before = await this.#play(1);
+    this.#look(before);
+    for (let left = REPEATS_MAX; ; left--) {
+      this.#lookAgain();
+      const calm = await this.#try(1);
+      const places = new Set(this.#resources?.places);
+      this.#look(calm);
+      if (calm.log.shape === before.log.shape) {
+        if (calm.log.hash !== before.log.hash) process.emitWarning(changing(before, calm));
+        this.#lookAgain();
+        if (places.size > 0) process.emitWarning(`A simulation uses something real:\n${listed(places)}`);
+        if (calm.abandoned.length > 0) process.emitWarning(describeAbandoned(calm.abandoned));
+        return calm;
+      }
+      if (left === 0) throw new Error(unlike(1, before, calm, places));
+      before = calm;
+    }
+  }
+
+  /** Plans a fault for each place where a process waits. */
+  #look(result: RunResult): void {
+    if (result.isFailed) return;
+    this.#faultless = result;
+    const { log, processes, hasShownNodes } = result;
+    if (hasShownNodes) this.#nodes = NODES;
+    this.#plans = [undefined, ...(this.#options.faults === false ? [] : singleFaults(log, processes))];
+  }
+
+  /** Stops tracking real resources once a run has used none. */
+  #lookAgain(): void {
+    if (this.#resources?.startOver() !== false) return;
+    this.#resources.close();
+    this.#resources = undefined;
+  }
+
+  async #try(seed: number): Promise<RunResult> {
+    const result = await this.#play(seed);
+    if (!result.isFailed) return this.#isShortened(seed, result) ? this.#try(seed) : result;
+    // A failure is explained even beyond the time limit.
+    clearTimeout(this.#timer);
+    if (await this.#hasMissedResources(seed)) {
+      this.#startTimer();
+      return this.#try(seed);
+    }
+    throw await explained(seed, result, {
+      again: (only, isLogged) => this.#play(seed, only, isLogged),
+      places: this.#resources?.places ?? new Set(),
+      // The same run has passed without it.
+      isSimple: this.#singleOf(seed) !== undefined,
+    });
+  }
+
+  /** Whether a run failed while real work was not tracked, although it does some: code may do so only after a fault. */
+  async #hasMissedResources(seed: number): Promise<boolean> {
+    if (this.#resources !== undefined) return false;
+    this.#resources = new RealResources();
+    await this.#play(seed);
+    this.#lookAgain();
+    return this.#resources !== undefined;
+  }
+
+  /** A process that is paused until the test ends does nothing late, so its pause is shortened. */
+  #isShortened(seed: number, { isCutShort }: RunResult): boolean {
+    const single = this.#singleOf(seed);
+    const [ms, ...shorterMs] = single?.shorterMs ?? [];
+    if (!isCutShort || single === undefined || ms === undefined) return false;
+    this.#plans[seed - 2] = { ...single, ms, shorterMs };
+    return true;
+  }
+
+  #singleOf(seed: number): LongFault | undefined {
+    return this.#isPlanned(seed) ? this.#plans[seed - 2] : undefined;
+  }
+
+  #isPlanned(seed: number): boolean {
+    return seed === 1 || seed - 2 < this.#plans.length;
+  }
+
+  #play(seed: number, only?: ReadonlySet<string>, isLogged = false): Promise<RunResult> {
+    const { limitMs = LIMIT_MS } = this.#options;
+    const { signal } = this.#stop;
+    signal.throwIfAborted();
+    const faults = this.#planOf(seed, only);
+    // A single fault needs the run in which its place was found.
+    const runSeed = faults.kind === 'seed' ? seed : 1;
+    const { nodes = seed === 1 || harmsNodes(faults) ? NODES : this.#nodes } = this.#options;
+    this.#story = new Story();
+    return play(
+      {
+        seed: runSeed,
+        mark: newMark(),
+        nodes,
+        faults,
+        limitMs,
+        log: new EventLog(),
+        story: this.#story,
+        signal,
+        resources: this.#resources,
+        isLogged,
+      },
+      this.#body,
+    );
+  }
+
+  #planOf(seed: number, only: ReadonlySet<string> | undefined): FaultPlan {
+    const single = this.#singleOf(seed);
+    if (single !== undefined) return { kind: 'single', single };
+    if (this.#isPlanned(seed)) return { kind: 'none' };
+    return { kind: 'seed', seed, only: this.#options.faults === false ? new Set() : only };
+  }
+}

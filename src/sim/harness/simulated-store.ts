@@ -1,0 +1,151 @@
+/** A simulated cluster. It shares its time with simulated processes, and with other clusters. */
+import { at } from '../../lib/assert.ts';
+import { VERSION } from '../../lib/version.ts';
+import { InProcessHost } from '../engine/in-process-host.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
+import { textOfRun } from '../time-travel/run-text.ts';
+import { StoreNode } from './store-node.ts';
+import { VirtualClients } from '../time-travel/virtual-clients.ts';
+import { type VirtualAct, VirtualRun } from '../time-travel/virtual-run.ts';
+import { VirtualTime } from '../time-travel/virtual-time.ts';
+import { runSeed } from '../time-travel/run-settings.ts';
+
+/** Nodes sleep at once when idle: heartbeats would take most of the time of a run, and no program sees them. */
+const SLEEP_AFTER_MS = 1;
+/** Processes start when the store has had a leader for a while, as usual: a new leader still logs the lease clock more often. */
+const BEGIN_MS = 5000;
+/** Less than the time between any two events. */
+const JUST_MS = 1e-6;
+
+/** Closing its `time` closes it. */
+export class SimulatedStore {
+  readonly time: VirtualTime;
+  readonly clients: VirtualClients;
+  readonly nodes: readonly StoreNode[];
+  /** Whether a program has seen how many nodes there are. */
+  hasShownNodes = false;
+  readonly seed: number;
+  readonly #run: VirtualRun;
+  readonly #starting: Set<number> = new Set();
+  /** All clusters of the run. The first one has the clock. */
+  readonly clusters: SimulatedStore[];
+  /** The next event of this cluster, for all but the first. */
+  #dueMs = Infinity;
+
+  /** @param clusters the earlier ones of the run */
+  constructor(seed: number, nodeCount: number, clusters: SimulatedStore[] = []) {
+    this.seed = seed;
+    const index = clusters.push(this) - 1;
+    this.clusters = clusters;
+    const ids = Array.from({ length: nodeCount }, (_, i) => index * nodeCount + i + 1);
+    this.nodes = ids.map((id) => new StoreNode(id, this));
+    const host = new InProcessHost({ seed: runSeed(seed) });
+    const run: VirtualRun = new VirtualRun({
+      settings: {
+        seed,
+        nodes: ids,
+        founders: ids,
+        cluster: 'demo',
+        engine: 'memory',
+        run: 1,
+        eager: [],
+        broken: undefined,
+        sleepAfterMs: SLEEP_AFTER_MS,
+      },
+      host,
+      observer: {
+        started: (id) => void this.#starting.add(id),
+        observed: (id) => {
+          if (this.#starting.delete(id)) this.clients.nodeIsUp(id);
+          this.clients.setLeader(run.scheduler.leader);
+          this.clients.afterTurn(id);
+        },
+        wentDown: (id) => {
+          this.clients.nodeIsDown(id);
+          this.clients.setLeader(run.scheduler.leader);
+        },
+        submitted: () => undefined,
+        replied: () => undefined,
+        lost: () => undefined,
+      },
+      answered: (id, answer) => this.clients.answered(id, answer),
+      logAct: () => undefined,
+      beforeAct: () => undefined,
+    });
+    this.#run = run;
+    this.time = index === 0 ? new VirtualTime({ run, onChange: () => undefined }) : at(clusters, 0).time;
+    this.clients = new VirtualClients(this, this.time, (id, wake) => host.node(id).node?.watchesApart(wake));
+    for (const node of ids) run.act({ kind: 'start', node, bootMs: 0 });
+    this.#catchUp();
+  }
+
+  /** The cluster at this index, which may be the next one to create. */
+  cluster(index: number): SimulatedStore {
+    return this.clusters[index] ?? new SimulatedStore(this.seed + index, this.nodes.length, this.clusters);
+  }
+
+  /** Waits until the store has a leader. */
+  async begin(): Promise<void> {
+    await this.time.runFor(BEGIN_MS, () => false);
+  }
+
+  /** Calls back after `ms`, before all other events of that moment. */
+  alarm(ms: number, run: () => void): void {
+    this.scheduler.alarm(ms, run);
+  }
+
+  /** Runs its events up to now, and sets an alarm in the first cluster for the next one. */
+  #catchUp(): void {
+    const { scheduler } = this;
+    const first = at(this.clusters, 0);
+    if (first === this) return;
+    scheduler.run(this.time.nowMs() - JUST_MS);
+    const { nextMs } = scheduler;
+    if (nextMs >= this.#dueMs) return;
+    this.#dueMs = nextMs;
+    first.alarm(nextMs - this.time.nowMs(), () => {
+      if (this.#dueMs !== nextMs) return;
+      this.#dueMs = Infinity;
+      // One event only: promises of clients run before the next.
+      scheduler.run(nextMs, () => true);
+      this.#catchUp();
+    });
+  }
+
+  get leader(): number {
+    return this.scheduler.leader;
+  }
+
+  isUp(node: number): boolean {
+    return this.scheduler.node(node).isUp;
+  }
+
+  act(act: VirtualAct): void {
+    this.#catchUp();
+    this.#run.act(act);
+    this.#catchUp();
+  }
+
+  get nextRequestId(): number {
+    return this.#run.nextRequestId;
+  }
+
+  /** The run so far, for `oxide-kv replay`. */
+  get text(): Promise<string> {
+    const { position } = this.#run;
+    return textOfRun({
+      version: VERSION,
+      seed: this.seed,
+      nodes: this.nodes.length,
+      eager: [],
+      engine: 'memory',
+      sleepAfterMs: SLEEP_AFTER_MS,
+      acts: this.#run.actsBefore(position),
+      position,
+    });
+  }
+
+  get scheduler(): Scheduler {
+    return this.#run.scheduler;
+  }
+}

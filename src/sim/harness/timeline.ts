@@ -1,0 +1,73 @@
+/** `performance` for simulated processes: marks and measures on their own clocks. */
+import { isObject, valueAt } from '../../lib/validate.ts';
+import type { ProcessEnvironment, StandIn, StandIns } from './fakes.ts';
+
+type TimelineEntry = ReturnType<typeof performance.getEntries>[number];
+
+/** By process: as in Node.js, none sees the entries of another. */
+const timelines: WeakMap<ProcessEnvironment, readonly TimelineEntry[]> = new WeakMap();
+
+function entriesOf(env: ProcessEnvironment): readonly TimelineEntry[] {
+  return timelines.get(env) ?? [];
+}
+
+function add(env: ProcessEnvironment, entry: unknown): unknown {
+  if (entry instanceof PerformanceEntry) timelines.set(env, [...entriesOf(env), entry]);
+  return entry;
+}
+
+const mark: StandIn = (env, [name, options]) => {
+  const startTime = Number(valueAt(options, 'startTime') ?? env.nowMs());
+  return add(
+    env,
+    Reflect.construct(PerformanceMark, [name, { detail: valueAt(options, 'detail'), startTime }]),
+  );
+};
+
+/** The time of a mark, or one that is given as a number. */
+function timeOf(env: ProcessEnvironment, given: unknown): unknown {
+  if (typeof given !== 'string') return given;
+  const mine = entriesOf(env).findLast(({ name, entryType }) => entryType === 'mark' && name === given);
+  if (mine !== undefined) return mine.startTime;
+  // One that a module has set before the simulation counts from the beginning. The real function complains of any other.
+  const real: unknown = Reflect.get(Reflect.getPrototypeOf(performance) ?? {}, 'getEntriesByName');
+  const older: unknown = typeof real === 'function' && Reflect.apply(real, performance, [given, 'mark']);
+  return Array.isArray(older) && older.length > 0 ? 0 : given;
+}
+
+const measure: StandIn = (env, [name, from, to], real) => {
+  const { start, end, duration, detail } = isObject(from) ? from : { start: from, end: to };
+  const hasEnd = end !== undefined || (start !== undefined && duration !== undefined);
+  const times = { start: timeOf(env, start), end: hasEnd ? timeOf(env, end) : env.nowMs() };
+  return add(env, real(name, { ...times, duration, detail }));
+};
+
+function found(env: ProcessEnvironment, name: unknown, type: unknown): readonly TimelineEntry[] {
+  return entriesOf(env)
+    .filter((entry) => (name ?? entry.name) === entry.name && (type ?? entry.entryType) === entry.entryType)
+    .toSorted((a, b) => a.startTime - b.startTime);
+}
+
+const clear =
+  (type: string): StandIn =>
+  (env, [name]) => {
+    const gone = new Set(found(env, name, type));
+    timelines.set(
+      env,
+      entriesOf(env).filter((entry) => !gone.has(entry)),
+    );
+  };
+
+/** Replacements for `performance`: its clock, marks and measures. */
+export const PERFORMANCE: StandIns = {
+  now: (env) => env.nowMs(),
+  mark,
+  measure,
+  getEntries: (env) => found(env, undefined, undefined),
+  getEntriesByName: (env, [name, type]) => found(env, name, type),
+  getEntriesByType: (env, [type]) => found(env, undefined, type),
+  clearMarks: clear('mark'),
+  clearMeasures: clear('measure'),
+  // A server that measures how busy it is finds that it has time.
+  eventLoopUtilization: (env) => ({ idle: env.nowMs(), active: 0, utilization: 0 }),
+};

@@ -1,0 +1,171 @@
+/** The timers of Node.js for simulated processes. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { isAbortSignal, valueAt } from '../../lib/validate.ts';
+import type { ProcessEnvironment, StandIns } from './fakes.ts';
+
+/** As in `setTimeout`: a longer one fires at once. */
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+/** Real timers have lower numbers. */
+const NUMBERS_FROM = 2 ** 31;
+
+/** By process: its timers with a number. */
+const numbered: WeakMap<ProcessEnvironment, Timer[]> = new WeakMap();
+
+/** The result of `setTimeout` and similar functions. */
+export class Timer {
+  readonly #env: ProcessEnvironment;
+  readonly #arm: () => () => void;
+  #disarm: () => void;
+  #isClosed = false;
+  #hasRef = true;
+  #number: number | undefined;
+
+  /** @param ms 0 only for `setImmediate` */
+  constructor(env: ProcessEnvironment, ms: number, run: (this: Timer) => void, repeats = false) {
+    this.#env = env;
+    // As in Node.js, the callback has the asynchronous context of the code that set the timer.
+    const callback = AsyncLocalStorage.bind(() => run.call(this));
+    this.#arm = () => env.timer(ms, callback, repeats);
+    this.#disarm = this.#arm();
+  }
+
+  close(): this {
+    this.#isClosed = true;
+    this.#disarm();
+    return this;
+  }
+
+  /** Works after it has fired, too. */
+  refresh(): this {
+    if (this.#isClosed) return this;
+    this.#disarm();
+    this.#disarm = this.#arm();
+    return this;
+  }
+
+  ref(): this {
+    this.#hasRef = true;
+    return this;
+  }
+
+  unref(): this {
+    this.#hasRef = false;
+    return this;
+  }
+
+  hasRef(): boolean {
+    return this.#hasRef;
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  /** Timers can be stopped by this number, too. */
+  [Symbol.toPrimitive](): number {
+    const timers = numbered.get(this.#env) ?? [];
+    numbered.set(this.#env, timers);
+    this.#number ??= NUMBERS_FROM + timers.push(this);
+    return this.#number;
+  }
+}
+
+/** Finds a timer by itself or its number. @param env of the caller, if it is simulated */
+export function timerOf(given: unknown, env: ProcessEnvironment | undefined): Timer | undefined {
+  // A timer belongs to its process, whichever code stops it.
+  if (given instanceof Timer) return given;
+  if (env === undefined || (typeof given !== 'number' && typeof given !== 'string')) return undefined;
+  return numbered.get(env)?.[Number(given) - NUMBERS_FROM - 1];
+}
+
+function delayOf(ms: unknown): number {
+  const wishedMs = Number(ms);
+  return wishedMs >= 1 && wishedMs <= TIMEOUT_MS_MAX ? Math.trunc(wishedMs) : 1;
+}
+
+/** Calls it as Node.js does, with the timer as `this`. */
+function callOf(run: unknown, args: readonly unknown[]): (this: unknown) => void {
+  if (typeof run !== 'function')
+    throw Object.assign(new TypeError('The "callback" argument must be of type function'), {
+      code: 'ERR_INVALID_ARG_TYPE',
+    });
+  return function () {
+    Reflect.apply(run, this, args);
+  };
+}
+
+function abortError(signal: unknown): Error {
+  const error = new Error('The operation was aborted', { cause: valueAt(signal, 'reason') });
+  return Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
+}
+
+/** Resolves after `ms`, unless the signal in its options is aborted before. */
+function pause(env: ProcessEnvironment, ms: number, value: unknown, options: unknown): Promise<unknown> {
+  const signal = valueAt(options, 'signal');
+  return new Promise((resolve, reject) => {
+    const waiting = new Timer(env, ms, () => {
+      if (isAbortSignal(signal)) signal.removeEventListener('abort', abort);
+      resolve(value);
+    });
+    const abort = (): void => {
+      waiting.close();
+      reject(abortError(signal));
+    };
+    if (!isAbortSignal(signal)) return;
+    if (signal.aborted) abort();
+    else signal.addEventListener('abort', abort, { once: true });
+  });
+}
+
+function nothing(): void {}
+
+/** Keeps counting while the caller works, as an interval does. */
+async function* ticks(env: ProcessEnvironment, [ms, value, options]: readonly unknown[]): AsyncGenerator {
+  const signal = valueAt(options, 'signal');
+  let due = 0;
+  let wake = nothing;
+  const count = (): void => {
+    due += 1;
+    wake();
+  };
+  const interval = new Timer(env, delayOf(ms), count, true);
+  const isAborted = (): boolean => isAbortSignal(signal) && signal.aborted;
+  const abort = (): void => wake();
+  if (isAbortSignal(signal)) signal.addEventListener('abort', abort);
+  try {
+    for (;;) {
+      if (due === 0 && !isAborted()) await new Promise<void>((resolve) => (wake = resolve));
+      if (isAborted()) throw abortError(signal);
+      for (; due > 0; due--) yield value;
+    }
+  } finally {
+    interval.close();
+    if (isAbortSignal(signal)) signal.removeEventListener('abort', abort);
+  }
+}
+
+/** `AbortSignal.timeout()`. */
+export function abortAfter(env: ProcessEnvironment, [ms]: readonly unknown[]): AbortSignal {
+  const controller = new AbortController();
+  const reason = new DOMException('The operation was aborted due to timeout', 'TimeoutError');
+  void new Timer(env, delayOf(ms), () => controller.abort(reason));
+  return controller.signal;
+}
+
+/** The functions of `node:timers` and the global object. */
+export const TIMERS: StandIns = {
+  setTimeout: (env, [run, ms, ...args]) => new Timer(env, delayOf(ms), callOf(run, args)),
+  setInterval: (env, [run, ms, ...args]) => new Timer(env, delayOf(ms), callOf(run, args), true),
+  setImmediate: (env, [run, ...args]) => new Timer(env, 0, callOf(run, args)),
+};
+/** `node:timers/promises`. */
+export const PROMISES: StandIns = {
+  setTimeout: (env, [ms, value, options]) => pause(env, delayOf(ms), value, options),
+  setInterval: ticks,
+  setImmediate: (env, [value, options]) => pause(env, 0, value, options),
+};
+/** Its `scheduler`. */
+export const SCHEDULER: StandIns = {
+  wait: (env, [ms, options]) => pause(env, delayOf(ms), undefined, options),
+  yield: (env) => pause(env, 0, undefined, undefined),
+};

@@ -1,0 +1,206 @@
+/**
+ * Explains why a history is not linearizable: shows a few operations that prove it, and the point at which every order gets
+ * stuck. It is called only after a check has found a violation.
+ */
+import { unreachable } from '../../lib/assert.ts';
+import { compareTimes, type Operation, type Step, stepsOf } from './history.ts';
+import { type InitialState, compile, type Moves } from './moves.ts';
+import { deadEnd } from './search.ts';
+import { shrink, type Suspect, type Suspects } from './shrink.ts';
+
+/** Why a history is not linearizable. */
+export interface Explanation {
+  /** The operations that show it, in the order of their starts. */
+  readonly lines: readonly ExplanationLine[];
+  /** Sentences without the last period; `#1` is the first line. */
+  readonly reason: string;
+}
+
+/** An operation of an explanation. */
+export interface ExplanationLine {
+  readonly operation: Operation;
+  /** Its effect and response, as far as they matter here. Contains raw keys and values: not safe for a terminal. */
+  readonly text: string;
+}
+
+/** Operations of one object that have no order. */
+interface Violation {
+  readonly operations: readonly Operation[];
+  readonly initialState: InitialState;
+  /** Steps of the check that found this out. */
+  readonly steps: number;
+  /** The whole history, with failed operations: the origin of a value is looked up there. */
+  readonly history: readonly Operation[];
+}
+
+/** Explains why operations are not linearizable. */
+export function explain({ operations, initialState, steps, history }: Violation): Explanation {
+  const suspects = shrink(operations, steps, initialState);
+  // A value that no operation wrote may be an initial one, unless the keys were absent at first.
+  const unexplained = initialState === 'empty' ? unexplainedValue(suspects.list, history) : undefined;
+  return unexplained ?? { lines: suspects.list.map(line), reason: stuckReason(suspects) };
+}
+
+function line({ original, weaker }: Suspect): ExplanationLine {
+  const hasResponse = original.outcome === 'ok';
+  const steps = stepsOf(weaker.action);
+  const texts = steps.map((step) => stepText(step, hasResponse));
+  const left = stepsOf(original.action).length - steps.length;
+  if (left > 0) texts.push(`${left} more`);
+  const text = `${original.action.kind === 'txn' ? 'at one moment: ' : ''}${texts.join(', ')}`;
+  return { operation: original, text: hasResponse ? text : `${text}: ${outcomeText(original)}` };
+}
+
+function outcomeText({ outcome }: Operation): string {
+  return outcome === 'unknown' ? 'outcome unknown' : 'certainly without effect';
+}
+
+function stepText(step: Step, hasResponse: boolean): string {
+  const key = quoted(step.key);
+  switch (step.kind) {
+    case 'get':
+      return hasResponse ? `get ${key} saw ${quoted(step.value)}` : `get ${key}`;
+    case 'set':
+      return `set ${key} to ${quoted(step.value)}`;
+    case 'delete': {
+      const answer = step.existed === true ? ', which was there' : ', which was not there';
+      return `delete ${key}${hasResponse && step.existed !== undefined ? answer : ''}`;
+    }
+    case 'cas': {
+      const text = `cas ${key} from ${quoted(step.expected)} to ${quoted(step.value)}`;
+      return hasResponse && step.swapped !== undefined
+        ? `${text} ${step.swapped ? 'done' : 'refused'}`
+        : text;
+    }
+    default:
+      return unreachable(step);
+  }
+}
+
+const SHOWN_CHARACTERS_MAX = 40;
+
+function quoted(value: string | undefined): string {
+  if (value === undefined) return 'nothing';
+  const isLong = value.length > SHOWN_CHARACTERS_MAX;
+  return JSON.stringify(isLong ? `${value.slice(0, SHOWN_CHARACTERS_MAX)}…` : value);
+}
+
+/** The simplest explanation: a value that no operation can have written in time. */
+function unexplainedValue(
+  suspects: readonly Suspect[],
+  history: readonly Operation[],
+): Explanation | undefined {
+  for (const suspect of suspects) {
+    const { original, weaker } = suspect;
+    if (original.outcome !== 'ok') continue;
+    for (const [index, step] of stepsOf(weaker.action).entries()) {
+      const value = neededValue(step);
+      const own = stepsOf(weaker.action).slice(0, index);
+      if (value === undefined || own.some((earlier) => earlier.key === step.key)) continue;
+      const writers = history.filter((other) => other !== original && mayWrite(other, step.key, value));
+      const origins = writers.filter(hasEffect);
+      if (origins.some(({ start }) => start <= (original.end ?? start))) continue;
+      const [origin] = origins.length > 0 ? origins.toSorted(byStart) : writers;
+      const witness = origin === undefined ? [] : [{ original: origin, weaker: origin }];
+      const shown = [suspect, ...witness].toSorted((a, b) => byStart(a.original, b.original));
+      const [by, of] = [shown.indexOf(suspect) + 1, shown.length - shown.indexOf(suspect)];
+      const found = `#${by} found ${quoted(value)} in ${quoted(step.key)}`;
+      return { lines: shown.map(line), reason: `${found}, ${originText(origin, of)}` };
+    }
+  }
+  return undefined;
+}
+
+function originText(origin: Operation | undefined, number: number): string {
+  if (origin === undefined) return 'which no operation wrote';
+  if (!hasEffect(origin)) return `and #${number}, which would have written it, certainly had no effect`;
+  return `and ended before #${number} began to write it`;
+}
+
+/** False for a failed operation, and for a swap that was refused. */
+function hasEffect({ action, outcome }: Operation): boolean {
+  if (outcome === 'fail') return false;
+  return outcome === 'unknown' || action.kind !== 'cas' || action.swapped !== false;
+}
+
+function byStart(a: Operation, b: Operation): number {
+  return compareTimes(a.start, b.start);
+}
+
+/** The value that the key certainly had at this step; undefined if it is not known, or was absent. */
+function neededValue(step: Step): string | undefined {
+  if (step.kind === 'get') return step.value;
+  return step.kind === 'cas' && step.swapped === true ? step.expected : undefined;
+}
+
+function mayWrite({ action }: Operation, key: string, value: string): boolean {
+  return stepsOf(action).some(
+    (step) => (step.kind === 'set' || step.kind === 'cas') && step.key === key && step.value === value,
+  );
+}
+
+const DEAD_END_STEPS_MAX = 500_000;
+
+/** The end of the longest order, and why nothing can come next. */
+function stuckReason({ list: suspects, initialState }: Suspects): string {
+  const operations = suspects.map(({ weaker }) => weaker);
+  const moves = compile(operations, initialState);
+  const end = deadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });
+  if (end === undefined) return `No order of these ${suspects.length} operations fits their responses`;
+  const number = (index: number): string => {
+    const operation = moves.moves[index]?.operation;
+    return `#${suspects.findIndex(({ weaker }) => weaker === operation) + 1}`;
+  };
+  const list = (indexes: readonly number[]): string => indexes.map(number).join(', ');
+  const held = heldAt(moves, end.held);
+  const order = end.order.length === 0 ? 'First' : `The longest is ${list(end.order)}. Next`;
+  const [only, ...others] = end.pending;
+  const obstacles = end.pending.map((index) => {
+    const who = others.length === 0 ? 'it' : number(index);
+    return `${who} ${obstacle(moves, index, held)}`;
+  });
+  const due = only !== undefined && others.length === 0 ? number(only) : `one of ${list(end.pending)}`;
+  const before = initialState === 'unknown' ? '. It makes no difference what was there before' : '';
+  return `No order fits. ${order} must be ${due}, but ${obstacles.join('; ')}${before}`;
+}
+
+function heldAt({ keys, values }: Moves, held: readonly number[]): Map<string, string | undefined> {
+  return new Map(held.map((pair, key) => [keys[key] ?? '', values[pair]]));
+}
+
+/** The response that contradicts the current values of the keys. */
+function obstacle({ moves }: Moves, index: number, held: ReadonlyMap<string, string | undefined>): string {
+  const now = new Map(held);
+  const action = moves[index]?.operation.action;
+  for (const step of action === undefined ? [] : stepsOf(action)) {
+    const value = now.get(step.key);
+    const response = contradiction(step, value);
+    if (response !== undefined) return `${response} and ${quoted(step.key)} holds ${quoted(value)}`;
+    if (step.kind === 'set') now.set(step.key, step.value);
+    if (step.kind === 'delete') now.set(step.key, undefined);
+    if (step.kind === 'cas' && value === step.expected) now.set(step.key, step.value);
+  }
+  return 'does not fit';
+}
+
+/** The response of the step, if it contradicts this value of its key. */
+function contradiction(step: Step, value: string | undefined): string | undefined {
+  switch (step.kind) {
+    case 'get':
+      return step.value === value ? undefined : `saw ${quoted(step.value)}`;
+    case 'set':
+      return undefined;
+    case 'delete': {
+      const exists = value !== undefined;
+      if (step.existed === undefined || step.existed === exists) return undefined;
+      return exists ? 'found nothing to delete' : 'found something to delete';
+    }
+    case 'cas': {
+      const holds = value === step.expected;
+      if (step.swapped === undefined || step.swapped === holds) return undefined;
+      return holds ? 'was refused' : `replaced ${quoted(step.expected)}`;
+    }
+    default:
+      return unreachable(step);
+  }
+}

@@ -1,0 +1,281 @@
+/**
+ * The history of a run: the requests of clients with their responses, in memory and as JSON lines, for our own checker (check.ts) and
+ * for external ones. This file checks no history itself.
+ *
+ * One object a line, times in nanoseconds as decimal strings, `null` for an absent value:
+ *
+ *   {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}
+ *   {"process":2,"op":"get","key":"k","value":null,"start":"11","end":"19","outcome":"ok"}
+ *   {"process":2,"op":"cas","key":"k","value":"w","expected":"v","swapped":true,"start":"30","end":"41","outcome":"ok"}
+ *   {"process":1,"op":"delete","key":"k","existed":true,"start":"50","end":"62","outcome":"ok"}
+ *   {"process":3,"op":"txn","ops":[{"op":"get","key":"a","value":"1"},{"op":"set","key":"b","value":"2"}],…}
+ */
+import { defined, unreachable } from '../../lib/assert.ts';
+import { textOf, withoutByteOrderMark } from '../../lib/bytes.ts';
+import { CorruptionError } from '../../lib/errors.ts';
+import { LineSplitter } from '../../lib/line-splitter.ts';
+import { type Shape, flag, listOf, misfit, object, oneOf, parseJson, text } from '../../lib/validate.ts';
+
+/** An operation on one key, with its response. The response counts only if the outcome is `ok`. */
+export type Step =
+  /** `value` was seen; undefined: the key was absent. */
+  | { readonly kind: 'get'; readonly key: string; readonly value?: string | undefined }
+  | { readonly kind: 'set'; readonly key: string; readonly value: string }
+  /** `existed` is undefined when the store does not report it. */
+  | { readonly kind: 'delete'; readonly key: string; readonly existed?: boolean | undefined }
+  /**
+   * Sets `value` if the key has the value `expected`; undefined: if it is absent. `swapped` is undefined only if the outcome is not `ok`:
+   * the parser rejects an `ok` cas without it, because that would weaken the check.
+   */
+  | {
+      readonly kind: 'cas';
+      readonly key: string;
+      readonly expected: string | undefined;
+      readonly value: string;
+      readonly swapped?: boolean | undefined;
+    };
+
+/**
+ * One step, or an atomic transaction of several, each of which sees the effects of those before it. A scan is a transaction with a `get`
+ * for every key that could exist. A `cas` that fails changes nothing and does not stop the steps after it: if a transaction was refused
+ * as a whole, record only its reads.
+ */
+export type Action = Step | { readonly kind: 'txn'; readonly steps: readonly Step[] };
+
+/**
+ * `ok`: succeeded, with these responses. `fail`: certainly had no effect. `unknown`: a write may take effect once, at any time after its
+ * start, or never.
+ */
+export type Outcome = 'ok' | 'fail' | 'unknown';
+
+/** One operation of one client. */
+export interface Operation {
+  /** The client, for explanations only. */
+  readonly process: number;
+  readonly action: Action;
+  /** Nanoseconds on a clock that all clients share. */
+  readonly start: bigint;
+  /** When the response arrived, not before `start`; undefined without a response, so never with the outcome `ok`. */
+  readonly end: bigint | undefined;
+  readonly outcome: Outcome;
+}
+
+/** Limits for a history that is read from a file or a pipe. */
+export interface HistoryLimits {
+  readonly bytesMax: number;
+  readonly lineBytesMax: number;
+  readonly operationsMax: number;
+  /** Steps of all operations together. */
+  readonly stepsMax: number;
+}
+
+/** Enough for any history that can be checked at once, with a few gigabytes of memory at most. */
+export const HISTORY_LIMITS: HistoryLimits = {
+  bytesMax: 536_870_912,
+  lineBytesMax: 4_194_304,
+  operationsMax: 1_000_000,
+  stepsMax: 4_000_000,
+};
+
+/** A history that cannot be read. */
+export class HistoryError extends Error {
+  override readonly name = 'HistoryError';
+  /** The first line is 1. */
+  readonly line: number;
+
+  constructor(line: number, reason: string) {
+    super(`Cannot read history: line ${line}: ${reason}`);
+    this.line = line;
+  }
+}
+
+/**
+ * Converts the times of a simulator, in milliseconds, to unique nanoseconds in increasing order. So the order of events at the same
+ * moment, or closer than a nanosecond, is not lost.
+ */
+export class HistoryClock {
+  #last = -1n;
+
+  /** @param nowMs not below that of earlier calls */
+  stamp(nowMs: number): bigint {
+    const now = BigInt(Math.round(nowMs * 1e6));
+    this.#last = now > this.#last ? now : this.#last + 1n;
+    return this.#last;
+  }
+}
+
+/** The steps of an action. */
+export function stepsOf(action: Action): readonly Step[] {
+  return action.kind === 'txn' ? action.steps : [action];
+}
+
+/** The end of an operation that has a response. */
+export function endOf(operation: Operation): bigint {
+  return defined(operation.end, 'end of an operation that has a response');
+}
+
+/** Orders times, the earliest first. */
+export function compareTimes(a: bigint, b: bigint): number {
+  if (a === b) return 0;
+  return a < b ? -1 : 1;
+}
+
+/** The operation as a line, without its line end. Responses are left out unless the outcome is `ok`. */
+export function formatOperation({ process, action, start, end, outcome }: Operation): string {
+  const hasResponse = outcome === 'ok';
+  const what =
+    action.kind === 'txn'
+      ? { op: 'txn', ops: action.steps.map((step) => stepFields(step, hasResponse)) }
+      : stepFields(action, hasResponse);
+  const times = { start: String(start), ...(end === undefined ? {} : { end: String(end) }) };
+  return JSON.stringify({ process, ...what, ...times, outcome });
+}
+
+/** The history as JSON lines. */
+export function formatHistory(history: Iterable<Operation>): string {
+  let lines = '';
+  for (const operation of history) lines += `${formatOperation(operation)}\n`;
+  return lines;
+}
+
+function stepFields(step: Step, hasResponse: boolean): object {
+  const { kind: op, key } = step;
+  switch (step.kind) {
+    case 'get':
+      return { op, key, ...(hasResponse ? { value: step.value ?? null } : {}) };
+    case 'set':
+      return { op, key, value: step.value };
+    case 'delete':
+      return { op, key, ...(hasResponse && step.existed !== undefined ? { existed: step.existed } : {}) };
+    case 'cas': {
+      const answer = hasResponse ? { swapped: defined(step.swapped, 'response to a cas') } : {};
+      return { op, key, value: step.value, expected: step.expected ?? null, ...answer };
+    }
+    default:
+      return unreachable(step);
+  }
+}
+
+/** Parses JSON lines as they arrive. Ignores empty lines, and fields that the kind of operation does not have. */
+export class HistoryReader {
+  readonly #limits: HistoryLimits;
+  readonly #lines: LineSplitter;
+  readonly #operations: Operation[] = [];
+  #byteCount = 0;
+  #lineCount = 0;
+  #stepCount = 0;
+
+  constructor(limits: HistoryLimits = HISTORY_LIMITS) {
+    this.#limits = limits;
+    this.#lines = new LineSplitter(limits.lineBytesMax);
+  }
+
+  /** How many operations were read so far. */
+  get count(): number {
+    return this.#operations.length;
+  }
+
+  /** Parses more bytes, which may end anywhere. Throws {@link HistoryError}, after which the reader must not be used. */
+  push(bytes: Uint8Array): void {
+    this.#byteCount += bytes.length;
+    this.#lines.push(bytes);
+    for (let line = this.#lines.next(); line !== undefined; line = this.#lines.next()) this.#read(line);
+    const { bytesMax, lineBytesMax } = this.#limits;
+    if (this.#lines.overflowed)
+      throw new HistoryError(this.#lineCount + 1, `longer than ${lineBytesMax} bytes`);
+    if (this.#byteCount > bytesMax)
+      throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in all`);
+  }
+
+  /** Returns the history, after all bytes were pushed. The last line need not have a line end. Throws {@link HistoryError}. */
+  finish(): readonly Operation[] {
+    this.#read(this.#lines.unfinished);
+    return this.#operations;
+  }
+
+  #read(line: Uint8Array): void {
+    this.#lineCount += 1;
+    const json = textOf(this.#lineCount === 1 ? withoutByteOrderMark(line) : line);
+    if (json === undefined) throw new HistoryError(this.#lineCount, 'it is not UTF-8');
+    if (json.trim() === '') return;
+    const operation = this.#parse(json);
+    this.#stepCount += stepsOf(operation.action).length;
+    const { operationsMax, stepsMax } = this.#limits;
+    if (this.count === operationsMax)
+      throw new HistoryError(this.#lineCount, `more than ${operationsMax} operations`);
+    if (this.#stepCount > stepsMax)
+      throw new HistoryError(this.#lineCount, `more than ${stepsMax} steps of transactions in all`);
+    this.#operations.push(operation);
+  }
+
+  #parse(json: string): Operation {
+    const value = parseJson(json);
+    if (value === undefined) throw new HistoryError(this.#lineCount, 'it is not JSON');
+    try {
+      return operationOf(value);
+    } catch (error) {
+      if (error instanceof CorruptionError) throw new HistoryError(this.#lineCount, error.message);
+      throw error;
+    }
+  }
+}
+
+/** Reads a whole history. Throws {@link HistoryError}. */
+export function parseHistory(bytes: Uint8Array): readonly Operation[] {
+  const reader = new HistoryReader();
+  reader.push(bytes);
+  return reader.finish();
+}
+
+const outcomeOf = oneOf('ok', 'fail', 'unknown');
+const actionKind = oneOf('get', 'set', 'delete', 'cas', 'txn');
+const stepKind = oneOf('get', 'set', 'delete', 'cas');
+const anyText = text();
+const integer: Shape<number> = (value, name) =>
+  typeof value === 'number' && Number.isSafeInteger(value) ? value : misfit(value, name, 'a whole number');
+const textOrNull: Shape<string | undefined> = (value, name) =>
+  value === null ? undefined : anyText(value, name);
+
+function timeOf(value: unknown, name: string): bigint {
+  const isTime = typeof value === 'string' ? /^-?[0-9]{1,19}$/.test(value) : Number.isSafeInteger(value);
+  return isTime ? BigInt(String(value)) : misfit(value, name, 'nanoseconds as a string of digits');
+}
+
+/** Parses an operation. Ignores fields that its kind does not have. */
+function operationOf(json: unknown): Operation {
+  const fields = object(json, 'it');
+  const outcome = outcomeOf(fields['outcome'], 'outcome');
+  const process = integer(fields['process'], 'process');
+  const hasResponse = outcome === 'ok';
+  const start = timeOf(fields['start'], 'start');
+  const end =
+    hasResponse || (fields['end'] ?? undefined) !== undefined ? timeOf(fields['end'], 'end') : undefined;
+  if (end !== undefined && end < start) throw new CorruptionError(`end is ${end}, before start ${start}`);
+  const kind = actionKind(fields['op'], 'op');
+  const steps = listOf((step) => stepOf(object(step, 'a step'), hasResponse));
+  const action: Action =
+    kind === 'txn' ? { kind, steps: steps(fields['ops'], 'ops') } : stepOf(fields, hasResponse);
+  return { process, action, start, end, outcome };
+}
+
+function stepOf(fields: Readonly<Record<string, unknown>>, hasResponse: boolean): Step {
+  const kind = stepKind(fields['op'], 'op');
+  const key = anyText(fields['key'], 'key');
+  switch (kind) {
+    case 'get':
+      return { kind, key, value: hasResponse ? textOrNull(fields['value'], 'value') : undefined };
+    case 'set':
+      return { kind, key, value: anyText(fields['value'], 'value') };
+    case 'delete': {
+      const existed = hasResponse ? (fields['existed'] ?? undefined) : undefined;
+      return { kind, key, existed: existed === undefined ? undefined : flag(existed, 'existed') };
+    }
+    case 'cas': {
+      const swapped = hasResponse ? flag(fields['swapped'], 'swapped') : undefined;
+      const expected = textOrNull(fields['expected'], 'expected');
+      return { kind, key, expected, value: anyText(fields['value'], 'value'), swapped };
+    }
+    default:
+      return unreachable(kind);
+  }
+}

@@ -1,0 +1,328 @@
+/**
+ * Searches for an order in which operations could have taken effect one after the other: the algorithm of Wing and Gong ("Testing and
+ * Verifying Concurrent Objects", 1993) with the cache of Lowe ("Testing for Linearizability", 2017), as in Porcupine.
+ *
+ * The next operation of an order can be any that started before the first end among the remaining ones. Beyond the textbook:
+ *
+ * - An operation that changes nothing is placed as soon as it is possible, and never tried later: it does not affect the others, so an
+ *   order that has it later can also have it now.
+ * - A move is not tried when it overwrites a value that a remaining operation needs and none can write again.
+ * - Only failed configurations are cached, so that a history with an obvious order needs no memory. A configuration is the values of the
+ *   keys and the remaining operations. It also fails if it has failed before with more writes of unknown outcome left.
+ */
+import { at, unreachable } from '../../lib/assert.ts';
+import type { Operation } from './history.ts';
+import {
+  type InitialState,
+  compile,
+  type Instruction,
+  type Demand,
+  demandOf,
+  type Move,
+  type Moves,
+  UNKNOWN,
+} from './moves.ts';
+import { judgeRegister } from './register.ts';
+import { FailedConfigurations, Remaining } from './search-state.ts';
+
+/** Limits of a search. */
+export interface SearchLimits {
+  /** Limit of the moves tried. */
+  readonly stepsMax: number;
+  /** Polled periodically; true ends the search. */
+  readonly isOver?: (() => boolean) | undefined;
+}
+
+/** An order that cannot be continued. */
+export interface DeadEnd {
+  /** The longest order, as indexes of moves. */
+  readonly order: readonly number[];
+  /** One of these would have to come next, and none is possible. */
+  readonly pending: readonly number[];
+  /** The pair of each key after that order. */
+  readonly held: readonly number[];
+}
+
+/** The result of a search, and the number of moves tried. */
+export interface SearchResult {
+  readonly kind: 'linearizable' | 'violation' | 'undecided';
+  readonly steps: number;
+}
+
+/** Checks operations as one object, even with several keys: with the fast check where it applies, else by a search. */
+export function decide(
+  operations: readonly Operation[],
+  limits: SearchLimits,
+  initialState: InitialState = 'empty',
+): SearchResult {
+  const moves = compile(operations, initialState);
+  const quick = judgeRegister(moves);
+  return quick.kind === 'inapplicable' ? search(moves, limits) : { kind: quick.kind, steps: 1 };
+}
+
+/** Searches for an order. */
+export function search(moves: Moves, limits: SearchLimits): SearchResult {
+  return new Search(moves, limits, false).run();
+}
+
+/** For moves that are not linearizable: the longest valid prefix of an order; undefined if the limits are too low to find it. */
+export function deadEnd(moves: Moves, limits: SearchLimits): DeadEnd | undefined {
+  const exhaustive = new Search(moves, limits, true);
+  return exhaustive.run().kind === 'violation' ? exhaustive.furthest : undefined;
+}
+
+const STEPS_BETWEEN_CHECKS = 1024;
+
+class Search {
+  readonly #moves: readonly Move[];
+  readonly #limits: SearchLimits;
+  /** For an explanation: follows every order to its end, and keeps the longest. */
+  readonly #isThorough: boolean;
+  readonly #demand: Demand;
+  readonly #remaining: Remaining;
+  readonly #failed: FailedConfigurations;
+  /** The current pair of each key. */
+  readonly #held: Int32Array;
+  /** Keys and their previous pairs, to undo writes. */
+  readonly #undo: number[] = [];
+  /** Moves placed so far, in their order. */
+  readonly #order: number[] = [];
+  readonly #used: number[] = [];
+  #steps = 0;
+  #nextCheck = 0;
+  furthest: DeadEnd = { order: [], pending: [], held: [] };
+
+  constructor({ moves, first, positions }: Moves, limits: SearchLimits, isThorough: boolean) {
+    this.#moves = moves;
+    this.#limits = limits;
+    this.#isThorough = isThorough;
+    this.#demand = demandOf(moves);
+    this.#remaining = new Remaining(moves, positions);
+    this.#held = Int32Array.from(first);
+    this.#failed = new FailedConfigurations(this.#held, moves.length);
+  }
+
+  run(): SearchResult {
+    if (!this.#isThorough && this.#isHopeless()) return { kind: 'violation', steps: 0 };
+    const configurations: Configuration[] = [];
+    let configuration = this.#enter();
+    for (;;) {
+      if (configuration === undefined) return { kind: 'linearizable', steps: this.#steps };
+      const move = this.#tryNext(configuration);
+      if (move === 'over') return { kind: 'undecided', steps: this.#steps };
+      if (move !== undefined) {
+        configurations.push(configuration);
+        configuration = this.#enter();
+        continue;
+      }
+      if (this.#isThorough) this.#keepFurthest(configuration);
+      if (!configuration.isKnown) this.#failed.add(configuration.firstEnd, configuration.pending, this.#used);
+      this.#leave(configuration);
+      configuration = configurations.pop();
+      if (configuration === undefined) return { kind: 'violation', steps: this.#steps };
+      this.#takeBack(configuration.undoFrom);
+    }
+  }
+
+  /** Whether some move needs a value that is neither there at first nor ever written. */
+  #isHopeless(): boolean {
+    return this.#moves.some(({ instructions }) =>
+      instructions.some(
+        (instruction) =>
+          instruction.kind === 'require' &&
+          !this.#canHold(instruction.key, instruction.pair) &&
+          this.#demand.isDoomed(instruction.pair),
+      ),
+    );
+  }
+
+  /** Places moves that change nothing, and lists those that may come next. Undefined when no certain move remains. */
+  #enter(): Configuration | undefined {
+    const orderFrom = this.#order.length;
+    const pending: number[] = [];
+    const remaining = this.#remaining;
+    let position = remaining.first();
+    for (; !remaining.isEnd(position); position = remaining.after(position)) {
+      const index = remaining.moveAt(position);
+      const move = at(this.#moves, index);
+      if (move.isObserver && this.#isPossible(move.instructions)) this.#place(index, move);
+      else pending.push(index);
+    }
+    if (remaining.isEmpty) return undefined;
+    const candidates = pending.filter((index) => this.#isCandidate(at(this.#moves, index)));
+    // The move that ends first is the best guess.
+    candidates.sort((a, b) => at(this.#moves, a).end - at(this.#moves, b).end);
+    const signatures = new Set<number>();
+    for (const index of remaining.unknownBefore(position)) {
+      const { instructions, signature } = at(this.#moves, index);
+      if (signatures.has(signature) || !this.#demand.isUseful(instructions)) continue;
+      signatures.add(signature);
+      candidates.push(index);
+    }
+    const isKnown = this.#failed.has(position, pending);
+    return { firstEnd: position, pending, candidates, tried: 0, orderFrom, undoFrom: 0, isKnown };
+  }
+
+  /** Makes the next possible move of this configuration; undefined when there is none left. */
+  #tryNext(configuration: Configuration): number | undefined | 'over' {
+    this.#steps += 1;
+    if (configuration.isKnown) return undefined;
+    while (configuration.tried < configuration.candidates.length) {
+      const index = at(configuration.candidates, configuration.tried);
+      configuration.tried += 1;
+      this.#steps += 1;
+      if (this.#isOver()) return 'over';
+      configuration.undoFrom = this.#undo.length;
+      if (this.#make(index)) return index;
+    }
+    return undefined;
+  }
+
+  #isOver(): boolean {
+    if (this.#steps > this.#limits.stepsMax) return true;
+    if (this.#steps < this.#nextCheck) return false;
+    this.#nextCheck = this.#steps + STEPS_BETWEEN_CHECKS;
+    return this.#limits.isOver?.() === true;
+  }
+
+  /** Makes a move. Returns false, and changes nothing, if it is impossible or cannot lead to an order. */
+  #make(index: number): boolean {
+    const move = at(this.#moves, index);
+    const undoFrom = this.#undo.length;
+    if (!this.#perform(move.instructions) || (!move.isCertain && !this.#isChanged(undoFrom))) {
+      this.#revert(undoFrom);
+      return false;
+    }
+    this.#place(index, move);
+    if (this.#isThorough || !this.#isDoomedSince(undoFrom)) return true;
+    this.#unplace();
+    this.#revert(undoFrom);
+    return false;
+  }
+
+  /** An observer that is not placed yet is impossible now, unless it can determine the unknown initial value of a key. */
+  #isCandidate({ isObserver, instructions }: Move): boolean {
+    return !isObserver || instructions.some(({ key }) => this.#held[key] === UNKNOWN);
+  }
+
+  #canHold(key: number, pair: number): boolean {
+    return this.#held[key] === pair || this.#held[key] === UNKNOWN;
+  }
+
+  #perform(instructions: readonly Instruction[]): boolean {
+    for (const instruction of instructions) {
+      switch (instruction.kind) {
+        case 'write':
+          this.#write(instruction.key, instruction.pair);
+          break;
+        case 'swap':
+          if (this.#canHold(instruction.key, instruction.expected))
+            this.#write(instruction.key, instruction.pair);
+          break;
+        case 'require':
+          if (!this.#canHold(instruction.key, instruction.pair)) return false;
+          if (this.#held[instruction.key] === UNKNOWN) this.#write(instruction.key, instruction.pair);
+          break;
+        case 'forbid':
+          if (this.#held[instruction.key] === instruction.pair) return false;
+          break;
+        default:
+          unreachable(instruction);
+      }
+    }
+    return true;
+  }
+
+  #isPossible(instructions: readonly Instruction[]): boolean {
+    for (const { kind, key, pair } of instructions) {
+      if ((this.#held[key] === pair) !== (kind === 'require')) return false;
+    }
+    return true;
+  }
+
+  #write(key: number, pair: number): void {
+    const old = at(this.#held, key);
+    this.#undo.push(key, old);
+    this.#failed.change(old, pair);
+    this.#held[key] = pair;
+  }
+
+  #revert(undoFrom: number): void {
+    while (this.#undo.length > undoFrom) {
+      const old = this.#undo.pop() ?? 0;
+      const key = this.#undo.pop() ?? 0;
+      this.#failed.change(at(this.#held, key), old);
+      this.#held[key] = old;
+    }
+  }
+
+  #isChanged(undoFrom: number): boolean {
+    for (let i = undoFrom; i < this.#undo.length; i += 2) {
+      const key = at(this.#undo, i);
+      const isFirst = !this.#undo.slice(undoFrom, i).some((other, n) => n % 2 === 0 && other === key);
+      if (isFirst && this.#held[key] !== this.#undo[i + 1]) return true;
+    }
+    return false;
+  }
+
+  #isDoomedSince(undoFrom: number): boolean {
+    for (let i = undoFrom; i < this.#undo.length; i += 2) {
+      const old = at(this.#undo, i + 1);
+      if (this.#held[at(this.#undo, i)] !== old && this.#demand.isDoomed(old)) return true;
+    }
+    return false;
+  }
+
+  #place(index: number, move: Move): void {
+    this.#order.push(index);
+    this.#remaining.lift(index);
+    this.#demand.count(move.instructions, -1);
+    if (move.isCertain) return;
+    this.#used.push(index);
+    this.#failed.use(index, true);
+  }
+
+  #unplace(): void {
+    const index = this.#order.pop() ?? 0;
+    const { instructions, isCertain } = at(this.#moves, index);
+    if (!isCertain) {
+      this.#used.pop();
+      this.#failed.use(index, false);
+    }
+    this.#demand.count(instructions, 1);
+    this.#remaining.unlift(index);
+  }
+
+  /** Removes the moves that were placed on entering. */
+  #leave({ orderFrom }: Configuration): void {
+    while (this.#order.length > orderFrom) this.#unplace();
+  }
+
+  /** Undoes the last move with its writes. */
+  #takeBack(undoFrom: number): void {
+    this.#unplace();
+    this.#revert(undoFrom);
+  }
+
+  #keepFurthest({ pending }: Configuration): void {
+    if (this.furthest.pending.length > 0 && this.#order.length <= this.furthest.order.length) return;
+    this.furthest = { order: [...this.#order], pending, held: [...this.#held] };
+  }
+}
+
+/** A node in the tree of orders. */
+interface Configuration {
+  /** Position of the first end among the remaining moves. With `pending` it identifies the remaining moves. */
+  readonly firstEnd: number;
+  /** Remaining certain moves that started before it. */
+  readonly pending: readonly number[];
+  /** Moves that may come next, the best guess first. */
+  readonly candidates: readonly number[];
+  tried: number;
+  /** Length of the order before this configuration was entered. */
+  readonly orderFrom: number;
+  /** Length of the undo list before the current move. */
+  undoFrom: number;
+  /** This configuration has failed before. */
+  readonly isKnown: boolean;
+}

@@ -1,0 +1,232 @@
+/**
+ * Shrinks a history that is not linearizable to a small one that still shows the violation.
+ *
+ * It only weakens the history: it drops the response of an operation, its end, or the certainty that it happened. A linearizable
+ * history stays linearizable when it is weakened, so a violation in the weakened history is also one in the original.
+ */
+import { at, unreachable } from '../../lib/assert.ts';
+import { compareTimes, endOf, type Operation, type Step, stepsOf } from './history.ts';
+import { decide } from './search.ts';
+import { type InitialState, compile, matters, type Moves } from './moves.ts';
+import { judgeRegister } from './register.ts';
+
+/** An operation that contributes to the violation, and the weakest form of it that does. */
+export interface Suspect {
+  readonly original: Operation;
+  readonly weaker: Operation;
+}
+
+/** Limit of the operations checked and moves tried, in all checks together. Above it the result is not shrunk further. */
+const WORK_MAX = 3_000_000;
+/** A check may take this many steps, or twice as many as the first one. Beyond that it counts as "no violation". */
+const JUDGEMENT_STEPS = 10_000;
+
+/** Operations that are not linearizable. */
+export interface Suspects {
+  /** In the order of their starts. */
+  readonly list: readonly Suspect[];
+  /** `unknown`: they are not linearizable for any initial values. */
+  readonly initialState: InitialState;
+}
+
+/** Shrinks non-linearizable operations of one object. @param steps the steps of the check that found the violation */
+export function shrink(
+  operations: readonly Operation[],
+  steps: number,
+  initialState: InitialState,
+): Suspects {
+  const suspects = operations.map((original) => ({ original, weaker: original }));
+  const shrinker = new Shrinker(suspects, initialState, Math.max(JUDGEMENT_STEPS, 2 * steps));
+  shrinker.run();
+  const list = shrinker.suspects.toSorted((a, b) => compareTimes(a.original.start, b.original.start));
+  return { list, initialState: shrinker.initialState };
+}
+
+class Shrinker {
+  suspects: readonly Suspect[];
+  initialState: InitialState;
+  readonly #stepsMax: number;
+  #work = 0;
+
+  constructor(suspects: readonly Suspect[], initialState: InitialState, stepsMax: number) {
+    this.suspects = suspects;
+    this.initialState = initialState;
+    this.#stepsMax = stepsMax;
+  }
+
+  run(): void {
+    if (!this.#takeCulprits()) {
+      this.#cutEnd();
+      if (this.suspects.every(canFollowAnything)) this.#cutBeginning();
+    }
+    // Reads go first: without them, many writes of unknown outcome make no other move possible, and can be removed, too.
+    for (const isWriter of [false, true]) {
+      this.#inParts(
+        () =>
+          this.suspects.filter(
+            ({ weaker }) => weaker.outcome === 'ok' && stepsOf(weaker.action).some(isWrite) === isWriter,
+          ),
+        (suspect, chosen) => (chosen.has(suspect) ? forgotten(suspect) : suspect),
+      );
+    }
+    this.#inParts(() => this.suspects.flatMap(({ weaker }) => sights(weaker)), withoutSteps);
+  }
+
+  /** For one key with plain reads and writes, the fast check returns the operations that exclude each other. */
+  #takeCulprits(): boolean {
+    const moves = compiled(this.suspects, this.initialState);
+    const quick = judgeRegister(moves);
+    if (quick.kind !== 'violation') return false;
+    const culprits = new Set(quick.culprits.map((index) => at(moves.moves, index).operation));
+    return this.#accept(this.suspects.filter(({ weaker }) => culprits.has(weaker)));
+  }
+
+  /** Finds the first end up to which there is no order, and drops the operations after it. */
+  #cutEnd(): void {
+    const ends = this.suspects.flatMap(({ weaker }) => (weaker.outcome === 'ok' ? [endOf(weaker)] : []));
+    ends.sort(compareTimes);
+    let low = 0;
+    let high = ends.length - 1;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.#isBad(until(this.suspects, at(ends, middle)))) high = middle;
+      else low = middle + 1;
+    }
+    const end = ends[high];
+    if (end !== undefined) this.#accept(until(this.suspects, end));
+  }
+
+  /**
+   * Finds the last start from which on there is no order for any initial values, and drops the operations that ended before it. All of them
+   * came before all that started later, so the keys had some state when the last of them had ended. Operations that were pending then may
+   * have happened before that, so they become optional.
+   */
+  #cutBeginning(): void {
+    const starts = this.suspects.map(({ weaker }) => weaker.start).toSorted(compareTimes);
+    // Short parts are checked fast: doubles the length until there is no order, then searches in between.
+    let length = 1;
+    while (length < starts.length && !this.#isBadSince(starts, length)) length *= 2;
+    let low = Math.floor(length / 2);
+    let high = Math.min(length, starts.length);
+    while (low + 1 < high) {
+      const middle = (low + high) >>> 1;
+      if (this.#isBadSince(starts, middle)) high = middle;
+      else low = middle;
+    }
+    if (!this.#isBadSince(starts, high)) return;
+    const cut = since(this.suspects, at(starts, starts.length - high));
+    this.initialState = 'unknown';
+    this.#accept(cut);
+  }
+
+  /** Whether there is no order of the operations since the last `length` starts. */
+  #isBadSince(starts: readonly bigint[], length: number): boolean {
+    return this.#isBad(since(this.suspects, at(starts, starts.length - length)), 'unknown');
+  }
+
+  /** Weakens ever smaller parts of the list, and keeps what still has no order (Zeller's delta debugging). */
+  #inParts<T>(list: () => readonly T[], weaken: (suspect: Suspect, chosen: ReadonlySet<T>) => Suspect): void {
+    for (let size = list().length; size >= 1; size = Math.floor(size / 2)) {
+      const all = list();
+      for (let to = all.length; to > 0; to -= size) {
+        const chosen = new Set(all.slice(Math.max(0, to - size), to));
+        const weakened = this.suspects.map((suspect) => weaken(suspect, chosen));
+        if (weakened.some((suspect, index) => suspect !== this.suspects[index])) this.#accept(weakened);
+      }
+    }
+  }
+
+  #accept(suspects: readonly Suspect[]): boolean {
+    if (!this.#isBad(suspects)) return false;
+    const { moves } = compiled(suspects, this.initialState);
+    const needed = new Set(moves.map(({ operation }) => operation));
+    this.suspects = suspects.filter(({ weaker }) => needed.has(weaker));
+    return true;
+  }
+
+  #isBad(suspects: readonly Suspect[], initialState: InitialState = this.initialState): boolean {
+    if (this.#work > WORK_MAX) return false;
+    const operations = suspects.map(({ weaker }) => weaker);
+    const result = decide(operations, { stepsMax: this.#stepsMax }, initialState);
+    this.#work += suspects.length + result.steps;
+    return result.kind === 'violation';
+  }
+}
+
+function compiled(suspects: readonly Suspect[], initialState: InitialState): Moves {
+  return compile(
+    suspects.map(({ weaker }) => weaker),
+    initialState,
+  );
+}
+
+/**
+ * The history as it was known at this time: without later operations, and without the responses of pending ones. Every such
+ * prefix of a linearizable history is linearizable.
+ */
+export function until(suspects: readonly Suspect[], end: bigint): readonly Suspect[] {
+  return suspects
+    .filter(({ weaker }) => weaker.start <= end)
+    .map((suspect) => {
+      const { weaker } = suspect;
+      return weaker.outcome === 'ok' && endOf(weaker) > end ? forgotten(suspect) : suspect;
+    })
+    .filter(({ weaker }) => matters(weaker));
+}
+
+/**
+ * The history since this time: without operations that ended before, and without the responses of those that were pending then.
+ * Every such suffix of a linearizable history is linearizable for some initial values.
+ */
+export function since(suspects: readonly Suspect[], start: bigint): readonly Suspect[] {
+  return suspects
+    .filter(({ weaker }) => weaker.outcome === 'unknown' || endOf(weaker) >= start)
+    .map((suspect) => (suspect.weaker.start < start ? forgotten(suspect) : suspect))
+    .filter(({ weaker }) => matters(weaker));
+}
+
+/** Whether the search supports it with unknown initial values; see {@link InitialState}. */
+function canFollowAnything({ weaker: { action, outcome } }: Suspect): boolean {
+  if (action.kind === 'txn') return action.steps.every(({ kind }) => kind !== 'cas');
+  return action.kind !== 'cas' || outcome === 'unknown' || action.swapped !== undefined;
+}
+
+/** Drops the response: its writes may have happened at any time, or never, and its reads are gone. */
+function forgotten({ original, weaker }: Suspect): Suspect {
+  const steps = stepsOf(weaker.action).filter(isWrite);
+  if (steps.length === 0) return { original, weaker: { ...weaker, outcome: 'fail' } };
+  const action = weaker.action.kind === 'txn' ? { ...weaker.action, steps } : weaker.action;
+  return { original, weaker: { ...weaker, action, end: undefined, outcome: 'unknown' } };
+}
+
+/** Whether a step with a response may have changed something. */
+function isWrite(step: Step): boolean {
+  switch (step.kind) {
+    case 'get':
+      return false;
+    case 'set':
+      return true;
+    case 'delete':
+      return step.existed !== false;
+    case 'cas':
+      return step.swapped !== false;
+    default:
+      return unreachable(step);
+  }
+}
+
+/** Steps of a transaction that can be dropped one by one. */
+function sights({ action, outcome }: Operation): readonly Step[] {
+  if (outcome !== 'ok' || action.kind !== 'txn' || action.steps.length < 2) return [];
+  return action.steps.filter(
+    (step) => step.kind === 'get' || (step.kind === 'cas' && step.swapped === false),
+  );
+}
+
+function withoutSteps(suspect: Suspect, forgottenSteps: ReadonlySet<Step>): Suspect {
+  const { original, weaker } = suspect;
+  if (weaker.outcome !== 'ok' || weaker.action.kind !== 'txn') return suspect;
+  if (!weaker.action.steps.some((step) => forgottenSteps.has(step))) return suspect;
+  const steps = stepsOf(weaker.action).filter((step) => !forgottenSteps.has(step));
+  return { original, weaker: { ...weaker, action: { kind: 'txn', steps } } };
+}

@@ -1,0 +1,168 @@
+/**
+ * Nodes that neglect one duty: a broken version of each duty in node/safety-hooks.ts, most of them bugs of real systems. Like the broken
+ * rules, they serve lessons, and prove that the simulator finds such bugs.
+ */
+import { shortageOf } from '../../lib/errors.ts';
+import type { LeaderRequest } from '../../net/protocol.ts';
+import { DUTIES, type Duties } from '../../node/safety-hooks.ts';
+import type { File, FileSystem } from '../../storage/fs.ts';
+import { scanSegment, segmentNumber } from '../../storage/wal/segment.ts';
+import { operationIn, writeOf } from '../../net/request-kinds.ts';
+
+export interface BrokenDuty {
+  /** Unique among duties and rules, kebab-case. */
+  readonly name: string;
+  /** The fault, in one sentence. */
+  readonly what: string;
+  readonly duties: Duties;
+}
+
+/** At least one broken version of every duty. Never used in production. */
+export const BROKEN_DUTIES: readonly BrokenDuty[] = [
+  // ra #145, openraft #2096: retries applied twice after a snapshot.
+  broken(
+    'snapshot-without-sessions',
+    'The snapshot lacks the session table, so that a node that starts from it applies retries twice and diverges from the others.',
+    { snapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
+  ),
+  // oxide-kv (Rust), node.rs:1897: the error of the write-ahead log is ignored and success is answered.
+  broken(
+    'ignores-a-failed-sync',
+    'A node continues after a failed write or sync, as if the data were durable.',
+    { stopsAfter: () => false },
+  ),
+  // This store, before it distinguished the two: too many connections for a moment stopped a node for good.
+  broken(
+    'gives-up-without-a-descriptor',
+    'A node that has no free file descriptor takes that for a disk failure, and stops.',
+    { waitsAfter: (error) => shortageOf(error) === 'space' },
+  ),
+  // All four Raft packages of npm; etcd has it as a flag, --unsafe-no-fsync.
+  broken('never-syncs', 'A node treats its writes as durable without a sync.', {
+    fileSystem: (fs) => forgetful(fs, () => true),
+  }),
+  broken('log-without-sync', 'A node treats its log as durable without a sync.', {
+    fileSystem: (fs) => forgetful(fs, (path) => segmentNumber(fileName(path)) !== undefined),
+  }),
+  // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed, and the log is cut.
+  broken('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
+    fileSystem: (fs) => forgetful(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
+  }),
+  broken(
+    'forgets-the-directory',
+    'A new file is synced, but not its directory, so that a power cut removes the file.',
+    { fileSystem: (fs) => nameless(fs) },
+  ),
+  // oxide-kv (Rust), restore_wal_log, and NuRaft #185: reading stops at the first bad record, and writing goes on there.
+  broken(
+    'cuts-at-damage',
+    'A damaged record counts as the end of the log, so that acknowledged entries after it are lost.',
+    { fileSystem: (fs) => credulous(fs) },
+  ),
+  // oxide-kv (Rust), node.rs:1896: the cut is in memory, and the file is only ever appended to.
+  broken(
+    'cuts-only-in-memory',
+    'Entries that were truncated because they conflict with the leader are back after a restart.',
+    { endAfterReplay: (written, before) => Math.max(written, before) },
+  ),
+  // openraft's FAQ and etcd both warn of it: a node that reuses an id without its data votes as before.
+  broken(
+    'welcomes-the-wiped',
+    'A member that lost its data directory keeps voting, as if it still knew its earlier votes.',
+    { isSameDirectory: () => true },
+  ),
+  // A restored backup, or a virtual machine reset to a snapshot: etcd's disaster recovery guide forbids both.
+  broken(
+    'welcomes-old-copies',
+    'A member restarts from an old copy of its data directory, and votes again in a term in which it has voted.',
+    { remembers: () => true },
+  ),
+  broken(
+    'looks-at-the-clock-once',
+    'A leader checks its lease against the time at the start of the turn, however long the turn was paused since.',
+    { leaseClock: (turnMs) => turnMs },
+  ),
+  // ra #145, curvine #676: no sequence numbers, or none that are stored.
+  broken(
+    'repeats-retries',
+    'The log lacks the sequence numbers of commands, so that a retry is applied twice.',
+    { request: (request) => withoutSession(request) },
+  ),
+];
+
+function broken(name: string, what: string, wrong: Partial<Duties>): BrokenDuty {
+  return { name, what, duties: { ...DUTIES, ...wrong } };
+}
+
+function withoutSession(request: LeaderRequest): LeaderRequest {
+  const command = operationIn(request);
+  return command === undefined ? request : writeOf(command.operation);
+}
+
+/** A disk on which a segment of the log ends at its first damaged record. */
+function credulous(fs: FileSystem): FileSystem {
+  return {
+    ...passing(fs),
+    open: (path, mode) => {
+      const number = segmentNumber(fileName(path));
+      if (number !== undefined && mode === 'read') cutAtDamage(fs, path, number);
+      return fs.open(path, mode);
+    },
+  };
+}
+
+function fileName(path: string): string {
+  return path.slice(path.lastIndexOf('/') + 1);
+}
+
+function cutAtDamage(fs: FileSystem, path: string, number: number): void {
+  const file = fs.open(path, 'readWrite');
+  try {
+    const { end } = scanSegment(file.read(0, file.size()), number);
+    if (end >= file.size()) return;
+    file.truncate(end);
+    file.sync();
+  } finally {
+    file.close();
+  }
+}
+
+/** A disk that ignores syncs of the files selected by `isForgotten`. */
+function forgetful(fs: FileSystem, isForgotten: (path: string) => boolean): FileSystem {
+  return {
+    ...passing(fs),
+    open: (path, mode) => {
+      const file = fs.open(path, mode);
+      return isForgotten(path) ? unsynced(file) : file;
+    },
+  };
+}
+
+/** A disk that ignores syncs of directories. */
+function nameless(fs: FileSystem): FileSystem {
+  return { ...passing(fs), syncDirectory: () => undefined };
+}
+
+function passing(fs: FileSystem): FileSystem {
+  return {
+    open: (path, mode) => fs.open(path, mode),
+    exists: (path) => fs.exists(path),
+    list: (directory) => fs.list(directory),
+    makeDirectory: (path) => fs.makeDirectory(path),
+    rename: (from, to) => fs.rename(from, to),
+    remove: (path) => fs.remove(path),
+    freeBytes: (path) => fs.freeBytes(path),
+    syncDirectory: (path) => fs.syncDirectory(path),
+  };
+}
+
+function unsynced(file: File): File {
+  return {
+    write: (bytes, offset) => file.write(bytes, offset),
+    read: (offset, length) => file.read(offset, length),
+    size: () => file.size(),
+    truncate: (size) => file.truncate(size),
+    sync: () => undefined,
+    close: () => file.close(),
+  };
+}

@@ -1,0 +1,279 @@
+/** The user's acts on a cluster: a table with the command text and the code of each. Keys, commands and scripts all use it. */
+import type { LinkFaults } from '../../cluster/api.ts';
+import type { MessageAct, TimeAct } from '../time-travel/api.ts';
+import type { Hardware } from '../../cluster/view.ts';
+import { unreachable } from '../../lib/assert.ts';
+import { OxideError } from '../../lib/errors.ts';
+import { type Groups, LEADER, type Selector, selectorText } from '../engine/selectors.ts';
+import type { Condition } from './conditions.ts';
+import type { Stage, StageAnswer } from './executor.ts';
+
+/** A request of a client to the store. */
+export type ClientRequest =
+  | { readonly kind: 'set'; readonly key: string; readonly value: string }
+  | { readonly kind: 'delete'; readonly key: string }
+  | { readonly kind: 'cas'; readonly key: string; readonly expected: string; readonly value: string }
+  | { readonly kind: 'get'; readonly key: string };
+
+/** A change of members or of the leader, or a snapshot. `node`: its target. */
+export type Change =
+  | { readonly kind: 'add' | 'addLearner' }
+  | { readonly kind: 'promote' | 'remove' | 'replace' | 'transfer' | 'snapshot'; readonly node: number };
+
+/** The timeout of a `run until` without `within`. */
+export const RUN_MS_MAX = 10_000;
+
+/** `node`: {@link LEADER} stands for the present leader. */
+interface OnNode {
+  readonly node: number;
+}
+
+/** The fields of each kind of act. */
+interface ActFields {
+  readonly crash: OnNode;
+  readonly restart: OnNode;
+  readonly freeze: OnNode;
+  readonly thaw: OnNode;
+  /** Crashes the node and deletes its data directory. */
+  readonly wipe: OnNode;
+  /** All nodes crash, and their disks lose unsynced writes. */
+  readonly cutPower: object;
+  readonly isolate: OnNode;
+  readonly rejoin: OnNode;
+  /** Injects a fault into the disk or the clock of a node, or ends it. */
+  readonly disk: OnNode & Pick<Hardware, 'disk'>;
+  readonly clock: OnNode & Pick<Hardware, 'clock'>;
+  readonly restartAll: object;
+  readonly partition: { readonly groups: Groups };
+  readonly heal: object;
+  /** Replaces the faults of one direction between two nodes. */
+  readonly link: { readonly from: number; readonly to: number; readonly faults: LinkFaults };
+  /** `via`: the node that gets the request; 0 for the present leader. */
+  readonly request: { readonly request: ClientRequest; readonly via: number };
+  readonly change: { readonly change: Change };
+  readonly workload: { readonly isOn: boolean };
+  readonly time: { readonly act: TimeAct };
+  /** Runs time at full speed for `ms`, or until the condition holds. `isSilent`: clients renew no leases meanwhile. */
+  readonly runFor: { readonly ms: number; readonly until?: Condition; readonly isSilent?: true };
+  /** Heals all faults and deletes all keys. Members and revisions stay. */
+  readonly reset: object;
+  readonly expect: { readonly condition: Condition };
+  readonly message: { readonly act: MessageAct; readonly which: Selector };
+  /** Rewinds the run to just before the last act. */
+  readonly undo: object;
+  /** Returns to the tour, at the page where the learner left it. */
+  readonly tour: object;
+  /** Encodes the run as a text, with which others can replay it. */
+  readonly share: object;
+}
+
+type ActKind = keyof ActFields;
+
+/** An act. `K` narrows it to certain kinds. */
+export type Act<K extends ActKind = ActKind> = { [P in K]: { readonly kind: P } & ActFields[P] }[K];
+
+/** An act on a node as a whole. */
+export type NodeAct = Act<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'isolate' | 'rejoin'>;
+
+interface ActRow<K extends ActKind> {
+  /** The command that can be typed. */
+  readonly text: (act: Act<K>) => string;
+  /** Starts at once. Throws or rejects with the reason if the act is impossible. */
+  readonly perform: (act: Act<K>, stage: Stage) => Promise<StageAnswer | void> | StageAnswer | void;
+  /** It does not change the run, so there is nothing to undo. */
+  readonly isReadOnly?: true;
+}
+
+const onThread: ActRow<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe'> = {
+  text: ({ kind, node }) => `${kind} ${nodeText(node)}`,
+  perform: ({ kind, node }, { cluster }) => cluster.node(node)[kind](),
+};
+
+const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
+  crash: onThread,
+  restart: onThread,
+  freeze: onThread,
+  thaw: onThread,
+  wipe: onThread,
+  cutPower: {
+    text: () => 'power cut',
+    perform(_, { cluster, time }) {
+      for (const { id } of cluster.nodes) time.act({ kind: 'cutPower', node: id });
+    },
+  },
+  isolate: {
+    text: ({ node }) => `cut ${nodeText(node)}`,
+    perform: ({ node }, { cluster }) => cluster.isolate(node),
+  },
+  rejoin: {
+    text: ({ node }) => `rejoin ${nodeText(node)}`,
+    perform: ({ node }, { cluster }) => cluster.rejoin(node),
+  },
+  disk: {
+    text: ({ node, disk }) => `disk ${nodeText(node)} ${disk}`,
+    perform: (act, { time }) => time.act(act),
+  },
+  clock: {
+    text: ({ node, clock }) => `clock ${nodeText(node)} ${clock}`,
+    perform: (act, { time }) => time.act(act),
+  },
+  restartAll: {
+    text: () => 'restart all',
+    async perform(_, { cluster }) {
+      const down = cluster.nodes.filter(({ state }) => state === 'crashed' || state === 'stopped');
+      await Promise.all(down.map((node) => node.restart()));
+    },
+  },
+  partition: {
+    text: ({ groups }) => `partition ${groupsText(groups)}`,
+    perform: ({ groups }, { cluster }) => cluster.partition(groups),
+  },
+  heal: { text: () => 'heal', perform: (_, { cluster }) => cluster.heal() },
+  link: {
+    text: linkText,
+    perform: ({ from, to, faults }, { cluster }) => cluster.link(from, to, faults),
+  },
+  request: {
+    text: ({ request, via }) => `${requestText(request)}${via === 0 ? '' : ` via n${via}`}`,
+    perform: ({ request, via }, stage) => stage.request(request, via),
+  },
+  change: {
+    text: ({ change }) => changeText(change),
+    perform: ({ change }, stage) => stage.change(change),
+  },
+  workload: {
+    text: ({ isOn }) => `load ${isOn ? 'on' : 'off'}`,
+    perform: ({ isOn }, { workload }) => (isOn ? workload.start() : workload.stop()),
+  },
+  time: {
+    text: ({ act }) => TIME_WORDS[act],
+    perform({ act }, { time }) {
+      time.steer(act);
+      return time.arrived();
+    },
+    isReadOnly: true,
+  },
+  runFor: {
+    text({ ms, until, isSilent = false }) {
+      const time = ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`;
+      if (until === undefined) return `run ${time}${isSilent ? ' silent' : ''}`;
+      return `run until ${until.text}${ms === RUN_MS_MAX ? '' : ` within ${time}`}`;
+    },
+    async perform({ ms, until, isSilent = false }, stage) {
+      await stage.time.runFor(ms, () => until !== undefined && stage.holds(until), { isSilent });
+      return until && stage.expect(until);
+    },
+    isReadOnly: true,
+  },
+  reset: { text: () => 'reset', perform: (_, { cluster }) => cluster.reset() },
+  expect: {
+    text: ({ condition }) => `expect ${condition.text}`,
+    perform: ({ condition }, stage) => stage.expect(condition),
+    isReadOnly: true,
+  },
+  message: {
+    text: ({ act, which }) => `${act} ${selectorText(which)}`.trim(),
+    perform({ act, which }, { cluster }) {
+      cluster.handle?.(act, which);
+      return act === 'duplicate' ? { text: 'One copy arrives now, the other at its usual time' } : undefined;
+    },
+  },
+  undo: { text: () => 'undo', perform: (_, stage) => stage.undo(), isReadOnly: true },
+  tour: {
+    text: () => 'tour',
+    perform() {
+      throw new OxideError('bad_request', 'the tour needs the screen of the demo');
+    },
+    isReadOnly: true,
+  },
+  share: {
+    text: () => 'share',
+    perform: async (_, { time }) => ({ text: await time.share() }),
+    isReadOnly: true,
+  },
+};
+
+/** Whether an act does not change the run. All others can be undone. */
+export function isReadOnly({ kind }: Act): boolean {
+  return ACTS[kind].isReadOnly === true;
+}
+
+/** The act as a command that can be typed. */
+export function actText<K extends ActKind>(act: Act<K>): string {
+  return ACTS[act.kind].text(act);
+}
+
+/** The node that an act is about; undefined if it is about links, messages or the whole cluster. */
+export function nodeIn(act: Act): number | undefined {
+  if (act.kind === 'change') return 'node' in act.change ? act.change.node : undefined;
+  return 'node' in act ? act.node : undefined;
+}
+
+/** Replaces {@link LEADER} in an act by the present leader. @throws OxideError `unavailable` if it needs one and no node leads */
+export function atNode(act: Act, leader: number): Act {
+  const found = (): number => {
+    if (leader === 0) throw new OxideError('unavailable', 'no node leads now');
+    return leader;
+  };
+  if ('node' in act && act.node === LEADER) return { ...act, node: found() };
+  if (act.kind === 'change' && 'node' in act.change && act.change.node === LEADER)
+    return { ...act, change: { ...act.change, node: found() } };
+  return act;
+}
+
+function nodeText(node: number): string {
+  return node === LEADER ? 'leader' : `n${node}`;
+}
+
+/** Carries out an act. See `Stage.perform`. */
+export async function performAct<K extends ActKind>(act: Act<K>, stage: Stage): Promise<StageAnswer> {
+  return (await ACTS[act.kind].perform(act, stage)) ?? { text: '' };
+}
+
+/** `slow n1>n2 40ms`. */
+function linkText({ from, to, faults }: Act<'link'>): string {
+  const { blocked = false, loss = 0, delayMs = 0 } = faults;
+  const link = `n${from}>n${to}`;
+  if (blocked) return `cut ${link}`;
+  if (loss > 0) return `lossy ${link} ${Math.round(100 * loss)}%`;
+  return delayMs > 0 ? `slow ${link} ${delayMs}ms` : `heal ${link}`;
+}
+
+/** `n1 n2 | n3 n4 n5`. */
+export function groupsText(groups: Groups): string {
+  return groups.map((group) => group.map((id) => `n${id}`).join(' ')).join(' | ');
+}
+
+/** `write color red`. */
+export function requestText(request: ClientRequest): string {
+  switch (request.kind) {
+    case 'set':
+      return `write ${request.key} ${request.value}`;
+    case 'delete':
+      return `delete ${request.key}`;
+    case 'cas':
+      return `cas ${request.key} ${request.expected} ${request.value}`;
+    case 'get':
+      return `read ${request.key}`;
+    default:
+      return unreachable(request);
+  }
+}
+
+/** `transfer n4`. */
+export function changeText(change: Change): string {
+  if ('node' in change) return `${change.kind} ${nodeText(change.node)}`;
+  return change.kind === 'add' ? 'add' : 'add learner';
+}
+
+/** The commands for time. */
+export const TIME_WORDS: Readonly<Record<TimeAct, string>> = {
+  run: 'run',
+  stop: 'stop',
+  turn: 'step',
+  event: 'next',
+  turnBack: 'step back',
+  eventBack: 'back',
+  slower: 'slower',
+  faster: 'faster',
+};

@@ -1,0 +1,311 @@
+/** Carries out the user's acts on a cluster, and reports the result of each. */
+import type { Step } from '../linearizability/history.ts';
+import { type Clock, WORLD_CLOCK } from '../../client/clock.ts';
+import type { LogClient } from '../../client/api.ts';
+import type { ShownCluster, TimeControl } from '../time-travel/api.ts';
+import type { ShownView } from '../time-travel/view.ts';
+import { unreachable } from '../../lib/assert.ts';
+import { hadNoEffect, OxideError } from '../../lib/errors.ts';
+import { ExpectationFailure } from '../engine/selectors.ts';
+import {
+  type Act,
+  type Change,
+  type ClientRequest,
+  actText,
+  atNode,
+  isReadOnly,
+  performAct,
+} from './action.ts';
+import { ClientHistory } from './client-history.ts';
+import type { Condition, ConditionResult, Situation } from './conditions.ts';
+import { type PromiseCount, Promises } from './promises.ts';
+import { type SafeWrite, safeWrite } from './safe-write.ts';
+import { visitRecorder } from './visits.ts';
+import { type FollowedWrite, followWrite, seenIn } from './write-fate.ts';
+import { DemoLoad } from './workload.ts';
+
+const REQUEST_TIMEOUT_MS = 5000;
+/** The timeout of a change. To remove a half-added node again may take a little longer. */
+const CHANGE_TIMEOUT_MS = 15_000;
+
+/** The result of an act in a few words, or empty. It may contain data of clients: sanitize it before showing it. */
+export interface StageAnswer {
+  readonly text: string;
+  /** The write, if it was one. */
+  readonly written?: SafeWrite | undefined;
+}
+
+const LOAD_ON = actText({ kind: 'workload', isOn: true });
+const LOAD_OFF = actText({ kind: 'workload', isOn: false });
+
+interface LastRequest {
+  readonly atMs: number;
+  verdict: ConditionResult;
+  /** Undefined for a read. */
+  write: FollowedWrite | undefined;
+}
+
+/** Carries out acts on one cluster. The caller stops the cluster. */
+export class Stage {
+  readonly cluster: ShownCluster;
+  /** The clock of the cluster. */
+  readonly clock: Clock;
+  readonly workload: DemoLoad;
+  /** The requests of this stage, and those of other programs if the cluster reports them. */
+  readonly history: ClientHistory;
+  readonly #promises: Promises = new Promises();
+  readonly #loadClient: LogClient;
+  /** By the node that gets their requests; 0 for the leader. */
+  readonly #clients: Map<number, LogClient> = new Map();
+  readonly #stopListening: readonly ((() => void) | undefined)[];
+  #lastRequest: LastRequest | undefined;
+  #requestCount = 0;
+  #answerCount = 0;
+
+  constructor(cluster: ShownCluster) {
+    this.cluster = cluster;
+    this.clock = cluster.time ?? WORLD_CLOCK;
+    this.#loadClient = cluster.client({ timeoutMs: REQUEST_TIMEOUT_MS });
+    const isOpenToOthers = cluster.nodes.some(({ client }) => client !== '');
+    const seesAll = !isOpenToOthers || cluster.onVisit !== undefined;
+    this.history = new ClientHistory({ clock: this.clock, seesAll });
+    this.#stopListening = [
+      cluster.onVisit?.(visitRecorder(this.history)),
+      cluster.onView((view) => this.#see(view)),
+    ];
+    this.workload = new DemoLoad({
+      client: this.#loadClient,
+      clock: this.clock,
+      history: this.history,
+      onOk: (what, index) =>
+        this.#promises.acknowledge(safeWrite(what, index, cluster.view()), this.clock.nowMs()),
+    });
+  }
+
+  /** Counts all writes that were acknowledged here. */
+  get promiseCount(): PromiseCount {
+    return this.#promises.count;
+  }
+
+  /** The number of the user's requests that have ended. */
+  get answerCount(): number {
+    return this.#answerCount;
+  }
+
+  /** Whether a request of the user is pending. */
+  get isWaiting(): boolean {
+    return this.#answerCount < this.#requestCount;
+  }
+
+  /** The result of the user's last request; undefined before the first. */
+  get lastVerdict(): ConditionResult | undefined {
+    return this.#lastRequest?.verdict;
+  }
+
+  /** Carries out an act, in a bounded time of the cluster's clock. Rejects if it fails. */
+  async perform(act: Act): Promise<StageAnswer> {
+    return await (
+      await this.begin(act)
+    ).answered;
+  }
+
+  /** Resolves when the act has begun: at once, or after the run was replayed up to the past moment that the view shows. */
+  async begin(wanted: Act): Promise<{ readonly answered: Promise<StageAnswer> }> {
+    const act = atNode(wanted, this.cluster.view().leader);
+    const replayed = isReadOnly(act) ? undefined : this.cluster.time?.begin(actText(act));
+    if (replayed !== undefined) {
+      await replayed;
+      this.resume();
+    }
+    return { answered: performAct(act, this) };
+  }
+
+  /** Ends the load and all pending requests. Idempotent. */
+  async close(): Promise<void> {
+    this.workload.stop();
+    for (const stop of this.#stopListening) stop?.();
+    const clients = [this.#loadClient, ...this.#clients.values()];
+    this.#clients.clear();
+    await Promise.all(clients.map((client) => client.close()));
+  }
+
+  /** @throws OxideError if time is real */
+  get time(): TimeControl {
+    const { time } = this.cluster;
+    if (time === undefined) throw new OxideError('bad_request', 'this cluster runs in real time');
+    return time;
+  }
+
+  /** Call it after the run has jumped to another moment: rewinds the load and the history to it. */
+  resume(): void {
+    const atMs = this.clock.nowMs();
+    if ((this.#lastRequest?.atMs ?? 0) >= atMs) this.#lastRequest = undefined;
+    this.#promises.rewind(atMs);
+    this.history.rewind(atMs);
+    this.workload.rewind(atMs);
+    const load = this.cluster.time?.commands().findLast(({ text }) => text === LOAD_ON || text === LOAD_OFF);
+    if (load?.text === LOAD_ON) this.workload.start();
+    else this.workload.stop();
+  }
+
+  /** Rewinds the run to just before the last command. */
+  async undo(): Promise<StageAnswer> {
+    const undone = await this.time.undo();
+    this.resume();
+    return { text: `Undone: ${undone}` };
+  }
+
+  async change(change: Change): Promise<StageAnswer> {
+    return { text: await makeChange(change, this.cluster) };
+  }
+
+  /** @param via the node that gets the request; 0 for the leader */
+  async request(request: ClientRequest, via: number): Promise<StageAnswer> {
+    const write = request.kind === 'get' ? undefined : followWrite(request, this.cluster.view());
+    const own: LastRequest = { atMs: this.clock.nowMs(), verdict: 'waiting', write };
+    this.#lastRequest = own;
+    this.#requestCount += 1;
+    try {
+      const answer = await ask(request, this.#clientOf(via), this);
+      own.verdict = 'ok';
+      if (answer.written !== undefined) this.#promises.acknowledge(answer.written, this.clock.nowMs());
+      return answer;
+    } catch (error) {
+      own.verdict = verdictOf(error);
+      throw error;
+    } finally {
+      this.#answerCount += 1;
+    }
+  }
+
+  /** @throws ExpectationFailure that names the present state */
+  expect(condition: Condition): StageAnswer {
+    const found = this.mismatch(condition);
+    const { text } = condition;
+    if (found !== undefined) throw new ExpectationFailure(`Expected ${text}, found ${found}`);
+    return { text: `Yes: ${text}` };
+  }
+
+  holds(condition: Condition): boolean {
+    return this.mismatch(condition) === undefined;
+  }
+
+  /** @returns the actual state in a few words; undefined when the condition holds */
+  mismatch(condition: Condition): string | undefined {
+    return condition.mismatch(this.#situation());
+  }
+
+  /** @returns the proof of each condition; undefined while one does not hold */
+  evidence(conditions: readonly Condition[]): readonly string[] | undefined {
+    const situation = this.#situation();
+    const facts = conditions.flatMap((condition) => condition.evidence(situation) ?? []);
+    return facts.length === conditions.length ? facts : undefined;
+  }
+
+  #situation(): Situation {
+    const view = this.cluster.view();
+    this.#see(view);
+    return {
+      view,
+      verdict: this.#lastRequest?.verdict,
+      write: this.#lastRequest?.write,
+      promises: this.#promises,
+      history: () => this.history.verdict,
+    };
+  }
+
+  /** Follows the last write and all promises in a new view. Views of the past are ignored. */
+  #see(view: ShownView): void {
+    if (view.time?.isPast === true) return;
+    this.#promises.see(view);
+    const last = this.#lastRequest;
+    if (last?.write !== undefined) last.write = seenIn(last.write, view);
+  }
+
+  /** A request to a certain node is tried once, to show what becomes of it. One to the leader (0) is retried until it is answered. */
+  #clientOf(node: number): LogClient {
+    const client =
+      this.#clients.get(node) ??
+      this.cluster.client({ timeoutMs: REQUEST_TIMEOUT_MS, ...(node === 0 ? {} : { node, once: true }) });
+    this.#clients.set(node, client);
+    return client;
+  }
+}
+
+/** `refused` if a failed request certainly had no effect, otherwise `unknown`. */
+export function verdictOf(error: unknown): 'refused' | 'unknown' {
+  return hadNoEffect(error) ? 'refused' : 'unknown';
+}
+
+async function ask(
+  request: ClientRequest,
+  client: LogClient,
+  { history, cluster }: Pick<Stage, 'history' | 'cluster'>,
+): Promise<StageAnswer> {
+  const { kind, key } = request;
+  const record = async <T>(send: () => Promise<T>, answered?: (answer: T) => Step): Promise<T> =>
+    await history.record('screen', request, send, answered);
+  switch (kind) {
+    case 'set': {
+      const { index } = await record(() => client.write(key, request.value));
+      return answerOf(request, cluster, index);
+    }
+    case 'delete': {
+      const answered = (existed: boolean): Step => ({ ...request, existed });
+      return answerOf(answered(await record(() => client.delete(key), answered)), cluster);
+    }
+    case 'cas': {
+      const answered = (swapped: boolean): Step => ({ ...request, swapped });
+      const { expected, value } = request;
+      return answerOf(answered(await record(() => client.cas(key, expected, value), answered)), cluster);
+    }
+    case 'get': {
+      const answered = (value: string | undefined): Step => ({ ...request, value });
+      return answerOf(answered(await record(() => client.getText(key), answered)), cluster);
+    }
+    default:
+      return unreachable(kind);
+  }
+}
+
+/** The reply to a request, in a few words. @param index of a write in the log */
+export function answerOf(step: Step, cluster: Pick<ShownCluster, 'view'>, index = 0): StageAnswer {
+  switch (step.kind) {
+    case 'set': {
+      const written = safeWrite(`${step.key} = ${step.value}`, index, cluster.view());
+      return { text: `at index ${index}`, written };
+    }
+    case 'delete':
+      return { text: step.existed === true ? 'deleted' : 'was not there' };
+    case 'cas':
+      return { text: step.swapped === true ? 'swapped' : `unchanged: it does not hold ${step.expected}` };
+    case 'get':
+      return { text: step.value ?? 'no such key' };
+    default:
+      return unreachable(step);
+  }
+}
+
+async function makeChange(change: Change, cluster: ShownCluster): Promise<string> {
+  const options = { timeoutMs: CHANGE_TIMEOUT_MS };
+  switch (change.kind) {
+    case 'add':
+      return `n${(await cluster.addNode(options)).id} votes`;
+    case 'addLearner':
+      return `n${(await cluster.addNode({ ...options, learner: true })).id} is a learner`;
+    case 'promote':
+      await cluster.promoteNode(change.node, options);
+      return `n${change.node} votes`;
+    case 'remove':
+      await cluster.removeNode(change.node, options);
+      return `n${change.node} is removed; its data stays on disk`;
+    case 'replace':
+      return `n${(await cluster.replaceNode(change.node, options)).id} votes in its place`;
+    case 'transfer':
+      return `n${(await cluster.transferLeader(change.node, options)).id} leads`;
+    case 'snapshot':
+      return `the snapshot covers the log up to ${await cluster.node(change.node).compact()}`;
+    default:
+      return unreachable(change);
+  }
+}

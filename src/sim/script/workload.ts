@@ -1,0 +1,126 @@
+/** A background load of small writes, with a few reads that would reveal a lost write. */
+import type { Clock } from '../../client/clock.ts';
+import type { LogClient } from '../../client/api.ts';
+import { hadNoEffect } from '../../lib/errors.ts';
+import { type ClientHistory, MOMENT_MS } from './client-history.ts';
+import { WriteTally } from './tally.ts';
+
+const INTERVAL_MS = 50;
+/** With this many pending writes, the next one is skipped. */
+const IN_FLIGHT_MAX = 32;
+const KEY_COUNT = 5;
+/** The number of writes for each read. */
+const WRITES_PER_READ = 8;
+const SAMPLES_MAX = 101;
+
+/** The results of a load since its first start. */
+export interface WorkloadStats {
+  readonly isOn: boolean;
+  readonly okCount: number;
+  readonly refusedCount: number;
+  readonly unknownCount: number;
+  /** Median of the latest successful writes; undefined before the first. */
+  readonly tookMsP50: number | undefined;
+}
+
+/** The load. It can be started and stopped any number of times; its counts add up. */
+export class DemoLoad {
+  readonly #client: LogClient;
+  readonly #clock: Clock;
+  readonly #history: ClientHistory;
+  readonly #onOk: (what: string, index: number) => void;
+  /** The latest successful writes. */
+  #done: { readonly atMs: number; readonly tookMs: number }[] = [];
+  #stop: (() => void) | undefined;
+  #inFlight = 0;
+  /** Gives each write its key and value, so that the same run has the same writes. */
+  readonly #sent = new WriteTally();
+  readonly #ok = new WriteTally();
+  readonly #refused = new WriteTally();
+  readonly #unknown = new WriteTally();
+
+  /**
+   * @param options.client used by the load only; the caller closes it
+   * @param options.onOk called for each acknowledged write, with its index in the log
+   */
+  constructor(options: {
+    readonly client: LogClient;
+    readonly clock: Clock;
+    readonly history: ClientHistory;
+    readonly onOk: (what: string, index: number) => void;
+  }) {
+    this.#client = options.client;
+    this.#clock = options.clock;
+    this.#history = options.history;
+    this.#onOk = options.onOk;
+  }
+
+  get stats(): WorkloadStats {
+    const sorted = this.#done.map(({ tookMs }) => tookMs).toSorted((a, b) => a - b);
+    return {
+      isOn: this.#stop !== undefined,
+      okCount: this.#ok.count,
+      refusedCount: this.#refused.count,
+      unknownCount: this.#unknown.count,
+      tookMsP50: sorted[Math.floor(sorted.length / 2)],
+    };
+  }
+
+  start(): void {
+    this.#stop ??= this.#clock.every(INTERVAL_MS, () => void this.#write());
+  }
+
+  stop(): void {
+    this.#stop?.();
+    this.#stop = undefined;
+  }
+
+  /** Resets the counts to what they were at `atMs`. */
+  rewind(atMs: number): void {
+    this.#sent.rewind(atMs);
+    this.#ok.rewind(atMs);
+    this.#refused.rewind(atMs);
+    // Requests that are pending when the run is rewound end as unknown now. These endings are not part of the run.
+    this.#unknown.rewind(atMs - MOMENT_MS);
+    this.#done = this.#done.filter((write) => write.atMs <= atMs);
+  }
+
+  /** Never rejects: every failure is counted. */
+  async #write(): Promise<void> {
+    if (this.#inFlight >= IN_FLIGHT_MAX) return;
+    this.#inFlight += 1;
+    const startedMs = this.#clock.nowMs();
+    this.#sent.add(startedMs);
+    const number = this.#sent.count;
+    const key = `k${1 + (number % KEY_COUNT)}`;
+    if (number % WRITES_PER_READ === 0) void this.#read(key);
+    const write = { kind: 'set', key, value: String(number) } as const;
+    try {
+      await this.#history.record('load', write, async () => {
+        const { index } = await this.#client.write(key, write.value);
+        this.#onOk(`${key} = ${write.value}`, index);
+      });
+      const atMs = this.#clock.nowMs();
+      this.#ok.add(atMs);
+      this.#done.push({ atMs, tookMs: atMs - startedMs });
+      if (this.#done.length > SAMPLES_MAX) this.#done.shift();
+    } catch (error) {
+      (hadNoEffect(error) ? this.#refused : this.#unknown).add(this.#clock.nowMs());
+    } finally {
+      this.#inFlight -= 1;
+    }
+  }
+
+  /** Reads a key, only for the history. */
+  async #read(key: string): Promise<void> {
+    const read = { kind: 'get', key } as const;
+    await this.#history
+      .record(
+        'load',
+        read,
+        () => this.#client.getText(key),
+        (value) => ({ ...read, value }),
+      )
+      .catch(() => undefined);
+  }
+}

@@ -1,0 +1,93 @@
+/** The interface through which screens, lessons and scripts use a cluster and control its time. */
+import type { ClientOptions, LogClient } from '../../client/api.ts';
+import type { Clock } from '../../client/clock.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import type { Selector } from '../engine/selectors.ts';
+import type { ShownView } from './view.ts';
+import type { ClusterHandle } from '../../cluster/api.ts';
+import type { VirtualAct } from './virtual-run.ts';
+
+/**
+ * Controls of virtual time. `turn` and `event` advance to the next turn that changes something, and to the next important event;
+ * `turnBack` and `eventBack` show the past.
+ */
+export type TimeAct = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
+
+/**
+ * Acts on single messages. `hold`: matching messages, also later ones, wait until `release`. `duplicate`: one copy arrives now,
+ * the other at its usual time.
+ */
+export type MessageAct = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
+
+/** The start of a run: its nodes, from n1 on, have empty disks. */
+export interface Beginning {
+  /** The number of nodes. */
+  readonly nodes: number;
+  readonly seed: number;
+  /** Nodes whose election timeout is shorter than that of the others. */
+  readonly eager: readonly number[];
+  /** The rule or duty that the nodes break. Default: none. */
+  readonly broken?: string;
+  /** A leader sends one entry per message, so that users can deliver them one by one. */
+  readonly singleEntries?: true;
+}
+
+/** A command of the user, with its time. */
+export interface TimedCommand {
+  readonly atMs: number;
+  readonly text: string;
+}
+
+/** The clock of a cluster in virtual time, with its controls. */
+export interface TimeControl extends Clock {
+  /** Carries out an act that only virtual time allows, such as filling a disk. @throws OxideError if there is no such node */
+  act(act: VirtualAct): void;
+  steer(act: TimeAct): void;
+  /** The times at which something changed, on the cluster's clock, oldest first. The list is bounded. */
+  moments(): readonly number[];
+  /** Stops time, and shows the cluster as it was then. */
+  lookAt(atMs: number): void;
+  /** Resolves when a step that `steer` has begun is complete or interrupted. */
+  arrived(): Promise<void>;
+  /**
+   * Runs for `ms` at full speed, or until `isDone`. Other programs live in real time and could not renew their leases, so the cluster does
+   * it for them, unless `isSilent`.
+   *
+   * @returns whether `isDone` holds
+   */
+  runFor(ms: number, isDone: () => boolean, options?: { readonly isSilent?: boolean }): Promise<boolean>;
+  /**
+   * To be called with the text of each command, before it is carried out. If the view shows the past, the run is replayed up to there and
+   * branches off; the promise settles when that is done. Otherwise there is nothing to await.
+   */
+  begin(command: string): Promise<void> | undefined;
+  /** Undoes the last command, or the last one with this text, and all later ones. Rejects when there is none. @returns its text */
+  undo(command?: string): Promise<string>;
+  /** Ends this run and starts another. Resolves when its nodes run. Rejects when this one started with existing data. */
+  restart(beginning: Beginning): Promise<void>;
+  /** The run up to the moment shown, as a text to replay. Rejects when it is too long, or started with existing data. */
+  share(): Promise<string>;
+  /** The user's commands in this run, oldest first. */
+  commands(): readonly TimedCommand[];
+  /** Runs at the chosen speed, and stops when `isDone` holds. Any other control cancels that. */
+  runUntil(isDone: () => boolean): void;
+}
+
+/** Called with each request of another program. The function that it returns gets the reply, or `lost` when the node crashed first. */
+export type VisitListener = (request: Request) => (answer: Reply | 'lost') => void;
+
+/** The part of a cluster that screens use. `time`: only in virtual time. */
+export interface ShownCluster extends Omit<
+  ClusterHandle,
+  'client' | 'dataDir' | 'leader' | 'view' | 'onView' | typeof Symbol.asyncDispose
+> {
+  /** See `ClusterHandle`. */
+  client(options?: ClientOptions): LogClient;
+  view(): ShownView;
+  onView(listener: (view: ShownView) => void): () => void;
+  readonly time?: TimeControl;
+  /** Reports every request at the client ports. Only in virtual time. @returns a function that stops it */
+  onVisit?(listener: VisitListener): () => void;
+  /** Acts on single messages between nodes. Only in virtual time. */
+  handle?(act: MessageAct, which: Selector): void;
+}

@@ -1,0 +1,104 @@
+/** The data directory of a cluster in virtual time, locked while in use. A temporary one is removed at the end. */
+import { cpSync, existsSync, rmSync } from 'node:fs';
+import { resolve as absolute, basename, join } from 'node:path';
+import { LOCK_PREFIX } from '../../storage/data-directory.ts';
+import { NodeFileSystem } from '../../storage/fs.ts';
+import { DirectoryLock, emptyDirectory } from '../../cluster/directory-lock.ts';
+import { ClusterIdentity } from '../../cluster/identity.ts';
+import { DiskDirectory } from './disk-directory.ts';
+import type { ClusterData, DataOptions } from './platform.ts';
+import { sweepLeftovers } from '../../cluster/leftovers.ts';
+import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/temporary-directory.ts';
+
+export class ClusterDirectory implements ClusterData {
+  readonly path: string;
+  readonly identity: ClusterIdentity;
+  readonly run: number;
+  readonly #isTemporary: boolean;
+  readonly #lock: DirectoryLock;
+  readonly #nodeLocks: Map<number, DirectoryLock> = new Map();
+  /** A copy of the data at the beginning of the run; undefined for an empty directory. */
+  readonly #beginning: string | undefined;
+  readonly #firstIds: readonly number[];
+
+  private constructor(path: string, isTemporary: boolean, lock: DirectoryLock, identity: ClusterIdentity) {
+    this.path = path;
+    this.identity = identity;
+    this.run = identity.countRun();
+    this.#isTemporary = isTemporary;
+    this.#lock = lock;
+    this.#firstIds = identity.ids;
+    const kept = this.#firstIds.filter((id) => existsSync(identity.directoryOf(id)));
+    if (kept.length === 0) return;
+    this.#beginning = makeTemporaryDirectory();
+    for (const id of kept) copyData(identity.directoryOf(id), join(this.#beginning, String(id)));
+  }
+
+  /** @throws StorageError when it is in use, or contains other files; CorruptionError when it cannot be read */
+  static async open(options: DataOptions): Promise<ClusterDirectory> {
+    const { dataDir, nodes, engine, name } = options;
+    void sweepLeftovers();
+    const path = dataDir === undefined ? makeTemporaryDirectory() : absolute(dataDir);
+    const lock = await DirectoryLock.take(path);
+    let data: ClusterDirectory | undefined;
+    try {
+      data = new ClusterDirectory(
+        path,
+        dataDir === undefined,
+        lock,
+        ClusterIdentity.open(new NodeFileSystem(), path, nodes, engine, name),
+      );
+      for (const id of data.identity.ids) await data.lockNode(id);
+      // The copy is locked, too, or another process would remove it as a leftover. No node has the id 0.
+      if (data.#beginning !== undefined) data.#nodeLocks.set(0, await DirectoryLock.take(data.#beginning));
+      return data;
+    } catch (error) {
+      if (data === undefined) lock.release();
+      else data.close();
+      throw error;
+    }
+  }
+
+  diskOf(id: number): DiskDirectory {
+    return new DiskDirectory(this.identity.directoryOf(id));
+  }
+
+  async lockNode(id: number): Promise<void> {
+    this.#nodeLocks.set(id, await DirectoryLock.takeOfNode(this.identity.directoryOf(id)));
+  }
+
+  forget(id: number, keepData: boolean): void {
+    this.identity.markRemoved(id);
+    this.#nodeLocks.get(id)?.release();
+    this.#nodeLocks.delete(id);
+    if (!keepData) rmSync(this.identity.directoryOf(id), { recursive: true, force: true });
+  }
+
+  restore(): void {
+    for (const id of this.identity.ids) emptyDirectory(this.identity.directoryOf(id));
+    for (const id of this.#firstIds) {
+      const directory = this.identity.directoryOf(id);
+      emptyDirectory(directory);
+      const copy = this.#beginning === undefined ? undefined : join(this.#beginning, String(id));
+      if (copy !== undefined && existsSync(copy)) copyData(copy, directory);
+    }
+  }
+
+  async match(ids: readonly number[]): Promise<void> {
+    this.identity.keepOnly(ids);
+    const free = ids.filter((id) => !this.#nodeLocks.has(id));
+    await Promise.all(free.map((id) => this.lockNode(id)));
+  }
+
+  close(): void {
+    for (const lock of this.#nodeLocks.values()) lock.release();
+    this.#lock.release();
+    if (this.#isTemporary) removeTemporaryDirectory(this.path);
+    if (this.#beginning !== undefined) removeTemporaryDirectory(this.#beginning);
+  }
+}
+
+/** Copies everything except locks. */
+function copyData(from: string, to: string): void {
+  cpSync(from, to, { recursive: true, filter: (path) => !basename(path).startsWith(LOCK_PREFIX) });
+}

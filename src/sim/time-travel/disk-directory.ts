@@ -1,0 +1,128 @@
+/** The real directory of a node in virtual time. Mirrors the durable content of its simulated disk, and never syncs. */
+import {
+  closeSync,
+  existsSync,
+  ftruncateSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
+import { dirname, join } from 'node:path';
+import { StorageError, messageOf } from '../../lib/errors.ts';
+import type { Directory, DiskImage } from '../engine/disk.ts';
+import { type DataChange, type DiskFile, afterCut, newFile, readAll } from '../engine/disk-file.ts';
+import { DATA_DIRECTORY, type DiskHome } from '../engine/sim-disk.ts';
+import { LOCK_PREFIX } from '../../storage/data-directory.ts';
+import { TEMPORARY_SUFFIX } from '../../storage/files.ts';
+import { emptyDirectory } from '../../cluster/directory-lock.ts';
+
+type Entries = Directory['durable'];
+
+export class DiskDirectory implements DiskHome {
+  readonly #path: string;
+  /** The files in it, by path. */
+  #files: ReadonlyMap<string, DiskFile> = new Map();
+  /** Stays open, since most writes go to the same file as the last one. */
+  #open: { readonly file: DiskFile; readonly descriptors: readonly number[] } | undefined;
+
+  /** @param path of the directory, which need not exist */
+  constructor(path: string) {
+    this.#path = path;
+  }
+
+  load(): DiskImage {
+    const entries: Entries = new Map();
+    if (existsSync(this.#path)) entries.set(DATA_DIRECTORY, directoryOf(loadEntries(this.#path)));
+    return { root: directoryOf(entries), pendingNames: [] };
+  }
+
+  adopt(root: Directory): void {
+    this.#files = new Map(this.#filesBelow(root));
+  }
+
+  synced(file: DiskFile, changes: readonly DataChange[]): void {
+    if (changes.length === 0) return;
+    this.#attempt(() => {
+      for (const descriptor of this.#descriptorsOf(file))
+        for (const change of changes) write(descriptor, change);
+    });
+  }
+
+  named(root: Directory): void {
+    this.#attempt(() => {
+      this.#close();
+      if (!root.durable.has(DATA_DIRECTORY)) emptyDirectory(this.#path);
+      const files = new Map(this.#filesBelow(root));
+      for (const [path, file] of files) {
+        if (this.#files.get(path) === file) continue;
+        mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
+        // A reader sees the old file or the new one.
+        writeFileSync(`${path}${TEMPORARY_SUFFIX}`, readAll(afterCut(file)), { mode: 0o600 });
+        renameSync(`${path}${TEMPORARY_SUFFIX}`, path);
+      }
+      for (const path of this.#files.keys()) if (!files.has(path)) rmSync(path, { force: true });
+      this.#files = files;
+    });
+  }
+
+  /** Descriptors for all names of a file, which may have two after a power cut. */
+  #descriptorsOf(file: DiskFile): readonly number[] {
+    if (this.#open?.file === file) return this.#open.descriptors;
+    this.#close();
+    const paths = [...this.#files].flatMap(([path, each]) => (each === file ? [path] : []));
+    this.#open = { file, descriptors: paths.map((path) => openSync(path, 'r+')) };
+    return this.#open.descriptors;
+  }
+
+  #close(): void {
+    for (const descriptor of this.#open?.descriptors ?? []) closeSync(descriptor);
+    this.#open = undefined;
+  }
+
+  *#filesBelow(root: Directory): Iterable<readonly [string, DiskFile]> {
+    const data = root.durable.get(DATA_DIRECTORY);
+    if (data?.kind === 'directory') yield* filesIn(this.#path, data);
+  }
+
+  #attempt(run: () => void): void {
+    try {
+      run();
+    } catch (error) {
+      throw new StorageError(`Cannot keep "${this.#path}" up to date: ${messageOf(error)}`, { cause: error });
+    }
+  }
+}
+
+function write(descriptor: number, change: DataChange): void {
+  if (change.kind === 'truncate') return ftruncateSync(descriptor, change.size);
+  let done = 0;
+  while (done < change.bytes.length)
+    done += writeSync(descriptor, change.bytes, done, change.bytes.length - done, change.offset + done);
+}
+
+function* filesIn(path: string, { durable }: Directory): Iterable<readonly [string, DiskFile]> {
+  for (const [name, entry] of durable) {
+    if (entry.kind === 'file') yield [join(path, name), entry];
+    else yield* filesIn(join(path, name), entry);
+  }
+}
+
+function loadEntries(path: string): Entries {
+  const entries: Entries = new Map();
+  for (const entry of readdirSync(path, { withFileTypes: true })) {
+    const { name } = entry;
+    if (entry.isDirectory()) entries.set(name, directoryOf(loadEntries(join(path, name))));
+    else if (entry.isFile() && !name.startsWith(LOCK_PREFIX))
+      entries.set(name, newFile(new Uint8Array(readFileSync(join(path, name)))));
+  }
+  return entries;
+}
+
+function directoryOf(entries: Entries): Directory {
+  return { kind: 'directory', cached: new Map(entries), durable: entries };
+}

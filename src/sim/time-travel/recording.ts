@@ -1,0 +1,185 @@
+/** Records all external input of a run in virtual time, with its position. With the seed, that is enough to replay the run. */
+import { OxideError } from '../../lib/errors.ts';
+import {
+  type Codec,
+  type Layout,
+  codecOf,
+  flag,
+  float,
+  listOf,
+  mark,
+  natural,
+  oneOf,
+  optional,
+  objectOf,
+  text,
+  variants,
+  via,
+} from '../../lib/codec/schema.ts';
+import { request } from '../../net/client-messages.ts';
+import { line, words } from '../../net/watch-codec.ts';
+import { NODES_MAX } from '../../net/faults.ts';
+import { selectorOf, selectorText } from '../engine/selectors.ts';
+import type { LinkFaults } from '../../cluster/api.ts';
+import type { VirtualAct } from './virtual-run.ts';
+
+/** One hour of the demo's load. */
+const ACTS_MAX = 100_000;
+/** Bytes in recorded requests. */
+const BYTES_MAX = 32 * 1024 * 1024;
+const ACTS_PER_FRAME = 1000;
+
+/** A position in a run, between two steps. */
+export interface Position {
+  /** Steps of the scheduler before it. */
+  readonly step: number;
+  readonly atMs: number;
+  /** Acts before it. */
+  readonly actCount: number;
+  /** The hash of the run up to here; empty if not recorded. */
+  readonly hash: string;
+}
+
+/** A command of the user, with the position before it. */
+export interface RecordedCommand {
+  readonly position: Position;
+  readonly text: string;
+}
+
+export interface RecordedAct {
+  readonly position: Position;
+  readonly act: VirtualAct;
+}
+
+const BOOT_MS_MAX = 60_000;
+const STEPS_MAX = 1_000_000_000;
+const HASH_CHARS = 16;
+/** The start of a run. */
+export const BEGINNING: Position = { step: 0, atMs: 0, actCount: 0, hash: '' };
+
+const node = natural(1, NODES_MAX);
+const nodes = listOf(node, NODES_MAX);
+const faults: Layout<LinkFaults> = objectOf({
+  blocked: optional(flag),
+  loss: optional(float(0)),
+  delayMs: optional(float(0)),
+});
+const anyAct: Layout<VirtualAct> = variants({
+  add: [1, { node }],
+  remove: [2, { node }],
+  start: [3, { node, bootMs: natural(0, BOOT_MS_MAX) }],
+  crash: [4, { node }],
+  wipe: [5, { node }],
+  freeze: [6, { node }],
+  thaw: [7, { node }],
+  partition: [8, { groups: listOf(nodes, NODES_MAX) }],
+  isolate: [9, { node }],
+  rejoin: [10, { node }],
+  heal: [11, {}],
+  link: [12, { from: node, to: node, faults }],
+  message: [
+    13,
+    {
+      act: oneOf('hold', 'release', 'drop', 'deliver', 'duplicate'),
+      which: via(line, selectorText, selectorOf),
+    },
+  ],
+  disk: [14, { node, disk: oneOf('healthy', 'slow', 'full', 'failing') }],
+  clock: [15, { node, clock: oneOf('right', 'fast', 'slow', 'gaining', 'losing') }],
+  command: [16, { text: words }],
+  request: [17, { node, id: natural(1), forward: flag, repeat: optional(mark), request }],
+  cutPower: [18, { node }],
+});
+
+/** Most acts come whole milliseconds after the one before: `passedMs` takes a byte or two, `atMs` eight. */
+const step = objectOf({
+  steps: natural(0, STEPS_MAX),
+  passedMs: optional(natural()),
+  atMs: optional(float()),
+  hash: text(HASH_CHARS),
+  act: anyAct,
+});
+type Step = typeof step extends Layout<infer T> ? T : never;
+
+/** Acts in order. `actCount` counts from the first one in this list, which need not be the first of the run. */
+export const acts: Layout<readonly RecordedAct[]> = via(listOf(step, ACTS_MAX), stepsOf, actsOf);
+
+function stepsOf(recorded: readonly RecordedAct[]): readonly Step[] {
+  return recorded.map(({ position, act: done }, i) => {
+    const before = recorded[i - 1]?.position ?? BEGINNING;
+    const passedMs = Math.round(position.atMs - before.atMs);
+    const isWhole = passedMs >= 0 && before.atMs + passedMs === position.atMs;
+    const time = isWhole ? { passedMs } : { atMs: position.atMs };
+    return { steps: position.step - before.step, ...time, hash: position.hash, act: done };
+  });
+}
+
+function actsOf(steps: readonly Step[]): readonly RecordedAct[] {
+  let before = BEGINNING;
+  return steps.map(({ steps: passed, passedMs = 0, atMs = before.atMs + passedMs, hash, act: done }, i) => {
+    before = { step: before.step + passed, atMs, actCount: i, hash };
+    return { position: before, act: done };
+  });
+}
+
+const ACTS: Codec<readonly RecordedAct[]> = codecOf('acts', acts);
+
+export class Recording {
+  /** Older acts, encoded, {@link ACTS_PER_FRAME} in each: as objects they would take ten times the memory. */
+  readonly #frames: Uint8Array[] = [];
+  #newest: RecordedAct[] = [];
+  readonly #commands: RecordedCommand[] = [];
+  #count = 0;
+  #bytes = 0;
+
+  /** All acts so far, recorded or not. */
+  get count(): number {
+    return this.#count;
+  }
+
+  get commands(): readonly RecordedCommand[] {
+    return this.#commands;
+  }
+
+  /** Records an act. Once the recording is full, it records nothing more: acts after a gap are useless. */
+  add(recorded: RecordedAct): void {
+    const bytes = bytesOf(recorded.act);
+    const { act, position } = recorded;
+    const isWhole = this.#keptCount === this.#count;
+    this.#count += 1;
+    if (!isWhole || this.#keptCount >= ACTS_MAX || this.#bytes + bytes > BYTES_MAX) return;
+    this.#newest.push(recorded);
+    this.#bytes += bytes;
+    if (act.kind === 'command') this.#commands.push({ position, text: act.text });
+    if (this.#newest.length < ACTS_PER_FRAME) return;
+    this.#frames.push(ACTS.encode(this.#newest));
+    this.#newest = [];
+  }
+
+  /** The acts before a position, in order. @throws OxideError when not all were recorded */
+  before(position: Position): readonly RecordedAct[] {
+    if (position.actCount > this.#keptCount)
+      throw new OxideError(
+        'too_large',
+        `the recording is full: it ends after ${this.#keptCount} acts, before that moment`,
+      );
+    return [...this.#frames.flatMap(unpacked), ...this.#newest].slice(0, position.actCount);
+  }
+
+  get #keptCount(): number {
+    return this.#frames.length * ACTS_PER_FRAME + this.#newest.length;
+  }
+}
+
+function unpacked(frame: Uint8Array, frameIndex: number): readonly RecordedAct[] {
+  return ACTS.decode(frame).map(({ position, act }) => ({
+    position: { ...position, actCount: frameIndex * ACTS_PER_FRAME + position.actCount },
+    act,
+  }));
+}
+
+function bytesOf(act: VirtualAct): number {
+  if (act.kind !== 'request') return 0;
+  const fields: readonly unknown[] = Object.values(act.request);
+  return fields.reduce((sum: number, field) => sum + (field instanceof Uint8Array ? field.length : 0), 0);
+}

@@ -1,0 +1,125 @@
+/** The settings of a run in virtual time: fast nodes, and a network slow enough to watch. */
+import { PRIORITY_MAX } from '../../raft/config.ts';
+import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
+import type { LinkQuality } from '../engine/network.ts';
+import type { Pace, Scheduler } from '../engine/scheduler.ts';
+import type { EngineKind } from '../../storage/version-engine.ts';
+import type { Hardware, LinkView } from '../../cluster/view.ts';
+import type { Beginning } from './api.ts';
+
+type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' | 'observer' | 'trace'>;
+
+export interface RunSettings extends Pick<Beginning, 'seed' | 'eager'> {
+  /** See `Beginning`. */
+  readonly broken: string | undefined;
+  readonly singleEntries?: true | undefined;
+  readonly nodes: readonly number[];
+  /** The first voters. */
+  readonly founders: readonly number[];
+  readonly cluster: string;
+  readonly engine: EngineKind;
+  /** Counts the runs on the same data, from 1. */
+  readonly run: number;
+  /** See `ClusterOptions`. */
+  readonly sleepAfterMs?: number | undefined;
+}
+
+/** Slower than real messages between threads. */
+const QUALITY: LinkQuality = {
+  latencyMsMin: 2,
+  jitterMs: 3,
+  tail: 0,
+  tailFactor: 1,
+  loss: 0,
+  duplicate: 0,
+  replay: 0,
+  reorder: 0,
+  framesMax: 100_000,
+};
+const PACE: Pace = {
+  turnMs: 0.1,
+  turnJitterMs: 0.1,
+  clientMs: 1,
+  timersFirst: false,
+  dropsOldFrames: true,
+};
+
+/** The quality of a link with loss or delay. */
+export function linkQuality({ loss, delayMs }: Pick<LinkView, 'loss' | 'delayMs'>): LinkQuality {
+  return { ...QUALITY, loss, latencyMsMin: QUALITY.latencyMsMin + delayMs };
+}
+
+/** A slow disk delays each write for more than two heartbeats. */
+export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
+  healthy: HEALTHY_DISK,
+  slow: { ...HEALTHY_DISK, syncMs: 120 },
+  full: { ...HEALTHY_DISK, freeBytes: 0 },
+  failing: {
+    ...HEALTHY_DISK,
+    faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'error', errno: 'EIO' } }],
+  },
+};
+
+/** The rates of clocks, relative to true time. Leases and locks tolerate the last two. */
+export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
+  right: 1,
+  fast: 10,
+  slow: 0.1,
+  gaining: 1.05,
+  losing: 0.95,
+};
+
+/** Some minutes of load: all nodes keep them in the memory of one process. */
+const KEPT_WRITES = 5000;
+/** A node starts less often in one run. */
+const LIVES_MAX = 1_000_000;
+/** The election priority of every node. If some nodes are eager, the others get 0, and so a longer timeout. */
+export const PRIORITY: number = PRIORITY_MAX;
+
+/** The seed of all randomness in a run, also on the disks of its nodes. */
+export function runSeed(seed: number): string {
+  return `demo/${seed}`;
+}
+
+/** Equal settings give equal runs. */
+export function schedulerOptions(choice: RunSettings): SchedulerOptions {
+  const {
+    seed,
+    nodes,
+    founders,
+    cluster,
+    engine,
+    run,
+    eager,
+    broken,
+    singleEntries,
+    sleepAfterMs = 0,
+  } = choice;
+  return {
+    nodes,
+    plan: {
+      voters: founders,
+      seed: runSeed(seed),
+      raft: {
+        electionMs: 250,
+        heartbeatMs: 50,
+        quiesceAfterMs: sleepAfterMs,
+        // The first entry of a message may exceed the limit, so each message has one.
+        ...(singleEntries === true ? { appendBytesMax: 1 } : {}),
+      },
+      cluster,
+      requestTimeoutMs: 10_000,
+      snapshotEntries: KEPT_WRITES,
+      trailingEntries: 1000,
+      segmentBytesMax: 1024 * 1024,
+      historyRevisions: KEPT_WRITES,
+      reserveBytes: 0,
+      storage: { kind: engine },
+      broken,
+    },
+    priorities: nodes.map((id) => (eager.length === 0 || eager.includes(id) ? PRIORITY : 0)),
+    pace: PACE,
+    quality: QUALITY,
+    livesBefore: (run - 1) * LIVES_MAX,
+  };
+}

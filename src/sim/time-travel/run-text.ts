@@ -1,0 +1,152 @@
+/**
+ * A run in virtual time as a short text that others can replay: its seed, its nodes, and all external input. Texts are untrusted: reading
+ * one checks everything.
+ *
+ *   okv1.<the run (lib/codec/schema.ts), deflated, in base64url>.<CRC-32 of these characters>
+ */
+import { utf8 } from '../../lib/bytes.ts';
+import { crc32 } from '../../lib/crc32.ts';
+import { OxideError } from '../../lib/errors.ts';
+import {
+  type Codec,
+  codecOf,
+  float,
+  listOf,
+  mark,
+  natural,
+  oneOf,
+  objectOf,
+  optional,
+} from '../../lib/codec/schema.ts';
+import { line } from '../../net/watch-codec.ts';
+import type { EngineKind } from '../../storage/version-engine.ts';
+import type { Beginning } from './api.ts';
+import { type Position, type RecordedAct, acts } from './recording.ts';
+
+export interface SharedRun extends Beginning {
+  /** The version of the program. Another one may behave differently. */
+  readonly version: string;
+  readonly engine: EngineKind;
+  /** See `ClusterOptions`. */
+  readonly sleepAfterMs?: number;
+  readonly acts: readonly RecordedAct[];
+  /** The end of the run. */
+  readonly position: Position;
+}
+
+const FORMAT = '1';
+const TEXT_CHARS_MAX = 8 * 1024 * 1024;
+const FRAME_BYTES_MAX = 64 * 1024 * 1024;
+/** Hashes detect a replay that diverges. Each takes as much space as two acts, so not every act has one. */
+const ACTS_PER_HASH = 50;
+/** A longer run would take hours to replay. */
+const DAY_MS = 86_400_000;
+const STEPS_MAX = 1_000_000_000;
+const VERSION = /^\d+\.\d+\.\d+[\w.+-]{0,40}$/;
+const FOUNDERS_MAX = 9;
+const SEED_MAX = 0xffff_ffff;
+
+const RUN: Codec<SharedRun> = codecOf(
+  'run',
+  objectOf({
+    version: line,
+    seed: natural(0, SEED_MAX),
+    nodes: natural(1, FOUNDERS_MAX),
+    eager: listOf(natural(1, FOUNDERS_MAX), FOUNDERS_MAX),
+    engine: oneOf('memory', 'lsm'),
+    sleepAfterMs: optional(natural()),
+    acts,
+    position: objectOf({ step: natural(0, STEPS_MAX), atMs: float(0), actCount: natural(), hash: line }),
+    broken: optional(line),
+    singleEntries: optional(mark),
+  }),
+);
+
+/** The text of a run. @throws OxideError when it would be too long */
+export async function textOfRun(run: SharedRun): Promise<string> {
+  const thinned = run.acts.map(({ position, act }, i) => {
+    const hash = i % ACTS_PER_HASH === ACTS_PER_HASH - 1 ? position.hash : '';
+    return { position: { ...position, hash }, act };
+  });
+  const bytes = RUN.encode({ ...run, acts: thinned });
+  const body = await packed(bytes);
+  const text = `okv${FORMAT}.${body}.${checksumOf(body)}`;
+  if (text.length <= TEXT_CHARS_MAX) return text;
+  throw new OxideError('too_large', `its text would have more than ${TEXT_CHARS_MAX} characters`);
+}
+
+/** Reads a run from a text, which may contain spaces, a screen's frame or the whole command. @throws OxideError */
+export async function runOfText(text: string): Promise<SharedRun> {
+  if (text.length > TEXT_CHARS_MAX) throw refusal(`it has more than ${TEXT_CHARS_MAX} characters`);
+  const [, format, body = '', checksum] =
+    /okv(\d{1,4})\.([\w-]+)\.([0-9a-f]{8})/.exec(text.replaceAll(/[\s│|]+/g, '')) ?? [];
+  if (format === undefined) throw refusal('it does not look like "okv1.….…", or a part of it is missing');
+  if (format !== FORMAT)
+    throw refusal(`it has format ${format}, and this version of oxide-kv knows format ${FORMAT}`);
+  if (checksumOf(body) !== checksum) throw refusal('it is damaged: its checksum is wrong');
+  const run = RUN.decodeIfValid(await inflated(body));
+  if (run === undefined || !isPossible(run)) throw refusal('its contents are invalid');
+  return run;
+}
+
+async function inflated(body: string): Promise<Uint8Array> {
+  try {
+    return await unpacked(body);
+  } catch (error) {
+    throw new OxideError('bad_request', 'Cannot read this run: it cannot be unpacked', { cause: error });
+  }
+}
+
+/** Bytes as a short text that fits in a URL: deflated, in base64url. */
+export async function packed(bytes: Uint8Array): Promise<string> {
+  const deflated = await passed(bytes, new CompressionStream('deflate-raw'));
+  // Browsers' buffers know no base64url, and read it as base64.
+  return Buffer.from(deflated)
+    .toString('base64')
+    .replaceAll('+', '-')
+    .replaceAll('/', '_')
+    .replace(/=+$/, '');
+}
+
+/** Reverses {@link packed}. Rejects other texts, and those with more than `bytesMax`. */
+export async function unpacked(text: string, bytesMax: number = FRAME_BYTES_MAX): Promise<Uint8Array> {
+  return await passed(Buffer.from(text, 'base64'), new DecompressionStream('deflate-raw'), bytesMax);
+}
+
+/** Pipes `bytes` through a stream, which Node.js and browsers have alike. @throws when its output is larger than `bytesMax` */
+async function passed(
+  bytes: Uint8Array,
+  stream: CompressionStream | DecompressionStream,
+  bytesMax: number = FRAME_BYTES_MAX,
+): Promise<Uint8Array> {
+  const reader = new Blob([new Uint8Array(bytes)]).stream().pipeThrough(stream).getReader();
+  const parts: Uint8Array[] = [];
+  let size = 0;
+  for (let next = await reader.read(); next.value !== undefined; next = await reader.read()) {
+    parts.push(next.value);
+    size += next.value.length;
+    if (size > bytesMax) {
+      await reader.cancel();
+      throw new Error(`it has more than ${bytesMax} bytes`);
+    }
+  }
+  return new Uint8Array(Buffer.concat(parts));
+}
+
+function refusal(why: string): OxideError {
+  return new OxideError('bad_request', `Cannot read this run: ${why}`);
+}
+
+function checksumOf(body: string): string {
+  return crc32(utf8(body)).toString(16).padStart(8, '0');
+}
+
+/** Whether the positions are in order and within the limits. */
+function isPossible({ version, acts: done, position }: SharedRun): boolean {
+  const positions = [...done.map((each) => each.position), position];
+  const isInOrder = positions.every(({ step, atMs }, i) => {
+    const before = positions[i - 1];
+    return before === undefined || (step >= before.step && atMs >= before.atMs);
+  });
+  return VERSION.test(version) && isInOrder && position.actCount === done.length && position.atMs <= DAY_MS;
+}

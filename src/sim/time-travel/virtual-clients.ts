@@ -1,0 +1,252 @@
+/** The clients of a cluster in virtual time. Their requests and replies are events of the run. */
+import { PortLink } from '../../client/port-link.ts';
+import { StoreClient } from '../../client/store-client.ts';
+import { FROM_CLIENT, FROM_NODE } from '../../net/codec.ts';
+import type { FramePort } from '../../net/frame-port.ts';
+import { refusalOf } from '../../net/limits.ts';
+import {
+  ENDED_WATCH,
+  type NodeService,
+  type Reply,
+  type Request,
+  type SubmitOptions,
+  type Watch,
+  type WatchEvent,
+  type WatchRequest,
+  failed,
+} from '../../net/protocol.ts';
+import type { Watches } from '../../node/watches.ts';
+import type { Answer } from '../engine/scheduler.ts';
+import type { ClientOptions } from '../../client/api.ts';
+import { ClientTalk } from '../../server/native/handler.ts';
+import type { VirtualRun } from './virtual-run.ts';
+import { type VirtualTime, betweenSlices } from './virtual-time.ts';
+import { operationIn } from '../../net/request-kinds.ts';
+
+/** See `Node.watchesApart`; undefined when the node is down. */
+type WatchesAt = (node: number, wake: () => void) => Watches | undefined;
+
+/** The program that a client belongs to. */
+export interface Program {
+  /** Whether messages between it and the nodes arrive. */
+  readonly isConnected: boolean;
+  /** Runs code of its clients, as soon as the program can run. `request` and `reply` are given if `run` delivers a reply. */
+  deliver(run: () => void, request?: Request, reply?: Reply): void;
+}
+
+/** Nodes time out every request earlier. */
+const ANSWER_MS_MAX = 15_000;
+
+/** A program without faults. */
+const ALWAYS_CONNECTED: Program = { isConnected: true, deliver: (run) => run() };
+
+export class VirtualClients {
+  readonly #run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'act'>;
+  readonly #time: VirtualTime;
+  readonly #open: Map<StoreClient, PortLink> = new Map();
+  readonly #programs: Map<PortLink, Program> = new Map();
+  /** Clients for membership changes: they close when another run begins. */
+  readonly #bound: Set<StoreClient> = new Set();
+  /** Unanswered requests and their callbacks. */
+  readonly #waiting: Map<number, (answer: Answer) => void> = new Map();
+  /** By running node. */
+  readonly #watches: Map<number, Watches> = new Map();
+  readonly #watchesAt: WatchesAt;
+  #leader = 0;
+  /** When the last request was sent. */
+  #requestedAtMs = -Infinity;
+
+  constructor(
+    run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'act'>,
+    time: VirtualTime,
+    watchesAt: WatchesAt,
+  ) {
+    this.#run = run;
+    this.#time = time;
+    this.#watchesAt = watchesAt;
+  }
+
+  /** Opens a client, which the caller may close. `isBound`: it closes when another run begins */
+  open(options: ClientOptions, isBound = false): StoreClient {
+    const link = new PortLink(options.node);
+    const client: StoreClient = new StoreClient(link, {
+      ...options,
+      onClose: () => {
+        this.#open.delete(client);
+        this.#bound.delete(client);
+        this.#programs.delete(link);
+      },
+      clock: this.#time,
+    });
+    this.#open.set(client, link);
+    if (isBound) this.#bound.add(client);
+    this.connect(link, ALWAYS_CONNECTED);
+    return client;
+  }
+
+  /** Connects the link of a client to the nodes, until {@link disconnect}. */
+  connect(link: PortLink, program: Program): void {
+    this.#programs.set(link, program);
+    for (const { id } of this.#run.scheduler.up) link.attach(id, this.#newPort(id, program));
+    link.leaderChanged(this.#leader);
+  }
+
+  disconnect(link: PortLink): void {
+    this.#programs.delete(link);
+  }
+
+  nodeIsUp(id: number): void {
+    const watches = this.#watchesAt(id, () => this.#time.soon(() => this.afterTurn(id)));
+    if (watches !== undefined) this.#watches.set(id, watches);
+    this.#inform((link, program) => link.attach(id, this.#newPort(id, program)));
+  }
+
+  /** @param isRemoved it never comes back */
+  nodeIsDown(id: number, isRemoved = false): void {
+    this.#watches.get(id)?.close(failed('unavailable', `Node ${id} is down`));
+    this.#watches.delete(id);
+    this.#inform((link) => (isRemoved ? link.remove(id) : link.detach(id)));
+  }
+
+  /** Sets the leader; 0 for none. */
+  setLeader(leader: number): void {
+    if (leader === this.#leader) return;
+    this.#leader = leader;
+    this.#inform((link) => link.leaderChanged(leader));
+  }
+
+  /** Replaces the connections of a program: requests in flight are lost. */
+  reconnect(program: Program): void {
+    for (const { id } of this.#run.scheduler.up)
+      this.#inform((link, of) => {
+        if (of === program) link.attach(id, this.#newPort(id, program));
+      });
+  }
+
+  #inform(update: (link: PortLink, program: Program) => void): void {
+    for (const [link, program] of this.#programs) program.deliver(() => update(link, program));
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#open.keys()].map((client) => client.close()));
+  }
+
+  /** Ends all requests as unknown, with `why`: the run is about to be replayed. */
+  async endRequests(why: string): Promise<void> {
+    await Promise.all([...this.#bound].map((client) => client.close()));
+    for (const [client, link] of this.#open) {
+      client.startOver(why);
+      link.startOver();
+    }
+    this.#leader = 0;
+    for (const watches of this.#watches.values()) watches.close(failed('unavailable', why));
+    this.#watches.clear();
+    const waiting = [...this.#waiting.values()];
+    this.#waiting.clear();
+    for (const onAnswer of waiting) onAnswer({ kind: 'error', code: 'unknown', message: why });
+    // Their callbacks run before the clock changes to that of the new run.
+    await betweenSlices(this.#run.scheduler);
+  }
+
+  /** Sends a request to a node, and slows time down so that users can watch it. */
+  submit(
+    node: number,
+    request: Request,
+    { forward, repeat = false }: SubmitOptions,
+    done: (answer: Answer) => void,
+  ): void {
+    // The recording could not be decoded with an oversized request in it.
+    const refusal = refusalOf(request);
+    if (refusal !== undefined) return done(refusal);
+    // Clients send status requests by themselves, and open sessions: time does not slow down for these.
+    const isOpening = request.kind === 'write' && operationIn(request) === undefined;
+    const isAwaited = request.kind !== 'status' && !isOpening;
+    if (isAwaited) this.#time.watchRequest();
+    const id = this.#run.nextRequestId;
+    this.#waiting.set(id, (answer) => {
+      if (isAwaited && answer !== 'lost' && answer.kind !== 'error') this.#time.notice('request');
+      this.#time.runClientCode(() => done(answer));
+    });
+    this.#requestedAtMs = this.#time.nowMs();
+    this.#run.act({ kind: 'request', node, id, request, forward, ...(repeat ? { repeat } : {}) });
+    this.#time.runWhileAwaited();
+  }
+
+  /**
+   * Opens a watch at a node. A watch only reads the node's state, so it is not an event of the run, and is not recorded. When it
+   * has to know the revision of the cluster, it sends a read with `submit`.
+   */
+  watch(
+    node: number,
+    request: WatchRequest,
+    onEvent: (event: WatchEvent) => void,
+    submit: (request: Request, done: (reply: Reply) => void) => void,
+  ): Watch {
+    const watches = this.#watches.get(node);
+    if (watches !== undefined)
+      return watches.open(request, (event) => this.#time.runClientCode(() => onEvent(event)), submit);
+    onEvent(failed('unavailable', `Node ${node} is down`));
+    return ENDED_WATCH;
+  }
+
+  /** To be called after each turn of a node: its watches send their new events. */
+  afterTurn(node: number): void {
+    this.#watches.get(node)?.advance(this.#time.nowMs());
+  }
+
+  /** Calls `onAnswer` with the reply to a request in the replay of a shared run. */
+  onReply(id: number, onAnswer: (answer: Answer) => void): void {
+    this.#waiting.set(id, onAnswer);
+  }
+
+  /** Whether a request may still get an answer. Timed-out ones do not count: a frozen node would keep time running for ever. */
+  get hasPending(): boolean {
+    return this.#waiting.size > 0 && this.#time.nowMs() - this.#requestedAtMs < ANSWER_MS_MAX;
+  }
+
+  /** Takes an answer. In a replay there may be no callback. */
+  answered(id: number, answer: Answer): void {
+    const onAnswer = this.#waiting.get(id);
+    this.#waiting.delete(id);
+    onAnswer?.(answer);
+  }
+
+  /** The client's end of a simulated connection to a node. */
+  #newPort(node: number, program: Program): FramePort {
+    const listeners: ((frame: unknown) => void)[] = [];
+    const deliver: Program['deliver'] = (run, ...exchange) => {
+      if (program.isConnected) program.deliver(run, ...exchange);
+    };
+    const ask: NodeService['submit'] = (request, options, done) =>
+      this.submit(node, request, options, (answer) => {
+        // The client learns that from the end of the connection.
+        if (answer !== 'lost') done(answer);
+      });
+    const submit: NodeService['submit'] = (request, options, done) =>
+      ask(request, options, (reply) => deliver(() => done(reply), request, reply));
+    const watch: NodeService['watch'] = (request, options, onEvent) => {
+      const forward = (event: WatchEvent): void => deliver(() => onEvent(event));
+      // Not while the run is being repeated.
+      return this.watch(node, request, forward, (read, done) =>
+        this.#time.soon(() => ask(read, options, done)),
+      );
+    };
+    const onItems = (): void => {
+      const frame = FROM_NODE.encode(client.takeItems());
+      for (const listener of listeners) listener(frame);
+    };
+    const client = new ClientTalk({ submit, watch }, { onItems });
+    return {
+      postMessage: (frame) => {
+        if (program.isConnected) client.take(FROM_CLIENT.decode(frame));
+      },
+      on: (event: 'message' | 'close', listener: (frame: unknown) => void) => {
+        if (event === 'message') listeners.push(listener);
+      },
+      close: () => {
+        listeners.splice(0);
+        client.close();
+      },
+    };
+  }
+}

@@ -1,0 +1,554 @@
+/**
+ * An interactive cluster in virtual time: the simulator's scheduler runs nodes that have their own threads and directories. The
+ * same seed, data and input at the same moments give the same run.
+ */
+import { clearInterval, setInterval } from 'node:timers';
+import type { StoreClient } from '../../client/store-client.ts';
+import { assert } from '../../lib/assert.ts';
+import { OxideError, messageOf } from '../../lib/errors.ts';
+import { NODES_MAX } from '../../net/faults.ts';
+import type { Request, TestControls } from '../../net/protocol.ts';
+import type { Breaker, HostResult, NodeHost } from '../engine/host.ts';
+import type { Selector } from '../engine/selectors.ts';
+import type {
+  AddNodeOptions,
+  ChangeOptions,
+  ClusterNode,
+  ClusterOptions,
+  ClientPortOptions,
+  LinkFaults,
+  RemoveNodeOptions,
+} from '../../cluster/api.ts';
+import type { ClientOptions } from '../../client/api.ts';
+import type { Beginning, MessageAct, ShownCluster, TimeControl, VisitListener } from './api.ts';
+import { resetCluster } from '../../cluster/calls.ts';
+import { EventStream } from '../../cluster/event-stream.ts';
+import { Listeners } from '../../cluster/listeners.ts';
+import { noNode } from '../../cluster/options.ts';
+import { Members } from '../../cluster/members.ts';
+import { KeptLeases } from './kept-leases.ts';
+import type { ClusterData, HostOptions, Platform, VisibleHost } from './platform.ts';
+import { groupMessages, trafficOf } from './message-views.ts';
+import { PastViews } from './past-views.ts';
+import { removalText } from '../../cluster/node-news.ts';
+import { MESSAGE_NEWS } from './time-news.ts';
+import { newestMembers, viewOf } from '../../cluster/cluster-view.ts';
+import type { SharedRun } from './run-text.ts';
+import { timeControls } from './time-controls.ts';
+import { TimeTravel } from './time-travel.ts';
+import type { ClusterEvent, NodeStatus } from '../../cluster/view.ts';
+import type { ShownView } from './view.ts';
+import { VirtualClients } from './virtual-clients.ts';
+import type { VirtualServers } from './virtual-servers.ts';
+import { type NodeContext, VirtualNode } from './virtual-node.ts';
+import { type VirtualAct, VirtualRun } from './virtual-run.ts';
+import { runSeed } from './run-settings.ts';
+import { TurnNews, VirtualTime } from './virtual-time.ts';
+import { asStartError } from '../../cluster/start-error.ts';
+
+const VIEW_EVERY_MS = 100;
+const COMPACT_TIMEOUT_MS = 30_000;
+/** Virtual time until an added node needs its directory and its client port. */
+const PREPARE_MS = 1;
+const QUIET = { kind: 'time', text: 'nothing happened for a second' } as const;
+
+export interface VirtualClusterOptions
+  extends
+    Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
+    Pick<Beginning, 'seed' | 'broken' | 'singleEntries'> {
+  /** See {@link ClusterOptions}. */
+  readonly sleepAfterMs?: number | undefined;
+  /** See {@link Beginning}. Default: none. */
+  readonly eager?: readonly number[];
+  /** Default: data directories, threads and ports. */
+  readonly platform?: Platform;
+  /** Default: the host of the platform. */
+  readonly makeHost?: (options: HostOptions) => VisibleHost;
+  /** Required when nodes break a rule or a duty. */
+  readonly breaker?: Breaker;
+  /** Leaves the start of the nodes to {@link VirtualCluster.play}. Default false. */
+  readonly isToPlay?: boolean;
+  /** Stopped time advances by itself while a client waits for an answer, and does not keep the process alive. Default false. */
+  readonly answersAtOnce?: boolean;
+  /** Carries out the scripts that other programs send to the client ports. Default: they are refused. */
+  readonly script?: TestControls['run'];
+}
+
+export class VirtualCluster implements ShownCluster {
+  readonly time: TimeControl;
+  readonly #options: VirtualClusterOptions;
+  readonly #clock: VirtualTime;
+  readonly #past: PastViews = new PastViews();
+  readonly #platform: Platform;
+  readonly #data: ClusterData;
+  readonly #travel: TimeTravel;
+  #host: VisibleHost;
+  readonly #run: VirtualRun;
+  #members: Members;
+  #nodes: readonly VirtualNode[];
+  readonly #clients: VirtualClients;
+  readonly #events: EventStream = new EventStream(0);
+  readonly #viewListeners: Listeners<ShownView> = new Listeners();
+  readonly #visitListeners: Set<VisitListener> = new Set();
+  readonly #keptLeases: KeptLeases = new KeptLeases();
+  readonly #refresher: NodeJS.Timeout;
+  #news: TurnNews = new TurnNews();
+  #servers: VirtualServers | undefined;
+  #shownAtMs = -1;
+
+  /** Starts the nodes, with time stopped at 0. Rejects when a directory is in use or damaged: then nothing keeps running. */
+  static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
+    const { nodes, dataDir, engine, broken, breaker } = options;
+    // A shared run may name a rule that this version does not know.
+    breaker?.(broken);
+    const platform = options.platform ?? (await import('./local-platform.ts')).LOCAL_PLATFORM;
+    const data = await platform.openData({ dataDir, nodes, engine, name: 'demo' }).catch((error: unknown) => {
+      throw asStartError(error);
+    });
+    const cluster = new VirtualCluster(options, platform, data);
+    try {
+      if (options.isToPlay !== true) await cluster.#startNodes();
+      await cluster.#openServers(options.clientPorts ?? false);
+    } catch (error) {
+      await cluster.stop();
+      throw asStartError(error);
+    }
+    const same = data.identity.isNew ? 'the same keys' : 'the same keys and data';
+    const text = `--seed ${options.seed} and ${same} give the same run`;
+    cluster.#log({ atMs: 0, node: 0, level: 1, kind: 'seed', text });
+    return cluster;
+  }
+
+  private constructor(options: VirtualClusterOptions, platform: Platform, data: ClusterData) {
+    const { ids, founders, cluster, engine } = data.identity;
+    const { seed, eager = [], broken, singleEntries, sleepAfterMs } = options;
+    const chosen = { seed, eager, broken, singleEntries, sleepAfterMs };
+    this.#options = options;
+    this.#platform = platform;
+    this.#data = data;
+    this.#host = this.#newHost(seed);
+    const run = new VirtualRun({
+      settings: { ...chosen, nodes: ids, founders, cluster, engine, run: data.run },
+      host: this.#host,
+      observer: {
+        started: () => undefined,
+        observed: (id, result) => this.#observed(id, result),
+        wentDown: (id, { reason }) => this.#wentDown(id, reason),
+        submitted: () => undefined,
+        replied: () => undefined,
+        lost: () => undefined,
+      },
+      answered: (id, answer) => this.#clients.answered(id, answer),
+      logAct: (node, kind, text) => this.#logAct(node, kind, text),
+      beforeAct: (act) => this.#beforeAct(act),
+    });
+    this.#run = run;
+    this.#clock = new VirtualTime({
+      run,
+      onChange: (isQuiet) => {
+        if (isQuiet) this.#log({ atMs: this.time.nowMs(), node: 0, level: 1, ...QUIET });
+        this.#show();
+      },
+      isAwaited:
+        options.answersAtOnce === true
+          ? () =>
+              this.#clients.hasPending ||
+              run.isCatchingUp ||
+              this.#nodes.some(({ state }) => state === 'starting')
+          : undefined,
+    });
+    this.#clients = new VirtualClients(run, this.#clock, (id, wake) =>
+      this.#host.node(id).node?.watchesApart(wake),
+    );
+    this.#travel = new TimeTravel({
+      run,
+      past: this.#past,
+      clock: this.#clock,
+      clients: this.#clients,
+      startOver: (why) => this.#startOver(why),
+      arrived: (kind, text) => this.#arrived(kind, text),
+      changed: () => this.#show(),
+    });
+    this.time = timeControls({
+      run,
+      past: this.#past,
+      clock: this.#clock,
+      travel: this.#travel,
+      data,
+      keptLeases: this.#keptLeases,
+      breaker: options.breaker,
+      client: () => this.client(),
+      demandNode: (id) => void this.#find(id),
+      startNodes: () => this.#startNodes(),
+    });
+    this.#members = this.#newMembers();
+    this.#nodes = ids.map((id) => new VirtualNode(id, this.#nodeContext));
+    this.#refresher = setInterval(() => {
+      if (this.#shownAtMs !== this.time.nowMs()) this.#show();
+    }, VIEW_EVERY_MS);
+    if (options.answersAtOnce === true) this.#refresher.unref();
+  }
+
+  #newHost(seed: number): VisibleHost {
+    const { breaker, makeHost = (host) => this.#platform.makeHost(host) } = this.#options;
+    return makeHost({
+      seed: runSeed(seed),
+      homeOf: (id) => this.#data.diskOf(id),
+      breaker,
+      isHurried: () => this.#run.isReplaying,
+    });
+  }
+
+  /**
+   * Replays a shared run to its end, with all events. To be called once, on a cluster that was started with `isToPlay` and the run's seed,
+   * nodes and engine.
+   *
+   * @throws OxideError when the run diverges, or an act is impossible
+   */
+  async play(run: SharedRun): Promise<void> {
+    for (const { act } of run.acts) if (act.kind === 'add') this.#data.identity.useUp(act.node);
+    await this.#travel.play(run, this.#host);
+    await this.#match();
+  }
+
+  /** The hash of all events so far: equal in equal runs. */
+  get hash(): string {
+    return this.#run.scheduler.hash.hex();
+  }
+
+  get nodes(): readonly ClusterNode[] {
+    return this.#nodes;
+  }
+
+  node(id: number): ClusterNode {
+    return this.#find(id);
+  }
+
+  async addNode(options: AddNodeOptions = {}): Promise<ClusterNode> {
+    return this.node(await this.#members.add(options));
+  }
+
+  async removeNode(id: number, options: RemoveNodeOptions = {}): Promise<void> {
+    await this.#members.remove(this.node(id).id, options);
+  }
+
+  async replaceNode(id: number, options: RemoveNodeOptions = {}): Promise<ClusterNode> {
+    return this.node(await this.#members.replace(this.node(id).id, options));
+  }
+
+  async promoteNode(id: number, options: ChangeOptions = {}): Promise<void> {
+    await this.#members.promote(this.node(id).id, options);
+  }
+
+  async transferLeader(to?: number, options: ChangeOptions = {}): Promise<ClusterNode> {
+    return this.node(await this.#members.transfer(to === undefined ? 0 : this.node(to).id, options));
+  }
+
+  partition(groups: readonly (readonly number[])[]): void {
+    this.#run.act({ kind: 'partition', groups });
+  }
+
+  isolate(id: number): void {
+    this.#run.act({ kind: 'isolate', node: this.node(id).id });
+  }
+
+  rejoin(id: number): void {
+    this.#run.act({ kind: 'rejoin', node: this.node(id).id });
+  }
+
+  link(from: number, to: number, faults: LinkFaults): void {
+    this.#run.act({ kind: 'link', from: this.node(from).id, to: this.node(to).id, faults });
+  }
+
+  heal(): void {
+    this.#run.act({ kind: 'heal' });
+  }
+
+  handle(act: MessageAct, which: Selector): void {
+    const found = act === 'release' ? this.#run.scheduler.messages.inHand : this.#run.find(which);
+    if (found.length === 0 && act !== 'hold' && act !== 'release')
+      throw new OxideError('bad_request', 'No such message is in flight');
+    this.#run.act({ kind: 'message', act, which });
+    for (const { from, to, what } of groupMessages(found)) {
+      const text = `${MESSAGE_NEWS[act]} ${to.map((id) => `n${id}`).join(' ')}: ${what}`;
+      for (const node of from) this.#log({ atMs: this.time.nowMs(), node, level: 1, kind: act, text });
+    }
+    this.#show();
+  }
+
+  /** See `ClusterHandle.reset`. */
+  async reset(): Promise<void> {
+    const cleaner = this.client();
+    try {
+      await resetCluster(this, cleaner);
+    } finally {
+      await cleaner.close();
+    }
+  }
+
+  client(options: ClientOptions = {}): StoreClient {
+    return this.#clients.open(options);
+  }
+
+  /** The view of the moment that is shown, in the present or the past. */
+  view(): ShownView {
+    return this.#travel.mark(this.#past.shown ?? this.#present());
+  }
+
+  #find(id: number): VirtualNode {
+    const node = this.#nodes.find((each) => each.id === id);
+    if (node === undefined) throw noNode(id);
+    return node;
+  }
+
+  #present(): ShownView {
+    const { scheduler, network } = this.#run;
+    const nodes = this.#nodes.map((node) => ({
+      ...node.view(),
+      cut: network.isIsolated(node.id),
+      group: network.groupOf(node.id),
+    }));
+    return {
+      ...viewOf(nodes, { atMs: this.time.nowMs(), leader: scheduler.leader, links: network.harmed }),
+      time: {
+        isRunning: this.#clock.isRunning,
+        isPast: false,
+        speed: this.#clock.speed,
+        ...trafficOf(scheduler),
+      },
+    };
+  }
+
+  onEvent(listener: (event: ClusterEvent) => void): () => void {
+    return this.#events.listen(listener);
+  }
+
+  onView(listener: (view: ShownView) => void): () => void {
+    return this.#viewListeners.add('onView()', listener);
+  }
+
+  onVisit(listener: VisitListener): () => void {
+    this.#visitListeners.add(listener);
+    return () => void this.#visitListeners.delete(listener);
+  }
+
+  async stop(): Promise<void> {
+    clearInterval(this.#refresher);
+    this.#clock.close();
+    await this.#travel.close();
+    await Promise.all([this.#clients.close(), this.#servers?.close()]);
+    await this.#host.close();
+    this.#data.close();
+  }
+
+  get #nodeContext(): NodeContext {
+    return {
+      run: this.#run,
+      statusOf: (id) => this.#statusOf(id),
+      clientPortOf: (id) => this.#servers?.of(id) ?? '',
+      logAct: (id, kind, text) => this.#logAct(id, kind, text),
+      changed: () => this.#show(),
+      compact: (id) => {
+        const client = this.#clients.open({ timeoutMs: COMPACT_TIMEOUT_MS, node: id }, true);
+        return client.compact().finally(() => void client.close());
+      },
+    };
+  }
+
+  /** Starts the nodes of a new run. They need no time for it, so that the first view has them. */
+  async #startNodes(): Promise<void> {
+    await Promise.all(this.#nodes.map((node) => node.start(0)));
+  }
+
+  /** Starts a node, which then waits to become a member. */
+  async #startNode(witness: boolean): Promise<VirtualNode> {
+    if (witness) throw new OxideError('bad_request', 'Witnesses need nodes in real time: --clock real');
+    const id = this.#data.identity.takeId(NODES_MAX);
+    this.#run.act({ kind: 'add', node: id });
+    const node = this.#find(id);
+    const runs = node.start();
+    const prepared = this.#prepareDirectory(id);
+    // Virtual time waits for it, or a replay could diverge.
+    this.#clock.waitAt(this.time.nowMs() + PREPARE_MS, prepared);
+    try {
+      await runs;
+      const failure = await prepared;
+      if (failure !== undefined) throw failure;
+    } catch (error) {
+      if (this.#nodes.includes(node)) await this.#forgetNode(id, false);
+      throw error;
+    }
+    return node;
+  }
+
+  /** Prepares the directory and the client port of a new node. @returns the error when the directory is unavailable */
+  async #prepareDirectory(id: number): Promise<unknown> {
+    try {
+      await this.#data.lockNode(id);
+    } catch (error) {
+      return error;
+    }
+    try {
+      const note = await this.#servers?.add(id);
+      if (note !== undefined) this.#logAct(id, 'ports', note);
+    } catch (error) {
+      this.#logAct(id, 'ports', messageOf(error));
+    }
+    return undefined;
+  }
+
+  /** Stops a node that was removed, or was never added. */
+  async #forgetNode(id: number, keepData: boolean): Promise<void> {
+    if (!this.#nodes.some((node) => node.id === id)) return;
+    // Before the crash, which is no event then.
+    this.#nodes = this.#nodes.filter((node) => node.id !== id);
+    this.#run.act({ kind: 'crash', node: id });
+    this.#run.act({ kind: 'remove', node: id });
+    this.#clients.nodeIsDown(id, true);
+    void this.#servers?.remove(id);
+    this.#data.forget(id, keepData);
+    this.#logAct(id, 'removed', removalText(keepData));
+  }
+
+  async #openServers(clientPorts: boolean | ClientPortOptions): Promise<void> {
+    if (clientPorts === false) return;
+    this.#servers = await this.#platform.openServers({
+      nodes: this.#nodes.map(({ id }) => id),
+      clientPorts,
+      time: this.#clock,
+      clients: this.#clients,
+      cluster: this.#data.identity.cluster,
+      factsOf: (id) => this.#host.node(id).node?.facts,
+      onVisit: (request) => this.#visited(request),
+      script: this.#options.script,
+      keptLeases: this.#keptLeases,
+    });
+    const { note } = this.#servers;
+    if (note !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: note });
+  }
+
+  /** Reports a request of another program. @returns a function for the reply */
+  #visited(request: Request): ReturnType<VisitListener> {
+    const listeners = [...this.#visitListeners].map((listener) => listener(request));
+    return (answer) => {
+      for (const onAnswer of listeners) onAnswer(answer);
+    };
+  }
+
+  #newMembers(): Members {
+    const stays = <T>(value: T): T => {
+      if (this.#members !== members)
+        throw new OxideError('closed', 'The run has been replaced: repeat the command');
+      return value;
+    };
+    const members: Members = new Members({
+      startNode: (witness) => stays(this).#startNode(witness),
+      forgetNode: (id, keepData) => stays(this).#forgetNode(id, keepData),
+      client: (timeoutMs) => stays(this).#clients.open({ timeoutMs }, true),
+      shownIndex: () => newestMembers(this.#present().nodes)?.raft.configIndex ?? 0,
+      clock: this.#clock,
+      logAct: (node, kind, text) => this.#logAct(node, kind, text),
+    });
+    return members;
+  }
+
+  /** Called before each act, also in a replay. */
+  #beforeAct(act: VirtualAct): void {
+    if (this.#travel.isPlaying) this.#tellPlayed(act);
+    if (act.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(act.node, this.#nodeContext)];
+    if (act.kind === 'remove') this.#nodes = this.#nodes.filter(({ id }) => id !== act.node);
+    if ('node' in act) this.#nodes.find(({ id }) => id === act.node)?.beforeAct(act);
+    this.#clock.runWhileAwaited();
+  }
+
+  /** Logs the input of a shared run, which is new to this user. */
+  #tellPlayed(act: VirtualAct): void {
+    if (act.kind === 'command')
+      this.#log({ atMs: this.time.nowMs(), node: 0, level: 0, kind: 'user', text: act.text });
+    if (act.kind === 'request') this.#clients.onReply(act.id, this.#visited(act.request));
+  }
+
+  /** Makes new nodes for a replay. */
+  async #startOver(why: string): Promise<NodeHost> {
+    for (const node of this.#nodes) node.wentDown(why);
+    this.#members = this.#newMembers();
+    this.#news = new TurnNews();
+    this.#nodes = this.#run.settings.nodes.map((id) => new VirtualNode(id, this.#nodeContext));
+    await this.#host.close();
+    this.#data.restore();
+    this.#host = this.#newHost(this.#run.settings.seed);
+    return this.#host;
+  }
+
+  async #arrived(kind: string, text: string): Promise<void> {
+    await this.#match();
+    this.#events.forgetAfter(this.time.nowMs());
+    this.#logAct(0, kind, text);
+  }
+
+  /** Adapts directories and ports to the present nodes. */
+  async #match(): Promise<void> {
+    const ids = this.#nodes.map(({ id }) => id);
+    await this.#data.match(ids);
+    await this.#servers?.match(ids);
+  }
+
+  #observed(id: number, result: Extract<HostResult, { readonly kind: 'up' }>): void {
+    const { scheduler } = this.#run;
+    const { clock } = scheduler.node(id);
+    for (const event of result.events) this.#log({ ...event, node: id, atMs: clock.whenItShows(event.atMs) });
+    const node = this.#nodes.find((each) => each.id === id);
+    if (node?.state === 'starting') {
+      // Callers that await its start continue at this moment of virtual time.
+      this.#clock.runClientCode(() => node.started());
+      this.#clients.nodeIsUp(id);
+    }
+    const news = this.#news.of(id, result);
+    const isWatched = news !== undefined && this.#clock.notice(news);
+    // Keeps a view of this moment.
+    if (isWatched || (this.#travel.isPlaying && news === 'request')) this.#show();
+    this.#clients.setLeader(scheduler.leader);
+    this.#clients.afterTurn(id);
+  }
+
+  #wentDown(id: number, reason: string): void {
+    this.#news.forget(id);
+    const node = this.#nodes.find((each) => each.id === id);
+    if (node === undefined) return;
+    if (node.state !== 'crashed') this.#clock.runClientCode(() => node.wentDown(reason));
+    this.#log({ atMs: this.time.nowMs(), node: id, level: 1, kind: 'down', text: `is down: ${reason}` });
+    this.#clock.notice('event');
+    this.#clients.nodeIsDown(id);
+    this.#servers?.hangUp(id);
+    this.#clients.setLeader(this.#run.scheduler.leader);
+    this.#show();
+  }
+
+  #statusOf(id: number): Required<NodeStatus> {
+    const nowMs = this.#run.scheduler.node(id).clock.read(this.time.nowMs());
+    const answer = this.#host.call(id, { kind: 'status', nowMs });
+    assert(answer.kind === 'status', 'A status call returns a status');
+    return answer.status;
+  }
+
+  #logAct(node: number, kind: string, text: string): void {
+    this.#log({ atMs: this.time.nowMs(), node, level: 0, kind, text });
+    this.#show();
+  }
+
+  #log(event: ClusterEvent): void {
+    if (this.#travel.isAlreadyShown) return;
+    this.#events.add(event.node, { ...event, epochMs: event.atMs });
+    // The events come in order here.
+    this.#events.end();
+  }
+
+  #show(): void {
+    this.#shownAtMs = this.time.nowMs();
+    const past = this.#past.shown;
+    const view = past ?? this.#present();
+    if (past === undefined)
+      this.#past.add(view, { position: this.#run.position, isEvent: this.#clock.takeNews() });
+    this.#viewListeners.notify(this.#travel.mark(view));
+  }
+}

@@ -1,0 +1,182 @@
+/** The user's handle on a node in virtual time. */
+import { OxideError } from '../../lib/errors.ts';
+import type { ClusterNode } from '../../cluster/api.ts';
+import { NODE_NEWS, type NodeNewsKind } from '../../cluster/node-news.ts';
+import type { Hardware, NodeState, NodeStatus, NodeView } from '../../cluster/view.ts';
+import type { VirtualAct, VirtualRun } from './virtual-run.ts';
+
+/** The virtual time that a node takes to start. */
+const BOOT_MS = 50;
+
+export interface NodeContext {
+  readonly run: VirtualRun;
+  /** The status of a running node. */
+  statusOf(node: number): Required<NodeStatus>;
+  /** The address for its clients; empty without a client port. */
+  clientPortOf(node: number): string;
+  /** Logs an event, and refreshes the view. */
+  logAct(node: number, kind: string, text: string): void;
+  changed(): void;
+  compact(node: number): Promise<number>;
+}
+
+interface Waiting {
+  readonly resolve: () => void;
+  readonly reject: (error: OxideError) => void;
+}
+
+export class VirtualNode implements ClusterNode {
+  readonly id: number;
+  readonly #context: NodeContext;
+  #state: NodeState = 'starting';
+  #reason = '';
+  #isWiped = false;
+  #sinceMs: number;
+  /** The last status: stale while it is frozen or crashed. */
+  #status: NodeView['status'];
+  #hardware: Hardware = { disk: 'healthy', clock: 'right' };
+  /** When it was read: it cannot change before the next event. */
+  #readAt: { readonly ms: number; readonly eventCount: number } | undefined;
+  /** Callers that wait for its start. */
+  #waiting: Waiting[] = [];
+
+  constructor(id: number, context: NodeContext) {
+    this.id = id;
+    this.#context = context;
+    this.#sinceMs = this.#nowMs;
+  }
+
+  get state(): NodeState {
+    return this.#state;
+  }
+
+  get isWiped(): boolean {
+    return this.#isWiped;
+  }
+
+  get client(): string {
+    return this.#context.clientPortOf(this.id);
+  }
+
+  async crash(): Promise<void> {
+    if (this.#state === 'crashed') return;
+    this.#log('crash');
+    this.#context.run.act({ kind: 'crash', node: this.id });
+    this.#context.changed();
+  }
+
+  async restart(): Promise<void> {
+    if (this.#state === 'starting') return this.#whenRunning();
+    if (this.#state !== 'crashed') this.#context.run.act({ kind: 'crash', node: this.id });
+    this.#log('restart');
+    return this.start(BOOT_MS);
+  }
+
+  /** Resolves when the node is running, `bootMs` of virtual time later. */
+  start(bootMs: number = BOOT_MS): Promise<void> {
+    const runs = this.#whenRunning();
+    this.#context.run.act({ kind: 'start', node: this.id, bootMs });
+    this.#context.changed();
+    return runs;
+  }
+
+  freeze(): void {
+    if (this.#state !== 'running')
+      throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not running`);
+    this.#context.run.act({ kind: 'freeze', node: this.id });
+    this.#log('freeze');
+  }
+
+  thaw(): void {
+    if (this.#state !== 'frozen')
+      throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not frozen`);
+    this.#context.run.act({ kind: 'thaw', node: this.id });
+    this.#log('thaw');
+  }
+
+  async wipe(): Promise<void> {
+    this.#context.run.act({ kind: 'wipe', node: this.id });
+    this.#log('wipe');
+  }
+
+  compact(): Promise<number> {
+    return this.#context.compact(this.id);
+  }
+
+  /** Called before each act on this node, also in a replay. */
+  beforeAct(act: VirtualAct): void {
+    // Its last status is kept now: nothing refreshes views during a replay.
+    if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(act.kind)) this.#refresh();
+    if (act.kind === 'start') this.#enter('starting', '');
+    if (act.kind === 'freeze') this.#enter('frozen', 'frozen on purpose');
+    if (act.kind === 'thaw') this.#enter('running', '');
+    // The scheduler reports the crash of a running node.
+    if (this.#state === 'starting' && (act.kind === 'crash' || act.kind === 'cutPower'))
+      this.wentDown('crashed while it started');
+    if (act.kind === 'disk') this.#hardware = { ...this.#hardware, disk: act.disk };
+    if (act.kind === 'clock') this.#hardware = { ...this.#hardware, clock: act.clock };
+    if (act.kind !== 'wipe') return;
+    this.#isWiped = true;
+    this.#status = undefined;
+    this.#hardware = { ...this.#hardware, disk: 'healthy' };
+    this.wentDown('its data directory was wiped');
+  }
+
+  started(): void {
+    if (this.#state !== 'starting') return;
+    this.#enter('running', '');
+    for (const { resolve } of this.#waiting.splice(0)) resolve();
+  }
+
+  wentDown(reason: string): void {
+    this.#enter('crashed', reason);
+    const error = new OxideError('unavailable', `Node ${this.id} is not running: ${reason}`);
+    for (const { reject } of this.#waiting.splice(0)) reject(error);
+  }
+
+  /** The node's view. The cluster adds `cut`, `group` and `standing`. */
+  view(): Omit<NodeView, 'cut' | 'group' | 'standing'> {
+    if (this.#state === 'running') this.#refresh();
+    // A failing disk fails one write, and that has happened.
+    if (this.#hardware.disk === 'failing' && this.#status?.storage === 'failed')
+      this.#hardware = { ...this.#hardware, disk: 'healthy' };
+    return {
+      id: this.id,
+      state: this.#state,
+      reason: this.#reason,
+      stateMs: this.#nowMs - this.#sinceMs,
+      client: this.client,
+      status: this.#status,
+      hardware: this.#hardware,
+    };
+  }
+
+  get #nowMs(): number {
+    return this.#context.run.scheduler.nowMs;
+  }
+
+  #refresh(): void {
+    const now = { ms: this.#nowMs, eventCount: this.#context.run.scheduler.events };
+    if (this.#readAt?.ms === now.ms && this.#readAt.eventCount === now.eventCount) return;
+    this.#status = this.#context.statusOf(this.id);
+    this.#readAt = now;
+  }
+
+  #whenRunning(): Promise<void> {
+    const runs = new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    // Not every caller awaits it.
+    runs.catch(() => undefined);
+    return runs;
+  }
+
+  #enter(state: NodeState, reason: string): void {
+    this.#state = state;
+    this.#reason = reason;
+    this.#sinceMs = this.#nowMs;
+    this.#readAt = undefined;
+  }
+
+  #log(kind: NodeNewsKind): void {
+    this.#context.logAct(this.id, kind, NODE_NEWS[kind]);
+  }
+}

@@ -1,0 +1,384 @@
+/** The run of a cluster in virtual time. All external input is plain data and is recorded, so that the run can be replayed. */
+import { performance } from 'node:perf_hooks';
+import { unreachable } from '../../lib/assert.ts';
+import { OxideError } from '../../lib/errors.ts';
+import type { Request } from '../../net/protocol.ts';
+import type { NodeHost } from '../engine/host.ts';
+import { only } from '../engine/message-control.ts';
+import type { InFlightMessage } from '../engine/in-flight-message.ts';
+import { type Answer, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
+import { choiceOf, type Selector } from '../engine/selectors.ts';
+import type { LinkFaults } from '../../cluster/api.ts';
+import type { MessageAct } from './api.ts';
+import { NetworkFaults, type LogAct } from '../../cluster/network-faults.ts';
+import { HARDWARE_NEWS } from './time-news.ts';
+import { type RecordedCommand, type Position, type RecordedAct, Recording } from './recording.ts';
+import type { Hardware, LinkView } from '../../cluster/view.ts';
+import { betweenSlices } from './virtual-time.ts';
+import {
+  CLOCK_RATES,
+  DISKS,
+  PRIORITY,
+  type RunSettings,
+  linkQuality,
+  schedulerOptions,
+} from './run-settings.ts';
+
+/** External input: an act of the user or a program. */
+export type VirtualAct =
+  /** `add`: a node with an empty disk, not started, and not a member yet. `remove`: the node must be down. */
+  | { readonly kind: 'add' | 'remove' | 'crash' | 'wipe' | 'freeze' | 'thaw'; readonly node: number }
+  /** The node crashes, and its disk loses all unsynced writes. */
+  | { readonly kind: 'cutPower'; readonly node: number }
+  /** Starts the node after `bootMs`, unless another act cancels that. */
+  | { readonly kind: 'start'; readonly node: number; readonly bootMs: number }
+  | { readonly kind: 'partition'; readonly groups: readonly (readonly number[])[] }
+  | { readonly kind: 'isolate' | 'rejoin'; readonly node: number }
+  | { readonly kind: 'heal' }
+  | { readonly kind: 'link'; readonly from: number; readonly to: number; readonly faults: LinkFaults }
+  | { readonly kind: 'message'; readonly act: MessageAct; readonly which: Selector }
+  | { readonly kind: 'disk'; readonly node: number; readonly disk: Hardware['disk'] }
+  | { readonly kind: 'clock'; readonly node: number; readonly clock: Hardware['clock'] }
+  /** The text of the user's next command, for the recording. Has no effect. */
+  | { readonly kind: 'command'; readonly text: string }
+  /** `id` is unique in a run. */
+  | {
+      readonly kind: 'request';
+      readonly node: number;
+      readonly id: number;
+      readonly request: Request;
+      readonly forward: boolean;
+      readonly repeat?: true;
+    };
+
+/** A node that lags for longer is not waited for. */
+const CATCH_UP_MS = 1000;
+/** Wakes a node: the query reads nothing. */
+const WAKING_READ: Request = { kind: 'query', query: { kind: 'row', key: '' } };
+/** Longest slice of work before the event loop continues. */
+const SLICE_MS = 10;
+
+interface RunOptions {
+  readonly settings: RunSettings;
+  readonly observer: SchedulerObserver;
+  /** Takes the answer to a `request`, at most once. */
+  readonly answered: (id: number, answer: Answer) => void;
+  /** Logs an event about the network, or the hardware of a node. */
+  readonly logAct: LogAct;
+  /** Called before each act, also in a replay. */
+  readonly beforeAct: (act: VirtualAct) => void;
+}
+
+export class VirtualRun {
+  readonly #options: RunOptions;
+  #settings: RunSettings;
+  #scheduler: Scheduler;
+  /** When the last act was carried out. */
+  #actedAtMs = 0;
+  /** The user's faults, which {@link #applyFaults} copies to the scheduler's network. */
+  #network: NetworkFaults;
+  /** The links with faults in the scheduler's network. */
+  #harmed: readonly LinkView[] = [];
+  #recording: Recording = new Recording();
+  #boots: Map<number, symbol> = new Map();
+  #isReplaying = false;
+  #isClosed = false;
+  /** The end of the present slice of {@link replay}. */
+  #sliceEndMs = 0;
+  #lastRequestId = 0;
+
+  constructor(options: RunOptions & { readonly host: NodeHost }) {
+    this.#options = options;
+    this.#settings = options.settings;
+    this.#scheduler = this.#newScheduler(options.host);
+    this.#network = this.#newNetwork();
+  }
+
+  /** Use it only to read state and to advance time. {@link replay} replaces it. */
+  get scheduler(): Scheduler {
+    return this.#scheduler;
+  }
+
+  /** The network faults, read-only. */
+  get network(): Pick<NetworkFaults, 'isIsolated' | 'groupOf' | 'harmed'> {
+    return this.#network;
+  }
+
+  get settings(): RunSettings {
+    return this.#settings;
+  }
+
+  /** For the next {@link replay}. */
+  set settings(settings: RunSettings) {
+    this.#settings = settings;
+  }
+
+  /** Whether {@link replay} is in progress: no other input is allowed. */
+  get isReplaying(): boolean {
+    return this.#isReplaying;
+  }
+
+  /** Whether a node that the leader can reach has committed writes left to apply. Only true shortly after an act. */
+  get isCatchingUp(): boolean {
+    const { leader, nowMs, up } = this.#scheduler;
+    if (leader === 0 || nowMs - this.#actedAtMs > CATCH_UP_MS) return false;
+    const commit = this.#scheduler.node(leader).seen?.raft.commit ?? 0;
+    return up.some(
+      ({ id, seen, pausedUntilMs }) =>
+        seen !== undefined &&
+        seen.raft.applied < commit &&
+        pausedUntilMs <= nowMs &&
+        !this.#isCut(leader, id),
+    );
+  }
+
+  #isCut(a: number, b: number): boolean {
+    return this.#network.harmed.some(
+      ({ from, to, blocked }) => blocked && ((from === a && to === b) || (from === b && to === a)),
+    );
+  }
+
+  /** The id for the next request. */
+  get nextRequestId(): number {
+    return this.#lastRequestId + 1;
+  }
+
+  get commands(): readonly RecordedCommand[] {
+    return this.#recording.commands;
+  }
+
+  /** @throws OxideError when not all acts before the position were recorded */
+  actsBefore(position: Position): readonly RecordedAct[] {
+    return this.#recording.before(position);
+  }
+
+  get position(): Position {
+    const { steps, nowMs, hash } = this.#scheduler;
+    return { step: steps, atMs: nowMs, actCount: this.#recording.count, hash: hash.hex() };
+  }
+
+  /** Carries out an act now. @throws OxideError during a replay */
+  act(act: VirtualAct): void {
+    if (this.#isReplaying) throw new OxideError('paused', 'The run is being replayed: wait a moment');
+    this.#do(act);
+  }
+
+  /**
+   * Replays the run with new nodes from its beginning to `position`, and drops all later acts.
+   *
+   * @param acts all acts before the position, untrusted. Default: the recorded ones
+   * @throws OxideError if the recording lacks acts (nothing has changed then), or if the replay diverges from the recorded run
+   *   (it stops at that point)
+   */
+  async replay(
+    host: NodeHost,
+    position: Position,
+    acts: readonly RecordedAct[] = this.actsBefore(position),
+  ): Promise<void> {
+    this.#isReplaying = true;
+    try {
+      this.#recording = new Recording();
+      this.#boots = new Map();
+      this.#lastRequestId = 0;
+      this.#scheduler = this.#newScheduler(host);
+      this.#network = this.#newNetwork();
+      this.#harmed = [];
+      for (const recorded of acts) {
+        await this.#goTo(recorded.position);
+        const { act } = recorded;
+        if (!this.#isPossible(act))
+          throw new OxideError('bad_request', `"${act.kind}" cannot be done in this run`);
+        this.#do(act);
+      }
+      await this.#goTo(position);
+    } finally {
+      this.#isReplaying = false;
+    }
+  }
+
+  /** Stops {@link replay}. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  #do(act: VirtualAct): void {
+    // First, since clients may react with further acts.
+    this.#recording.add({ position: this.position, act });
+    this.#actedAtMs = this.#scheduler.nowMs;
+    this.#options.beforeAct(act);
+    this.#perform(act);
+    const { sleepAfterMs = 0 } = this.#options.settings;
+    // No node sleeps before its first turn.
+    const canSleep = sleepAfterMs > 0 && this.#scheduler.steps > 0;
+    if (canSleep && act.kind !== 'request' && act.kind !== 'command') this.#wakeNodes();
+  }
+
+  /** Nodes that sleep send no heartbeats, and would notice a fault too late. */
+  #wakeNodes(): void {
+    for (const { id } of this.#scheduler.up) this.#scheduler.submit(id, WAKING_READ);
+  }
+
+  async #goTo(position: Position): Promise<void> {
+    const scheduler = this.#scheduler;
+    while (!scheduler.runTo(position, () => performance.now() > this.#sliceEndMs)) {
+      await betweenSlices(scheduler);
+      if (this.#isClosed) throw new OxideError('closed', 'The cluster was stopped');
+      this.#sliceEndMs = performance.now() + SLICE_MS;
+    }
+    const { hash } = this.position;
+    if (position.hash !== '' && hash !== position.hash)
+      throw new OxideError(
+        'unavailable',
+        `The run has diverged before ${(position.atMs / 1000).toFixed(3)} s: its hash is ${hash}, expected ${position.hash}`,
+      );
+  }
+
+  /** Whether an act is possible now. */
+  #isPossible(act: VirtualAct): boolean {
+    const { nodes } = this.#scheduler;
+    const isThere = (node: number): boolean => nodes.some(({ id }) => id === node);
+    if (act.kind === 'add') return !isThere(act.node);
+    if (act.kind === 'partition') return act.groups.flat().every(isThere);
+    if (act.kind === 'link') return act.from !== act.to && isThere(act.from) && isThere(act.to);
+    if (!('node' in act)) return true;
+    const isUp = nodes.some(({ id, isUp: runs }) => id === act.node && runs);
+    if (isUp && (act.kind === 'start' || act.kind === 'remove')) return false;
+    if (!isUp && (act.kind === 'freeze' || act.kind === 'thaw')) return false;
+    return isThere(act.node) && (act.kind !== 'request' || act.id === this.nextRequestId);
+  }
+
+  #newScheduler(host: NodeHost): Scheduler {
+    const { observer } = this.#options;
+    return new Scheduler({ ...schedulerOptions(this.#settings), host, observer, trace: undefined });
+  }
+
+  #newNetwork(): NetworkFaults {
+    const network = new NetworkFaults(this.#options.logAct);
+    for (const id of this.#settings.nodes) network.add(id);
+    return network;
+  }
+
+  #perform(act: VirtualAct): void {
+    const scheduler = this.#scheduler;
+    switch (act.kind) {
+      case 'add':
+        scheduler.add(act.node, PRIORITY);
+        this.#network.add(act.node);
+        return this.#applyFaults();
+      case 'remove':
+        this.#network.remove(act.node);
+        this.#applyFaults();
+        return scheduler.remove(act.node);
+      case 'start':
+        return this.#boot(act.node, act.bootMs);
+      case 'crash':
+        this.#boots.delete(act.node);
+        return scheduler.crash(act.node);
+      case 'cutPower':
+        this.#boots.delete(act.node);
+        return scheduler.cutPower(act.node, 'worst');
+      case 'wipe':
+        this.#boots.delete(act.node);
+        return scheduler.wipe(act.node, false);
+      case 'freeze':
+        return scheduler.pause(act.node, Infinity);
+      case 'thaw':
+        return scheduler.resume(act.node);
+      case 'partition':
+        this.#network.partition(act.groups);
+        return this.#applyFaults();
+      case 'isolate':
+      case 'rejoin':
+        this.#network[act.kind](act.node);
+        return this.#applyFaults();
+      case 'heal':
+        this.#network.heal();
+        return this.#applyFaults();
+      case 'link':
+        this.#network.link(act.from, act.to, act.faults);
+        return this.#applyFaults();
+      case 'message':
+        return this.#handle(act.act, act.which);
+      case 'disk':
+        if (act.disk === 'healthy') scheduler.mendDisk(act.node);
+        else scheduler.setDisk(act.node, DISKS[act.disk]);
+        return this.#options.logAct(act.node, 'disk', HARDWARE_NEWS.disk[act.disk]);
+      case 'clock': {
+        const node = scheduler.node(act.node);
+        node.setClockRate(CLOCK_RATES[act.clock], scheduler.nowMs);
+        // With a faster clock its next turn is due earlier.
+        if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(act.node);
+        return this.#options.logAct(act.node, 'clock', HARDWARE_NEWS.clock[act.clock]);
+      }
+      case 'command':
+        return;
+      case 'request': {
+        const { id, request, forward, repeat = false } = act;
+        this.#lastRequestId = Math.max(this.#lastRequestId, id);
+        scheduler.submit(act.node, request, (answer) => this.#options.answered(id, answer), {
+          forward,
+          repeat,
+        });
+        return;
+      }
+      default:
+        return unreachable(act);
+    }
+  }
+
+  /** Applies the user's faults to the scheduler's network. */
+  #applyFaults(): void {
+    const { harmed } = this.#network;
+    for (const { from, to } of this.#harmed)
+      if (!harmed.some((link) => link.from === from && link.to === to))
+        this.#setLink({ from, to, blocked: false, loss: 0, delayMs: 0 });
+    for (const link of harmed) this.#setLink(link);
+    this.#harmed = harmed;
+  }
+
+  #setLink({ from, to, blocked, ...faults }: LinkView): void {
+    const { network } = this.#scheduler;
+    if (blocked && !network.isCut(from, to)) network.cut(from, to);
+    if (!blocked) network.mend(from, to);
+    network.setQuality(from, to, linkQuality(faults));
+  }
+
+  /** Selected messages, in flight or held back. */
+  find(which: Selector): readonly InFlightMessage[] {
+    const { inFlight, messages } = this.scheduler;
+    return only(which.which, [...inFlight, ...messages.inHand].filter(choiceOf(which)));
+  }
+
+  #handle(act: MessageAct, which: Selector): void {
+    const { messages } = this.scheduler;
+    const choice = choiceOf(which);
+    switch (act) {
+      case 'hold':
+        messages.pick(choice, which.which);
+        // Also later ones, unless a single message was selected.
+        return which.which === 'all' ? messages.hold(choice) : undefined;
+      case 'release':
+        return messages.release();
+      case 'drop':
+      case 'deliver':
+        return messages[act](messages.pick(choice, which.which));
+      case 'duplicate':
+        // Copies, so that the original stays where it is.
+        return messages.deliver(this.find(which).map((message) => ({ ...message })));
+      default:
+        return unreachable(act);
+    }
+  }
+
+  #boot(node: number, bootMs: number): void {
+    this.#boots.delete(node);
+    if (bootMs === 0) return void this.#scheduler.start(node);
+    const boot = Symbol(`start of node ${node}`);
+    this.#boots.set(node, boot);
+    this.#scheduler.after(bootMs, () => {
+      if (this.#boots.get(node) !== boot) return;
+      this.#boots.delete(node);
+      this.#scheduler.start(node);
+    });
+  }
+}

@@ -1,0 +1,167 @@
+/** The client ports of a cluster in virtual time. Their servers run in this thread, since requests are events of the run. */
+import { defined } from '../../lib/assert.ts';
+import type { NodeFacts, NodeService, NodeStatus, TestControls } from '../../net/protocol.ts';
+import { NodeServer } from '../../server/node-server.ts';
+import type { ClientPortOptions } from '../../cluster/api.ts';
+import type { VisitListener } from './api.ts';
+import { operationIn } from '../../net/request-kinds.ts';
+import { ClientPorts } from '../../cluster/ports.ts';
+import type { KeptLeases } from './kept-leases.ts';
+import type { VirtualClients } from './virtual-clients.ts';
+import type { VirtualTime } from './virtual-time.ts';
+
+/** Short: with time stopped, the last requests get no reply. */
+const LIMITS = { lingerMs: 100 };
+const PAUSED = 'Time is stopped in the demo: press Space there, and try again';
+const LOST = 'The node crashed before it answered: the request may still take effect';
+
+interface VirtualServersOptions {
+  readonly time: VirtualTime;
+  readonly clients: VirtualClients;
+  /** The name of the cluster, which clients compare. */
+  readonly cluster: string;
+  /** Undefined while the node is down. */
+  readonly factsOf: (id: number) => NodeFacts | undefined;
+  readonly onVisit: VisitListener;
+  /** Carries out the scripts that other programs send. Default: they are refused. */
+  readonly script: TestControls['run'] | undefined;
+  readonly keptLeases: KeptLeases;
+}
+
+export class VirtualServers {
+  readonly #options: VirtualServersOptions;
+  readonly #ports: ClientPorts;
+  readonly #addresses: Map<number, string> = new Map();
+  readonly #servers: Map<number, NodeServer> = new Map();
+
+  private constructor(ports: ClientPorts, options: VirtualServersOptions) {
+    this.#ports = ports;
+    this.#options = options;
+  }
+
+  /** @throws OxideError `unavailable` when no ports are free */
+  static async open(
+    options: VirtualServersOptions & {
+      readonly nodes: readonly number[];
+      readonly clientPorts: true | ClientPortOptions;
+    },
+  ): Promise<VirtualServers> {
+    const { nodes } = options;
+    const ports = await ClientPorts.reserve(options.clientPorts, Math.max(...nodes));
+    const servers = new VirtualServers(ports, options);
+    try {
+      for (const id of nodes) await servers.#listen(id);
+      // Frees the ports of nodes that were removed earlier.
+      ports.close();
+    } catch (error) {
+      await servers.close();
+      throw error;
+    }
+    return servers;
+  }
+
+  /** See `ClientPorts.note`. */
+  get note(): string {
+    return this.#ports.note;
+  }
+
+  /** Opens the port of an added node. @returns see `ClientPorts.add` */
+  async add(id: number): Promise<string | undefined> {
+    const note = await this.#ports.add(id);
+    await this.#listen(id);
+    return note;
+  }
+
+  /** To be called when a node has crashed. In a test store (with `script`), its clients lose their connections. */
+  hangUp(id: number): void {
+    if (this.#options.script !== undefined) this.#servers.get(id)?.hangUp();
+  }
+
+  async remove(id: number): Promise<void> {
+    const server = this.#servers.get(id);
+    this.#servers.delete(id);
+    this.#addresses.delete(id);
+    await server?.close();
+  }
+
+  /** Opens and closes ports to match these nodes. */
+  async match(ids: readonly number[]): Promise<void> {
+    const gone = [...this.#servers.keys()].filter((id) => !ids.includes(id));
+    const fresh = ids.filter((id) => !this.#servers.has(id));
+    await Promise.all(gone.map((id) => this.remove(id)));
+    for (const id of fresh) await this.add(id);
+  }
+
+  /** The address for the clients of a node; empty without a port. */
+  of(id: number): string {
+    return this.#addresses.get(id) ?? '';
+  }
+
+  async close(): Promise<void> {
+    this.#ports.close();
+    await Promise.all([...this.#servers.values()].map((server) => server.close()));
+  }
+
+  async #listen(id: number): Promise<void> {
+    const address = defined(this.#ports.of(id), 'port of a server');
+    const service = serviceOf(id, this.#options, this.#addresses);
+    this.#ports.release(id);
+    const server = await NodeServer.listen({ ...address, service, limits: LIMITS });
+    this.#servers.set(id, server);
+    this.#addresses.set(id, address.client);
+  }
+}
+
+/** The service behind a client port. It refuses requests while time is stopped, since there would be no reply. */
+function serviceOf(
+  id: number,
+  { time, clients, cluster, factsOf, onVisit, script, keptLeases }: VirtualServersOptions,
+  addresses: ReadonlyMap<number, string>,
+): NodeService {
+  const submit: NodeService['submit'] = (request, options, done) => {
+    if (!time.mayAnswer) return done({ kind: 'error', code: 'paused', message: PAUSED });
+    if (factsOf(id) === undefined)
+      return done({ kind: 'error', code: 'unavailable', message: `Node ${id} is down` });
+    const answered = onVisit(request);
+    clients.submit(id, request, options, (answer) => {
+      answered(answer);
+      if (answer === 'lost') return done({ kind: 'error', code: 'unknown', message: LOST });
+      done(
+        answer.kind === 'status'
+          ? { ...answer, status: withAddresses(answer.status, id, addresses) }
+          : answer,
+      );
+    });
+  };
+  const admit: NodeService['submit'] = (request, options, done) => {
+    if (operationIn(request)?.operation.kind === 'leaseKeepAlive')
+      keptLeases.admit(() => submit(request, options, done));
+    else submit(request, options, done);
+  };
+  return {
+    get facts() {
+      return factsOf(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+    },
+    submit: admit,
+    watch: (request, options, onEvent) =>
+      clients.watch(id, request, onEvent, (read, done) => submit(read, options, done)),
+    tests: script && {
+      get isDown() {
+        return factsOf(id) === undefined;
+      },
+      run: script,
+      keepAlive: (lease, ttlSeconds) => keptLeases.add(lease, 1000 * ttlSeconds),
+    },
+  };
+}
+
+/** Adds the client addresses to a status: nodes in virtual time do not know them. */
+function withAddresses(status: NodeStatus, id: number, addresses: ReadonlyMap<number, string>): NodeStatus {
+  const clientOf = (node: number): string => addresses.get(node) ?? '';
+  return {
+    ...status,
+    client: clientOf(id),
+    leader: status.leader && { ...status.leader, client: clientOf(status.leader.id) },
+    members: status.members.map((member) => ({ ...member, client: clientOf(member.id) })),
+  };
+}

@@ -1,0 +1,427 @@
+/**
+ * Virtual time under the user's control: stopped, in single steps, or at a chosen speed. It speeds up while nothing happens:
+ * otherwise the first election would take half a minute.
+ */
+import { performance } from 'node:perf_hooks';
+import { clearInterval, setImmediate, setInterval, setTimeout } from 'node:timers';
+import { at, unreachable } from '../../lib/assert.ts';
+import type { HostResult, Observation } from '../engine/host.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
+import type { Clock } from '../../client/clock.ts';
+import type { TimeAct } from './api.ts';
+
+const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
+/** Stands for full speed: faster than any machine. */
+const FULL_SPEED = 1000;
+const FIRST_SPEED = 1;
+const TICK_MS = 20;
+/** The longest slice of work before the event loop handles keys. */
+const SLICE_MS = 10;
+/** After the process was suspended, virtual time catches up on no more than this. */
+const LAG_MS_MAX = 100;
+/** While there is no leader: slow enough to bet on the first candidate. */
+const RACE_SPEED = 0.12;
+/** Then time runs faster again: without a majority there is no end to wait for. */
+const RACE_MS = 600;
+/** Virtual time at the chosen speed after an event, enough for a message and its reply. */
+const WATCH_MS = 12;
+/** Requests closer together count as a load: only the first slows time down. */
+const LOAD_MS = 100;
+/** A step ends after this long when nothing happens. */
+const STEP_MS_MAX = 1000;
+/** Smaller remainders are rounding errors. */
+const REST_MS = 0.001;
+
+/** A shorter timer means that a client waits for an answer. */
+const WAITING_MS = 100;
+
+/** Less than the time between any two events. */
+const JUST_MS = 1e-6;
+
+interface Call {
+  readonly run: () => void;
+  readonly everyMs: number;
+}
+
+type Motion = 'stopped' | 'running' | 'toTurn' | 'toEvent' | 'toGoal';
+
+/** Lets the event loop run between two slices: for keys, clients and the screen. Waits for threads that lag. */
+export async function betweenSlices(scheduler: Pick<Scheduler, 'isAhead'>): Promise<void> {
+  await new Promise((resolve) => setImmediate(resolve));
+  while (scheduler.isAhead) await new Promise((resolve) => setTimeout(resolve, TICK_MS));
+}
+
+/** Drives the scheduler of a run. Starts stopped; owns a timer until {@link close}. */
+export class VirtualTime implements Clock {
+  readonly #source: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
+  readonly #onChange: (isQuiet: boolean) => void;
+  readonly #isAwaited: (() => boolean) | undefined;
+  #isAwaitedSoon = false;
+  readonly #timer: NodeJS.Timeout;
+  #isDue = false;
+  #motion: Motion = 'stopped';
+  #speedIndex = FIRST_SPEED;
+  /** The real time up to which virtual time has advanced. */
+  #paidMs = 0;
+  #watchUntilMs = 0;
+  /** When an election stops slowing time down; undefined while a node leads. */
+  #raceUntilMs: number | undefined = RACE_MS;
+  /** When the last request was sent or answered. */
+  #requestMs = -Infinity;
+  #stepUntilMs = 0;
+  #isStepDone = false;
+  #hasRunClientCode = false;
+  #hasNews = false;
+  /** Work outside the run, with the virtual time that must not begin before it is done. */
+  readonly #holds: Map<Promise<unknown>, number> = new Map();
+  /** Oldest first. */
+  readonly #calls: Set<Call> = new Set();
+  /** Calls of {@link soon} during a replay. */
+  readonly #late: (() => void)[] = [];
+  /** The goal of {@link runUntil}, and whether anything has changed since it was last checked. */
+  #goal: (() => boolean) | undefined;
+  #mayHaveReached = false;
+
+  /**
+   * @param options.onChange called when time starts, stops or changes its speed; `isQuiet`: a step found no event
+   * @param options.isAwaited if given, stopped time advances by itself while a client waits for an answer, or this returns true
+   */
+  constructor(options: {
+    readonly run: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
+    readonly onChange: (isQuiet: boolean) => void;
+    readonly isAwaited?: (() => boolean) | undefined;
+  }) {
+    this.#source = options.run;
+    this.#onChange = options.onChange;
+    this.#isAwaited = options.isAwaited;
+    this.#timer = setInterval(() => this.#advance(), TICK_MS);
+    if (options.isAwaited !== undefined) this.#timer.unref();
+  }
+
+  get isRunning(): boolean {
+    return this.#motion !== 'stopped';
+  }
+
+  /** Whether a request that is sent now gets an answer. */
+  get mayAnswer(): boolean {
+    return this.isRunning || this.#isAwaited !== undefined;
+  }
+
+  /** The present speed, as a multiple of real time: the chosen one, or more while nothing happens. */
+  get speed(): number {
+    const chosen = at(SPEEDS, this.#speedIndex);
+    const nowMs = this.nowMs();
+    if (!this.isRunning || nowMs < this.#watchUntilMs) return chosen;
+    return Math.max(nowMs < (this.#raceUntilMs ?? 0) ? RACE_SPEED : 1, chosen);
+  }
+
+  nowMs(): number {
+    return this.#scheduler.nowMs;
+  }
+
+  /** Also while time is stopped, so that a request is recorded before the next command. */
+  soon(run: () => void): void {
+    queueMicrotask(() => {
+      if (this.#source.isReplaying) this.#late.push(run);
+      else run();
+    });
+  }
+
+  every(ms: number, run: () => void): () => void {
+    const call = { run, everyMs: ms };
+    this.#calls.add(call);
+    // During a replay, {@link adopt} does it at the end.
+    if (!this.#source.isReplaying) this.#alarm(call);
+    this.runWhileAwaited();
+    return () => void this.#calls.delete(call);
+  }
+
+  /** To be called after a replay: stops time, and registers all timers with the new scheduler. */
+  adopt(): void {
+    this.#motion = 'stopped';
+    this.#goal = undefined;
+    this.#watchUntilMs = 0;
+    this.#raceUntilMs = undefined;
+    this.#watchRace();
+    this.#requestMs = -Infinity;
+    this.#holds.clear();
+    for (const call of this.#calls) this.#alarm(call);
+    for (const run of this.#late.splice(0)) run();
+  }
+
+  /** Runs code of clients, then pauses time so that its promises can continue. */
+  runClientCode(run: () => void): void {
+    this.#hasRunClientCode = true;
+    this.#mayHaveReached = true;
+    run();
+  }
+
+  /** Holds time just before `atMs` until `work` is done. `work` is outside the run, and must not reject. */
+  waitAt(atMs: number, work: Promise<unknown>): void {
+    this.#holds.set(work, atMs);
+    const goOn = async (): Promise<void> => {
+      await work;
+      this.#holds.delete(work);
+      this.#paidMs = performance.now();
+      this.#advance();
+    };
+    void goOn();
+  }
+
+  /** Slows time down to the chosen speed after a request or its answer, except under load. @returns whether it does */
+  watchRequest(): boolean {
+    const nowMs = this.nowMs();
+    const isOfLoad = nowMs >= this.#watchUntilMs && nowMs - this.#requestMs < LOAD_MS;
+    this.#requestMs = nowMs;
+    if (!isOfLoad) this.#watchUntilMs = nowMs + WATCH_MS;
+    return !isOfLoad;
+  }
+
+  /**
+   * To be called when something happens: an important event, a reply, or just a turn with a change.
+   *
+   * @returns whether the user can follow it: time slows down for it, or is slow already
+   */
+  notice(what: 'turn' | 'request' | 'event'): boolean {
+    this.#mayHaveReached = true;
+    this.#watchRace();
+    const isSlow = this.nowMs() < this.#watchUntilMs;
+    const isWatched = what === 'event' || (what === 'request' ? this.watchRequest() : isSlow);
+    if (what === 'event') this.#watchUntilMs = this.nowMs() + WATCH_MS;
+    const isEvent = what !== 'turn';
+    this.#hasNews ||= isEvent;
+    this.#isStepDone ||= this.#motion === 'toTurn' || (this.#motion === 'toEvent' && isEvent);
+    // Time waits while the caller of `runFor` checks its goal.
+    this.#hasRunClientCode ||= this.#motion === 'toGoal';
+    return isWatched;
+  }
+
+  /** Whether an important event has happened since the last call. */
+  takeNews(): boolean {
+    const hadNews = this.#hasNews;
+    this.#hasNews = false;
+    return hadNews;
+  }
+
+  /** See `TimeControl.runFor`. */
+  async runFor(ms: number, isDone: () => boolean): Promise<boolean> {
+    const untilMs = this.nowMs() + ms;
+    this.#motion = 'toGoal';
+    let hasReached = isDone();
+    while (!hasReached && this.#motion === 'toGoal' && this.nowMs() < untilMs) {
+      this.#advanceTo(Math.min(untilMs, this.#holdMs), performance.now() + SLICE_MS, () => false);
+      await betweenSlices(this.#scheduler);
+      hasReached = isDone();
+    }
+    if (this.#motion === 'toGoal') this.steer('stop');
+    this.runWhileAwaited();
+    return hasReached;
+  }
+
+  /** See `TimeControl.arrived`. */
+  async arrived(): Promise<void> {
+    const step = this.#motion;
+    if (step !== 'toTurn' && step !== 'toEvent') return;
+    while (this.#motion === step) await betweenSlices(this.#scheduler);
+  }
+
+  /** See `TimeControl.runUntil`. */
+  runUntil(isSo: () => boolean): void {
+    this.steer('run');
+    this.#goal = isSo;
+    this.#mayHaveReached = true;
+  }
+
+  steer(act: Exclude<TimeAct, 'turnBack' | 'eventBack'>): void {
+    if (act !== 'slower' && act !== 'faster') this.#goal = undefined;
+    switch (act) {
+      case 'run':
+      case 'stop':
+        this.#motion = act === 'run' ? 'running' : 'stopped';
+        this.#paidMs = performance.now();
+        return this.#onChange(false);
+      case 'turn':
+        return this.#step('toTurn');
+      case 'event':
+        return this.#step('toEvent');
+      case 'slower':
+        this.#speedIndex = Math.max(0, this.#speedIndex - 1);
+        return this.#onChange(false);
+      case 'faster':
+        this.#speedIndex = Math.min(SPEEDS.length - 1, this.#speedIndex + 1);
+        return this.#onChange(false);
+      default:
+        return unreachable(act);
+    }
+  }
+
+  close(): void {
+    this.#motion = 'stopped';
+    clearInterval(this.#timer);
+  }
+
+  #watchRace(): void {
+    if (this.#scheduler.leader !== 0) this.#raceUntilMs = undefined;
+    else this.#raceUntilMs ??= this.nowMs() + RACE_MS;
+  }
+
+  /** Advances stopped time for as long as a client waits. Does nothing without the option `isAwaited`. */
+  runWhileAwaited(): void {
+    const isAwaited = this.#isAwaited;
+    if (isAwaited === undefined || this.#isAwaitedSoon) return;
+    this.#isAwaitedSoon = true;
+    setImmediate(() => {
+      this.#isAwaitedSoon = false;
+      const isAsked = [...this.#calls].some(({ everyMs }) => everyMs < WAITING_MS);
+      if (this.#motion !== 'stopped' || !(isAsked || isAwaited())) return;
+      this.#advanceTo(
+        this.nowMs() + WAITING_MS,
+        performance.now() + SLICE_MS,
+        () => !isAsked && !isAwaited(),
+      );
+      this.runWhileAwaited();
+    });
+  }
+
+  get #scheduler(): Scheduler {
+    return this.#source.scheduler;
+  }
+
+  #alarm(call: Call): void {
+    const { run, everyMs } = call;
+    this.#scheduler.alarm(everyMs, () => {
+      if (!this.#calls.has(call)) return;
+      this.runClientCode(run);
+      this.#alarm(call);
+    });
+  }
+
+  /** Runs until {@link notice} reports a turn or an event. */
+  #step(to: 'toTurn' | 'toEvent'): void {
+    this.#motion = to;
+    this.#isStepDone = false;
+    this.#stepUntilMs = this.nowMs() + STEP_MS_MAX;
+    this.#advance();
+  }
+
+  /** At most once in a round of the event loop, to leave time for everything else. */
+  #advanceSoon(): void {
+    if (this.#isDue) return;
+    this.#isDue = true;
+    setImmediate(() => {
+      this.#isDue = false;
+      this.#advance();
+    });
+  }
+
+  #advance(): void {
+    if (this.#motion === 'stopped' || this.#motion === 'toGoal' || this.nowMs() >= this.#holdMs) return;
+    // Threads lag: the timer tries again.
+    if (this.#scheduler.isAhead) return;
+    const sliceEndMs = performance.now() + SLICE_MS;
+    if (this.#motion === 'running') this.#run(sliceEndMs);
+    else this.#goOn(sliceEndMs);
+  }
+
+  /** Advances virtual time by the real time that has passed, at the present speed. */
+  #run(sliceEndMs: number): void {
+    const nowMs = performance.now();
+    let dueMs = Math.min(LAG_MS_MAX, nowMs - this.#paidMs);
+    this.#paidMs = nowMs;
+    while (dueMs > REST_MS && this.nowMs() < this.#holdMs && performance.now() < sliceEndMs) {
+      if (this.#isAtGoal()) return this.steer('stop');
+      const speed = Math.min(FULL_SPEED, this.speed);
+      const fromMs = this.nowMs();
+      const watchUntilMs = this.#watchUntilMs;
+      const paceEndMs = fromMs < watchUntilMs ? watchUntilMs : Infinity;
+      const untilMs = Math.min(fromMs + dueMs * speed, paceEndMs, this.#holdMs);
+      this.#advanceTo(untilMs, sliceEndMs, () => this.#mustCheckGoal || this.#watchUntilMs !== watchUntilMs);
+      dueMs -= (this.nowMs() - fromMs) / speed;
+      if (!this.#hasRunClientCode) continue;
+      this.#paidMs -= Math.max(0, dueMs);
+      this.#advanceSoon();
+      return;
+    }
+    // Too much work for one slice: the rest is skipped, and the next slice begins at once.
+    if (dueMs > REST_MS) this.#advanceSoon();
+  }
+
+  /** Whether the goal must be checked before the next event. */
+  get #mustCheckGoal(): boolean {
+    return this.#goal !== undefined && this.#mayHaveReached;
+  }
+
+  #isAtGoal(): boolean {
+    if (!this.#mustCheckGoal) return false;
+    this.#mayHaveReached = false;
+    return this.#goal?.() === true;
+  }
+
+  #goOn(sliceEndMs: number): void {
+    this.#advanceTo(Math.min(this.#stepUntilMs, this.#holdMs), sliceEndMs, () => this.#isStepDone);
+    const isQuiet = !this.#isStepDone && this.nowMs() >= this.#stepUntilMs;
+    if (!this.#isStepDone && !isQuiet) {
+      this.#advanceSoon();
+      return;
+    }
+    this.#motion = 'stopped';
+    this.#onChange(isQuiet);
+  }
+
+  /** Time must not advance beyond this. */
+  get #holdMs(): number {
+    // Just before the awaited moment, whose events have to wait.
+    return this.#holds.size === 0 ? Infinity : Math.min(...this.#holds.values()) - JUST_MS;
+  }
+
+  #advanceTo(untilMs: number, sliceEndMs: number, isDone: () => boolean): void {
+    this.#hasRunClientCode = false;
+    this.#scheduler.run(untilMs, () => isDone() || this.#hasRunClientCode || performance.now() > sliceEndMs);
+  }
+}
+
+/** Classifies the turns of nodes. Most change nothing, such as those with heartbeats only. */
+export class TurnNews {
+  readonly #seen: Map<number, Observation> = new Map();
+  /** The highest values of any node. */
+  #term = 0;
+  #commit = 0;
+
+  /**
+   * `event`: a new role, a new term, or a truncated log. `request`: a newly committed entry. `turn`: any other change.
+   * Undefined: no change.
+   */
+  of(
+    id: number,
+    { events, seen }: Extract<HostResult, { readonly kind: 'up' }>,
+  ): 'event' | 'request' | 'turn' | undefined {
+    const before = this.#seen.get(id);
+    const { raft, cutAfter } = seen;
+    const isNewTerm = raft.term > this.#term;
+    const isCommitted = raft.commit > this.#commit;
+    this.#seen.set(id, seen);
+    this.#term = Math.max(this.#term, raft.term);
+    this.#commit = Math.max(this.#commit, raft.commit);
+    if (isNewTerm || cutAfter !== undefined || (before !== undefined && before.raft.role !== raft.role))
+      return 'event';
+    if (isCommitted) return 'request';
+    return events.length > 0 || before === undefined || hasChanged(before, seen) ? 'turn' : undefined;
+  }
+
+  /** To be called when a node is down. */
+  forget(id: number): void {
+    this.#seen.delete(id);
+  }
+}
+
+function hasChanged({ raft: before }: Observation, { raft }: Observation): boolean {
+  return (
+    before.term !== raft.term ||
+    before.vote !== raft.vote ||
+    before.leader !== raft.leader ||
+    before.commit !== raft.commit ||
+    before.applied !== raft.applied ||
+    before.last.index !== raft.last.index ||
+    before.peers.some(({ match }, i) => match !== raft.peers[i]?.match)
+  );
+}

@@ -1,0 +1,149 @@
+/**
+ * Salvages a write-ahead log that recovery rejects as damaged. It finds the intact records before the damage, and those after it,
+ * which prove the damage and show how far the log went. A node may continue with the records before the damage only if it knows
+ * how far its log went, and its peers have the lost entries (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
+ * Storage", FAST 2018).
+ */
+import { StorageError } from '../../lib/errors.ts';
+import { parentOf, readFile, replaceFile } from '../files.ts';
+import type { FileSystem } from '../fs.ts';
+import { renew, segmentNumbers } from './recovery.ts';
+import {
+  SEARCH_BYTES_MAX,
+  SEGMENT_HEADER_BYTES,
+  decodeSegmentHeader,
+  endOfContent,
+  findRecord,
+  judgeTail,
+  scanSegment,
+  segmentName,
+} from './segment.ts';
+import type { WalRecord } from './segment.ts';
+
+/** Damaged segments kept for people: the newest ones. */
+const ASIDE_FILES_MAX = 8;
+
+/** The new end of the log. */
+export interface WalPlace {
+  readonly segment: number;
+  /** End of the last valid record; 0: the segment is removed too. */
+  readonly offset: number;
+}
+
+export interface WalDamage {
+  readonly place: WalPlace;
+  /** All records before the damage. */
+  readonly before: readonly WalRecord[];
+  /** The last records of the log, at least one, without a gap between or after them. */
+  readonly newest: readonly WalRecord[];
+}
+
+/**
+ * Examines a log that recovery has refused, and changes nothing.
+ *
+ * @returns undefined when no later record proves the damage, or when the last record may be damaged
+ * @throws CorruptionError when a whole segment is missing, StorageError when the log cannot be read
+ */
+export function findDamage(fs: FileSystem, directory: string): WalDamage | undefined {
+  const search = new Search();
+  const numbers = segmentNumbers(fs, directory);
+  const last = numbers.at(-1);
+  for (const number of numbers) {
+    const bytes = readFile(fs, `${directory}/${segmentName(number)}`);
+    if (!search.take(number, bytes, number === last)) return undefined;
+  }
+  const { place, before, newest } = search;
+  return place === undefined || newest.length === 0 ? undefined : { place, before, newest };
+}
+
+/**
+ * Truncates the log at `place`, durably, and moves the segments after it to the directory `aside`, which it creates. The damaged
+ * segment is copied there if there is space. If a crash interrupts this call, repeating the call completes it.
+ */
+export function setDamageAside(
+  fs: FileSystem,
+  log: { readonly directory: string; readonly aside: string; readonly place: WalPlace },
+): void {
+  const { directory, aside, place } = log;
+  fs.makeDirectory(aside);
+  // First, or a power cut could lose the directory with everything moved there.
+  fs.syncDirectory(parentOf(aside));
+  const name = segmentName(place.segment);
+  const path = `${directory}/${name}`;
+  if (place.offset > 0) copyIfLonger(fs, log);
+  // The newest first, and each durably before the next, so that a crash leaves no gap.
+  const later = segmentNumbers(fs, directory).filter((number) =>
+    place.offset > 0 ? number > place.segment : number >= place.segment,
+  );
+  for (const number of later.toReversed()) {
+    fs.rename(`${directory}/${segmentName(number)}`, `${aside}/${segmentName(number)}`);
+    fs.syncDirectory(aside);
+    fs.syncDirectory(directory);
+  }
+  if (place.offset > 0) renew(fs, path, { from: place.offset, to: place.offset });
+  for (const oldest of fs.list(aside).slice(0, -ASIDE_FILES_MAX)) fs.remove(`${aside}/${oldest}`);
+  fs.syncDirectory(aside);
+}
+
+/** Copies the segment that is about to be truncated, for people. */
+function copyIfLonger(
+  fs: FileSystem,
+  log: { readonly directory: string; readonly aside: string; readonly place: WalPlace },
+): void {
+  const name = segmentName(log.place.segment);
+  const bytes = readFile(fs, `${log.directory}/${name}`);
+  if (bytes.length <= log.place.offset) return;
+  try {
+    replaceFile(fs, log.aside, name, [bytes]);
+  } catch (error) {
+    if (!(error instanceof StorageError) || !error.isShortage) throw error;
+  }
+}
+
+/** Reads all segments, and keeps the records before the first gap and after the last one. */
+class Search {
+  place: WalPlace | undefined;
+  readonly before: WalRecord[] = [];
+  newest: WalRecord[] = [];
+  #previous: { readonly number: number; readonly bytes: number } | undefined;
+  readonly #budget = { bytesLeft: SEARCH_BYTES_MAX };
+
+  /** @returns false when this log cannot be salvaged */
+  take(number: number, bytes: Uint8Array, isLast: boolean): boolean {
+    const header = decodeSegmentHeader(bytes, number);
+    const previous = this.#previous;
+    this.#previous = { number, bytes: bytes.length };
+    if ('reason' in header) {
+      if (!header.damaged) return false;
+      // A segment whose creation was not completed never had a record.
+      if (isLast && bytes.length <= SEGMENT_HEADER_BYTES) return true;
+      this.#gap({ segment: number, offset: 0 });
+    } else if (previous !== undefined && previous.bytes !== header.previousBytes) {
+      // Records are missing at the end of the segment before. No damage could have added any.
+      if (previous.bytes > header.previousBytes && this.place === undefined) return false;
+      this.#gap({ segment: previous.number, offset: previous.bytes });
+    }
+    return this.#takeRecords(number, bytes, isLast);
+  }
+
+  #takeRecords(number: number, bytes: Uint8Array, isLast: boolean): boolean {
+    for (let start: number | undefined = SEGMENT_HEADER_BYTES; start !== undefined;) {
+      const { records, end } = scanSegment(bytes, number, start);
+      for (const record of records) (this.place === undefined ? this.before : this.newest).push(record);
+      if (endOfContent(bytes, end) === end) {
+        this.#previous = { number, bytes: end };
+        return true;
+      }
+      const verdict = this.place !== undefined || !isLast ? undefined : judgeTail(bytes, number, end);
+      if (verdict === 'torn' || verdict?.isProven === false) return false;
+      this.#gap({ segment: number, offset: end });
+      start = findRecord(bytes, { segment: number, offset: end + 1, syncedMin: 0 }, this.#budget);
+    }
+    return this.#budget.bytesLeft >= 0;
+  }
+
+  #gap(place: WalPlace): void {
+    this.place ??= place;
+    this.newest = [];
+  }
+}

@@ -1,0 +1,117 @@
+/**
+ * Recovery of the write-ahead log: reads all records, truncates a torn tail, and fails on corruption. It is idempotent, even if a
+ * crash interrupts it.
+ */
+import { at } from '../../lib/assert.ts';
+import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
+import { readFile, withFile } from '../files.ts';
+import type { FileSystem } from '../fs.ts';
+import { type LogFault, type WalRecord, readSegment, segmentName, segmentNumber } from './segment.ts';
+
+/** A torn tail that was cut: bytes that never became durable. */
+export interface WalCut {
+  readonly segment: number;
+  /** The new end of the segment; 0 when it was removed, because its creation was not completed. */
+  readonly offset: number;
+  /** Number of bytes cut. */
+  readonly bytes: number;
+}
+
+export interface SegmentFile {
+  readonly number: number;
+  /** End of its last record. */
+  readonly bytes: number;
+}
+
+export interface Recovery {
+  /** The segments on disk, oldest first, with consecutive numbers. Empty for a new log. */
+  readonly segments: readonly SegmentFile[];
+  readonly records: readonly WalRecord[];
+  readonly cut: WalCut | undefined;
+}
+
+/** Recovers the log in `directory`. On return all of it is durable. */
+export function recoverLog(fs: FileSystem, directory: string): Recovery {
+  // Names created or removed just before the crash may not be durable yet.
+  fs.syncDirectory(directory);
+  const numbers = segmentNumbers(fs, directory);
+  const segments: SegmentFile[] = [];
+  const records: WalRecord[] = [];
+  let cut: WalCut | undefined;
+  for (const number of numbers) {
+    const path = pathOf(directory, number);
+    const bytes = readFile(fs, path);
+    const isLast = number === numbers.at(-1);
+    const found = readSegment(bytes, number, { previous: segments.at(-1), isLast });
+    const [fault] = found.faults;
+    if (fault !== undefined) throw refusal(directory, fault);
+    if (found.isTorn) cut = { segment: number, offset: found.end, bytes: found.bytes - found.end };
+    if (found.end === 0) {
+      fs.remove(path);
+      fs.syncDirectory(directory);
+      break;
+    }
+    if (isLast) renew(fs, path, { from: found.proven, to: found.end });
+    for (const record of found.records) records.push(record);
+    segments.push({ number, bytes: found.end });
+  }
+  return { segments, records, cut };
+}
+
+/**
+ * Truncates the file at `to`, and makes its size and the bytes from `from` on durable. It first rewrites those bytes: after a
+ * failed sync the operating system may mark unwritten pages as clean (Rebello et al., "Can Applications Recover from fsync
+ * Failures?", 2020), and a sync alone would do nothing. The bytes do not change, so a power cut meanwhile does no harm.
+ */
+export function renew(
+  fs: FileSystem,
+  path: string,
+  { from, to }: { readonly from: number; readonly to: number },
+): void {
+  withFile(fs, path, 'readWrite', (file) => {
+    if (to > from) file.write(file.read(from, to - from), from);
+    // An earlier truncation may have been lost in the same way, and the removed bytes would reappear after new records.
+    // Truncating to the current size would do nothing, so the file first grows by a byte. Its bytes must be durable before that:
+    // only the file's size distinguishes a torn header from a damaged one.
+    if (file.size() === to) {
+      file.sync();
+      file.truncate(to + 1);
+    }
+    file.truncate(to);
+    file.sync();
+  });
+}
+
+/** The numbers of the segments, ascending. Refuses gaps and foreign files. */
+export function segmentNumbers(fs: FileSystem, directory: string): readonly number[] {
+  const numbers: number[] = [];
+  for (const name of fs.list(directory)) {
+    if (name.startsWith('.')) continue; // desktop clutter such as .DS_Store
+    const number = segmentNumber(name);
+    if (number === undefined) {
+      throw new StorageError(`Cannot open log "${directory}": "${name}" does not belong there; move it away`);
+    }
+    numbers.push(number);
+  }
+  numbers.sort((a, b) => a - b);
+  for (let i = 1; i < numbers.length; i++) {
+    const expected = at(numbers, i - 1) + 1;
+    if (at(numbers, i) !== expected) {
+      throw new CorruptionError(
+        `Cannot open log "${directory}": segment "${segmentName(expected)}" is missing`,
+      );
+    }
+  }
+  return numbers;
+}
+
+function pathOf(directory: string, number: number): string {
+  return `${directory}/${segmentName(number)}`;
+}
+
+/** A segment of a later format is not damaged, so nothing has to be restored. */
+function refusal(directory: string, { segment, offset, why, isLater }: LogFault): Error {
+  const what = `Cannot open segment "${pathOf(directory, segment)}"`;
+  if (isLater) return new StorageError(`${what}: ${why}`);
+  return new DiskDamageError(`${what}: damaged at offset ${offset}: ${why}`);
+}

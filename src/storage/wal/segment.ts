@@ -1,0 +1,244 @@
+/**
+ * Segment files of the write-ahead log: the header, the records, and whether an invalid record is a torn tail or damage. Works
+ * on the bytes of a whole file.
+ *
+ *   offset  size  field
+ *   0       8     magic, "OXIDEWAL"
+ *   8       4     format version, u32 little-endian (so are all)
+ *   12      4     number of this segment
+ *   16      4     final size of the segment before, which shows whether records are missing at its end; 0 for segment 1
+ *   20      4     CRC-32 of the bytes before
+ *   24      …     records (record.ts)
+ *
+ * Zeros may follow the last record, because the file is extended in advance (wal.ts). Zeros are never a valid record.
+ */
+import { laterFormat } from '../files.ts';
+import { equalBytes } from '../../lib/bytes.ts';
+import { crc32 } from '../checksum.ts';
+import { RECORD_HEADER_BYTES, type RecordPlace, decodeRecord, hex32, peekRecord } from './record.ts';
+
+export const SEGMENT_HEADER_BYTES = 24;
+export const SEGMENT_FORMAT = 1;
+
+const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
+
+/**
+ * Limit for the bytes that a search for records checksums. A real tail needs few; only a payload made of fake records comes near
+ * this, and it must not delay a start for hours.
+ */
+export const SEARCH_BYTES_MAX: number = 1 << 30;
+
+/** A record of the log. `payload` is a view of the segment's bytes. */
+export interface WalRecord {
+  /** Number of the segment that holds it. */
+  readonly segment: number;
+  /** The record's type: 1..255, chosen by the writer. */
+  readonly type: number;
+  readonly shard: number;
+  readonly payload: Uint8Array;
+}
+
+/** `000012.wal`. */
+export function segmentName(number: number): string {
+  return `${String(number).padStart(6, '0')}.wal`;
+}
+
+/** The number in a segment's file name; undefined for any other name. */
+export function segmentNumber(name: string): number | undefined {
+  const digits = /^(\d{6,9})\.wal$/.exec(name)?.[1];
+  if (digits === undefined) return undefined;
+  const number = Number(digits);
+  return number > 0 && segmentName(number) === name ? number : undefined;
+}
+
+/** The header of segment `number`, whose predecessor has `previousBytes`. */
+export function encodeSegmentHeader(number: number, previousBytes: number): Uint8Array {
+  const bytes = new Uint8Array(SEGMENT_HEADER_BYTES);
+  const view = new DataView(bytes.buffer);
+  bytes.set(MAGIC, 0);
+  view.setUint32(8, SEGMENT_FORMAT, true);
+  view.setUint32(12, number, true);
+  view.setUint32(16, previousBytes, true);
+  view.setUint32(20, crc32(bytes, 0, 20), true);
+  return bytes;
+}
+
+/**
+ * Why a header is invalid. `damaged`: the bytes are not what was written; otherwise they belong to another format or segment.
+ * `isLater`: a newer version of this program wrote it.
+ */
+export interface BadHeader {
+  readonly reason: string;
+  readonly damaged: boolean;
+  readonly isLater?: boolean;
+}
+
+/** Decodes the header of segment `number`. */
+export function decodeSegmentHeader(
+  bytes: Uint8Array,
+  number: number,
+): { readonly previousBytes: number } | BadHeader {
+  if (bytes.length < SEGMENT_HEADER_BYTES)
+    return { reason: `its header is cut at ${bytes.length} bytes`, damaged: true };
+  const view = new DataView(bytes.buffer, bytes.byteOffset, SEGMENT_HEADER_BYTES);
+  const actual = crc32(bytes, 0, 20);
+  const expected = view.getUint32(20, true);
+  if (actual !== expected) {
+    return { reason: `header checksum is ${hex32(actual)}, expected ${hex32(expected)}`, damaged: true };
+  }
+  if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', damaged: false };
+  const format = view.getUint32(8, true);
+  if (format > SEGMENT_FORMAT)
+    return { reason: laterFormat(format, SEGMENT_FORMAT), damaged: false, isLater: true };
+  if (format < SEGMENT_FORMAT)
+    return { reason: `its format is ${format}, which does not exist`, damaged: false };
+  const found = view.getUint32(12, true);
+  if (found !== number) return { reason: `its header names segment ${found}`, damaged: false };
+  return { previousBytes: view.getUint32(16, true) };
+}
+
+/** The records of a segment up to its end or its first invalid record. */
+export interface SegmentScan {
+  readonly records: readonly WalRecord[];
+  /** End of the last valid record. */
+  readonly end: number;
+  /** The records prove that the segment was durable up to this offset. */
+  readonly proven: number;
+  /** Why the bytes at `end` are not a valid record; undefined at the end of the file. */
+  readonly bad: string | undefined;
+}
+
+/** Reads records, by default from the first one on. */
+export function scanSegment(
+  bytes: Uint8Array,
+  number: number,
+  start: number = SEGMENT_HEADER_BYTES,
+): SegmentScan {
+  const records: WalRecord[] = [];
+  let end = start;
+  let proven = 0;
+  while (end < bytes.length) {
+    const record = decodeRecord(bytes, { segment: number, offset: end });
+    if (typeof record === 'string') return { records, end, proven, bad: record };
+    const { type, shard, payload } = record;
+    records.push({ segment: number, type, shard, payload });
+    proven = Math.max(proven, record.synced);
+    end += record.bytes;
+  }
+  return { records, end, proven, bad: undefined };
+}
+
+/** A problem in a log, with its position. */
+export interface LogFault {
+  readonly segment: number;
+  readonly offset: number;
+  readonly why: string;
+  /** Nothing is damaged: a newer version of this program wrote it. */
+  readonly isLater: boolean;
+}
+
+/** The offset at which the trailing zeros of a segment begin; at least `start`. */
+export function endOfContent(bytes: Uint8Array, start: number): number {
+  let end = bytes.length;
+  while (end > start && bytes[end - 1] === 0) end -= 1;
+  return end;
+}
+
+/** The result of {@link readSegment}. */
+export interface SegmentReading {
+  readonly records: readonly WalRecord[];
+  /** End of the last valid record; 0 without a valid header. */
+  readonly end: number;
+  readonly proven: number;
+  /** Size without the trailing zeros. The header of the next segment must record this size. */
+  readonly bytes: number;
+  /** Whether the bytes from `end` to `bytes` are a torn tail: they never became durable. */
+  readonly isTorn: boolean;
+  readonly faults: readonly LogFault[];
+}
+
+/**
+ * Reads a segment, and distinguishes a torn tail from damage. Only the last segment may have a torn tail.
+ *
+ * @param place.previous the segment before it, if there is one
+ */
+export function readSegment(
+  bytes: Uint8Array,
+  number: number,
+  place: {
+    readonly previous: { readonly number: number; readonly bytes: number } | undefined;
+    readonly isLast: boolean;
+  },
+): SegmentReading {
+  const { previous, isLast } = place;
+  const faults: LogFault[] = [];
+  const blame = (segment: number, offset: number, why: string, isLater = false): void => {
+    faults.push({ segment, offset, why, isLater });
+  };
+  const header = decodeSegmentHeader(bytes, number);
+  if ('reason' in header) {
+    // A header is durable before the first record, so only a segment without records can have a torn one. The segment before it
+    // stays at least as long.
+    const isBare = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
+    const isTorn = isLast && header.damaged && isBare;
+    if (!isTorn) blame(number, 0, header.reason, header.isLater);
+    return { records: [], end: 0, proven: 0, bytes: bytes.length, isTorn, faults };
+  }
+  const { previousBytes } = header;
+  if (previous !== undefined && previous.bytes !== previousBytes) {
+    const why = `its size is ${previous.bytes} bytes, expected ${previousBytes}`;
+    blame(previous.number, Math.min(previous.bytes, previousBytes), why);
+  }
+  const { records, end, proven, bad } = scanSegment(bytes, number);
+  const contentEnd = endOfContent(bytes, end);
+  if (contentEnd === end) return { records, end, proven, bytes: end, isTorn: false, faults };
+  const verdict = isLast ? judgeTail(bytes, number, end) : { why: 'more segments follow' };
+  if (verdict === 'torn') return { records, end, proven, bytes: contentEnd, isTorn: true, faults };
+  blame(number, end, `${bad}; ${verdict.why}`);
+  return { records, end, proven, bytes: bytes.length, isTorn: false, faults };
+}
+
+/**
+ * Decides whether the invalid bytes at `bad` of the last segment are a torn tail or damage. A power cut may lose, tear or
+ * reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not), so a later valid
+ * record is no proof of damage, unless it was written when the bytes at `bad` were known durable (`synced`).
+ *
+ * @returns `torn`, or why it counts as damage. `isProven` false: the search for a proof took too long
+ */
+export function judgeTail(
+  bytes: Uint8Array,
+  number: number,
+  bad: number,
+): 'torn' | { readonly isProven: boolean; readonly why: string } {
+  const budget = { bytesLeft: SEARCH_BYTES_MAX };
+  const proof = findRecord(bytes, { segment: number, offset: bad + 1, syncedMin: bad + 1 }, budget);
+  if (proof !== undefined)
+    return { isProven: true, why: `the record at offset ${proof} shows that it was durable` };
+  if (budget.bytesLeft >= 0) return 'torn';
+  return { isProven: false, why: 'it is unknown whether it was ever durable' };
+}
+
+/**
+ * Searches for a valid record after an invalid one.
+ *
+ * @param from.syncedMin lowest `synced` of the record
+ * @param budget bytes that may still be checksummed; below zero when the search was given up
+ * @returns its offset; undefined when there is none
+ */
+export function findRecord(
+  bytes: Uint8Array,
+  from: RecordPlace & { readonly syncedMin: number },
+  budget: { bytesLeft: number },
+): number | undefined {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const { segment, syncedMin } = from;
+  for (let { offset } = from; offset <= bytes.length - RECORD_HEADER_BYTES; offset++) {
+    const { length, synced } = peekRecord(view, offset);
+    if (synced < syncedMin || synced > offset || length > bytes.length - offset - RECORD_HEADER_BYTES)
+      continue;
+    budget.bytesLeft -= length;
+    if (budget.bytesLeft < 0) return undefined;
+    if (typeof decodeRecord(bytes, { segment, offset }) !== 'string') return offset;
+  }
+  return undefined;
+}

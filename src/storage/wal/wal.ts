@@ -1,0 +1,348 @@
+/**
+ * The write-ahead log of a node: a sequence of records in numbered segment files. It knows nothing of Raft: a record is a type, a
+ * shard and bytes. recovery.ts reads the log after a restart; segment.ts and record.ts have the format.
+ *
+ *   wal/000001.wal   header | record | record | …
+ *   wal/000002.wal   header | record | … | zeros    ← appended to
+ *
+ * The file is extended in advance of its records. While its size and its allocated blocks stay the same, a sync writes only the
+ * records. Otherwise the sync also waits for the file system's journal, and takes two to four times as long.
+ */
+import { assert, defined } from '../../lib/assert.ts';
+import { equalBytes } from '../../lib/bytes.ts';
+import { StorageError, messageOf, onlyOnce } from '../../lib/errors.ts';
+import { syncNames, withFile } from '../files.ts';
+import type { File, FileSystem } from '../fs.ts';
+import { RECORD_HEADER_BYTES, RecordEncoder } from './record.ts';
+import { recoverLog } from './recovery.ts';
+import type { SegmentFile, WalCut } from './recovery.ts';
+import { SEGMENT_HEADER_BYTES, encodeSegmentHeader, segmentName } from './segment.ts';
+import type { WalRecord } from './segment.ts';
+
+/** At this size the caller should roll to a new segment. */
+export const SEGMENT_BYTES_MAX: number = 16 * 1024 * 1024;
+
+/** Most that a segment grows ahead. */
+const ROOM_BYTES_MAX = 1024 * 1024;
+
+/** Offsets are stored in 32 bits. */
+const OFFSET_MAX = 0xffff_ffff;
+
+export interface WalOptions {
+  readonly fs: FileSystem;
+  /** Must exist. */
+  readonly directory: string;
+  /** Default {@link SEGMENT_BYTES_MAX}. A segment keeps growing beyond it until the caller rolls. */
+  readonly segmentBytesMax?: number | undefined;
+}
+
+export interface WalOpening {
+  readonly wal: Wal;
+  /** Everything in the log, in the order written. Payloads share memory with whole segments. */
+  readonly records: readonly WalRecord[];
+  /** The torn tail that was cut; undefined when there was none. */
+  readonly cut: WalCut | undefined;
+}
+
+/**
+ * After a failure every method throws {@link StorageError}: the contents of the disk are unknown, and a retry could seem to succeed
+ * without writing anything.
+ *
+ * A shortage (of disk space, file descriptors or memory) is not final, and {@link Wal.hasFailed} stays false: {@link
+ * Wal.append} and {@link Wal.roll} undo what they had begun, and may be called again. A failed sync is always final.
+ */
+export class Wal {
+  /** Number of the current segment. */
+  segment: number;
+  readonly #fs: FileSystem;
+  readonly #directory: string;
+  readonly #segmentBytesMax: number;
+  readonly #encoder = new RecordEncoder();
+  /** The segments before the current one, oldest first. */
+  #finished: readonly SegmentFile[];
+  #file: File;
+  /** Size of the current segment: the end of its last record. */
+  #size: number;
+  /** Offset of its last record; 0, that of its header, before the first. */
+  #lastRecord: number;
+  /** Its file is at most so large. */
+  #fileBytes: number;
+  /** The current segment is durable up to this offset. */
+  #synced: number;
+  #failure: unknown;
+  #isClosed = false;
+  /** A failed {@link append} may have left a part of its record, which must be cut off before anything else is written. */
+  #isTorn = false;
+  /** A failed {@link roll} may have left the next segment, which must be removed durably before anything is appended. */
+  #hasLeftover = false;
+
+  /**
+   * Opens the log in a directory, and creates segment 1 in an empty one. On return all records are durable.
+   *
+   * Throws {@link CorruptionError}, naming file and offset, when durable records are damaged or missing. It cannot notice missing
+   * segments at either end: the caller checks the beginning against its snapshot, and the end cannot be checked.
+   */
+  static open(options: WalOptions): WalOpening {
+    const { fs, directory } = options;
+    const { segments, records, cut } = recoverLog(fs, directory);
+    const last = segments.at(-1);
+    const file =
+      last === undefined
+        ? createSegment(fs, directory, 1, 0)
+        : fs.open(`${directory}/${segmentName(last.number)}`, 'readWrite');
+    const current = last ?? { number: 1, bytes: SEGMENT_HEADER_BYTES };
+    const newest = records.at(-1);
+    const hasRecord = newest?.segment === current.number;
+    const lastRecord = hasRecord ? current.bytes - newest.payload.length - RECORD_HEADER_BYTES : 0;
+    const wal = new Wal(options, segments.slice(0, -1), { ...current, lastRecord }, file);
+    return { wal, records, cut };
+  }
+
+  private constructor(
+    options: WalOptions,
+    finished: readonly SegmentFile[],
+    current: SegmentFile & { readonly lastRecord: number },
+    file: File,
+  ) {
+    this.#fs = options.fs;
+    this.#directory = options.directory;
+    this.#segmentBytesMax = options.segmentBytesMax ?? SEGMENT_BYTES_MAX;
+    this.#finished = finished;
+    this.segment = current.number;
+    this.#file = file;
+    this.#size = current.bytes;
+    this.#lastRecord = current.lastRecord;
+    this.#fileBytes = current.bytes;
+    this.#synced = current.bytes;
+  }
+
+  /** Number of the oldest segment on disk. */
+  get firstSegment(): number {
+    return this.#finished[0]?.number ?? this.segment;
+  }
+
+  /** Whether there was a final failure: every later call throws. */
+  get hasFailed(): boolean {
+    return this.#failure !== undefined;
+  }
+
+  /** Size of all segments, without the trailing zeros of the last one. */
+  get bytes(): number {
+    let total = this.#size;
+    for (const segment of this.#finished) total += segment.bytes;
+    return total;
+  }
+
+  /** Whether the current segment has reached its size, or `bytesMax`, so that the caller should {@link roll}. */
+  shouldRoll(bytesMax: number = Infinity): boolean {
+    return this.#size >= Math.min(this.#segmentBytesMax, bytesMax);
+  }
+
+  /**
+   * Whether the file at the current segment's path still has the last appended record. This detects an older copy, which may have
+   * the same size because files are extended in advance. A {@link StorageError} from here does not mark the log as failed.
+   */
+  get isInPlace(): boolean {
+    const last = (file: File): Uint8Array => file.read(this.#lastRecord, RECORD_HEADER_BYTES);
+    const path = `${this.#directory}/${segmentName(this.segment)}`;
+    return equalBytes(withFile(this.#fs, path, 'read', last), last(this.#file));
+  }
+
+  /** Whether something was appended since the last sync. */
+  get isDirty(): boolean {
+    return this.#synced < this.#size;
+  }
+
+  /**
+   * Appends one record in one write call. Its payload is `parts`, concatenated and copied. Durable after {@link sync}.
+   *
+   * @param type 1..255
+   * @param shard 0..65535
+   */
+  append(type: number, shard: number, parts: readonly Uint8Array[]): void {
+    this.#run('append to', () => {
+      this.#undo();
+      const fields = { segment: this.segment, offset: this.#size, type, shard, synced: this.#synced };
+      const record = this.#encoder.encode(fields, parts);
+      assert(this.#size + record.length <= OFFSET_MAX, 'Segment over the size that an offset can name');
+      this.#isTorn = true;
+      orPostpone(
+        () => {
+          this.#makeRoom(this.#size + record.length);
+          this.#file.write(record, this.#size);
+        },
+        () => this.#undo(),
+      );
+      this.#isTorn = false;
+      this.#lastRecord = this.#size;
+      this.#size += record.length;
+    });
+  }
+
+  /** Makes all records durable: one fdatasync, or none without new records. */
+  sync(): void {
+    this.#run('sync', () => {
+      if (this.isDirty) this.#syncFile();
+    });
+  }
+
+  /**
+   * Finishes the current segment and begins the next. On return all records are durable. The caller must begin the new segment
+   * with the state that it still needs after {@link removeBefore}.
+   */
+  roll(): void {
+    this.#run('roll', () => {
+      this.#undo();
+      this.#finishFile();
+      this.#hasLeftover = true;
+      const next = orPostpone(
+        () => createSegment(this.#fs, this.#directory, this.segment + 1, this.#size),
+        () => this.#undo(),
+      );
+      this.#hasLeftover = false;
+      this.#file.close();
+      this.#finished = [...this.#finished, { number: this.segment, bytes: this.#size }];
+      this.segment += 1;
+      this.#file = next;
+      this.#size = SEGMENT_HEADER_BYTES;
+      this.#lastRecord = 0;
+      this.#fileBytes = SEGMENT_HEADER_BYTES;
+      this.#synced = SEGMENT_HEADER_BYTES;
+    });
+  }
+
+  /**
+   * Deletes the segments before `segment`. Their contents must be durable elsewhere.
+   *
+   * @param countMax the most segments to delete, oldest first: each deletion is slow
+   */
+  removeBefore(segment: number, countMax: number = Infinity): void {
+    assert(segment <= this.segment, 'The current segment cannot be removed');
+    let count = 0;
+    this.#run('remove segments of', () => {
+      assert(
+        !this.isDirty || this.firstSegment >= segment,
+        'What replaces removed segments must be durable first',
+      );
+      // One directory sync each: a power cut may undo any of the removals since the last one, and a gap is corruption.
+      for (
+        let first = this.#finished[0];
+        first !== undefined && first.number < segment && count < countMax;
+        first = this.#finished[0]
+      ) {
+        count += 1;
+        this.#remove(first.number);
+        this.#finished = this.#finished.slice(1);
+      }
+    });
+  }
+
+  /** Syncs, unless something failed before, and closes. A second call does nothing. */
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    try {
+      if (this.#failure === undefined) this.#finishFile();
+    } catch (error) {
+      // The unused rest may stay: the next opening cuts it.
+      if (!(error instanceof Postponed)) throw error;
+      this.#syncFile();
+    } finally {
+      this.#file.close();
+    }
+  }
+
+  /** Lets the file grow ahead if it ends before `end`. */
+  #makeRoom(end: number): void {
+    if (end <= this.#fileBytes) return;
+    // A small log doubles.
+    this.#fileBytes = Math.min(end * 2, end + ROOM_BYTES_MAX);
+    try {
+      this.#file.truncate(this.#fileBytes);
+    } catch (error) {
+      // Where this takes space that is short, or is impossible, the file grows with each record.
+      if (!(error instanceof StorageError)) throw error;
+    }
+  }
+
+  /** Makes all records durable, and ends the file with the last: the next segment names its size. */
+  #finishFile(): void {
+    if (this.#fileBytes > this.#size) orPostpone(() => this.#file.truncate(this.#size));
+    this.#fileBytes = this.#size;
+    // The sync is needed even without new records: the removal of a torn record may not be durable yet.
+    this.#syncFile();
+  }
+
+  #syncFile(): void {
+    this.#file.sync();
+    this.#synced = this.#size;
+  }
+
+  /** Undoes what a shortage has interrupted. After another one it may be called again. */
+  #undo(): void {
+    if (this.#isTorn) {
+      orPostpone(() => this.#file.truncate(this.#size));
+      this.#fileBytes = this.#size;
+    }
+    this.#isTorn = false;
+    if (this.#hasLeftover) this.#remove(this.segment + 1);
+    this.#hasLeftover = false;
+  }
+
+  /** Removes a segment durably. After a shortage it may be called again. */
+  #remove(segment: number): void {
+    const path = `${this.#directory}/${segmentName(segment)}`;
+    const remove = (): void => {
+      if (this.#fs.exists(path)) this.#fs.remove(path);
+      syncNames(this.#fs, this.#directory);
+    };
+    orPostpone(remove);
+  }
+
+  #run(action: string, call: () => void): void {
+    assert(!this.#isClosed, 'The log is closed');
+    if (this.#failure !== undefined) {
+      const first = messageOf(this.#failure);
+      throw new StorageError(
+        `Cannot ${action} log "${this.#directory}": it failed before and is not trusted: ${first}`,
+        {
+          cause: this.#failure,
+        },
+      );
+    }
+    try {
+      call();
+    } catch (error) {
+      if (!(error instanceof Postponed)) this.#failure = defined(error, 'error');
+      throw error;
+    }
+  }
+}
+
+/** A shortage, after which the log is as it was before the call. */
+class Postponed extends StorageError {}
+
+/** Calls `call`, and `undo` after a shortage. */
+function orPostpone<T>(call: () => T, undo?: () => void): T {
+  try {
+    return call();
+  } catch (error) {
+    if (!(error instanceof StorageError) || !error.isShortage) throw error;
+    undo?.();
+    throw new Postponed(error.message, { cause: error });
+  }
+}
+
+/** Creates a segment without records. Durable on return. */
+function createSegment(fs: FileSystem, directory: string, number: number, previousBytes: number): File {
+  const file = fs.open(`${directory}/${segmentName(number)}`, 'create');
+  try {
+    file.write(encodeSegmentHeader(number, previousBytes), 0);
+    onlyOnce(() => file.sync());
+    syncNames(fs, directory);
+    return file;
+  } catch (error) {
+    file.close();
+    throw error;
+  }
+}

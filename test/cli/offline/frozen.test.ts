@@ -1,0 +1,201 @@
+/**
+ * Data directories that earlier programs wrote, kept as they were: every program from now on must find in them exactly
+ * what was stored. A new format gets a new file here; the old ones never change.
+ */
+import { type Txn, isOlder, putOf, txnOf } from '../../../src/kv/operation.ts';
+import { keysWith } from '../../../src/lib/key-range.ts';
+import { readFileSync, readdirSync } from 'node:fs';
+import { gunzipSync } from 'node:zlib';
+import { describe, expect, test } from 'vitest';
+import { latin1, utf8 } from '../../../src/lib/bytes.ts';
+import { READ_ALL, rowsIn } from '../../support/all-rows.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { openDataDirectory } from '../../../src/storage/data-directory.ts';
+import { openStore } from '../../../src/storage/open-store.ts';
+import { Solo, helloOf } from '../../node/solo.ts';
+import { openRows } from '../../../src/cli/offline/rows.ts';
+import { imageOf, reportOn } from './support.ts';
+import { writeOf } from '../../../src/net/request-kinds.ts';
+
+const FOLDER = new URL('../../fixtures/data/', import.meta.url);
+const DIRECTORY = 'data';
+
+interface Frozen {
+  /** As latin-1 strings, in key order. */
+  readonly rows: readonly (readonly [string, string])[];
+  readonly files: ReadonlyMap<string, Uint8Array>;
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+function fieldsOf(value: unknown): Fields {
+  return typeof value === 'object' && value !== null ? { ...value } : {};
+}
+
+function bytesOf(text: unknown, base64: unknown): Uint8Array {
+  return typeof base64 === 'string' ? new Uint8Array(Buffer.from(base64, 'base64')) : utf8(String(text));
+}
+
+function thaw(name: string): Frozen {
+  const { rows, files } = fieldsOf(JSON.parse(readFileSync(new URL(name, FOLDER), 'utf8')));
+  const contents = Object.entries(fieldsOf(files)).map(([path, content]) => {
+    const { text, base64, gzip } = fieldsOf(content);
+    return [
+      path,
+      gzip === undefined ? bytesOf(text, base64) : new Uint8Array(gunzipSync(bytesOf('', gzip))),
+    ] as const;
+  });
+  const list: readonly unknown[] = Array.isArray(rows) ? rows : [];
+  return {
+    rows: list.map((row) => {
+      const { key, keyBase64, value, valueBase64 } = fieldsOf(row);
+      return [latin1(bytesOf(key, keyBase64)), latin1(bytesOf(value, valueBase64))];
+    }),
+    files: new Map(contents),
+  };
+}
+
+function diskWith({ files }: Frozen, directory: string): CrashFileSystem {
+  const fs = new CrashFileSystem();
+  fs.makeDirectory(directory);
+  for (const [path, bytes] of files) {
+    const slash = path.lastIndexOf('/');
+    if (slash > 0) fs.makeDirectory(`${directory}/${path.slice(0, slash)}`);
+    fs.poke(`${directory}/${path}`, bytes);
+  }
+  return fs;
+}
+
+const NAMES = readdirSync(FOLDER).filter((name) => name.startsWith('versions-'));
+
+test('there is one of each engine', () => {
+  expect(NAMES).toEqual(['versions-lsm.json', 'versions-memory.json']);
+});
+
+describe.each(NAMES)('the frozen directory %s', (name) => {
+  const frozen = thaw(name);
+
+  test('is sound, and reading it changes nothing', () => {
+    const fs = diskWith(frozen, 'data/node-1');
+    const before = imageOf(fs);
+    const report = reportOn(fs, true);
+    expect(report.findings).toEqual([]);
+    expect(report.identity).toMatchObject({ nodeId: 1, witness: false });
+    expect(report.engine).toBe(name === 'versions-lsm.json' ? 'lsm' : 'memory');
+    expect(report.founders).toEqual([1]);
+    expect(report.log?.lastIndex).toBeGreaterThan(10);
+    expect(imageOf(fs)).toEqual(before);
+  });
+
+  test('shows its rows without a node, and without a change', () => {
+    const fs = diskWith(frozen, 'data/node-1');
+    const before = imageOf(fs);
+    const { identity, log } = reportOn(fs, false);
+    const stored = openRows({ fs, path: 'data/node-1', engine: identity?.engine ?? 'memory', prefix: '' });
+    // The last write was answered, and its commit was not written down any more.
+    expect(stored.index).toBe(log?.lastIndex);
+    expect(stored.committed).toBe(log?.hard?.commit);
+    expect(stored.committed).toBe(stored.index - 1);
+    expect(Array.from(stored.rows, ({ key, value }) => [key, value])).toEqual(frozen.rows);
+    stored.close();
+    expect(imageOf(fs)).toEqual(before);
+    expect(fs.openFiles).toBe(0);
+  });
+
+  test('opens, and a node that runs on it has exactly the known rows, before and after its next start', () => {
+    const fs = diskWith(frozen, DIRECTORY);
+    const directory = openDataDirectory({
+      fs,
+      path: DIRECTORY,
+      cluster: undefined,
+      nodeId: 1,
+      newIncarnation: () => 'never used',
+    });
+    expect(directory.fresh).toBe(false);
+    for (let life = 1; life <= 2; life++) {
+      const solo = new Solo({
+        fs,
+        voters: [1],
+        incarnation: directory.incarnation,
+        openStore: (disk, path) =>
+          openStore({ fs: disk, directory: path, choice: { kind: directory.engine } }),
+      });
+      solo.turn(10_000);
+      const replies = solo.ask(READ_ALL);
+      solo.turn();
+      const [reply] = replies;
+      expect(rowsIn(reply)?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+      const written = solo.ask(writeOf(putOf('color', 'red')));
+      solo.turn();
+      expect(written).toMatchObject([{ kind: 'done' }]);
+    }
+  });
+});
+
+function nest(create: (i: number) => Txn): Txn {
+  return txnOf(
+    [],
+    Array.from({ length: 10 }, (_, i) => create(i)),
+  );
+}
+
+test('entries without a budget are replayed without a limit, and the same request is rejected now', () => {
+  const frozen = thaw('log-without-budget.json');
+  const fs = diskWith(frozen, DIRECTORY);
+  const { incarnation } = openDataDirectory({
+    fs,
+    path: DIRECTORY,
+    cluster: undefined,
+    nodeId: 1,
+    newIncarnation: () => 'never used',
+  });
+  const solo = new Solo({ fs, voters: [1], incarnation });
+  solo.turn(10_000);
+  const replies = solo.ask(READ_ALL);
+  solo.turn();
+  expect(rowsIn(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+
+  const puts = nest((i) =>
+    txnOf(
+      [],
+      Array.from({ length: 100 }, (_, j) => putOf(`k/${i}/${j}`, '')),
+    ),
+  );
+  const compares = nest(() =>
+    txnOf(
+      Array.from({ length: 60 }, () => isOlder(keysWith('k/'), 1000)),
+      [],
+    ),
+  );
+  solo.ask(writeOf(puts));
+  const rejected = solo.ask(writeOf(compares));
+  solo.turn();
+  expect(rejected).toMatchObject([{ result: { kind: 'refused', reason: 'tooManyVisits' } }]);
+});
+
+test('the frozen directory of a member has its vote, its log and its peers, and goes on with them', () => {
+  const frozen = thaw('member-memory.json');
+  const fs = diskWith(frozen, DIRECTORY);
+  const { incarnation } = openDataDirectory({
+    fs,
+    path: DIRECTORY,
+    cluster: 'frozen',
+    nodeId: 1,
+    newIncarnation: () => 'never used',
+  });
+  const solo = new Solo({ fs, cluster: 'frozen', incarnation });
+  const { raft } = solo.node.status();
+  expect(raft).toMatchObject({ term: 1, vote: 1, commit: 8, last: { index: 9, term: 1 } });
+  // The one that it knows, and one that has lost its directory since.
+  const known = { ...helloOf(2), cluster: 'frozen', incarnation: '48e4103f-7b20-4771-acc3-b70eb08636c4' };
+  solo.hear(2, { ...known, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
+  solo.hear(3, { ...helloOf(3), cluster: 'frozen' });
+  solo.turn();
+  expect([2, 3].map((id) => solo.node.isKnown(id))).toEqual([true, false]);
+  const term = solo.lead();
+  solo.hearRaft(2, { kind: 'appendReply', term, match: 10, round: 1 });
+  solo.turn();
+  const replies = solo.ask({ ...READ_ALL, serializable: true });
+  solo.turn();
+  expect(rowsIn(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+});

@@ -1,0 +1,360 @@
+/** Portable snapshots: what is saved is restored by either engine, with revisions and leases; what is damaged is refused. */
+import { createHash } from 'node:crypto';
+import { gzipSync } from 'node:zlib';
+import { describe, expect, test } from 'vitest';
+import { concatBytes, latin1, utf8 } from '../../../src/lib/bytes.ts';
+import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { keyOnly } from '../../../src/lib/key-range.ts';
+import { rowOfLease, rowOfVersion } from '../../../src/kv/etcd-rows.ts';
+import type { KeyValue } from '../../../src/kv/operation.ts';
+import { type Query, type QueryResult, leaseFor, putOf } from '../../../src/kv/operation.ts';
+import { PortableWriter } from '../../../src/cli/offline/portable.ts';
+import type { ReadProgress } from '../../../src/cli/offline/report.ts';
+import type { WatchEvent } from '../../../src/net/protocol.ts';
+import { SnapshotToRestore, revisionOfRestore } from '../../../src/cli/offline/restore.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { boltFile } from '../../../src/storage/bolt-file.ts';
+import { readIdentity } from '../../../src/storage/data-directory.ts';
+import { compareRevisions } from '../../../src/storage/history.ts';
+import { openStore } from '../../../src/storage/open-store.ts';
+import type { EngineKind, Version } from '../../../src/storage/version-engine.ts';
+import { Solo } from '../../node/solo.ts';
+import { writeOf } from '../../../src/net/request-kinds.ts';
+
+const FILE = 'backup.snapshot';
+const NOON_MS = Date.UTC(2026, 6, 1, 12);
+const RESTORED = revisionOfRestore(9, NOON_MS);
+const EVERYTHING = { kind: 'page', range: { start: '', end: undefined }, revision: 0, limit: 100 } as const;
+
+function row(key: string, value: string, modRevision: number, more: Partial<KeyValue> = {}): KeyValue {
+  return {
+    key,
+    value: utf8(value),
+    createRevision: modRevision,
+    modRevision,
+    version: 1,
+    lease: 0n,
+    ...more,
+  };
+}
+
+/** Two keys of one revision, bytes that are no text, a lease that is known and one that is not. */
+const ROWS = [
+  row('apple', 'red', 7, { createRevision: 3, version: 4 }),
+  row('pear', 'green', 5, { lease: -7n }),
+  row('plum', 'blue', 5, { lease: 99n }),
+  row('\xff', '', 2),
+];
+
+function textOf(rows: readonly KeyValue[]): string {
+  const writer = new PortableWriter();
+  const parts = [writer.header(9), writer.rows(rows.slice(0, 1)), writer.rows(rows.slice(1))];
+  return parts.join('') + writer.leases([{ id: -7n, ttlMs: 41_500, grantedTtlSeconds: 60 }]) + writer.end();
+}
+
+/** The same as `etcdctl snapshot save` would have it, with earlier versions and a deleted key. */
+function etcdBackupOf(rows: readonly KeyValue[]): Uint8Array {
+  const old = { sub: 0, lease: 0n, value: 'old' };
+  const versions: Version[] = [
+    { ...old, key: 'apple', revision: 3, created: 3, version: 1 },
+    { ...old, key: 'gone', revision: 3, sub: 1, created: 3, version: 1 },
+    { ...old, key: 'gone', revision: 9, created: 0, version: 0, value: '' },
+    ...rows.map(({ key, value, createRevision: created, modRevision: revision, version, lease }, i) => ({
+      key,
+      revision,
+      sub: i,
+      created,
+      version,
+      lease,
+      value: latin1(value),
+    })),
+  ];
+  const lease = { id: -7n, ttlSeconds: 60, remainingSeconds: 42 };
+  const parts = boltFile([
+    { name: 'auth', rows: () => [{ key: utf8('authEnabled'), value: Uint8Array.of(1) }] },
+    { name: 'key', rows: () => versions.toSorted(compareRevisions).map(rowOfVersion) },
+    { name: 'lease', rows: () => [rowOfLease(lease)] },
+  ]);
+  const pages = concatBytes(Array.from(parts, (part) => part?.bytes.slice() ?? new Uint8Array()));
+  return concatBytes([pages, createHash('sha256').update(pages).digest()]);
+}
+
+const FORMS: readonly (readonly [form: string, of: (rows: readonly KeyValue[]) => string | Uint8Array])[] = [
+  ['a portable snapshot', textOf],
+  ['a backup for etcd', etcdBackupOf],
+];
+
+function diskWith(text: string | Uint8Array): CrashFileSystem {
+  const fs = new CrashFileSystem();
+  fs.poke(FILE, typeof text === 'string' ? utf8(text) : text);
+  return fs;
+}
+
+function finish<T>(work: Generator<ReadProgress, T>): T {
+  for (;;) {
+    const step = work.next();
+    if (step.done === true) return step.value;
+  }
+}
+
+function verify(fs: CrashFileSystem): unknown {
+  const source = new SnapshotToRestore(FILE, fs);
+  try {
+    return finish(source.verify());
+  } finally {
+    source.close();
+  }
+}
+
+function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = NOON_MS): void {
+  const source = new SnapshotToRestore(FILE, fs);
+  finish(source.verify());
+  const target = {
+    directory: 'data',
+    nodeId: 1,
+    founders: [1],
+    cluster: 'new',
+    engine,
+    epochMs,
+    newIncarnation: () => 'restored',
+  };
+  finish(source.restore(target));
+  source.close();
+}
+
+function start(fs: CrashFileSystem, engine: EngineKind): Solo {
+  const solo = new Solo({
+    fs,
+    voters: [1],
+    incarnation: 'restored',
+    openStore: (disk, directory) => openStore({ fs: disk, directory, choice: { kind: engine } }),
+  });
+  solo.turn(10_000);
+  return solo;
+}
+
+function write(solo: Solo): void {
+  const replies = solo.ask(writeOf(putOf('a', '')));
+  solo.turn();
+  expect(replies).toMatchObject([{ kind: 'done' }]);
+}
+
+function ask(solo: Solo, query: Query): QueryResult {
+  const replies = solo.ask({ kind: 'query', query });
+  solo.turn();
+  const [reply] = replies;
+  if (reply?.kind !== 'read') throw new Error(`No result, but ${reply?.kind}`);
+  return reply.result;
+}
+
+/** The last that a watch of everything after a revision hears. */
+function watch(solo: Solo, after: number): WatchEvent | undefined {
+  const heard: WatchEvent[] = [];
+  const request = { range: EVERYTHING.range, after, prevKv: false };
+  solo.node.watch(request, { forward: true }, (event) => heard.push(event));
+  solo.turn();
+  return heard.at(-1);
+}
+
+describe.each(['memory', 'lsm'] as const)('a portable snapshot restored with engine %s', (engine) => {
+  test.each(FORMS)('has all rows of %s, their revisions and leases, and goes on from there', (_, of) => {
+    const fs = diskWith(of(ROWS));
+    restore(fs, engine);
+    expect(fs.openFiles).toBe(0);
+    expect(readIdentity(fs, 'data')).toMatchObject({ cluster: 'new', nodeId: 1, engine });
+    for (let life = 0; life < 2; life++) {
+      const solo = start(fs, engine);
+      const revision = RESTORED + life;
+      expect(ask(solo, EVERYTHING)).toEqual({ kind: 'page', revision, rows: ROWS, more: false });
+      expect(ask(solo, { kind: 'leases' })).toMatchObject({ ids: [-7n, 99n] });
+      const lease = { grantedTtlSeconds: 60, remainingMs: expect.closeTo(41_500, -3), keys: ['pear'] };
+      expect(ask(solo, { kind: 'leaseTimeToLive', id: -7n, keys: true })).toMatchObject({ lease });
+      expect(ask(solo, { ...EVERYTHING, revision: 8 })).toMatchObject({ reason: 'compacted' });
+      expect(watch(solo, 1000)).toMatchObject({ reason: 'compacted' });
+      const replies = solo.ask(writeOf(putOf('\xff', '')));
+      solo.turn();
+      expect(replies).toMatchObject([{ kind: 'done' }]);
+      const undone = ROWS.findIndex(({ key }) => key === '\xff');
+      ROWS[undone] = row('\xff', '', revision + 1, { createRevision: 2, version: 2 + life });
+    }
+    ROWS[3] = row('\xff', '', 2);
+  });
+
+  test('takes keys with a time to live, which end in the next life of their node', () => {
+    const fs = diskWith(textOf(ROWS));
+    restore(fs, engine);
+    const solo = start(fs, engine);
+    const replies = ['soon', 'sooner'].flatMap((key) => {
+      const operation = putOf(key, '1', leaseFor(5000));
+      return [solo.ask(writeOf(operation)), solo.ask({ kind: 'compact' })];
+    });
+    for (let i = 0; i < 20; i++) solo.turn();
+    expect(replies).toMatchObject([
+      [{ kind: 'done' }],
+      [{ kind: 'ok' }],
+      [{ kind: 'done' }],
+      [{ kind: 'ok' }],
+    ]);
+    solo.node.stop();
+    const again = start(fs, engine);
+    const page = { ...EVERYTHING, range: keyOnly('soon') };
+    expect(ask(again, page)).toMatchObject({ rows: [{ key: 'soon' }] });
+    for (let i = 0; i < 10; i++) again.turn(1000);
+    expect(ask(again, page)).toMatchObject({ rows: [] });
+  });
+
+  test('may be empty', () => {
+    const writer = new PortableWriter();
+    const fs = diskWith(writer.header(1) + writer.rows([]) + writer.leases([]) + writer.end());
+    restore(fs, engine);
+    expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ revision: RESTORED, rows: [] });
+  });
+});
+
+test('a snapshot restored twice gives no revision twice, and a watch of one store is refused by the other', () => {
+  const [first, second] = [NOON_MS, NOON_MS + 2].map((epochMs) => {
+    const fs = diskWith(textOf(ROWS));
+    restore(fs, 'memory', epochMs);
+    return start(fs, 'memory');
+  });
+  if (first === undefined || second === undefined) throw new Error('Two stores');
+  const { revision: before } = ask(second, EVERYTHING);
+  for (let i = 0; i < 100; i++) write(first);
+  const { revision: after } = ask(first, EVERYTHING);
+  expect(after).toBe(RESTORED + 100);
+  expect(before).toBeGreaterThan(after);
+  write(second);
+  expect(watch(second, after)).toMatchObject({ kind: 'refused', reason: 'compacted' });
+  expect(watch(first, before)).toMatchObject({ kind: 'refused', reason: 'futureRevision' });
+});
+
+test('a clock that went back does not bring revisions back', () => {
+  const saved = revisionOfRestore(9, NOON_MS) + 1000;
+  expect(revisionOfRestore(saved, 0)).toBeGreaterThan(saved + 1_000_000);
+});
+
+test('a backup for etcd is refused when any byte was changed, or it was cut anywhere', () => {
+  const bytes = etcdBackupOf(ROWS);
+  expect(verify(diskWith(bytes))).toEqual({ revision: 9, keys: 4, leases: 1, hadUsers: true });
+  for (let i = 0; i < bytes.length; i += 97) {
+    const flipped = new Uint8Array(bytes);
+    flipped[i] = (flipped[i] ?? 0) ^ 1;
+    expect(() => verify(diskWith(flipped)), `flipped at ${i}`).toThrow(
+      /^Cannot re(?:ad|store) "backup.snapshot"/,
+    );
+    expect(() => verify(diskWith(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot re(?:ad|store)/);
+  }
+  expect(() => verify(diskWith(bytes.subarray(0, -1)))).toThrow(/truncated or extended$/);
+});
+
+test('revisions keep growing and keep 14 digits, however often and from whichever backup a store is restored', () => {
+  const random = new Random('restores');
+  const backups = [1];
+  let newest = 1;
+  for (let nowMs = NOON_MS; nowMs < Date.UTC(2056, 0);) {
+    const first = revisionOfRestore(random.pick([newest, random.pick(backups)]), nowMs);
+    expect(first).toBeGreaterThan(newest);
+    expect(first).toBeLessThan(1e14);
+    const runsMs = random.pick([1, 1000, 3_600_000, 2 ** 31]);
+    newest = first + 90 * runsMs;
+    backups.push(first, newest);
+    nowMs += runsMs;
+  }
+});
+
+test('a backup that is ahead of the clock gives higher revisions at each restore', () => {
+  const first = revisionOfRestore(5e13, NOON_MS);
+  expect(first).toBeGreaterThan(5e13);
+  expect(revisionOfRestore(5e13, NOON_MS + 1000)).toBeGreaterThan(first);
+  expect(first).toBeLessThan(5.1e13);
+});
+
+describe('the database file of an etcd', () => {
+  const database = etcdBackupOf(ROWS.filter(({ lease }) => lease !== 99n)).subarray(0, -32);
+  const withRow = (changes: Partial<KeyValue>): Uint8Array =>
+    etcdBackupOf([row('k', '', 5, changes)]).subarray(0, -32);
+
+  test('is accepted without a checksum, also with unused pages at its end', () => {
+    for (const bytes of [database, concatBytes([database, new Uint8Array(8192)])])
+      expect(verify(diskWith(bytes))).toMatchObject({ revision: 9, keys: 3, lacksChecksum: true });
+  });
+
+  test.each([
+    [/compressed with gzip; unpack it first/, gzipSync(database)],
+    [/the file was truncated/, database.subarray(0, -4096)],
+    [/a key created at 6/, withRow({ createRevision: 6 })],
+    [/a key created at 0/, withRow({ createRevision: 0 })],
+    [/revision \d+ is out of range/, withRow({ modRevision: Number.MAX_SAFE_INTEGER })],
+    [/out of order/, withRow({ modRevision: 3, createRevision: 3 })],
+    [/its lease is missing/, withRow({ lease: 99n })],
+  ])('is refused with the reason %s', (reason, bytes) => {
+    expect(() => verify(diskWith(bytes))).toThrow(reason);
+  });
+
+  test.each(['memory', 'lsm'] as const)('may have longer keys than this store accepts: %s', (engine) => {
+    const key = 'k'.repeat(1_000_000);
+    const fs = diskWith(withRow({ key }));
+    restore(fs, engine);
+    expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ rows: [{ key: 'apple' }, { key }] });
+  });
+
+  test('with random changes is either refused as corrupt, or gives a store that starts', () => {
+    const random = new Random('mutations');
+    const used = [...database.keys()].filter((i) => database.subarray(i, i + 8).some((byte) => byte !== 0));
+    const outcomes = new Set<string>();
+    for (let i = 0; i < 600; i++) {
+      const bytes = new Uint8Array(database);
+      for (let n = random.int(1, 3); n > 0; n--)
+        bytes[random.pick(used)] = random.pick([0, 1, 0xff, random.int(0, 255)]);
+      const fs = diskWith(bytes);
+      try {
+        verify(fs);
+      } catch (error) {
+        expect(error).toBeInstanceOf(CorruptionError);
+        outcomes.add('refused');
+        continue;
+      }
+      const engine = random.pick(['memory', 'lsm'] as const);
+      restore(fs, engine);
+      outcomes.add(ask(start(fs, engine), EVERYTHING).kind);
+    }
+    expect(outcomes).toEqual(new Set(['refused', 'page']));
+  });
+});
+
+describe('a portable snapshot', () => {
+  test('is refused when any byte was changed, or it was cut anywhere', () => {
+    const bytes = utf8(textOf(ROWS));
+    expect(verify(diskWith(bytes))).toEqual({ revision: 9, keys: 4, leases: 1 });
+    for (let i = 0; i < bytes.length; i++) {
+      const flipped = new Uint8Array(bytes);
+      flipped[i] = (flipped[i] ?? 0) ^ 1;
+      expect(() => verify(diskWith(flipped)), `flipped at ${i}`).toThrow(
+        /^Cannot restore "backup.snapshot": (?:line \d+: |its format is )/,
+      );
+      expect(() => verify(diskWith(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot restore/);
+    }
+    const longer = new Uint8Array(bytes.length + 1);
+    longer.set(bytes);
+    expect(() => verify(diskWith(longer))).toThrow(/^Cannot restore "backup.snapshot": line 7: /);
+  });
+
+  test('of a later format is refused with what to do', () => {
+    const text = textOf(ROWS).replace('"oxideKvSnapshot":1', '"oxideKvSnapshot":2');
+    expect(() => verify(diskWith(text))).toThrow(
+      new StorageError(
+        'Cannot restore "backup.snapshot": its format is 2, this program reads up to 1; start a later version of it',
+      ),
+    );
+  });
+
+  test('holds keys in order, none twice, none newer than itself', () => {
+    for (const rows of [
+      [row('b', '', 2), row('a', '', 3)],
+      [row('a', '', 2), row('a', '', 3)],
+      [row('a', '', 10)],
+    ])
+      expect(() => verify(diskWith(textOf(rows)))).toThrow(/or not a key of this snapshot$/);
+  });
+});

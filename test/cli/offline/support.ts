@@ -1,0 +1,118 @@
+/** Data directories for the tools that read them without a node: small, and of both engines. */
+import { utf8 } from '../../../src/lib/bytes.ts';
+import { RESTART, WRITE, encodeRestart, encodeWrite } from '../../../src/node/log-replay.ts';
+import { PeerBook } from '../../../src/node/peer-store.ts';
+import { inspect } from '../../../src/cli/offline/inspect.ts';
+import type { NodeReport } from '../../../src/cli/offline/report.ts';
+import { type EntryKind, makeEntry } from '../../../src/raft/entry.ts';
+import { bootstrapConfig, encodeConfig, plainConfig } from '../../../src/raft/membership.ts';
+import type { HardState } from '../../../src/raft/messages.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import type { CheckpointStore } from '../../../src/storage/checkpoint.ts';
+import { openDataDirectory } from '../../../src/storage/data-directory.ts';
+import type { FileSystem } from '../../../src/storage/fs.ts';
+import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
+import { MemoryStore } from '../../../src/storage/memory-store.ts';
+import { Wal } from '../../../src/storage/wal/wal.ts';
+import { VersionWriter } from '../../support/version-model.ts';
+
+export const DIRECTORY = 'data/node-1';
+const CONFIG = bootstrapConfig([1, 2, 3]);
+
+/** A directory of node 1 with a log of ten entries in two segments, and a checkpoint of three keys at index 4. */
+export function directoryOf(kind: 'memory' | 'lsm'): CrashFileSystem {
+  const fs = new CrashFileSystem();
+  fillDirectory(fs, DIRECTORY, kind);
+  return fs;
+}
+
+/** {@link directoryOf} on any disk. */
+export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'lsm'): void {
+  openDataDirectory({
+    fs,
+    path,
+    cluster: 'test',
+    nodeId: 1,
+    engine: kind,
+    newIncarnation: () => 'first-life',
+  });
+  new PeerBook(fs, path, [1, 2, 3]).remember(2, {
+    since: 0,
+    incarnation: 'life-of-2',
+    generation: 1,
+    age: 0,
+    run: 7,
+  });
+  writeLog(fs, path);
+  writeCheckpoint(openStore(fs, path, kind));
+}
+
+/** The store in a directory of {@link directoryOf}. */
+export function openStore(fs: FileSystem, path: string, kind: 'memory' | 'lsm'): CheckpointStore {
+  return kind === 'memory'
+    ? new MemoryStore({ fs, directory: `${path}/snapshots` })
+    : new LsmStore({ fs, directory: `${path}/lsm` });
+}
+
+function writeLog(fs: FileSystem, path: string): void {
+  const { wal } = Wal.open({ fs, directory: `${path}/wal` });
+  append(wal, { term: 1, vote: 1, commit: 0 }, 0, [1, 2, 3, 4, 5]);
+  wal.sync();
+  // A new leader replaces entry 5.
+  append(wal, { term: 2, vote: 3, commit: 4 }, 4, [5, 6]);
+  wal.sync();
+  wal.roll();
+  appendRestart(wal, { term: 2, vote: 3, commit: 4 });
+  append(wal, { term: 2, vote: 3, commit: 6 }, 6, [7, 8, 9, 10]);
+  wal.close();
+}
+
+/** Appends entries as a node does. The second is a configuration, all others are commands. */
+export function append(wal: Wal, hard: HardState, after: number, indexes: readonly number[]): void {
+  const entries = indexes.map((index) => {
+    const kind: EntryKind = index === 2 ? 'config' : 'command';
+    const payload = kind === 'config' ? encodeConfig(CONFIG) : utf8(`command ${index}`);
+    return makeEntry({ term: hard.term, index, kind, payload });
+  });
+  wal.append(WRITE, 0, encodeWrite(hard, { after, entries }));
+}
+
+function appendRestart(wal: Wal, hard: HardState): void {
+  wal.append(RESTART, 0, [encodeRestart({ hard, base: { index: 0, term: 0 }, keep: true })]);
+}
+
+function writeCheckpoint(store: CheckpointStore): void {
+  const versions = new VersionWriter([store.engine]);
+  for (const key of ['apple', 'pear', '\xff']) {
+    versions.next();
+    versions.put(key, utf8(`value of ${key}`));
+  }
+  const meta = { index: 4, term: 1, config: plainConfig(CONFIG) };
+  const writer = store.begin(meta, ['{"state":1}']);
+  while (!writer.advance());
+  store.close();
+}
+
+/** Every file below a directory, by its path. */
+export function filesBelow(fs: FileSystem, directory: string): readonly string[] {
+  return fs.list(directory).flatMap((name) => {
+    const path = `${directory}/${name}`;
+    return ['wal', 'snapshots', 'lsm'].includes(name) ? filesBelow(fs, path) : [path];
+  });
+}
+
+/** All bytes of all files, to see whether anything changed. */
+export function imageOf(fs: CrashFileSystem): ReadonlyMap<string, string> {
+  return new Map(
+    filesBelow(fs, DIRECTORY).map((path) => [path, Buffer.from(fs.peek(path)).toString('latin1')]),
+  );
+}
+
+/** The report on {@link DIRECTORY}. */
+export function reportOn(fs: FileSystem, verify: boolean): NodeReport {
+  const work = inspect({ fs, path: DIRECTORY, verify });
+  for (;;) {
+    const step = work.next();
+    if (step.done === true) return step.value;
+  }
+}

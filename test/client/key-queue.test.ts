@@ -1,0 +1,51 @@
+/** Turns of transactions, with time under the control of the test. */
+import { expect, test } from 'vitest';
+import { Turns } from '../../src/client/key-queue.ts';
+import { FAKED, Outcome, fakeTimers, pass } from './support.ts';
+
+fakeTimers();
+
+/** Takes a turn. @returns whether it has begun, and its end */
+function take(
+  turns: Turns,
+  ...keys: readonly string[]
+): { readonly hasBegun: () => boolean; end: () => void } {
+  const turn = { hasBegun: () => outcome.value !== undefined, end: () => {} };
+  const outcome = new Outcome(turns.take(keys, FAKED).then((end) => (turn.end = end)));
+  return turn;
+}
+
+test('turns at the same keys follow each other in the order of the calls, others do not wait', async () => {
+  const turns = new Turns();
+  const [first, second, third, other] = [
+    take(turns, 'a', 'b'),
+    take(turns, 'b', 'c'),
+    take(turns, 'c', 'a'),
+    take(turns, 'd'),
+  ];
+  const begun = (): readonly boolean[] => [first, second, third, other].map((turn) => turn.hasBegun());
+  await pass();
+  expect(begun()).toEqual([true, false, false, true]);
+  first.end();
+  await pass();
+  expect(begun()).toEqual([true, true, false, true]);
+  second.end();
+  await pass();
+  expect(begun()).toEqual([true, true, true, true]);
+});
+
+test('a turn that takes too long is no longer waited for', async () => {
+  const turns = new Turns();
+  const slow = take(turns, 'a');
+  await pass();
+  const next = take(turns, 'a');
+  await pass(900);
+  expect(next.hasBegun()).toBe(false);
+  await pass(200);
+  expect(next.hasBegun()).toBe(true);
+  slow.end();
+  next.end();
+  const last = take(turns, 'a');
+  await pass();
+  expect(last.hasBegun()).toBe(true);
+});

@@ -1,0 +1,120 @@
+/** New clusters become shards of one store, whoever dies in the middle or has a wrong list: see src/client/sharding/shard-ids.ts. */
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { shardsAmong } from '../../../src/client/sharding/shard-ids.ts';
+import type { TransactionHost } from '../../../src/client/transaction.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { OxideError, unlessExpected } from '../../../src/lib/errors.ts';
+import { often } from '../../support/often.ts';
+import { Bench } from './bench.ts';
+
+/** What clients take for the shards, out of three clusters. */
+const LISTS: readonly (readonly number[])[] = [
+  [0, 1],
+  [1, 0],
+  [1, 2],
+  [0, 2],
+  [2, 0, 1],
+];
+
+let state = 1;
+function below(count: number): number {
+  state = (Math.imul(state, 1103515245) + 12345) >>> 0;
+  return (state >>> 8) % count;
+}
+
+beforeEach(() => {
+  vi.spyOn(Math, 'random').mockImplementation(() => below(1000) / 1000);
+  vi.spyOn(crypto, 'getRandomValues').mockImplementation((into) => {
+    if (into instanceof Uint32Array) into.fill(1 + below(1_000_000));
+    return into;
+  });
+});
+afterEach(() => {
+  vi.restoreAllMocks();
+});
+
+/** @returns whether these clusters are shards of one store; never if the client dies */
+async function use(
+  bench: Bench,
+  clusters: readonly TransactionHost[],
+  list: readonly number[],
+): Promise<boolean> {
+  try {
+    await shardsAmong(
+      list.map((i) => at(clusters, i)),
+      bench.clock,
+    );
+    return true;
+  } catch (error) {
+    if (error instanceof OxideError && error.code === 'bad_request') return false;
+    throw error;
+  }
+}
+
+const nameOf = (list: readonly number[]): string => list.toSorted((a, b) => a - b).join();
+
+test('wherever a client dies, the next one makes them shards', async () => {
+  const outcomes: boolean[] = [];
+  for (let writes = 0; writes < 12; writes++) {
+    const bench = new Bench(3, () => 5);
+    const tookMs = await bench.run(() => use(bench, bench.seenBy(writes), [0, 1, 2]));
+    outcomes.push(tookMs < Infinity);
+    expect(await bench.run(() => shardsAmong(bench.seenBy().toReversed(), bench.clock))).toBeLessThan(4000);
+  }
+  expect(outcomes.slice(0, 4)).toEqual([false, false, false, false]);
+  expect(outcomes.at(-1)).toBe(true);
+});
+
+function away(): Promise<never> {
+  return Promise.reject(new OxideError('unavailable', 'It is down'));
+}
+
+test('while one is away, the others know its number, or nobody does', async () => {
+  const known: boolean[] = [];
+  for (let writes = 0; writes < 12; writes++)
+    for (const missing of [0, 1, 2]) {
+      const bench = new Bench(3, () => 5);
+      await bench.run(() => use(bench, bench.seenBy(writes), [0, 1, 2]));
+      const all = bench.seenBy();
+      const some = all.with(missing, { query: away, operate: away });
+      let found: readonly (readonly [number, unknown])[] | undefined;
+      const look = async (): Promise<void> => {
+        found = [...(await shardsAmong(some, bench.clock))];
+      };
+      await bench.run(() => look().catch(unlessExpected));
+      known.push(found !== undefined);
+      if (found === undefined) continue;
+      const whole = async (): Promise<void> => {
+        const shards = [...(await shardsAmong(all, bench.clock))];
+        expect(found).toEqual(
+          shards.map(([number, host]) => [number, host === all[missing] ? expect.any(OxideError) : host]),
+        );
+      };
+      await bench.run(whole);
+    }
+  expect(new Set(known)).toEqual(new Set([false, true]));
+});
+
+test('clients that come at once agree, and those with wrong lists leave no cluster that nobody can use', async () => {
+  for (let seed = 1; seed <= often(450); seed++) {
+    state = seed;
+    const bench = new Bench(4, () => 1 + below(20));
+    const used: string[] = [];
+    const client = async (): Promise<void> => {
+      const list = at(LISTS, below(LISTS.length));
+      const writes = below(3) === 0 ? below(10) : Infinity;
+      if (await use(bench, bench.seenBy(writes), list)) used.push(nameOf(list));
+    };
+    await bench.run(() => Promise.all([client(), client(), client()]));
+    for (const cluster of [0, 1, 2]) {
+      const rescue = async (): Promise<void> => {
+        for (const list of [...LISTS, [cluster, 3]])
+          if (list.includes(cluster) && (await use(bench, bench.seenBy(), list)))
+            return void used.push(nameOf(list));
+      };
+      await bench.run(rescue);
+      const shardsWith = new Set(used.filter((name) => name.includes(String(cluster))));
+      expect([...shardsWith], `Cluster ${cluster} of seed ${seed}`).toHaveLength(1);
+    }
+  }
+});

@@ -1,0 +1,348 @@
+/**
+ * A few clients and shards in one thread, where every step is chosen: whose request takes effect next, whose answer is lost, who
+ * dies, what arrives late, which key expires. The clients run the code of src/client/sharding/two-phase.ts as it is.
+ */
+import type { Clock } from '../../../src/client/clock.ts';
+import type { TransactionHost } from '../../../src/client/transaction.ts';
+import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
+import type { Txn } from '../../../src/kv/operation.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { type ErrorCode, OxideError } from '../../../src/lib/errors.ts';
+import { ModelShard } from './model-shard.ts';
+import { type Seen, isSerializable } from './serializable.ts';
+import { hash, nameOf, nameOfAnswer, told, toldTxn } from './told.ts';
+
+/** Those on even places are on the first of two shards. */
+export const KEYS = ['a', 'b', 'c', 'd'];
+const STEPS_MAX = 2000;
+
+/** What a client does: a transaction, or a sweep. The value undefined deletes a key; `ttl…` may expire. */
+export type Act =
+  | {
+      readonly reads: readonly string[];
+      readonly writes: readonly (readonly [key: string, value: string | undefined])[];
+    }
+  | 'sweep';
+
+/** The protocol did something wrong. */
+export class Problem extends Error {}
+
+interface Client {
+  readonly name: string;
+  isOver: boolean;
+  ms: number;
+  coordinators: number;
+  /** A sum of hashes of all that it has heard: it does the same again after the same, in whatever order answers came together. */
+  heard: number;
+  current: Seen | undefined;
+  bug: unknown;
+}
+
+type Waiting =
+  | { readonly kind: 'timer'; readonly client: Client; readonly resolve: () => void }
+  | {
+      readonly kind: 'read' | 'write';
+      readonly client: Client;
+      readonly shard: number;
+      readonly txn: Txn;
+      readonly resolve: (result: ReturnType<ModelShard['run']>) => void;
+      readonly reject: (error: OxideError) => void;
+    };
+type Sent = Extract<Waiting, { readonly kind: 'read' | 'write' }>;
+type Late = Pick<Sent, 'shard' | 'txn'>;
+
+/** Something that could happen next. `isLate`: the request is still on its way when its client gives up. */
+export type Move =
+  | { readonly kind: 'goes on'; readonly of: Waiting }
+  | { readonly kind: 'hears nothing' | 'dies'; readonly of: Sent; readonly isLate: boolean }
+  | { readonly kind: 'arrives'; readonly late: Late }
+  | { readonly kind: 'expires'; readonly key: string };
+
+export interface WorldOptions {
+  readonly shards?: number;
+  /** Lost answers and deaths, at most. */
+  readonly faults?: number;
+  readonly expiries?: number;
+  /** Attempts of a transaction. If it is given, patience ends at the first look, and not at the third. */
+  readonly attemptsMax?: number;
+  /** The protocol under test. */
+  readonly Protocol?: typeof TwoPhaseCommit;
+  /** Is told each state before the next move is picked. */
+  readonly visit?: (state: () => number) => void;
+}
+
+export class World {
+  readonly shards: readonly ModelShard[];
+  readonly history: Seen[] = [];
+  /** What has happened, in words. */
+  readonly trace: (() => string)[] = [];
+  readonly #options: WorldOptions;
+  readonly #pick: (moves: readonly Move[]) => Move;
+  readonly #clients: Client[] = [];
+  #waiting: Waiting[] = [];
+  readonly #late: Late[] = [];
+  #faults: number;
+  #expiries: number;
+  #step = 0;
+
+  /** @param pick chooses one of the possible moves: all that happens depends on it */
+  constructor(pick: (moves: readonly Move[]) => Move, options: WorldOptions = {}) {
+    const { shards = 2, faults = 0, expiries = 0 } = options;
+    this.#pick = pick;
+    this.#options = options;
+    this.#faults = faults;
+    this.#expiries = expiries;
+    this.shards = Array.from({ length: shards }, () => new ModelShard());
+  }
+
+  /**
+   * Runs a program for each client. @param before a program that has ended when they begin
+   *
+   * @throws Problem when what they saw has no order
+   */
+  async run(programs: readonly (readonly Act[])[], before: readonly Act[] = []): Promise<void> {
+    await this.#calmly('before', before);
+    for (const [i, program] of programs.entries()) this.#start(`c${i + 1}`, program);
+    await this.#steps(this.#pick);
+    await this.#audit('then');
+    if (this.#late.length > 0) {
+      for (const { shard, txn } of this.#late.splice(0)) this.#apply('much later', shard, txn);
+      await this.#audit('at last');
+    }
+    if (!isSerializable(this.history)) throw new Problem('Not strictly serializable');
+  }
+
+  /** After three sweeps, of which the first may have to abort somebody, nothing is left but the data. */
+  async checkGarbage(): Promise<void> {
+    await this.#calmly('sweep', ['sweep', 'sweep', 'sweep']);
+    for (const { rows } of this.shards)
+      for (const key of rows.keys()) if (key.startsWith('\0')) throw new Problem(`Left over: ${told(key)}`);
+  }
+
+  #shardOf(key: string): number {
+    return KEYS.indexOf(key) % this.shards.length;
+  }
+
+  #start(name: string, program: readonly Act[]): void {
+    const client: Client = {
+      name,
+      isOver: false,
+      ms: 0,
+      coordinators: 0,
+      heard: 0,
+      current: undefined,
+      bug: undefined,
+    };
+    const { Protocol = TwoPhaseCommit, attemptsMax } = this.#options;
+    const clock: Clock = {
+      nowMs: () => (client.ms += attemptsMax === undefined ? 1200 : 3000),
+      soon: (run) => void setImmediate(run),
+      every: (_ms, resolve, holds = true) => {
+        if (holds) this.#waiting.push({ kind: 'timer', client, resolve });
+        return () => undefined;
+      },
+    };
+    const store = new Protocol(new Map(this.shards.map((_, shard) => [shard, this.#linkOf(client, shard)])), {
+      shardOf: ({ start }) => this.#shardOf(start),
+      newName: () => `${name}.${++client.coordinators}`,
+      clock,
+      ...(attemptsMax && { attemptsMax }),
+    });
+    this.#clients.push(client);
+    void this.#live(client, store, program)
+      .catch((error: unknown) => (client.bug = error))
+      .finally(() => (client.isOver = true));
+  }
+
+  async #live(client: Client, store: TwoPhaseCommit, program: readonly Act[]): Promise<void> {
+    for (const [i, act] of program.entries()) {
+      if (act === 'sweep') {
+        await store.sweep().catch(unless('unavailable', 'unknown'));
+        continue;
+      }
+      const seen: Seen = {
+        name: `${client.name}:${i + 1}`,
+        begun: Infinity,
+        ended: Infinity,
+        reads: [],
+        writes: [],
+        isCertain: false,
+      };
+      this.history.push(seen);
+      client.current = seen;
+      try {
+        await store.transact(async (tx) => {
+          const reads: [string, string | undefined][] = [];
+          Object.assign(seen, { reads, writes: act.writes });
+          for (const key of act.reads) reads.push([key, await tx.getText(key)]);
+          for (const [key, value] of act.writes) {
+            if (value === undefined) tx.delete(key);
+            else tx.set(key, value);
+          }
+        });
+        this.#step += 1;
+        Object.assign(seen, { isCertain: true, begun: Math.min(seen.begun, this.#step), ended: this.#step });
+      } catch (error) {
+        unless('unavailable', 'unknown', 'overloaded')(error);
+        const hasNotHappened = error instanceof OxideError && error.code !== 'unknown';
+        if (hasNotHappened) Object.assign(seen, { reads: [], writes: [] });
+      }
+      const words = (): string =>
+        `${seen.name} ${seen.isCertain ? 'done' : 'failed'}: read ${told(seen.reads)} wrote ${told(seen.writes)}`;
+      this.trace.push(words);
+    }
+  }
+
+  #linkOf(client: Client, shard: number): TransactionHost {
+    const send = (
+      kind: 'read' | 'write',
+      txn: { readonly kind: string },
+    ): Promise<ReturnType<ModelShard['run']>> => {
+      if (!isTxn(txn)) throw new Error(`A shard is asked for ${txn.kind}`);
+      return new Promise((resolve, reject) =>
+        this.#waiting.push({ kind, client, shard, txn, resolve, reject }),
+      );
+    };
+    return { operate: (txn) => send('write', txn), query: (txn) => send('read', txn) };
+  }
+
+  async #steps(pick: (moves: readonly Move[]) => Move): Promise<void> {
+    for (let step = 0; ; step++) {
+      await new Promise((resolve) => void setImmediate(resolve));
+      const broken = this.#clients.find(({ bug }) => bug !== undefined);
+      if (broken !== undefined) throw broken.bug;
+      if (this.#waiting.length === 0) return;
+      if (step > STEPS_MAX) throw new Problem('Does not end');
+      if (pick === this.#pick) this.#options.visit?.(() => this.#state());
+      this.#move(pick(this.#moves()));
+    }
+  }
+
+  /** Everything that could happen now. */
+  #moves(): readonly Move[] {
+    const moves: Move[] = this.#waiting.map((of) => ({ kind: 'goes on', of }));
+    if (this.#faults > 0)
+      for (const of of this.#waiting) {
+        if (of.kind === 'timer') continue;
+        for (const kind of ['hears nothing', 'dies'] as const) {
+          moves.push({ kind, of, isLate: false });
+          if (of.kind === 'write') moves.push({ kind, of, isLate: true });
+        }
+      }
+    for (const late of this.#late) moves.push({ kind: 'arrives', late });
+    if (this.#expiries > 0)
+      for (const key of KEYS)
+        if (at(this.shards, this.#shardOf(key)).textOf(key)?.startsWith('ttl') === true)
+          moves.push({ kind: 'expires', key });
+    return moves;
+  }
+
+  #move(move: Move): void {
+    if (move.kind === 'expires') return this.#expire(move.key);
+    if (move.kind === 'arrives') {
+      this.#late.splice(this.#late.indexOf(move.late), 1);
+      return void this.#apply('late', move.late.shard, move.late.txn);
+    }
+    const { of } = move;
+    const { client } = of;
+    this.#waiting.splice(this.#waiting.indexOf(of), 1);
+    if (of.kind === 'timer') {
+      this.#hear(client, () => 'time');
+      return of.resolve();
+    }
+    if (client.current?.begun === Infinity) client.current.begun = ++this.#step;
+    if (move.kind === 'goes on') {
+      const result = this.#apply(client.name, of.shard, of.txn);
+      this.#hear(client, () => `${of.shard}${of.kind}${nameOfAnswer(result)}`);
+      return of.resolve(result);
+    }
+    this.#faults -= 1;
+    if (move.isLate) this.#late.push(of);
+    else this.#apply(`${client.name} ${move.kind}`, of.shard, of.txn);
+    if (move.isLate)
+      this.trace.push(() => `${client.name} ${move.kind}, and this is on its way: ${toldTxn(of.txn)}`);
+    this.#hear(client, () => `${of.shard}${of.kind}${move.kind}`);
+    if (move.kind === 'dies') this.#bury(client);
+    else of.reject(new OxideError(of.kind === 'write' ? 'unknown' : 'unavailable', 'No answer'));
+  }
+
+  #hear(client: Client, what: () => string): void {
+    if (this.#options.visit !== undefined)
+      client.heard = (client.heard + (hash(0, what()) % 2 ** 52)) % 2 ** 52;
+  }
+
+  /** What it has sent may still arrive. */
+  #bury(client: Client): void {
+    client.isOver = true;
+    for (const other of this.#waiting)
+      if (other.client === client && other.kind === 'write') this.#late.push(other);
+    this.#waiting = this.#waiting.filter((other) => other.client !== client);
+  }
+
+  #apply(who: string, shard: number, txn: Txn): ReturnType<ModelShard['run']> {
+    this.#step += 1;
+    const result = at(this.shards, shard).run(txn);
+    this.trace.push(() => `${who}, shard ${shard} ${result.succeeded ? 'yes' : 'NO'}: ${toldTxn(txn)}`);
+    return result;
+  }
+
+  /** It counts when somebody sees it: now, or a little later. */
+  #expire(key: string): void {
+    const shard = at(this.shards, this.#shardOf(key));
+    this.#expiries -= 1;
+    this.#step += 1;
+    const expires = [key, defined(shard.textOf(key), 'An expiring key')] as const;
+    const writes = [[key, undefined]] as const;
+    this.history.push({
+      name: `${key} expires`,
+      begun: this.#step,
+      ended: Infinity,
+      reads: [],
+      writes,
+      expires,
+      isCertain: false,
+    });
+    shard.expire(key);
+    this.trace.push(() => `${key} expires`);
+  }
+
+  /** Somebody new reads everything. */
+  #audit(when: string): Promise<void> {
+    return this.#calmly(when, [{ reads: KEYS, writes: [] }]);
+  }
+
+  async #calmly(name: string, program: readonly Act[]): Promise<void> {
+    this.#start(name, program);
+    await this.#steps((moves) => at(moves, 0));
+  }
+
+  /** Two runs in the same state go on in the same ways: a client is what it has heard, and of the past only the order counts. */
+  #state(): number {
+    const order = this.history.flatMap(({ name, ended }) =>
+      this.history.flatMap((other) =>
+        ended < other.begun && other.begun < Infinity ? [`${name}<${other.name}`] : [],
+      ),
+    );
+    return hash(
+      0,
+      told([
+        this.shards.map(({ rows, revision }) => [revision, [...rows.values()].map(nameOf).toSorted()]),
+        this.#clients.map(({ heard, isOver }) => [heard, isOver]),
+        this.#late.map(({ shard, txn }) => [shard, txn]),
+        this.#faults,
+        this.#expiries,
+        order.toSorted(),
+      ]),
+    );
+  }
+}
+
+function isTxn(asked: { readonly kind: string }): asked is Txn {
+  return asked.kind === 'txn';
+}
+
+function unless(...codes: readonly ErrorCode[]): (error: unknown) => void {
+  return (error) => {
+    if (!(error instanceof OxideError) || !codes.includes(error.code)) throw error;
+  };
+}

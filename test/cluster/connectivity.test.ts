@@ -1,0 +1,64 @@
+/** What people are told of other nodes that a node does not reach. */
+import { expect, test } from 'vitest';
+import { Reach } from '../../src/cluster/connectivity.ts';
+import type { PeerReach } from '../../src/net/socket.ts';
+
+function peer(id: number, why = ''): PeerReach {
+  return { id, address: `h${id}:1`, why };
+}
+
+/** What is told at each second from 0 on, in words. */
+function story(
+  seconds: readonly (readonly [peers: readonly PeerReach[], hasLeader: boolean])[],
+): readonly string[] {
+  const reach = new Reach(1);
+  return seconds.flatMap(([peers, hasLeader], second) =>
+    reach.take(peers, hasLeader, second * 1000).map(({ node, text }) => `${second} n${node} ${text}`),
+  );
+}
+
+test('Reach tells that a node is gone and back, but not of a restart, nor of one that was removed', () => {
+  const well = [peer(2), peer(3)];
+  const gone = [peer(2), peer(3, 'connection refused')];
+  expect(
+    story([
+      [well, true],
+      [gone, true],
+      [well, true],
+      [gone, true],
+      [gone, true],
+      [gone, true],
+      [well, true],
+      [gone, true],
+      [gone, true],
+      [[peer(2)], true],
+    ]),
+  ).toEqual([
+    '4 n3 is gone: h3:1: connection refused',
+    '6 n3 is back',
+    '8 n3 is gone: h3:1: connection refused',
+  ]);
+});
+
+test('Reach says why there is no majority, once and then every minute', () => {
+  const alone = [peer(2, 'no such host'), peer(3, 'no answer')];
+  const told = story([
+    ...Array.from({ length: 70 }, () => [alone, false] as const),
+    [[peer(2), peer(3)], false],
+    [[peer(2), peer(3)], true],
+  ]);
+  const text = 'n1 reaches no majority: n2 at h2:1: no such host; n3 at h3:1: no answer';
+  expect(told).toEqual([`3 ${text}`, `63 ${text}`, '70 n2 is back', '70 n3 is back']);
+});
+
+test('Reach does not take an election for a lost majority', () => {
+  const peers = [peer(2, 'connection refused'), peer(3)];
+  expect(
+    story([
+      [[peer(2), peer(3)], true],
+      [peers, false],
+      [peers, false],
+      [peers, true],
+    ]),
+  ).toEqual(['3 n2 is gone: h2:1: connection refused']);
+});

@@ -1,0 +1,145 @@
+/** The levels: each is solved by its solution, and by nothing else that levels.long.test.ts tries. */
+import { readFileSync } from 'node:fs';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { checkLevel, type LevelFinding } from '../../../src/demo/lessons/level-check.ts';
+import { parOf, readLevel } from '../../../src/demo/lessons/level.ts';
+import { playLevel } from '../../../src/demo/lessons/level-play.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { findObjection } from '../../../src/demo/lessons/objection.ts';
+import { goalsOf } from '../../../src/demo/lessons/lesson.ts';
+import { defined } from '../../../src/lib/assert.ts';
+import { OBJECTIONS } from './objections.ts';
+import type { Stage } from '../../../src/sim/script/executor.ts';
+import { newStage } from '../old-web/random-run.ts';
+
+let stage: Stage;
+
+beforeAll(async () => {
+  stage = await newStage();
+});
+
+afterAll(async () => {
+  await stage.close();
+  await stage.cluster.stop();
+});
+
+const SOLVED = LEVELS.filter(({ solution }) => solution.length > 0);
+
+test('only the last level has no known solution, and breaks no rule', () => {
+  const others = LEVELS.filter((level) => !SOLVED.includes(level));
+  expect(others.map(({ name, broken }) => [name, broken])).toEqual([['the-real-rules', undefined]]);
+  expect(others).toEqual(LEVELS.slice(-1));
+});
+
+test.each(SOLVED)('$name is solved by its solution', async (level) => {
+  const { evidence } = await playLevel(level, level.solution, stage);
+  expect(evidence?.length).toBe(level.goals.length);
+});
+
+test.each(['the-longer-log', 'two-out-of-five-aint-bad', 'figure-8'])(
+  'findObjection() says what the rule of %s changes, and stops there',
+  async (name) => {
+    const level = defined(
+      LEVELS.find((each) => each.name === name),
+      name,
+    );
+    await playLevel(level, level.solution, stage);
+    const objection = await findObjection(level, stage.time.commands(), stage);
+    expect(objection?.text).toMatch(defined(OBJECTIONS.get(name), name));
+    expect(stage.clock.nowMs()).toBeCloseTo(objection?.atMs ?? 0, 3);
+    expect(stage.evidence(goalsOf(level))).toBeUndefined();
+  },
+);
+
+const TEXT = `# Two kings, again
+# cluster: 3 nodes, seed 1, n1 n2 first
+# messages: one entry each
+# broken: any-log-wins
+# tools: freeze, cut n1>n2, restart all
+# text: Make two nodes
+# text: lead.
+# goal: two leaders
+# hint: Who does not notice how time goes by?
+# try: cut n1; run 1s => n1 gave up.
+# why: n1 sleeps.
+run until leader n1
+  0.329 n1 candidate ⇒ leader in term 1
+# you
+freeze n1
+run until two leaders
+`;
+
+describe('readLevel()', () => {
+  test('makes a position of headers and commands', () => {
+    const { tools, ...level } = readLevel(TEXT);
+    expect(tools.map(({ form }) => form)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
+    expect(level).toEqual({
+      name: 'two-kings-again',
+      title: 'Two kings, again',
+      nodes: 3,
+      seed: 1,
+      eager: [1, 2],
+      singleEntries: true,
+      broken: 'any-log-wins',
+      text: 'Make two nodes lead.',
+      goals: ['two leaders'],
+      hints: ['Who does not notice how time goes by?'],
+      tries: [{ acts: ['cut n1', 'run 1s'], answer: 'n1 gave up.' }],
+      why: 'n1 sleeps.',
+      chapter: '',
+      teaches: '',
+      rule: '',
+      before: ['run until leader n1'],
+      solution: ['freeze n1', 'run until two leaders'],
+    });
+    expect(parOf(level)).toBe(1);
+  });
+
+  test.each([
+    ['# Two kings, again', 'Two kings', 'line 1: Begin with the title'],
+    ['# hint:', '# hnt:', 'line 9: There is no header "hnt": did you mean "hint"?'],
+    ['# you', '# yuo', 'line 14: There is no header "yuo": did you mean "you"?'],
+    ['# you', '', 'line 16: The line "# you" is missing'],
+    ['n1 n2 first', 'n4 first', 'line 2: Write it like this: # cluster: 5 nodes'],
+    [
+      'any-log-wins',
+      'any-log-win',
+      'line 4: There is no broken rule "any-log-win": did you mean "any-log-wins"?',
+    ],
+    ['one entry each', 'few', 'line 3: Write it like this: # messages: one entry each'],
+    ['tools: freeze', 'tools: freze', 'line 5: There is no command "freze": did you mean "freeze"?'],
+    [
+      'goal: two leaders',
+      'goal: two leader',
+      'line 8: There is no condition "two leader": did you mean "two leaders"?',
+    ],
+    ['cut n1; run', 'cutt n1; run', 'line 10: There is no command "cutt": did you mean "cut"?'],
+    [' => ', ' = ', 'line 10: Write it like this: # try'],
+    ['freeze n1\n', 'freeze 0\n', 'line 15: Type it like this: freeze n1'],
+    ['sleeps', 'sleeps'.repeat(9999), 'line 1: A level has at most 20000 characters'],
+  ])('names the line that is wrong, and what would be right: %j as %.20j', (right, wrong, why) => {
+    expect(() => readLevel(TEXT.replace(right, () => wrong))).toThrow(why);
+  });
+});
+
+test('the level of README.md is as good as it says', async () => {
+  const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
+  const level = readLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
+  const findings: LevelFinding[] = [];
+  for await (const finding of checkLevel(level, stage)) findings.push(finding);
+  expect(findings.filter(({ isGood }) => !isGood)).toEqual([]);
+  expect(findings).toHaveLength(4);
+});
+
+test('checkLevel() finds what is wrong with a level', async () => {
+  const wrong = TEXT.replace('# broken: any-log-wins\n', '')
+    .replace('cut n1; run 1s', 'freeze n1')
+    .replace('freeze n1\nrun until', 'freeze n1\nread color\nrun until');
+  const bad: string[] = [];
+  for await (const { isGood, text } of checkLevel(readLevel(wrong), stage)) if (!isGood) bad.push(text);
+  expect(bad).toEqual([
+    'The tools of the level do not offer "read color"',
+    expect.stringMatching(/^Without "read color", the solution solves the level after \d+ ms: two leaders$/),
+    expect.stringMatching(/^First try "freeze n1" solves the level after/),
+  ]);
+});

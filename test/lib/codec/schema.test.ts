@@ -1,0 +1,202 @@
+import { describe, expect, test } from 'vitest';
+import { AssertionError } from '../../../src/lib/assert.ts';
+import { OxideError } from '../../../src/lib/errors.ts';
+import { jsonOf } from '../../../src/lib/codec/json.ts';
+import {
+  type Layout,
+  bigInteger,
+  bigNatural,
+  bit,
+  bytes,
+  checked,
+  codecOf,
+  custom,
+  flag,
+  float,
+  integer,
+  latin1,
+  listOf,
+  mark,
+  natural,
+  nearestInteger,
+  nested,
+  objectOf,
+  oneOf,
+  optional,
+  orUndefined,
+  possible,
+  prefixed,
+  rest,
+  text,
+  variants,
+  via,
+} from '../../../src/lib/codec/schema.ts';
+import { protobufOf } from '../../../src/lib/codec/protobuf.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { anyValueOf } from '../../support/any-value.ts';
+
+const hex = (value: Uint8Array): string => Buffer.from(value).toString('hex');
+
+describe('natural()', () => {
+  const codec = codecOf('number', natural());
+
+  test('takes as few bytes as it needs, up to the largest safe integer', () => {
+    for (let power = 0; power <= 53; power++) {
+      for (const value of [2 ** power - 1, 2 ** power].filter(Number.isSafeInteger)) {
+        const encoded = codec.encode(value);
+        expect(encoded).toHaveLength(Math.max(1, Math.ceil(value.toString(2).length / 7)));
+        expect(codec.decode(encoded)).toBe(value);
+      }
+    }
+  });
+
+  test.each([-1, 1.5, 2 ** 53, Infinity, Number.NaN])('has no form for %d', (value) => {
+    expect(() => codec.encode(value)).toThrow(AssertionError);
+  });
+});
+
+describe('objectOf()', () => {
+  const thing = codecOf(
+    'thing',
+    objectOf({
+      shown: bit,
+      left: optional(natural()),
+      number: natural(),
+      maybe: orUndefined(text(10)),
+      marked: optional(mark),
+      hidden: bit,
+    }),
+  );
+
+  test('has the optional fields in its first byte and the bits in its last', () => {
+    const full = { shown: false, left: 7, number: 8, maybe: 'é', marked: true, hidden: true } as const;
+    expect(hex(thing.encode(full))).toBe(['07', '07', '08', '02000000c3a9', '02'].join(''));
+    expect(thing.decode(thing.encode(full))).toStrictEqual(full);
+    const least = { shown: true, number: 8, maybe: undefined, hidden: false };
+    expect(hex(thing.encode(least))).toBe('000801');
+    expect(thing.decode(thing.encode(least))).toStrictEqual(least);
+  });
+
+  test('refuses bits that stand for nothing', () => {
+    expect(() => thing.decode(Uint8Array.of(8, 8, 1))).toThrow(OxideError);
+    expect(() => thing.decode(Uint8Array.of(0, 8, 4))).toThrow(OxideError);
+  });
+});
+
+describe('codecOf()', () => {
+  test('gives long and short byte strings back in their order, in memory of their own', () => {
+    const codec = codecOf('list', listOf(bytes()));
+    const parts = [5_000, 3, 0, 4_096, 4_097, 70_000].map((length) => new Uint8Array(length).fill(length));
+    const encoded = codec.encode(parts);
+    expect(encoded.buffer.byteLength).toBe(encoded.length);
+    expect(codec.decode(encoded)).toEqual(parts);
+    expect(codec.encode([])).toHaveLength(4);
+  });
+
+  test('values that share memory are the same bytes, and stay as they are', () => {
+    const codec = codecOf('list', listOf(bytes()));
+    const random = new Random('shared');
+    const lists = Array.from({ length: 500 }, (_, i) =>
+      Array.from({ length: random.int(0, 4) }, () =>
+        new Uint8Array(random.int(0, i % 50 === 0 ? 9_000 : 300)).fill(i),
+      ),
+    );
+    const shared = lists.map((list) => codec.encodeShared(list));
+    expect(new Set(shared.map(({ buffer }) => buffer)).size).toBeLessThan(100);
+    for (const [i, list] of lists.entries())
+      expect(hex(shared[i] ?? new Uint8Array())).toBe(hex(codec.encode(list)));
+    const numbers = codecOf('numbers', listOf(natural()));
+    expect(() => numbers.encodeShared([1, -1])).toThrow(AssertionError);
+    expect(numbers.decode(numbers.encodeShared([1, 2]))).toEqual([1, 2]);
+  });
+
+  test('encodes one value within another, and after one that has no form', () => {
+    const inner = codecOf('inner', text(10));
+    const outer = codecOf(
+      'outer',
+      listOf(
+        via(
+          bytes(),
+          (value: string) => inner.encode(value),
+          (encoded) => inner.decode(encoded),
+        ),
+      ),
+    );
+    expect(outer.decode(outer.encode(['a', 'b']))).toEqual(['a', 'b']);
+    const numbers = codecOf('numbers', listOf(natural()));
+    expect(() => numbers.encode([1, -1])).toThrow(AssertionError);
+    expect(numbers.decode(numbers.encode([1, 2]))).toEqual([1, 2]);
+  });
+
+  test('refuses NaN, and takes infinity', () => {
+    const codec = codecOf('float', float());
+    expect(codec.decode(codec.encode(-Infinity))).toBe(-Infinity);
+    expect(codec.decodeIfValid(codec.encode(Number.NaN))).toBeUndefined();
+  });
+});
+
+describe('nested()', () => {
+  type Tree = { readonly kind: 'leaf' } | { readonly kind: 'node'; readonly children: readonly Tree[] };
+  const children = listOf(nested((): Layout<Tree> => tree, 1, 3));
+  const tree: Layout<Tree> = variants({ leaf: [1, {}], node: [2, { children }] });
+  const codec = codecOf('tree', tree);
+  const treeOf = (depth: number): Tree =>
+    depth === 0 ? { kind: 'leaf' } : { kind: 'node', children: [treeOf(depth - 1), { kind: 'leaf' }] };
+
+  test('goes as deep as it may, and no deeper', () => {
+    expect(codec.decode(codec.encode(treeOf(3)))).toEqual(treeOf(3));
+    expect(() => codec.encode(treeOf(4))).toThrow('Nested too deeply');
+    const deep = Uint8Array.from(Array.from({ length: 100_000 }, () => [2, 1, 0, 0, 0]).flat());
+    expect(() => codec.decode(deep)).toThrow('nested deeper than 3');
+    expect(codec.decode(codec.encode(treeOf(3)))).toEqual(treeOf(3));
+  });
+});
+
+describe('each of the readers', () => {
+  type Tree =
+    | { readonly kind: 'leaf'; readonly mark?: true }
+    | { readonly kind: 'node'; readonly of: readonly Tree[] };
+  const tree: Layout<Tree> = variants({
+    leaf: [0, { mark: optional(mark) }],
+    node: [7, { of: listOf(nested((): Layout<Tree> => tree, 1, 9)) }],
+  });
+  const everything = objectOf({
+    naturals: listOf(natural()),
+    small: natural(5, 9),
+    integer,
+    nearest: nearestInteger,
+    signed: bigInteger,
+    unsigned: bigNatural,
+    float: float(),
+    bytes: bytes(),
+    text: text(50),
+    latin1,
+    flag,
+    bits: objectOf({ bit }),
+    name: oneOf('a', undefined, 'b'),
+    possible: possible(natural()),
+    optional: optional(listOf(flag)),
+    orUndefined: orUndefined(text(3)),
+    lists: listOf(listOf(listOf(oneOf('x', 'y')))),
+    checked: checked(natural(), (it) => (it % 2 === 0 ? undefined : 'odd')),
+    via: via(natural(), (value: string) => Number(value), String),
+    tree,
+    custom: custom(latin1, { bytesMin: 0, write: (to, it) => to.latin1(it), read: (from) => from.latin1() }),
+    prefixed: prefixed(9, listOf(natural())),
+    rest,
+  });
+
+  test('gives back what was written', () => {
+    const binary = codecOf('everything', everything);
+    const protobuf = protobufOf(everything);
+    const json = jsonOf(everything);
+    const random = new Random('everything');
+    for (let i = 0; i < 500; i++) {
+      const value = anyValueOf(everything, random);
+      expect(binary.decode(binary.encode(value))).toEqual(value);
+      expect(protobuf.decode(protobuf.encode(value))).toEqual(value);
+      const read = json.fromJson(JSON.parse(JSON.stringify(json.toJson(value))));
+      expect(hex(binary.encode(read))).toBe(hex(binary.encode(value)));
+    }
+  });
+});

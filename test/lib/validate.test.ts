@@ -1,0 +1,65 @@
+import { describe, expect, test } from 'vitest';
+import { CorruptionError } from '../../src/lib/errors.ts';
+import {
+  flag,
+  ifValid,
+  listOf,
+  natural,
+  number,
+  objectOf,
+  oneOf,
+  optional,
+  pairOf,
+  parseJson,
+  text,
+  variants,
+  via,
+} from '../../src/lib/validate.ts';
+
+const THING = objectOf({
+  count: natural(1, 9),
+  ratio: number(0, 1),
+  name: optional(text(/^[a-z]+$/)),
+  pairs: listOf(pairOf(natural(), flag), 2),
+  what: variants({ tree: { levels: natural() }, list: { order: oneOf('up', 'down') } }),
+});
+const GOOD = { count: 3, ratio: 0.5, pairs: [[0, true]], what: { kind: 'list', order: 'up' } };
+
+describe('a shape', () => {
+  test('takes what it describes, with and without what may be left out', () => {
+    expect(THING(GOOD, 'it')).toStrictEqual(GOOD);
+    expect(THING({ ...GOOD, name: 'a' }, 'it')).toStrictEqual({ ...GOOD, name: 'a' });
+  });
+
+  test.each<[object | string | null, string]>([
+    [null, 'it is null, expected an object'],
+    ['text', 'it is "text", expected an object'],
+    [[GOOD], 'it is a list, expected an object'],
+    [{ ...GOOD, count: 0 }, 'count is 0, expected a whole number from 1 to 9'],
+    [{ ...GOOD, count: '3' }, 'count is "3", expected a whole number from 1 to 9'],
+    [{ ...GOOD, ratio: 2 }, 'ratio is 2, expected a number from 0 to 1'],
+    [{ ...GOOD, name: 'A' }, 'name is "A", expected text'],
+    [{ ...GOOD, name: null }, 'name is null, expected text'],
+    [{ ...GOOD, pairs: undefined }, 'pairs is missing, expected a list of at most 2'],
+    [{ ...GOOD, pairs: [[0]] }, 'pairs[0][1] is missing, expected true or false'],
+    [{ ...GOOD, pairs: [[0, true, 1]] }, 'pairs[0] is a list, expected a list of two'],
+    [{ ...GOOD, pairs: [0, 0, 0] }, 'pairs is a list, expected a list of at most 2'],
+    [{ ...GOOD, what: { kind: 'toString' } }, 'kind is "toString", expected "tree" or "list"'],
+    [{ ...GOOD, what: { kind: 'list', order: 'flat' } }, 'order is "flat", expected "up" or "down"'],
+    [{ ...GOOD, other: 1 }, 'field other is unknown'],
+  ])('refuses %j', (value, message) => {
+    expect(() => THING(value, 'it')).toThrow(new CorruptionError(message));
+    expect(ifValid(THING, value)).toBeUndefined();
+  });
+
+  test('can be made of another', () => {
+    const even = via(natural(), (value) => (value % 2 === 0 ? value / 2 : undefined));
+    expect(even(8, 'it')).toBe(4);
+    expect(() => even(7, 'it')).toThrow('it is 7');
+  });
+});
+
+test('parseJson() gives undefined for what is no JSON', () => {
+  expect(parseJson('{"a":1}')).toEqual({ a: 1 });
+  expect([parseJson('{'), parseJson(''), parseJson(undefined)]).toEqual([undefined, undefined, undefined]);
+});

@@ -1,0 +1,80 @@
+/** The messages of clients and nodes of different processes. */
+import { expect, test } from 'vitest';
+import { at } from '../../src/lib/assert.ts';
+import { ERROR_CODES } from '../../src/lib/errors.ts';
+import { keysWith } from '../../src/lib/key-range.ts';
+import {
+  type RemoteReply,
+  callFields,
+  decodeClientItems,
+  decodeNodeItems,
+  encodeClientItems,
+  encodeNodeItems,
+  acceptsCluster,
+} from '../../src/net/client-stream.ts';
+import { FieldReader } from '../../src/net/http2/hpack.ts';
+import type { ClientItem, NodeItem } from '../../src/net/client-messages.ts';
+import { MessageSplitter, PREFIX_BYTES } from '../../src/net/grpc-frames.ts';
+import { failed } from '../../src/net/protocol.ts';
+import { getOf } from '../support/requests.ts';
+
+/** What arrives, message by message. */
+function sent<T>(messages: readonly Uint8Array[], decode: (message: Uint8Array) => readonly T[]): T[][] {
+  const all: T[][] = [];
+  const splitter = new MessageSplitter(2 ** 31, (message) => all.push([...decode(message)]));
+  for (const message of messages) splitter.push(message);
+  return all;
+}
+
+test('what clients and nodes send arrives as it is, in one message', () => {
+  const items: readonly ClientItem[] = [
+    { kind: 'request', id: 0, request: getOf('a') },
+    { kind: 'request', id: 1, request: { kind: 'status' } },
+    { kind: 'watch', id: 0, watch: { range: keysWith('a'), after: undefined, prevKv: false } },
+    { kind: 'more', id: 2 ** 53 - 1 },
+    { kind: 'cancel', id: 0 },
+  ];
+  expect(sent(encodeClientItems(items), decodeClientItems)).toEqual([items]);
+  const answers: readonly NodeItem<RemoteReply>[] = [
+    { kind: 'reply', id: 0, reply: { kind: 'ok', index: 7 } },
+    { kind: 'reply', id: 1, reply: { kind: 'document', document: { leader: null, new: ['later'] } } },
+    { kind: 'event', id: 0, event: { kind: 'begun', revision: 9 } },
+  ];
+  expect(sent(encodeNodeItems(answers), decodeNodeItems)).toEqual([answers]);
+});
+
+test('a long list goes in several messages, in order', () => {
+  const requests = Array.from({ length: 40 }, (_, id): ClientItem => {
+    const request = getOf('k'.repeat(id % 2 === 0 ? 65_536 : 1));
+    return { kind: 'request', id, request };
+  });
+  const parts = sent(encodeClientItems(requests), decodeClientItems);
+  expect(parts.length).toBeGreaterThan(1);
+  expect(parts.flat()).toEqual(requests);
+  const orders = Array.from({ length: 10_000 }, (_, id): ClientItem => ({ kind: 'more', id }));
+  expect(sent(encodeClientItems(orders), decodeClientItems).map(({ length }) => length)).toEqual([
+    1808, 4096, 4096,
+  ]);
+});
+
+test('an error code of a later version is unknown to an earlier client', () => {
+  const code = at(ERROR_CODES, ERROR_CODES.length - 1);
+  const [message] = encodeNodeItems([{ kind: 'reply', id: 0, reply: failed(code, '') }]);
+  const later = message?.slice(PREFIX_BYTES) ?? expect.fail();
+  const place = later.lastIndexOf(ERROR_CODES.length - 1);
+  expect(decodeNodeItems(later)).toMatchObject([{ reply: { code } }]);
+  later[place] = 100;
+  expect(decodeNodeItems(later)).toMatchObject([{ reply: { kind: 'error', code: 'unknown' } }]);
+});
+
+test.each(['test', 'Zürich\n', '\ud800', ''])('a client of cluster %j is at home there alone', (cluster) => {
+  const valueIn = (name: string): string | undefined =>
+    new FieldReader().read(callFields(cluster)).find((field) => field.name === name)?.value;
+  expect([acceptsCluster(cluster, valueIn), acceptsCluster('other', valueIn)]).toEqual([true, false]);
+  expect(acceptsCluster(cluster, () => undefined)).toBe(true);
+});
+
+test('a call has all pseudo-header fields that HTTP/2 servers require', () => {
+  const names = new FieldReader().read(callFields('a')).map(({ name }) => name);
+  expect(names.slice(0, 4)).toEqual([':method', ':scheme', ':path', ':authority']);
+});

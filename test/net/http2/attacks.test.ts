@@ -1,0 +1,186 @@
+/** What hostile clients do to servers of HTTP/2: each attack has a limit, and does not reach other connections. */
+import { describe, expect, test } from 'vitest';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
+import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
+import {
+  type Conversation,
+  REQUEST,
+  endCode,
+  frame,
+  greeted,
+  head,
+  settings,
+  uint32,
+} from '../../support/http2-frames.ts';
+
+const { calmDown, cancelled, refused } = Http2Code;
+const { endHeaders, endStream } = Flag;
+const ping = frame(Frame.ping, 0, 0, Buffer.alloc(8));
+const widening = frame(Frame.windowUpdate, 0, 0, uint32(1));
+const ANSWER = encodeFields([{ name: ':status', value: '200' }]);
+
+/** So many frames arrive at a time. */
+const BATCH = 50;
+
+/** Sends a frame again and again. @returns after how many the connection was ended, and the code; at most `countMax` */
+function flood(
+  conversation: Conversation,
+  countMax: number,
+  next: (i: number) => Buffer,
+): readonly [count: number, code: number | undefined] {
+  for (let i = 0; i < countMax; i += BATCH) {
+    const batch = Array.from({ length: BATCH }, (_, k) => next(i + k));
+    const code = endCode(conversation.say(...batch));
+    if (code !== undefined) return [i + BATCH, code];
+  }
+  return [countMax, undefined];
+}
+
+describe('a flood has an end:', () => {
+  test.each<[string, number, (i: number) => Buffer]>([
+    ['pings (CVE-2019-9512)', 10_000, () => ping],
+    ['settings (CVE-2019-9515)', 100, () => settings()],
+    ['empty data (CVE-2019-9518)', 10_000, () => frame(Frame.data, 0, 1)],
+    ['priorities (CVE-2019-9513)', 10_000, () => frame(Frame.priority, 0, 1, Buffer.alloc(5))],
+    ['windows that are widened by a byte', 10_000, () => widening],
+    ['frames of unknown types', 10_000, () => frame(99, 0, 1)],
+    [
+      'resets (CVE-2023-44487)',
+      2_000,
+      (i) => Buffer.concat([head(3 + 2 * i), frame(Frame.resetStream, 0, 3 + 2 * i, uint32(cancelled))]),
+    ],
+  ])('%s', (_name, count, next) => {
+    const startMs = performance.now();
+    const conversation = greeted();
+    conversation.say(head(1));
+    const [sentCount, code] = flood(conversation, 50 * count, next);
+    expect(code).toBe(calmDown);
+    expect(sentCount).toBeGreaterThan(count * 0.9);
+    // Time allows more.
+    expect(sentCount).toBeLessThan(count + BATCH + performance.now() - startMs);
+    expect(conversation.events).toContain('1 close');
+  });
+
+  test('but all calls that have had an answer may be cancelled at once, as watches are', () => {
+    const conversation = greeted();
+    const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
+    conversation.say(...ids.map((id) => head(id)));
+    for (const stream of conversation.streams.values()) stream.head(ANSWER);
+    const resets = ids.map((id) => frame(Frame.resetStream, 0, id, uint32(cancelled)));
+    expect(endCode(conversation.say(...resets))).toBeUndefined();
+    expect(conversation.events.at(-1)).toBe('19999 close');
+  });
+
+  test('but answers allow as many frames as clients send for them', () => {
+    const conversation = greeted();
+    const [, code] = flood(conversation, 8000, (i) => {
+      if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(ANSWER);
+      return Buffer.concat([head(1 + 2 * i, endStream), ping, ping, widening]);
+    });
+    expect(code).toBeUndefined();
+  });
+});
+
+describe('work that is begun and given up again', () => {
+  test.each<[string, Buffer]>([
+    ['a window widened by nothing', frame(Frame.windowUpdate, 0, 1, uint32(0))],
+    ['a window that is too large', frame(Frame.windowUpdate, 0, 1, uint32(2 ** 31 - 1))],
+    ['data behind the end', frame(Frame.data, 0, 1, Buffer.alloc(1))],
+    ['a priority that is too short', frame(Frame.priority, 0, 1, Buffer.alloc(4))],
+  ])('is no way to go round the limit of resets (CVE-2025-8671): %s', (_name, provocation) => {
+    // The server would have to reset the stream. It ends the connection.
+    expect(endCode(greeted().say(head(1, endStream), provocation))).toBeDefined();
+  });
+
+  test('is counted, too, where a request is malformed', () => {
+    const [, code] = flood(greeted(), 50_000, (i) => head(1 + 2 * i, endStream, []));
+    expect(code).toBe(calmDown);
+  });
+});
+
+describe('header fields', () => {
+  test('do not go on for ever (CVE-2024-27316)', () => {
+    const conversation = greeted();
+    conversation.say(frame(Frame.headers, 0, 1, encodeFields(REQUEST)));
+    const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
+    const [count, code] = flood(conversation, 1000, () => frame(Frame.continuation, 0, 1, field));
+    expect([count, code]).toEqual([2 * BATCH, calmDown]);
+  });
+
+  test('do not go on for ever without a byte', () => {
+    const conversation = greeted();
+    conversation.say(frame(Frame.headers, 0, 1));
+    expect(flood(conversation, 1000, () => frame(Frame.continuation, 0, 1))[1]).toBe(calmDown);
+  });
+
+  test('do not grow out of small references', () => {
+    const conversation = greeted();
+    // A field of 4,000 bytes for the table, and then a byte for each time that it is meant.
+    const large = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
+    const bomb = Buffer.concat([large, Buffer.alloc(10_000, 0x80 | 62)]);
+    expect(endCode(conversation.say(frame(Frame.headers, endHeaders, 1, bomb)))).toBe(calmDown);
+  });
+});
+
+describe('a client that reads nothing', () => {
+  test('holds no more than its answers in memory, and is known by `unsentBytes`', () => {
+    const conversation = greeted();
+    conversation.say(settings([Setting.window, 0]), head(1, endStream));
+    const stream = conversation.streams.get(1);
+    stream?.write(Buffer.alloc(1_000_000));
+    stream?.write(Buffer.alloc(500_000));
+    expect(conversation.read()).toEqual([]);
+    expect([stream?.unsentBytes, conversation.connection.unsentBytes]).toEqual([1_500_000, 1_500_000]);
+    conversation.say(frame(Frame.resetStream, 0, 1, uint32(cancelled)));
+    expect(conversation.connection.unsentBytes).toBe(0);
+  });
+
+  test('gets no more than a piece of an answer into its socket', () => {
+    const conversation = greeted({}, false);
+    conversation.takeAll();
+    conversation.say(
+      settings([Setting.window, 2 ** 31 - 1]),
+      frame(Frame.windowUpdate, 0, 0, uint32(2 ** 30)),
+      head(1, endStream),
+    );
+    conversation.streams.get(1)?.write(Buffer.alloc(50_000_000));
+    conversation.connection.flush();
+    expect(conversation.socket.writableLength).toBeLessThan(300_000);
+  });
+
+  test('cannot let small answers pile up', () => {
+    const conversation = greeted({}, false);
+    conversation.say(settings([Setting.window, 1_000_000]));
+    // Of each request the head is answered, which waits for no window.
+    const fields = encodeFields([{ name: 'a', value: 'x'.repeat(16_000) }]);
+    const [, code] = flood(conversation, 2000, (i) => {
+      if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(fields);
+      return head(1 + 2 * i, endStream);
+    });
+    expect(conversation.socket.writableLength).toBeLessThan(18_000_000);
+    expect(conversation.events.at(-1)).toContain('close');
+    expect(code).toBeUndefined();
+    conversation.socket.destroy();
+  });
+});
+
+test('more streams than allowed are refused, so that a client may try again', () => {
+  const conversation = greeted();
+  conversation.say(...Array.from({ length: 10_000 }, (_, i) => head(1 + 2 * i)));
+  expect(conversation.say(head(20_001))).toMatchObject([
+    { type: Frame.resetStream, payload: uint32(refused) },
+  ]);
+  conversation.streams.get(1)?.reset(cancelled);
+  conversation.say(head(20_003));
+  expect(conversation.events.at(-1)).toMatch(/^20003 open/);
+});
+
+test('a stream that does not stop when it should ends the connection', () => {
+  const conversation = greeted();
+  conversation.say(head(1), head(3));
+  conversation.streams.get(1)?.pause();
+  // A window of 4 MiB, and a byte.
+  const parts = Array.from({ length: 256 }, () => frame(Frame.data, 0, 1, Buffer.alloc(16_384)));
+  expect(endCode(conversation.say(...parts))).toBeUndefined();
+  expect(endCode(conversation.say(frame(Frame.data, 0, 1, Buffer.alloc(1))))).toBe(Http2Code.flowControl);
+});

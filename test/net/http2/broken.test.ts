@@ -1,0 +1,101 @@
+/** Whatever arrives, nothing is thrown: an exception would end the node's thread. */
+import { Duplex } from 'node:stream';
+import { expect, test } from 'vitest';
+import { assert } from '../../../src/lib/assert.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
+import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
+import { often } from '../../support/often.ts';
+import { PREFACE, REQUEST, frame, head, settings, uint32 } from '../../support/http2-frames.ts';
+
+const { endStream, endHeaders, padded, ack } = Flag;
+const ANSWER = encodeFields([{ name: ':status', value: '200' }]);
+
+/** What a client, or a server, says in a proper conversation. */
+function properFrames(random: Random, role: 'server' | 'client'): Buffer[] {
+  const stream = random.pick([1, 3]);
+  const fields = role === 'server' ? head(stream) : frame(Frame.headers, endHeaders, stream, ANSWER);
+  return [
+    settings([Setting.window, random.pick([0, 10, 100_000])], [Setting.table, 0], [Setting.frame, 20_000]),
+    fields,
+    frame(Frame.data, padded, stream, Buffer.from('\x02some data..')),
+    frame(Frame.windowUpdate, 0, random.pick([0, stream]), uint32(100_000)),
+    frame(Frame.ping, 0, 0, Buffer.alloc(8)),
+    frame(Frame.headers, 0, stream + 2, encodeFields(REQUEST)),
+    frame(Frame.continuation, endHeaders, stream + 2),
+    frame(Frame.data, endStream, stream, Buffer.alloc(random.pick([0, 1, 5000]))),
+    frame(Frame.settings, ack, 0),
+    frame(Frame.resetStream, 0, stream + 2, uint32(Http2Code.cancelled)),
+    frame(Frame.goAway, 0, 0, Buffer.concat([uint32(99), uint32(0)])),
+  ];
+}
+
+/** A listener that does anything that it may at any time. */
+function moody(random: Random, stream: Http2Stream | undefined): StreamListener {
+  const act = (): void => {
+    if (stream === undefined) return;
+    const acts = [
+      () => stream.head(ANSWER),
+      () => stream.write(Buffer.alloc(random.pick([1, 60, 70_000]))),
+      () => stream.end(random.chance(0.5) ? ANSWER : undefined),
+      () => stream.reset(Http2Code.cancelled),
+      () => stream.pause(),
+      () => stream.resume(),
+      () => (stream.onDrained = () => stream.write(Buffer.alloc(10))),
+    ];
+    random.pick(acts)();
+  };
+  act();
+  let isClosed = false;
+  const hear = (): void => {
+    assert(!isClosed, 'A closed stream is told something');
+    act();
+  };
+  const close = (): void => {
+    hear();
+    isClosed = true;
+  };
+  return { head: hear, data: hear, end: hear, close };
+}
+
+/** Has one end of a connection hear a broken conversation. @returns whether it ended the connection */
+function converse(random: Random, role: 'server' | 'client'): boolean {
+  const socket = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
+  const connection = new Http2Connection(socket, { role, open: (stream) => moody(random, stream) });
+  const request = encodeFields(REQUEST);
+  if (role === 'client') for (let i = 0; i < 3; i++) connection.request(request, moody(random, undefined));
+  const frames = properFrames(random, role);
+  for (let i = random.int(0, 3); i > 0; i--) {
+    const one = random.pick(frames);
+    one[random.int(0, one.length - 1)] = random.int(0, 255);
+    if (random.chance(0.3)) frames.splice(random.int(0, frames.length - 1), 1);
+    if (random.chance(0.2)) frames.push(one);
+  }
+  const bytes = Buffer.concat(role === 'server' ? [PREFACE, ...frames] : frames);
+  const cut = random.int(0, bytes.length);
+  socket.emit('data', bytes.subarray(0, cut));
+  connection.flush();
+  socket.emit('data', bytes.subarray(cut));
+  connection.flush();
+  const hasEnded = socket.writableEnded;
+  socket.destroy();
+  return hasEnded;
+}
+
+test.each(['server', 'client'] as const)(
+  'a %s throws at no broken conversation',
+  async (role) => {
+    const random = new Random(`broken ${role}`);
+    const rounds = often(40_000);
+    let endedCount = 0;
+    for (let round = 0; round < rounds; round++) {
+      if (converse(random, role)) endedCount += 1;
+      // What was put off until later happens, too.
+      if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
+    }
+    expect(endedCount).toBeGreaterThan(rounds / 5);
+    expect(endedCount).toBeLessThan(0.95 * rounds);
+  },
+  120_000,
+);

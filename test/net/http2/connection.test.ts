@@ -1,0 +1,307 @@
+/** HTTP/2 with clients that others have written, and with our own. */
+import { execFile, spawnSync } from 'node:child_process';
+import { Client, type ClientUnaryCall, credentials } from '@grpc/grpc-js';
+import { type ClientHttp2Session, type Settings, connect, constants } from 'node:http2';
+import { type Server, type Socket, connect as connectSocket, createServer } from 'node:net';
+import { promisify } from 'node:util';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { type HeaderField, encodeFields } from '../../../src/net/http2/hpack.ts';
+import { Http2Code } from '../../../src/net/http2/frames.ts';
+import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
+import { REQUEST } from '../../support/http2-frames.ts';
+
+const HEAD = encodeFields([
+  { name: ':status', value: '200' },
+  { name: 'content-type', value: 'application/grpc' },
+]);
+const TRAILERS = encodeFields([{ name: 'grpc-status', value: '0' }]);
+
+/** Answers each request with its body, and trailers. */
+function echo(stream: Http2Stream): StreamListener {
+  stream.head(HEAD);
+  return {
+    data: (chunk) => stream.write(chunk),
+    end: () => stream.end(TRAILERS),
+    close: () => undefined,
+  };
+}
+
+/** Calls back with the whole body of a request. */
+function whole(then: (body: Buffer) => void): StreamListener {
+  const chunks: Uint8Array[] = [];
+  return {
+    data: (chunk) => void chunks.push(chunk),
+    end: () => then(Buffer.concat(chunks)),
+    close: () => undefined,
+  };
+}
+
+let server: Server;
+let port: number;
+let open: (stream: Http2Stream, fields: readonly HeaderField[]) => StreamListener;
+const connections: Http2Connection[] = [];
+const closers: (() => void)[] = [];
+
+beforeEach(async () => {
+  open = echo;
+  server = createServer((socket) => {
+    connections.push(new Http2Connection(socket, { role: 'server', open: (...request) => open(...request) }));
+  });
+  await new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve));
+  const address = server.address();
+  port = typeof address === 'object' && address !== null ? address.port : 0;
+});
+
+afterEach(async () => {
+  for (const close of closers.splice(0)) close();
+  for (const connection of connections.splice(0)) connection.finish();
+  await new Promise((resolve) => void server.close(resolve));
+});
+
+/** @param settings what the client accepts */
+function session(settings: Settings = {}): ClientHttp2Session {
+  // In megabytes: the client counts what it sends, too.
+  const client = connect(`http://127.0.0.1:${port}`, { settings, maxSessionMemory: 1000 });
+  closers.push(() => client.destroy());
+  return client;
+}
+
+async function fetch(
+  client: ClientHttp2Session,
+  body: Buffer,
+): Promise<{ head: object; body: Buffer; trailers: object }> {
+  const request = client.request({ ':method': 'POST', ':path': '/a', te: 'trailers' });
+  const chunks: Buffer[] = [];
+  let [head, trailers] = [{}, {}];
+  request.on('response', (fields) => (head = { ...fields }));
+  request.on('trailers', (fields) => (trailers = { ...fields }));
+  request.on('data', (chunk: Buffer) => chunks.push(chunk));
+  request.end(body);
+  await new Promise((resolve, reject) => request.on('close', resolve).on('error', reject));
+  return { head, body: Buffer.concat(chunks), trailers };
+}
+
+describe('node:http2', () => {
+  test('is answered, with trailers', async () => {
+    const answer = await fetch(session(), Buffer.from('hello'));
+    expect(answer.body.toString()).toBe('hello');
+    expect(answer.head).toMatchObject({ ':status': 200, 'content-type': 'application/grpc' });
+    expect(answer.trailers).toMatchObject({ 'grpc-status': '0' });
+  });
+
+  test('may accept little: no table for header fields, small windows', async () => {
+    const client = session({ headerTableSize: 0, initialWindowSize: 100, maxFrameSize: 20_000 });
+    const body = Buffer.alloc(5000, 'x');
+    for (const answer of await Promise.all([fetch(client, body), fetch(client, body)]))
+      expect(answer.body.equals(body)).toBe(true);
+  });
+
+  test('gets many large answers whole', async () => {
+    const client = session();
+    const bodies = Array.from({ length: 8 }, (_, i) => Buffer.alloc(1_500_000 + i, i));
+    const answers = await Promise.all(bodies.map((body) => fetch(client, body)));
+    expect(answers.map(({ body }, i) => body.equals(bodies[i] ?? body.subarray(1)))).not.toContain(false);
+  });
+
+  test('may be answered before it has said all', async () => {
+    open = (stream) => {
+      stream.end(encodeFields([{ name: ':status', value: '413' }]));
+      return whole(() => undefined);
+    };
+    const client = session();
+    const request = client.request({ ':method': 'POST', ':path': '/' });
+    request.write(Buffer.alloc(100_000));
+    const status = await new Promise((resolve) => request.on('response', (head) => resolve(head[':status'])));
+    expect(status).toBe(413);
+    await new Promise((resolve) => request.on('close', resolve));
+    expect(request.rstCode).toBe(constants.NGHTTP2_NO_ERROR);
+    open = echo;
+    expect((await fetch(client, Buffer.from('next'))).body.toString()).toBe('next');
+  });
+
+  test('is told that the server stops, and gets what it has asked for', async () => {
+    const client = session();
+    const asked = new Promise<Http2Stream>((resolve) => {
+      open = (stream) => {
+        resolve(stream);
+        return whole(() => undefined);
+      };
+    });
+    const answer = fetch(client, Buffer.alloc(0));
+    const stream = await asked;
+    const farewell = new Promise((resolve) => client.on('goaway', resolve));
+    connections[0]?.finish();
+    expect(await farewell).toBe(constants.NGHTTP2_NO_ERROR);
+    stream.head(HEAD);
+    stream.end(TRAILERS);
+    expect((await answer).trailers).toMatchObject({ 'grpc-status': '0' });
+  });
+});
+
+const same = (bytes: Buffer): Buffer => bytes;
+
+function grpcClient(): Client {
+  const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure());
+  closers.push(() => client.close());
+  return client;
+}
+
+/** Calls a method with one message, which is sent as it is. */
+function call(
+  client: Client,
+  message: Buffer,
+  done: (answer: Buffer | Error | undefined) => void,
+): ClientUnaryCall {
+  return client.makeUnaryRequest('/Echo/Once', same, same, message, (error, answer) => done(error ?? answer));
+}
+
+describe('@grpc/grpc-js', () => {
+  test('calls, also many at a time', async () => {
+    const client = grpcClient();
+    const messages = Array.from({ length: 300 }, (_, i) => Buffer.from(`message ${i}`));
+    const answers = messages.map((message) => new Promise((resolve) => call(client, message, resolve)));
+    expect(await Promise.all(answers)).toEqual(messages);
+  });
+
+  test('streams both ways', async () => {
+    const stream = grpcClient().makeBidiStreamRequest('/Echo/Stream', same, same);
+    const heard: string[] = [];
+    stream.on('data', (message: Buffer) => {
+      heard.push(message.toString());
+      if (heard.length === 100) stream.end();
+    });
+    for (let i = 0; i < 100; i++) stream.write(Buffer.from(`${i}`));
+    const status = await new Promise((resolve) => stream.on('status', resolve));
+    expect(status).toMatchObject({ code: 0 });
+    expect(heard).toEqual(Array.from({ length: 100 }, (_, i) => `${i}`));
+  });
+
+  test('gives a call up, and the listener is told', async () => {
+    const client = grpcClient();
+    let request: ClientUnaryCall | undefined;
+    const closed = new Promise<void>((resolve) => {
+      open = () => {
+        request?.cancel();
+        return { ...whole(() => undefined), close: resolve };
+      };
+    });
+    const answer = new Promise((resolve) => (request = call(client, Buffer.alloc(1), resolve)));
+    await closed;
+    expect(await answer).toMatchObject({ code: 1 });
+  });
+});
+
+/** Whether a program is there; says aloud if not. */
+function isInstalled(program: string, ...versionArguments: readonly string[]): boolean {
+  const isThere = spawnSync(program, versionArguments).status === 0;
+  if (!isThere)
+    process.stdout.write(`Not tried as a client of HTTP/2, since it is not installed: ${program}\n`);
+  return isThere;
+}
+
+describe('programs', () => {
+  const run = promisify(execFile);
+
+  test.runIf(isInstalled('curl', '--version'))('curl', async () => {
+    const body = 'x'.repeat(100_000);
+    const place = `http://127.0.0.1:${port}/`;
+    const { stdout } = await run('curl', ['--silent', '--http2-prior-knowledge', '--data', body, place]);
+    expect(stdout).toBe(body);
+  });
+
+  test.runIf(isInstalled('h2load', '--version'))('h2load', async () => {
+    const load = ['--clients=3', '--max-concurrent-streams=50', '--requests=3000'];
+    const { stdout } = await run('h2load', [...load, '--header-table-size=0', `http://127.0.0.1:${port}/`]);
+    expect(stdout).toContain('3000 succeeded, 0 failed');
+  });
+
+  test.runIf(isInstalled('etcdctl', 'version'))('etcdctl', async () => {
+    const authorities = new Set<string | undefined>();
+    open = (stream, fields) => {
+      authorities.add(fields.find(({ name }) => name === ':authority')?.value);
+      return whole(() => {
+        stream.head(HEAD);
+        // A message without a field.
+        stream.write(Buffer.alloc(5));
+        stream.end(TRAILERS);
+      });
+    };
+    const { stdout } = await run('etcdctl', [`--endpoints=http://127.0.0.1:${port}`, 'put', 'a', 'b']);
+    expect(stdout).toBe('OK\n');
+    expect(authorities.size).toBe(1);
+  });
+});
+
+/** The client's end of a connection, and its socket. */
+async function dial(): Promise<{ readonly client: Http2Connection; readonly socket: Socket }> {
+  const socket = connectSocket(port, '127.0.0.1');
+  closers.push(() => socket.destroy());
+  const client = new Http2Connection(socket, { role: 'client' });
+  await new Promise((resolve) => socket.once('data', resolve));
+  return { client, socket };
+}
+
+/** A request with a body. @returns what its listener was told */
+function ask(client: Http2Connection, body: Buffer): Promise<readonly string[]> {
+  return new Promise((resolve) => {
+    const heard: string[] = [];
+    let bytes = 0;
+    const stream = client.request(encodeFields(REQUEST), {
+      head: (fields) => void heard.push(fields.map(({ name, value }) => `${name}=${value}`).join()),
+      data: (chunk) => void (bytes += chunk.length),
+      end: () => void heard.push(`${bytes} bytes`),
+      close: () => resolve([...heard, 'closed']),
+    });
+    stream.write(body);
+    stream.end();
+  });
+}
+
+describe('our own client', () => {
+  const ANSWERED = [':status=200,content-type=application/grpc', 'grpc-status=0'];
+
+  test('asks, and ends when it is answered', async () => {
+    const { client, socket } = await dial();
+    const answers = Promise.all([10, 10_000_000].map((bytes) => ask(client, Buffer.alloc(bytes))));
+    client.finish();
+    expect(await answers).toEqual([
+      [...ANSWERED, '10 bytes', 'closed'],
+      [...ANSWERED, '10000000 bytes', 'closed'],
+    ]);
+    await new Promise((resolve) => socket.on('close', resolve));
+    expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
+  });
+
+  test('is told of resets, and of the end of the connection', async () => {
+    open = (stream) => whole(() => stream.reset(Http2Code.refused));
+    const { client, socket } = await dial();
+    expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
+    open = () => whole(() => socket.destroy());
+    expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
+  });
+
+  test('waits for a listener that pauses, and nobody else does', async () => {
+    const paused = new Promise<{ stream: Http2Stream; bytes: () => number }>((resolve) => {
+      open = (stream) => {
+        let bytes = 0;
+        stream.pause();
+        resolve({ stream, bytes: () => bytes });
+        return {
+          data: (chunk) => void (bytes += chunk.length),
+          end: () => stream.end(HEAD),
+          close: () => undefined,
+        };
+      };
+    });
+    const { client } = await dial();
+    const slow = ask(client, Buffer.alloc(10_000_000));
+    const { stream, bytes } = await paused;
+    open = echo;
+    for (let i = 0; i < 10; i++)
+      expect(await ask(client, Buffer.alloc(1_000_000))).toContain('1000000 bytes');
+    expect(bytes()).toBe(4_194_304);
+    stream.resume();
+    expect(await slow).toEqual([ANSWERED[0], '0 bytes', 'closed']);
+    expect(bytes()).toBe(10_000_000);
+  });
+});

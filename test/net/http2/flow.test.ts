@@ -1,0 +1,117 @@
+/** Flow control gives every credit back: whatever became of earlier streams, data that somebody wants to read arrive. */
+import { Duplex } from 'node:stream';
+import { expect, test } from 'vitest';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
+import { Flag, Frame, Http2Code } from '../../../src/net/http2/frames.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
+import { often } from '../../support/often.ts';
+import { REQUEST, frame, greeted, head } from '../../support/http2-frames.ts';
+
+/** More than a stream may send before it is allowed more. */
+const ANSWER_BYTES = 5_000_000;
+const HEAD = encodeFields([{ name: ':status', value: '200' }]);
+
+/** Calls back after a few turns. */
+function soon(random: Random, then: () => void): void {
+  const wait = (turns: number): void => void (turns === 0 ? then() : setImmediate(wait, turns - 1));
+  wait(random.int(0, 4));
+}
+
+/** Both ends of a byte stream that is slow now and then, and cuts what is written in two. */
+function wires(random: Random): readonly [Duplex, Duplex] {
+  const end = (other: () => Duplex): Duplex =>
+    new Duplex({
+      read: () => undefined,
+      write: (chunk: Buffer, _encoding, done) =>
+        soon(random, () => {
+          const cut = random.int(0, chunk.length);
+          for (const part of [chunk.subarray(0, cut), chunk.subarray(cut)])
+            if (part.length > 0) other().push(part);
+          done();
+        }),
+    });
+  const near: Duplex = end(() => far);
+  const far: Duplex = end(() => near);
+  return [near, far];
+}
+
+/** Reads on a stream with rests. @param wishes whether to hear more. @param answer called when all is heard */
+function reader(
+  random: Random,
+  stream: Http2Stream,
+  wishes: () => boolean,
+  answer: () => void,
+): StreamListener {
+  return {
+    data: () => {
+      if (!wishes()) return stream.reset(Http2Code.cancelled);
+      if (!random.chance(0.2)) return;
+      stream.pause();
+      soon(random, () => stream.resume());
+    },
+    end: answer,
+    close: () => undefined,
+  };
+}
+
+/** Says so many bytes in several pieces, and then no more. */
+function tell(random: Random, stream: Http2Stream, bytes: number): void {
+  const piece = Math.min(bytes, random.int(1, 500_000));
+  stream.write(Buffer.alloc(piece));
+  if (bytes > piece) soon(random, () => tell(random, stream, bytes - piece));
+  else stream.end();
+}
+
+/** Sends a request of so many bytes, and resolves with the length of the answer when the stream is over. */
+function ask(client: Http2Connection, random: Random, bytes: number): Promise<number> {
+  return new Promise((resolve) => {
+    let heardBytes = 0;
+    const stream = client.request(encodeFields(REQUEST), {
+      data: (chunk) => void (heardBytes += chunk.length),
+      end: () => undefined,
+      close: () => resolve(heardBytes),
+    });
+    tell(random, stream, bytes);
+  });
+}
+
+test('what is written arrives, beside any streams that rest or are given up', async () => {
+  for (let seed = often(22); seed > 0; seed--) {
+    const random = new Random(`flow ${seed}`);
+    const [near, far] = wires(random);
+    let givenUpCount = 0;
+    const wishes = (): boolean => {
+      const isTired = random.chance(0.002);
+      if (isTired) givenUpCount += 1;
+      return !isTired;
+    };
+    const answer = (stream: Http2Stream): void => {
+      stream.head(HEAD);
+      tell(random, stream, ANSWER_BYTES);
+    };
+    void new Http2Connection(far, {
+      role: 'server',
+      open: (stream) => reader(random, stream, wishes, () => answer(stream)),
+    });
+    const client = new Http2Connection(near, { role: 'client' });
+    // They begin before anything is known of the server.
+    const asked = Array.from({ length: 10 }, () => ask(client, random, random.int(1, 6_000_000)));
+    const answers = await Promise.all(asked);
+    expect(answers.filter((bytes) => bytes === ANSWER_BYTES)).toHaveLength(10 - givenUpCount);
+  }
+});
+
+test('data that nobody reads any more, and padding, do not use the connection up', () => {
+  const conversation = greeted();
+  const padded = frame(Frame.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
+  conversation.say(head(1));
+  let [sentBytes, creditBytes] = [0, 0];
+  for (let i = 0; i < 3000; i++) {
+    if (i === 100) conversation.streams.get(1)?.reset(Http2Code.cancelled);
+    sentBytes += 16_384;
+    for (const { type, stream, payload } of conversation.say(padded))
+      if (type === Frame.windowUpdate && stream === 0) creditBytes += payload.readUInt32BE();
+  }
+  expect(sentBytes - creditBytes).toBeLessThanOrEqual(8_388_608);
+});

@@ -1,0 +1,330 @@
+/** What a server answers to each kind of frame, right or wrong: the rules of RFC 9113 and 7541, by their sections. */
+import { describe, expect, test } from 'vitest';
+import { defined } from '../../../src/lib/assert.ts';
+import { type HeaderField, encodeFields } from '../../../src/net/http2/hpack.ts';
+import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
+import {
+  Conversation,
+  PREFACE,
+  REQUEST,
+  endCode,
+  frame,
+  greeted,
+  head,
+  settings,
+  uint32,
+} from '../../support/http2-frames.ts';
+
+const { endStream, endHeaders, padded, priority, ack } = Flag;
+const text = (value: string): Buffer => Buffer.from(value);
+const data = (stream: number, content: string, flags = 0): Buffer =>
+  frame(Frame.data, flags, stream, text(content));
+const reset = (stream: number): Buffer => frame(Frame.resetStream, 0, stream, uint32(Http2Code.cancelled));
+const widen = (stream: number, bytes: number): Buffer => frame(Frame.windowUpdate, 0, stream, uint32(bytes));
+const first = REQUEST.map(({ name }) => name);
+
+/** A request with other fields than usual. */
+function odd(...fields: readonly HeaderField[]): Buffer {
+  return head(1, endStream, [...REQUEST, ...fields]);
+}
+
+describe('goes on after', () => {
+  test.each<[string, Buffer[], string[]]>([
+    ['§4.1 a frame of unknown type, with unknown flags', [frame(22, 255, 7, text('?')), head(1)], ['1 open']],
+    ['§4.1 a reserved bit', [frame(Frame.ping, 0, 2 ** 31, Buffer.alloc(8)), head(1)], ['1 open']],
+    [
+      '§5.1 a priority of a stream that nobody has opened',
+      [frame(Frame.priority, 0, 9, Buffer.alloc(5)), head(1)],
+      ['1 open'],
+    ],
+    [
+      '§5.1 a window that is widened after the end of a request',
+      [head(1, endStream), widen(1, 5)],
+      ['1 open', '1 end'],
+    ],
+    [
+      '§5.1 a window and a reset of a closed stream',
+      [head(1), reset(1), widen(1, 5), reset(1)],
+      ['1 open', '1 close'],
+    ],
+    ['§6.1 padded data', [head(1), data(1, '\x02abc\0\0', padded)], ['1 open', '1 data 3']],
+    [
+      '§6.1 data that are padding alone',
+      [head(1), data(1, '\x02\0\0', padded), data(1, '', endStream)],
+      ['1 open', '1 end'],
+    ],
+    [
+      '§6.2 a padded head with a priority',
+      [
+        frame(
+          Frame.headers,
+          endHeaders | padded | priority,
+          1,
+          Buffer.concat([text('\x01\0\0\0\0\0'), encodeFields(REQUEST), text('\0')]),
+        ),
+      ],
+      ['1 open'],
+    ],
+    ['§6.5 a setting that nobody knows', [settings([99, 7]), head(1)], ['1 open']],
+    [
+      '§6.8 the farewell of a client',
+      [head(1), frame(Frame.goAway, 0, 0, Buffer.alloc(8)), data(1, 'abc')],
+      ['1 open', '1 data 3'],
+    ],
+    [
+      '§6.10 a head in three frames',
+      [
+        frame(Frame.headers, endStream, 1, encodeFields(REQUEST.slice(0, 1))),
+        frame(Frame.continuation, 0, 1),
+        frame(Frame.continuation, endHeaders, 1, encodeFields(REQUEST.slice(1))),
+      ],
+      ['1 open', '1 end'],
+    ],
+    [
+      '§8.1 trailers',
+      [head(1), data(1, 'abc'), head(1, endStream, [{ name: 'a', value: 'b' }])],
+      ['1 open', '1 data 3', '1 head a', '1 end'],
+    ],
+  ])('%s', (_name, parts, events) => {
+    const conversation = greeted();
+    expect(endCode(conversation.say(...parts))).toBeUndefined();
+    expect(conversation.events.map((event) => event.replace(/ \/.*/, ''))).toEqual(events);
+  });
+});
+
+const { protocol, frameSize, flowControl, streamClosed, compression, cancelled } = Http2Code;
+
+describe('ends the connection after', () => {
+  test.each<[string, Buffer[], number]>([
+    ['§4.2 a frame that is too large', [head(1), frame(Frame.data, 0, 1, Buffer.alloc(16_385))], frameSize],
+    ['§4.3 a header block that is interrupted', [frame(Frame.headers, 0, 1), data(1, 'a')], protocol],
+    ['§4.3 a header block of another stream in between', [frame(Frame.headers, 0, 1), head(3)], protocol],
+    ['§5.5 an unknown frame within a header block', [frame(Frame.headers, 0, 1), frame(22, 0, 1)], protocol],
+    ['§5.1 data on a stream that nobody has opened', [data(1, 'a')], protocol],
+    ['§5.1 a reset of one', [reset(1)], protocol],
+    ['§5.1 a window of one', [widen(1, 5)], protocol],
+    ['§5.1 data after the end of a request', [head(1, endStream), data(1, 'a')], streamClosed],
+    ['§5.1 a head after it', [head(1, endStream), head(1, endStream, [])], streamClosed],
+    ['§5.1.1 a request with an even number', [head(2)], protocol],
+    ['§6.1 data on no stream', [data(0, 'a')], protocol],
+    ['§6.1 more padding than data', [head(1), data(1, '\x04abc', padded)], protocol],
+    ['§6.1 padding without its length', [head(1), data(1, '', padded)], protocol],
+    ['§6.2 a head on no stream', [head(0)], protocol],
+    ['§6.3 a priority on no stream', [frame(Frame.priority, 0, 0, Buffer.alloc(5))], protocol],
+    ['§6.3 a priority of four bytes', [frame(Frame.priority, 0, 1, Buffer.alloc(4))], frameSize],
+    ['§6.4 a reset on no stream', [reset(0)], protocol],
+    ['§6.4 a reset of three bytes', [head(1), frame(Frame.resetStream, 0, 1, Buffer.alloc(3))], frameSize],
+    ['§6.5 settings on a stream', [frame(Frame.settings, 0, 1)], protocol],
+    ['§6.5 five bytes of settings', [frame(Frame.settings, 0, 0, Buffer.alloc(5))], frameSize],
+    ['§6.5 an acknowledgement with settings', [frame(Frame.settings, ack, 0, Buffer.alloc(6))], frameSize],
+    ['§6.5.2 pushes that are neither on nor off', [settings([Setting.push, 2])], protocol],
+    ['§6.5.2 a window that is too large', [settings([Setting.window, 2 ** 31])], flowControl],
+    ['§6.5.2 frames that are too small', [settings([Setting.frame, 16_383])], protocol],
+    ['§6.5.2 frames that are too large', [settings([Setting.frame, 2 ** 24])], protocol],
+    ['§6.6 a push', [frame(Frame.pushPromise, endHeaders, 1, uint32(2))], protocol],
+    ['§6.7 a ping on a stream', [frame(Frame.ping, 0, 1, Buffer.alloc(8))], protocol],
+    ['§6.7 a ping of six bytes', [frame(Frame.ping, 0, 0, Buffer.alloc(6))], frameSize],
+    ['§6.8 a farewell on a stream', [frame(Frame.goAway, 0, 1, Buffer.alloc(8))], protocol],
+    ['§6.8 a farewell that is too short', [frame(Frame.goAway, 0, 0, Buffer.alloc(7))], frameSize],
+    ['§6.9 a window that is widened by nothing', [widen(0, 0)], protocol],
+    ['§6.9 that of a stream', [head(1), widen(1, 0)], protocol],
+    ['§6.9 an update of three bytes', [frame(Frame.windowUpdate, 0, 0, Buffer.alloc(3))], frameSize],
+    ['§6.9.1 a window of more than 2^31 - 1', [widen(0, 2 ** 31 - 1)], flowControl],
+    ['§6.9.1 that of a stream', [head(1), widen(1, 2 ** 31 - 1)], flowControl],
+    [
+      '§6.9.2 that of a stream, by settings',
+      [head(1), widen(1, 2 ** 31 - 65_536), settings([Setting.window, 65_536])],
+      flowControl,
+    ],
+    ['§6.10 a continuation of nothing', [head(1), frame(Frame.continuation, endHeaders, 1)], protocol],
+    ['§8.1 a second head that is not the last', [head(1), head(1, 0, [{ name: 'a', value: 'b' }])], protocol],
+    ['§8.1 trailers with a path', [head(1), head(1, endStream, [{ name: ':path', value: '/' }])], protocol],
+    ['§8.2.1 a name in capitals', [odd({ name: 'Abc', value: '' })], protocol],
+    ['§8.2.1 a line break in a value', [odd({ name: 'a', value: 'b\r\nc: d' })], protocol],
+    [
+      '7541 §2.3.3 a field that no table has',
+      [frame(Frame.headers, endHeaders, 1, Buffer.of(0xff, 0))],
+      compression,
+    ],
+    ['7541 §6.1 the field 0', [frame(Frame.headers, endHeaders, 1, Buffer.of(0x80))], compression],
+  ])('%s', (_name, parts, code) => {
+    const conversation = greeted();
+    expect(endCode(conversation.say(...parts))).toBe(code);
+    // What follows is not heard.
+    const before = [...conversation.events];
+    expect(conversation.say(head(99))).toEqual([]);
+    expect(conversation.events).toEqual(before);
+    expect(conversation.socket.writableEnded).toBe(true);
+    conversation.socket.destroy();
+  });
+});
+
+describe('refuses a request, and nothing else,', () => {
+  const path = { name: ':path', value: '/' };
+  test.each<[string, readonly HeaderField[]]>([
+    ...first.map((name): [string, readonly HeaderField[]] => [
+      `§8.3.1 without ${name}`,
+      REQUEST.filter((field) => field.name !== name),
+    ]),
+    ['§8.3.1 with an empty path', [...REQUEST.slice(0, 2), { name: ':path', value: '' }]],
+    ['§8.3 with two paths', [...REQUEST, path]],
+    ['§8.3 with a path behind other fields', [...REQUEST.slice(0, 2), { name: 'a', value: 'b' }, path]],
+    ['§8.3 with the status of an answer', [...REQUEST, { name: ':status', value: '200' }]],
+    ['§8.3 with something unknown', [...REQUEST, { name: ':unknown', value: '' }]],
+    ['§8.2.2 that speaks of the connection', [...REQUEST, { name: 'connection', value: 'close' }]],
+    ['§8.2.2 that wants more than trailers', [...REQUEST, { name: 'te', value: 'gzip' }]],
+  ])('%s', (_name, fields) => {
+    const conversation = greeted();
+    const frames = conversation.say(head(1, endStream, fields), head(3, endStream));
+    expect(frames).toMatchObject([{ type: Frame.resetStream, stream: 1, payload: uint32(protocol) }]);
+    expect(conversation.events).toEqual(['3 open /etcdserverpb.KV/Put', '3 end']);
+  });
+});
+
+test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
+  'an authority is never judged, as clients of etcd send anything: %j',
+  (value) => {
+    const conversation = greeted();
+    expect(conversation.say(odd({ name: ':authority', value }))).toEqual([]);
+    expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
+  },
+);
+
+test('§5.1 a client may go on for a while after its answer, and nobody hears it', () => {
+  const conversation = greeted();
+  conversation.say(head(1));
+  conversation.streams.get(1)?.end();
+  expect(conversation.read().map(({ type }) => type)).toEqual([Frame.data, Frame.resetStream]);
+  expect(conversation.say(data(1, 'late'), head(1, endStream, []), head(3))).toEqual([]);
+  expect(conversation.events).toEqual([
+    '1 open /etcdserverpb.KV/Put',
+    '1 close',
+    '3 open /etcdserverpb.KV/Put',
+  ]);
+});
+
+describe('§3.4 the beginning', () => {
+  test('may come byte by byte', () => {
+    const conversation = new Conversation();
+    for (const byte of Buffer.concat([PREFACE, settings(), head(1, endStream)]))
+      conversation.say(Buffer.of(byte));
+    expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
+  });
+
+  test('is checked with its first bytes', () => {
+    expect(endCode(new Conversation().say(text('GET / HTTP/1.1')))).toBe(protocol);
+  });
+
+  test('goes on with settings', () => {
+    expect(endCode(new Conversation().say(PREFACE, head(1)))).toBe(protocol);
+  });
+});
+
+test('§6.5.3 settings and pings are acknowledged in order', () => {
+  const frames = greeted().say(
+    frame(Frame.ping, 0, 0, text('12345678')),
+    settings([Setting.streams, 1]),
+    frame(Frame.ping, ack, 0, Buffer.alloc(8)),
+  );
+  expect(frames.map(({ type, flags }) => [type, flags])).toEqual([
+    [Frame.ping, ack],
+    [Frame.settings, ack],
+  ]);
+  expect(frames[0]?.payload.toString()).toBe('12345678');
+});
+
+test('§6.9 data wait for the window, also for one that has shrunk below zero', () => {
+  const conversation = greeted();
+  conversation.say(settings([Setting.window, 5]), head(1, endStream));
+  const stream = conversation.streams.get(1);
+  stream?.write(text('abcdefghijkl'));
+  stream?.end();
+  const sent = (...parts: readonly Buffer[]): string =>
+    conversation
+      .say(...parts)
+      .filter(({ type }) => type === Frame.data)
+      .map(({ payload, flags }) => payload.toString() + (flags === endStream ? '.' : ''))
+      .join('|');
+  expect(sent()).toBe('abcde');
+  expect(sent(settings([Setting.window, 2]))).toBe('');
+  expect(sent(widen(1, 3))).toBe('');
+  expect(sent(widen(1, 1))).toBe('f');
+  expect(sent(settings([Setting.window, 100]))).toBe('ghijkl|.');
+});
+
+test.each(['write', 'end', 'reset'] as const)(
+  'a listener hears that its data have left, and may %s then',
+  (next) => {
+    const conversation = greeted();
+    conversation.say(settings([Setting.window, 5]), head(1, endStream));
+    const stream = defined(conversation.streams.get(1), 'stream');
+    let count = 0;
+    stream.onDrained = () => {
+      count += 1;
+      if (next === 'write') stream.write(text('!'));
+      else if (next === 'end') stream.end();
+      else stream.reset(cancelled);
+    };
+    stream.write(text('12345'));
+    expect(count).toBe(0);
+    stream.write(text('6789'));
+    if (next !== 'write') stream.end(encodeFields([{ name: 'a', value: 'b' }]));
+    const types = conversation.say(widen(1, 5)).map(({ type }) => type);
+    const last = { write: Frame.data, end: Frame.headers, reset: Frame.resetStream }[next];
+    expect(types).toEqual([Frame.data, Frame.data, last]);
+    expect(count).toBe(1);
+  },
+);
+
+test('7541 §4.2 a smaller table is acknowledged before the next fields', () => {
+  const conversation = greeted();
+  conversation.say(settings([Setting.table, 100]), head(1, endStream), head(3, endStream));
+  for (const id of [1, 3])
+    conversation.streams.get(id)?.end(encodeFields([{ name: ':status', value: '200' }]));
+  expect(conversation.read().map(({ payload }) => [...payload])).toEqual([[0x20, 0x88], [0x88]]);
+});
+
+test('§6.10 long header fields take several frames', () => {
+  const conversation = greeted();
+  conversation.say(head(1, endStream));
+  const fields = encodeFields([{ name: 'a', value: 'x'.repeat(40_000) }]);
+  conversation.streams.get(1)?.end(fields);
+  const frames = conversation.read();
+  expect(frames.map(({ type, flags }) => [type, flags])).toEqual([
+    [Frame.headers, endStream],
+    [Frame.continuation, 0],
+    [Frame.continuation, endHeaders],
+  ]);
+  expect(Buffer.concat(frames.map(({ payload }) => payload)).equals(fields)).toBe(true);
+});
+
+test('a large answer leaves in pieces, and others in between', async () => {
+  const conversation = greeted();
+  conversation.say(
+    settings([Setting.window, 2 ** 30]),
+    widen(0, 2 ** 30),
+    head(1, endStream),
+    head(3, endStream),
+  );
+  const [large, small] = [conversation.streams.get(1), conversation.streams.get(3)];
+  let drainedCount = 0;
+  const more = (): void => {
+    drainedCount += 1;
+    if (drainedCount < 3) large?.write(Buffer.alloc(1_000_000));
+  };
+  if (large !== undefined) large.onDrained = more;
+  large?.write(Buffer.alloc(5_000_000));
+  small?.write(Buffer.alloc(10));
+  small?.end();
+  const pieces: number[] = [];
+  let smallAt = -1;
+  for (let turn = 0; turn < 200; turn++) {
+    const frames = conversation.read();
+    pieces.push(frames.reduce((sum, { payload }) => sum + payload.length, 0));
+    if (frames.some(({ stream }) => stream === 3)) smallAt = pieces.length;
+    await new Promise((resolve) => void setImmediate(resolve));
+  }
+  expect(Math.max(...pieces)).toBeLessThan(300_000);
+  expect(pieces.reduce((sum, bytes) => sum + bytes)).toBe(7_000_010);
+  expect(pieces.slice(0, smallAt).filter((bytes) => bytes > 0)).toHaveLength(2);
+});

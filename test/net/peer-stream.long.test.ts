@@ -1,0 +1,114 @@
+/** What another node says, or somebody in its place: no exception comes out of a call, since it would end the node's thread. */
+import { Duplex } from 'node:stream';
+import { describe, expect, test } from 'vitest';
+import { crc32 } from '../../src/lib/crc32.ts';
+import { encodeFields } from '../../src/net/http2/hpack.ts';
+import { Flag, Frame } from '../../src/net/http2/frames.ts';
+import { Random } from '../../src/lib/random.ts';
+import { ENVELOPES, envelope } from '../../src/net/codec.ts';
+import { PREFIX_BYTES, setPrefix } from '../../src/net/grpc-frames.ts';
+import { PeerCall } from '../../src/net/peer-stream.ts';
+import { decodeBatch, encodeBatch } from '../../src/net/peer-messages.ts';
+import { anyValueOf } from '../support/any-value.ts';
+import { PREFACE, frame, settings } from '../support/http2-frames.ts';
+import { often, tryMore } from '../support/often.ts';
+
+tryMore();
+
+const OWN = { protocol: 5, id: 1, run: 5, version: '0.9.0' };
+/** The tag of the checksum, and its five bytes. */
+const CHECKSUM_BYTES = 6;
+
+/** Gives a damaged message the checksum that it should have. */
+function mend(message: Uint8Array): Uint8Array {
+  const start = PREFIX_BYTES + CHECKSUM_BYTES;
+  let rest = crc32(message, start);
+  for (let i = 1; i < CHECKSUM_BYTES; i++, rest = Math.floor(rest / 0x80))
+    message[PREFIX_BYTES + i] = (rest % 0x80) | (i < CHECKSUM_BYTES - 1 ? 0x80 : 0);
+  return message;
+}
+
+function damage(random: Random, bytes: Uint8Array, start: number): void {
+  for (let i = random.int(1, 3); i > 0 && bytes.length > start; i--)
+    bytes[random.int(start, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
+}
+
+/** Has one end of a call hear a broken conversation. @returns how many batches it took */
+function converse(random: Random, role: 'server' | 'client', words: readonly Uint8Array[]): number {
+  const wire = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
+  let heardCount = 0;
+  const call = new PeerCall(Object.assign(wire, { bytesRead: 1 }), role, {
+    greeted: (peer) => {
+      if (role === 'server') call.greet(OWN);
+      return peer !== undefined && random.chance(0.95);
+    },
+    receive: (envelopes) => {
+      heardCount += 1;
+      call.send(envelopes);
+    },
+  });
+  if (role === 'client') call.greet(OWN);
+  const first = role === 'server' ? { ':method': 'POST', ':scheme': 'http' } : { ':status': '200' };
+  const head = {
+    ...first,
+    ':path': '/oxide_kv.Peers/Talk',
+    'oxide-kv-peer': `4 2 ${random.int(0, 9)} 0.9.0`,
+  };
+  const fields = Object.entries(head).flatMap(([name, value]) =>
+    role === 'client' && name === ':path' ? [] : [{ name, value }],
+  );
+  const frames = [settings(), frame(Frame.headers, Flag.endHeaders, 1, encodeFields(fields))];
+  for (const word of words) {
+    const message = Uint8Array.from(word);
+    if (random.chance(0.5)) {
+      damage(random, message, PREFIX_BYTES + CHECKSUM_BYTES);
+      mend(message);
+    }
+    if (random.chance(0.1)) setPrefix(message, random.pick([0, 3, message.length, 2 ** 31]));
+    frames.push(frame(Frame.data, random.chance(0.05) ? Flag.endStream : 0, 1, message));
+  }
+  const bytes = Buffer.concat(role === 'server' ? [PREFACE, ...frames] : frames);
+  if (random.chance(0.3)) damage(random, bytes, 0);
+  const cut = random.int(0, bytes.length);
+  for (const part of [bytes.subarray(0, cut), bytes.subarray(cut)]) wire.emit('data', part);
+  wire.destroy();
+  return heardCount;
+}
+
+describe('PeerCall', () => {
+  test.each(['server', 'client'] as const)('a %s throws at no broken conversation', async (role) => {
+    const random = new Random(`broken calls of a ${role}`);
+    const words = Array.from({ length: 200 }, () => encodeBatch([anyValueOf(envelope, random)])).filter(
+      ({ length }) => length < 5_000,
+    );
+    const rounds = often(40_000);
+    let heardCount = 0;
+    for (let round = 0; round < rounds; round++) {
+      heardCount += converse(random, role, [random.pick(words), random.pick(words), random.pick(words)]);
+      // What was put off until later happens, too.
+      if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
+    }
+    expect(heardCount).toBeGreaterThan(rounds / 2);
+    expect(heardCount).toBeLessThan(2.5 * rounds);
+  });
+});
+
+describe('a batch', () => {
+  test('brings what was sent, and nothing that was damaged on the way', () => {
+    const random = new Random('batches');
+    for (let left = often(5_000); left > 0; left--) {
+      const envelopes = [anyValueOf(envelope, random), anyValueOf(envelope, random)];
+      const message = Uint8Array.from(encodeBatch(envelopes).subarray(PREFIX_BYTES));
+      const read = decodeBatch(message);
+      expect(read && ENVELOPES.encode(read)).toEqual(ENVELOPES.encode(envelopes));
+      const bit = random.int(0, 8 * message.length - 1);
+      message[bit >> 3] = (message[bit >> 3] ?? 0) ^ (1 << (bit & 7));
+      expect(decodeBatch(message)).toBeUndefined();
+    }
+  });
+
+  test('of nothing is a question, with or without a checksum', () => {
+    expect(decodeBatch(encodeBatch([]).subarray(PREFIX_BYTES))).toEqual([]);
+    expect(decodeBatch(new Uint8Array(0))).toEqual([]);
+  });
+});

@@ -1,0 +1,83 @@
+/** The lives of a directory: each start adds one, whatever becomes of the disk. */
+import { describe, expect, test } from 'vitest';
+import { Random } from '../../src/lib/random.ts';
+import { Lives, livesIn } from '../../src/node/boot-ids.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
+
+const MINUTE_MS = 60_000;
+
+function disk(): CrashFileSystem {
+  const fs = new CrashFileSystem();
+  fs.makeDirectory('data');
+  fs.syncDirectory('.');
+  return fs;
+}
+
+describe('Lives', () => {
+  test('each start adds one, durably', () => {
+    let fs = disk();
+    expect(livesIn(fs, 'data')).toEqual([]);
+    for (const run of [30, 20, 10]) {
+      expect(new Lives(fs, 'data', run).all.at(-1)).toMatchObject({ age: 0, run });
+      fs = fs.crash(new Random(run), 'worst');
+    }
+    expect(fs.list('data')).toEqual(['life.1.0.30', 'life.2.0.20', 'life.3.0.10']);
+    expect(livesIn(fs, 'data').map(({ generation }) => generation)).toEqual([1, 2, 3]);
+  });
+
+  test('the last 64 are remembered', () => {
+    const fs = disk();
+    for (let run = 1; run <= 100; run++) expect(new Lives(fs, 'data', run).all.at(-1)?.run).toBe(run);
+    const { all } = new Lives(fs, 'data', 101);
+    expect(all.map(({ generation }) => generation)).toEqual(Array.from({ length: 64 }, (_, i) => i + 38));
+    expect(livesIn(fs, 'data')).toEqual(all);
+  });
+
+  test('where no name can be made, the oldest makes way', () => {
+    const fs = disk();
+    for (const run of [1, 2]) expect(new Lives(fs, 'data', run).all).toHaveLength(run);
+    fs.intercept = ({ kind }) => (kind === 'create' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
+    expect(new Lives(fs, 'data', 3).all.map(({ run }) => run)).toEqual([2, 3]);
+    expect(livesIn(fs, 'data').map(({ run }) => run)).toEqual([2, 3]);
+  });
+
+  test('one grows older every five minutes while something is written, and not for nothing', () => {
+    const fs = disk();
+    const lives = new Lives(fs, 'data', 7);
+    const grows = (nowMs: number, last: number): boolean => {
+      const isDue = lives.isDue(nowMs, last);
+      if (isDue) lives.age(nowMs, last);
+      return isDue;
+    };
+    expect(grows(0, 10)).toBe(false);
+    expect(grows(4 * MINUTE_MS, 20)).toBe(false);
+    expect(grows(5 * MINUTE_MS, 20)).toBe(true);
+    expect(grows(11 * MINUTE_MS, 20)).toBe(false);
+    expect(grows(12 * MINUTE_MS, 21)).toBe(true);
+    expect(lives.all).toEqual([{ generation: 1, age: 2, run: 7 }]);
+    expect(livesIn(fs, 'data')).toEqual(lives.all);
+  });
+
+  test('what was told is never forgotten, wherever the power is cut', () => {
+    for (let seed = 0; seed < 300; seed++) {
+      const random = new Random(seed);
+      let fs = disk();
+      const told: number[] = [];
+      for (let run = 1; run <= 4; run++) {
+        const atCall = fs.calls + random.int(1, 6);
+        fs.intercept = (call) => (call.number === atCall ? { kind: 'powerCut' } : undefined);
+        try {
+          const { all } = new Lives(fs, 'data', run);
+          expect(
+            all.map((life) => life.run),
+            `seed ${seed}`,
+          ).toEqual(expect.arrayContaining(told));
+          told.push(run);
+        } catch (error) {
+          expect(error).toMatchObject({ name: 'PowerCut' });
+        }
+        fs = fs.crash(random, 'any');
+      }
+    }
+  });
+});

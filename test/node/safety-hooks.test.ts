@@ -1,0 +1,44 @@
+/** Every duty of a node is needed: each broken twin is caught by a script that is green with the kept ones. */
+import { describe, expect, it } from 'vitest';
+import { BROKEN_DUTIES } from '../../src/sim/mutants/node.ts';
+import { DUTIES } from '../../src/node/safety-hooks.ts';
+import { type Catch, catchOf, differing } from '../support/breaking.ts';
+
+const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
+  ['snapshot-without-sessions', { script: 'node/sessions/retry-behind-a-snapshot', by: 'I8 equal states' }],
+  ['looks-at-the-clock-once', { script: 'node/lease/clock-is-read-behind-the-value', by: 'expectation' }],
+  [
+    'gives-up-without-a-descriptor',
+    { script: 'node/storage/no-descriptor-for-a-new-segment', by: 'expectation' },
+  ],
+  ['repeats-retries', { script: 'node/sessions/retry-at-the-next-leader', by: 'expectation' }],
+  ['ignores-a-failed-sync', { script: 'node/durable-state/fsync-fails-once', by: 'I9 committed is durable' }],
+  ['never-syncs', { script: 'node/durable-state/vote-survives-a-power-cut', by: 'expectation' }],
+  ['log-without-sync', { script: 'node/durable-state/vote-survives-a-power-cut', by: 'I12 monotonic' }],
+  ['snapshot-without-sync', { script: 'node/snapshots/named-when-it-is-whole', by: 'expectation' }],
+  ['forgets-the-directory', { script: 'node/durable-state/new-segment-has-a-name', by: 'I12 monotonic' }],
+  ['cuts-at-damage', { script: 'node/durable-state/damage-costs-the-vote', by: 'I9 committed is durable' }],
+  ['cuts-only-in-memory', { script: 'node/durable-state/cut-stays-cut', by: 'I5 log matching' }],
+  ['welcomes-old-copies', { script: 'node/durable-state/old-copy-is-refused', by: 'expectation' }],
+  ['welcomes-the-wiped', { script: 'node/durable-state/wiped-directory-is-refused', by: 'expectation' }],
+]);
+
+describe('broken duties', () => {
+  it('every duty has a broken twin', () => {
+    const broken = new Set(BROKEN_DUTIES.flatMap(({ duties }) => differing(duties, DUTIES)));
+    expect(Object.keys(DUTIES).filter((name) => !broken.has(name))).toEqual([]);
+  });
+
+  it('every twin has its own name, breaks exactly one duty, and has a script', () => {
+    for (const { name, duties, what } of BROKEN_DUTIES) {
+      expect(differing(duties, DUTIES), name).toHaveLength(1);
+      expect(what, name).toMatch(/^[A-Z].*\.$/);
+    }
+    expect(BROKEN_DUTIES.map(({ name }) => name).toSorted()).toEqual([...CAUGHT.keys()].toSorted());
+  });
+
+  it.each([...CAUGHT])('%s is caught', (name, { script, by }) => {
+    expect(catchOf(script, undefined), 'the script is green with the duties kept').toBeUndefined();
+    expect(catchOf(script, name)).toBe(by);
+  });
+});

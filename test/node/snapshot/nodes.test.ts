@@ -1,0 +1,236 @@
+/** Whole nodes in virtual time: followers that fell far behind get their snapshot once, whatever happens to either side. */
+import { putOf } from '../../../src/kv/operation.ts';
+import { describe, expect, test } from 'vitest';
+import { utf8 } from '../../../src/lib/bytes.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { snapshotBytes } from '../../support/snapshots.ts';
+import {
+  SLICE,
+  arrivesOverLosses,
+  bad,
+  installed,
+  modeOfThird,
+  runUntilParts,
+  withSnapshot,
+} from '../late-follower.ts';
+import { writeOf } from '../../../src/net/request-kinds.ts';
+
+/** A snapshot every hundred entries, and hardly any log after it. */
+const MANY_SNAPSHOTS = {
+  rows: 40,
+  rowBytes: 30_000,
+  snapshotEntries: 100,
+  trailingEntries: 5,
+  historyRevisions: 100,
+};
+
+describe('a follower far behind', () => {
+  test('is sent its snapshot once, over a good link, and then follows the log', () => {
+    const { network, watch, totalBytes } = withSnapshot({ rows: 300, rowBytes: 10_000 });
+    const leader = network.elected();
+    expect(network.runUntil(() => installed(network), 20_000)).toBe(true);
+    expect(network.ask(leader.id, writeOf(putOf('new', '1'))).kind).toBe('done');
+    network.run(network.nowMs + 3000);
+    expect(watch.partBytes.get(3)).toBe(totalBytes);
+    expect(watch.ends).toEqual(['installed']);
+    expect(modeOfThird(leader)).toBe('replicate');
+    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
+  });
+
+  test('gets 8 MiB over links that lose every tenth frame, and no heartbeat is late for it (P77)', () => {
+    arrivesOverLosses(128);
+  });
+
+  test.each([1, 2, 3, 4])('gets it through links that lose, double and mix up: seed %i', (seed) => {
+    const { network } = withSnapshot({ rows: 60, rowBytes: 30_000, seed });
+    bad(network, { loss: 0.1, duplicate: 0.2, reorder: 1, jitterMs: 5 });
+    expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
+    network.heal();
+    network.run(network.nowMs + 3000);
+    expect(network.host(3).running.stateHash === network.host(1).running.stateHash).toBe(true);
+  });
+
+  test('does not stand for election while parts come, though every heartbeat is late behind them', () => {
+    const { network, watch } = withSnapshot({ rows: 900, rowBytes: 10_000 });
+    const leader = network.elected();
+    network.messages.lose(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
+    network.link(leader.id, 3, { jitterMs: 150 });
+    network.link(3, leader.id, { jitterMs: 150 });
+    const startMs = network.nowMs;
+    expect(network.runUntil(() => watch.ends.includes('installed'), 20_000)).toBe(true);
+    expect(network.nowMs - startMs).toBeGreaterThan(1000);
+    expect(watch.eventsWith('n3 role: ')).toEqual([]);
+    expect(network.leader?.id).toBe(leader.id);
+  });
+
+  test('refuses one whose members make no sense, lives on, and takes a better one', () => {
+    const { network, watch } = withSnapshot({ rows: 3, rowBytes: 10 });
+    const leader = network.elected();
+    const path = `data/snapshots/snapshot-${'1000'.padStart(20, '0')}.jsonl`;
+    const config = { voters: [3, 3], outgoing: [], learners: [], promoting: [], addresses: [], since: [] };
+    const senseless = snapshotBytes({ index: 1000, term: 1, config }, ['{"key":"k","value":"v"}']);
+    for (const id of [1, 2]) network.host(id).fs.poke(path, senseless);
+    expect(network.runUntil(() => watch.ends.includes('damaged'), 20_000)).toBe(true);
+    network.run(network.nowMs + 2000);
+    expect(network.host(3).running.status().storage).toBe('ok');
+    const why = 'n3 snapshot: refuses the snapshot of n';
+    expect(watch.eventsWith(why)[0]).toContain(': Cannot read snapshot 1000: its configuration is invalid');
+    // The next snapshot of the leader comes out of its own memory.
+    expect(network.ask(leader.id, writeOf(putOf('new', '1'))).kind).toBe('done');
+    expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
+    expect(network.runUntil(() => installed(network), 120_000)).toBe(true);
+    expect(watch.ends.at(-1)).toBe('installed');
+  });
+
+  test('that does not come back is given up, and asked again when it does (P72)', () => {
+    const { network, watch } = withSnapshot({ rows: 300, rowBytes: 10_000 });
+    const leader = network.elected();
+    runUntilParts(network, watch, 1_000_000);
+    network.crash(3);
+    network.run(network.nowMs + 25_000);
+    const given = watch.eventsWith('gives up sending n3').length;
+    expect(given).toBeGreaterThanOrEqual(1);
+    expect(given).toBeLessThanOrEqual(3);
+    expect(leader.running.status().raft.role).toBe('leader');
+    network.start(3);
+    expect(network.runUntil(() => installed(network), 5000)).toBe(true);
+    network.run(network.nowMs + 1000);
+    expect(modeOfThird(leader)).toBe('replicate');
+  });
+
+  test('is not sent all of it again when it is so slow that the core looks again where it stands', () => {
+    const { network, watch, totalBytes } = withSnapshot({
+      rows: 400,
+      rowBytes: 10_000,
+      raft: { electionMs: 100, heartbeatMs: 20 },
+    });
+    network.elected();
+    bad(network, { loss: 0.4 });
+    expect(network.runUntil(() => installed(network), 300_000)).toBe(true);
+    expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
+    expect(watch.partBytes.get(3)).toBeLessThan(totalBytes * 4);
+  });
+
+  test('is sent nothing twice while it installs, however long that takes', () => {
+    const { network, watch, totalBytes } = withSnapshot({ rows: 300, rowBytes: 10_000 });
+    const leader = network.elected();
+    watch.onAck = (offset) => {
+      if (offset === totalBytes && network.nowMs < 5000) network.freeze(3, 8000);
+    };
+    expect(network.runUntil(() => installed(network), 20_000)).toBe(true);
+    network.run(network.nowMs + 2000);
+    expect(watch.partBytes.get(3)).toBe(totalBytes);
+    expect(modeOfThird(leader)).toBe('replicate');
+  });
+
+  test('goes on with the next leader, whose snapshot has the same bytes', () => {
+    const { network, watch, totalBytes } = withSnapshot({ rows: 800, rowBytes: 10_000 });
+    bad(network, { jitterMs: 20 });
+    const first = network.elected();
+    runUntilParts(network, watch, 6_000_000);
+    network.crash(first.id);
+    const before = watch.partBytes.get(3) ?? 0;
+    expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
+    expect(network.leader?.id).not.toBe(first.id);
+    expect((watch.partBytes.get(3) ?? 0) - before).toBeLessThan(totalBytes - before + 16 * SLICE);
+  });
+
+  test('gets it when the leader loses its leadership meanwhile and wins it back', () => {
+    const { network, watch } = withSnapshot({ rows: 800, rowBytes: 10_000 });
+    const random = new Random('leaders');
+    network.elected();
+    runUntilParts(network, watch, 500_000);
+    for (let i = 0; i < 6; i++) {
+      const id = network.leader?.id ?? 1;
+      network.isolate(id);
+      network.run(network.nowMs + random.int(100, 900));
+      network.heal();
+      network.run(network.nowMs + random.int(1, 400));
+    }
+    expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
+    const follows = (): boolean => {
+      const { leader } = network;
+      return leader?.id === 3 || (leader !== undefined && modeOfThird(leader) === 'replicate');
+    };
+    expect(network.runUntil(follows, 20_000)).toBe(true);
+  });
+});
+
+describe('a leader', () => {
+  test('whose snapshot is damaged on disk sends none of it, says so and stops; the other takes over', () => {
+    const { network, watch } = withSnapshot({ rows: 300, rowBytes: 10_000 });
+    network.isolate(3);
+    const leader = network.elected();
+    const path = `data/snapshots/${leader.fs.list('data/snapshots')[0] ?? ''}`;
+    const file = leader.fs.open(path, 'readWrite');
+    file.write(utf8('y'), 2_000_000);
+    file.close();
+    network.heal();
+    expect(network.runUntil(() => leader.running.status().storage === 'failed', 20_000)).toBe(true);
+    expect(watch.partBytes.get(3)).toBeUndefined();
+    expect(watch.eventsWith('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(1);
+    expect(watch.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
+    expect(network.runUntil(() => installed(network), 30_000)).toBe(true);
+  });
+
+  test('closes the snapshot that it has sent when there is a newer one, for that takes room on the disk', () => {
+    const { network } = withSnapshot({ rows: 3, rowBytes: 10 });
+    const leader = network.elected();
+    expect(network.runUntil(() => installed(network), 20_000)).toBe(true);
+    const { openFiles } = leader.fs;
+    expect(network.ask(leader.id, writeOf(putOf('new', '1'))).kind).toBe('done');
+    expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
+    expect(leader.fs.openFiles).toBe(openFiles - 1);
+  });
+
+  test('keeps the log that a follower needs behind its snapshot, though many more snapshots are saved (P78)', () => {
+    const { network, watch } = withSnapshot(MANY_SNAPSHOTS);
+    const leader = network.elected();
+    network.link(leader.id, 3, { jitterMs: 50 });
+    network.link(3, leader.id, { jitterMs: 50 });
+    for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
+      network.submit(leader.id, writeOf(putOf(`w${i % 7}`, `${i}`)));
+      network.run(network.nowMs + 4);
+    }
+    network.run(network.nowMs + 5000);
+    expect(watch.eventsWith(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
+    expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
+    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    // And when it has caught up, the log is let go again.
+    network.link(leader.id, 3, { jitterMs: 1 });
+    network.link(3, leader.id, { jitterMs: 1 });
+    for (let i = 0; i < 250; i++) network.ask(leader.id, writeOf(putOf(`z${i % 7}`, `z${i}`)));
+    const { first, last } = leader.running.status().raft;
+    expect(last.index - first).toBeLessThan(115);
+  });
+
+  test('keeps it also for one that goes on behind a snapshot, and whose word that it has it is lost', () => {
+    const { network, watch } = withSnapshot(MANY_SNAPSHOTS);
+    const leader = network.elected();
+    const ends: number[] = [];
+    network.messages.lose(({ envelope }) => {
+      if (envelope.kind === 'snapshotEnd') ends.push(network.nowMs);
+      return envelope.kind === 'snapshotEnd';
+    });
+    let written = 0;
+    const write = (count: number): void => {
+      for (const end = written + count; written < end; written++) {
+        const key = `w${written % 7}`;
+        network.submit(leader.id, writeOf(putOf(key, `${written}`)));
+        network.run(network.nowMs + 4);
+      }
+    };
+    while (ends.length === 0) write(1);
+    for (const [from, to] of [
+      [leader.id, 3],
+      [3, leader.id],
+    ] as const)
+      network.link(from, to, { jitterMs: 200, loss: 0.2 });
+    write(400);
+    network.run(network.nowMs + 5000);
+    expect(watch.eventsWith(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
+    expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
+    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+  });
+});

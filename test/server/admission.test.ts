@@ -1,0 +1,121 @@
+/** A connection's gate lets small writes run side by side, and keeps large results within the budget. */
+import { expect, test } from 'vitest';
+import { putOf, rowsIn, txnOf } from '../../src/kv/operation.ts';
+import type { Reply, Watch } from '../../src/net/protocol.ts';
+import { writeOf } from '../../src/net/request-kinds.ts';
+import { SERVER_LIMITS } from '../../src/server/connection.ts';
+import { Gates } from '../../src/server/admission.ts';
+import { MemoryBudget } from '../../src/server/memory-budget.ts';
+import { StoreService } from './etcd/store-service.ts';
+
+const VALUE_BYTES = 1_000_000;
+
+/** A connection whose replies the test delivers, and which leaves them unread until the test reads them. */
+class Client {
+  readonly service = new StoreService();
+  readonly pending: (() => void)[] = [];
+  readonly replies: Reply[] = [];
+  readonly gates: Gates;
+  unreadBytes = 0;
+
+  constructor(expansion: number) {
+    this.gates = new Gates(SERVER_LIMITS, {
+      unsentBytes: () => this.unreadBytes,
+      destroy: () => expect.fail(),
+      expansion,
+    });
+    this.service.apply(putOf('large', 'v'.repeat(VALUE_BYTES)));
+    this.service.apply(putOf('small', 'v'));
+    this.service.deliver = (send) => void this.pending.push(send);
+  }
+
+  write(key: 'large' | 'small', count: number): void {
+    const request = writeOf(txnOf([], [putOf('w', ''), rowsIn({ start: key, end: `${key}z` })]));
+    for (let i = 0; i < count; i++)
+      this.gates.requests.submit(this.service, request, { forward: true }, (reply) => {
+        this.replies.push(reply);
+        if (key === 'large' && reply.kind === 'done') this.unreadBytes += VALUE_BYTES;
+      });
+  }
+
+  deliver(): void {
+    while (this.pending.length > 0) this.pending.shift()?.();
+  }
+
+  readAll(): void {
+    do {
+      this.deliver();
+      this.unreadBytes = 0;
+      this.gates.look();
+    } while (this.pending.length > 0 || this.unreadBytes > 0);
+  }
+}
+
+test.each([1, 6])('256 small transactions are in flight at once (expansion %i)', (expansion) => {
+  const client = new Client(expansion);
+  client.write('small', 64);
+  client.readAll();
+  client.write('small', 256);
+  expect(client.pending).toHaveLength(256);
+});
+
+test.each([
+  [0, 256],
+  [64, 60],
+])('after %i small results, a client that reads gets %i large ones', (smallCount, largeCount) => {
+  const client = new Client(1);
+  client.write('small', smallCount);
+  client.readAll();
+  client.write('large', largeCount);
+  client.readAll();
+  expect(client.replies.filter(({ kind }) => kind === 'done')).toHaveLength(smallCount + largeCount);
+  expect(client.gates.budget.usedBytes).toBe(0);
+});
+
+test.each([1, 6])('large results after small ones stay within the budget (expansion %i)', (expansion) => {
+  const client = new Client(expansion);
+  client.write('small', 64);
+  client.readAll();
+  client.write('large', 256);
+  client.deliver();
+  expect(client.unreadBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + VALUE_BYTES);
+  const keptBytes = (64 + 256 - client.replies.length) * VALUE_BYTES;
+  expect(keptBytes).toBeGreaterThan(0);
+  expect(keptBytes).toBeLessThan(SERVER_LIMITS.clientsBytesMax / 4);
+  expect(client.replies.at(-1)).toMatchObject({ kind: 'error', code: 'unknown' });
+  client.gates.close();
+  expect(client.gates.budget.usedBytes).toBe(0);
+});
+
+test.each([1, 60_000])(
+  'watches of keys of %i bytes leave memory for other connections, and free their own',
+  (keyBytes) => {
+    const limits = { ...SERVER_LIMITS, clientsBytesMax: 16 * 1_048_576 };
+    const budget = new MemoryBudget(limits);
+    const service = new StoreService();
+    const request = { range: { start: 'k'.repeat(keyBytes), end: 'l' }, prevKv: false, after: undefined };
+    const watches: Watch[] = [];
+    for (let i = 0; i < 4; i++) {
+      const { streams } = new Gates(limits, { unsentBytes: () => 0, destroy: () => expect.fail() }, budget);
+      const kinds = new Set<string>();
+      for (let n = 0; n < 3000; n++)
+        watches.push(streams.watch(service, request, { forward: true }, ({ kind }) => void kinds.add(kind)));
+      expect([...kinds]).toEqual(['begun', 'error']);
+    }
+    expect(budget.usedBytes).toBeLessThan(limits.clientsBytesMax / 4);
+    for (const watch of [...watches, ...watches]) watch.cancel();
+    expect(budget.usedBytes).toBe(0);
+  },
+);
+
+test('a change for thousands of watches is delivered over several turns', async () => {
+  const service = new StoreService();
+  const request = { range: { start: 'k', end: 'l' }, prevKv: false, after: undefined };
+  let count = 0;
+  for (let i = 0; i < 5000; i++)
+    service.watch(request, { forward: true }, ({ kind }) => void (count += kind === 'changes' ? 1 : 0));
+  service.apply(putOf('k', ''));
+  await new Promise((resolve) => void setImmediate(resolve));
+  expect(count).toBeLessThan(1000);
+  await expect.poll(() => count).toBe(5000);
+});

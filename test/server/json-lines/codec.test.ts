@@ -1,0 +1,303 @@
+/** What the server refuses, and in which words; and the parser against the engine's own. */
+import { describe, expect, test } from 'vitest';
+import { utf8 } from '../../../src/lib/bytes.ts';
+import { OxideError } from '../../../src/lib/errors.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { LIMITS } from '../../../src/net/protocol.ts';
+import { decodeRequest } from '../../../src/server/json-lines/codec.ts';
+import { JSON_DEPTH_MAX, JSON_VALUES_MAX, parseJson } from '../../../src/server/json-parser.ts';
+import { often } from '../../support/often.ts';
+
+/** What refuses `text`, as "code: message"; undefined when nothing does. */
+function refusal(text: string): string | undefined {
+  try {
+    decodeRequest(utf8(text));
+    return undefined;
+  } catch (error) {
+    if (error instanceof OxideError) return `${error.code}: ${error.message}`;
+    throw error;
+  }
+}
+
+const key = (bytes: number): string => `{"Get":{"key":"${'k'.repeat(bytes)}"}}`;
+const prefix = (bytes: number): string => `{"Scan":{"prefix":"${'é'.repeat(bytes / 2)}"}}`;
+const setOf = (bytes: number): string => `{"Set":{"key":"","value":"${'v'.repeat(bytes)}"}}`;
+const limit = (rows: number): string => `{"Scan":{"prefix":"","limit":${rows}}}`;
+const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
+
+describe('decodeRequest() refuses', () => {
+  test.each([
+    ['[]', 'an object with one operation expected'],
+    ['7', 'an object with one operation expected'],
+    ['null', 'an object with one operation expected'],
+    ['{}', 'one operation expected, found 0'],
+    ['{"Get":{"key":"a"},"Status":{}}', 'one operation expected, found 2'],
+    ['{"Get":"a"}', 'Get is "a", expected an object'],
+    ['{"Status":null}', 'Status is null, expected an object'],
+    [
+      '{"get":{"key":"a"}}',
+      'unknown operation "get", known are Set, Get, Delete, Scan, Cas, Txn, BeginTx, DecideTx, AbortTx, Lock, Unlock, Watch, OpenSession, Status, Ready, AddNode, PromoteNode, RemoveNode, TransferLeader, Compact',
+    ],
+    ['"Shutdown"', 'unknown operation "Shutdown"'],
+    ['{"__proto__":{}}', 'unknown operation "__proto__"'],
+    ['{"constructor":{}}', 'unknown operation "constructor"'],
+    ['"\\u001b[2J"', 'unknown operation "␛[2J"'],
+    [`"${'x'.repeat(100)}"`, `unknown operation "${'x'.repeat(40)}…"`],
+    ['{"Get":{}}', 'key is missing, expected text'],
+    ['"Get"', 'key is missing, expected text'],
+    ['{"Set":{"key":"a"}}', 'value is missing, expected text'],
+    ['{"Cas":{"key":"a","value":"1"}}', 'expected is missing, expected text'],
+    ['{"Scan":{}}', 'prefix is missing, expected text'],
+    ['{"Get":{"key":1}}', 'key is 1, expected text'],
+    ['{"Get":{"key":null}}', 'key is null, expected text'],
+    ['{"Set":{"key":"a","value":["b"]}}', 'value is a list, expected text'],
+    ['{"Cas":{"key":"a","expected":0,"value":"1"}}', 'expected is 0, expected text'],
+    ['{"Get":{"key":"a","ttl":1}}', 'field ttl is unknown'],
+    ['{"Get":{"key":"a","value":"b"}}', 'field value is unknown'],
+    ['{"Get":{"key":"a","__proto__":{}}}', 'field __proto__ is unknown'],
+    ['{"Status":{"verbose":true}}', 'field verbose is unknown'],
+    ['{"Get":{"key":"a","encoding":"hex"}}', 'encoding is "hex", expected "base64"'],
+    ['{"Scan":{"prefix":"a","limit":0}}', 'limit is 0, expected a whole number, 1 or more'],
+    ['{"Scan":{"prefix":"a","limit":-1}}', 'limit is -1, expected a whole number, 1 or more'],
+    ['{"Scan":{"prefix":"a","limit":1.5}}', 'limit is 1.5, expected a whole number, 1 or more'],
+    ['{"Scan":{"prefix":"a","limit":"9"}}', 'limit is "9", expected a whole number, 1 or more'],
+    ['{"Scan":{"prefix":"a","limit":null}}', 'limit is null, expected a whole number, 1 or more'],
+    [
+      '{"Scan":{"prefix":"a","limit":9007199254740993}}',
+      'limit is 9007199254740992, expected a whole number, 1 or more',
+    ],
+    ['{"Delete":{"key":"a","session":7}}', 'session is 7, expected an object'],
+    [
+      '{"Delete":{"key":"a","session":{"id":1,"seq":1}}}',
+      'acked_below is missing, expected a whole number, 0 or more',
+    ],
+    [
+      '{"Delete":{"key":"a","session":{"id":0,"seq":1,"acked_below":1}}}',
+      'id is 0, expected a whole number, 1 or more',
+    ],
+    [
+      '{"Delete":{"key":"a","session":{"id":1,"seq":1,"acked_below":2}}}',
+      'acked_below is 2, expected no more than seq',
+    ],
+    ['{"Delete":{"key":"a","session":{"id":1,"seq":1,"acked_below":1,"x":1}}}', 'field x is unknown'],
+    ['{"AddNode":{}}', 'server is missing, expected an object'],
+    [
+      '{"AddNode":{"server":{"addr":"h:1"}}}',
+      'node_id is missing, expected the number of a node, from 1 to 2147483647',
+    ],
+    ['{"AddNode":{"server":{"node_id":"4"}}}', 'addr is missing, expected host:port'],
+    ['{"AddNode":{"server":{"node_id":"4","addr":"h"}}}', 'addr is "h", expected host:port'],
+    ['{"AddNode":{"server":{"node_id":"4","addr":"a b:1"}}}', 'addr is "a b:1", expected host:port'],
+    ['{"AddNode":{"server":{"node_id":"4","addr":"\\u001b[2J:1"}}}', 'addr is "␛[2J:1", expected host:port'],
+    [
+      '{"AddNode":{"server":{"node_id":"0","addr":"h:1"}}}',
+      'node_id is "0", expected the number of a node, from 1 to 2147483647',
+    ],
+    [
+      '{"AddNode":{"server":{"node_id":4.5,"addr":"h:1"}}}',
+      'node_id is 4.5, expected the number of a node, from 1 to 2147483647',
+    ],
+    [
+      '{"AddNode":{"server":{"node_id":"04","addr":"h:1"}}}',
+      'node_id is "04", expected the number of a node, from 1 to 2147483647',
+    ],
+    [
+      '{"AddNode":{"server":{"node_id":"9999999999","addr":"h:1"}}}',
+      'node_id is "9999999999", expected the number of a node, from 1 to 2147483647',
+    ],
+    ['{"AddNode":{"server":{"node_id":"4","addr":"h:1","x":1}}}', 'field x is unknown'],
+    [
+      '{"AddNode":{"server":{"node_id":"4","addr":"h:1","witness":1}}}',
+      'witness is 1, expected true or false',
+    ],
+    [
+      '{"AddNode":{"server":{"node_id":4,"addr":"h:1","witness":true},"learner":true}}',
+      'learner is true, expected false: a witness cannot be a learner',
+    ],
+    ['{"AddNode":{"server":{"node_id":4,"addr":"h:1"},"learner":1}}', 'learner is 1, expected true or false'],
+    ['{"RemoveNode":{}}', 'node_id is missing, expected the number of a node, from 1 to 2147483647'],
+    [
+      '{"PromoteNode":{"node_id":null}}',
+      'node_id is null, expected the number of a node, from 1 to 2147483647',
+    ],
+    ['{"TransferLeader":{"to":2}}', 'field to is unknown'],
+    ['{"Compact":{"index":2}}', 'field index is unknown'],
+    ['{"Get":{"key":"a","session":{"id":1,"seq":1,"acked_below":1}}}', 'field session is unknown'],
+    [
+      '{"Set":{"key":"a","value":"1","ttl_ms":0}}',
+      'ttl_ms is 0, expected a whole number from 1 to 9000000000000',
+    ],
+    ['{"Txn":{}}', 'then is missing, expected a list of at most 128'],
+    ['{"Txn":{"then":[{"Scan":{"prefix":"a"}}]}}', 'then[0] is "Scan", expected Set, Get or Delete'],
+    ['{"Txn":{"then":[{"Set":{"key":"a"}}]}}', 'value is missing, expected text'],
+    ['{"Txn":{"then":[7]}}', 'an object with one operation expected'],
+    ['{"Txn":{"if":[{"key":"a"}],"then":[]}}', 'value is missing, expected text'],
+    ['{"Txn":{"if":[{"key":"a","token":1,"value":"1"}],"then":[]}}', 'field value is unknown'],
+    [
+      `{"Txn":{"then":[${Array.from({ length: 129 }, () => '{"Get":{"key":"a"}}').join()}]}}`,
+      'then is a list, expected a list of at most 128',
+    ],
+    ['{"Lock":{"name":"a"}}', 'ttl_ms is missing'],
+    ['{"Unlock":{"name":"a"}}', 'token is missing, expected a whole number, 1 or more'],
+    ['{"Watch":{"prefix":"a","after":0}}', 'after is 0, expected a whole number, 1 or more'],
+  ])('%s', (text, why) => {
+    expect(refusal(text)).toContain(`bad_request: Cannot read request: ${why}`);
+  });
+
+  test.each([
+    ['{"Get":{"key":"a","key":"b"}}', 'duplicate field "key" at position 18'],
+    ['{"Get":{"key":"a"},"Get":{"key":"b"}}', 'duplicate field "Get" at position 19'],
+    ['{"Get":{"key":"a","\\u006bey":"b"}}', 'duplicate field "key"'],
+    ['{"Get":{"key":"\\ud800"}}', 'a lone surrogate in a string at position 14'],
+    ['{"Get":{"key":"\\udc00\\ud800"}}', 'a lone surrogate'],
+    ['{"Get":{"key":"a\u0001"}}', 'a control character in a string'],
+    ['{"Get":{"key":"\\x"}}', 'a control character or an invalid escape in a string'],
+    ['{"Get":{"key":"a}}', 'a string without its closing quote at position 14'],
+    ['{"Get":{"key":"a\\"}}', 'a string without its closing quote'],
+    ['{"Get":{"key":"a"}', '"," or "}" expected at position 18'],
+    ['{"Get":{"key":"a"}}x', 'text after the end of the value at position 19'],
+    ['{"Get":{"key":"a"}}{"Get":{"key":"b"}}', 'text after the end of the value'],
+    ['{"Get":{"key":"a",}}', 'a string expected'],
+    ['{"Get":{key:"a"}}', 'a string expected'],
+    ['{"Get" {"key":"a"}}', '":" expected'],
+    ["{'Get':{}}", 'a string expected'],
+    ['{"Get":', 'unexpected end of input'],
+    ['{"Get":tru}', 'a JSON value expected'],
+    ['{"Get":NaN}', 'a JSON value expected'],
+    ['{"Get":[1,]}', 'a JSON value expected'],
+    ['{"Get":[1 2]}', '"," or "]" expected'],
+    ['{"Get":1e999}', 'a number out of range'],
+    [`{"Get":${'9'.repeat(1000)}}`, 'a number out of range'],
+    [`{"Get":${nested(JSON_DEPTH_MAX)}}`, 'nested deeper than 32'],
+    [`${'{"a":'.repeat(100_000)}1${'}'.repeat(100_000)}`, 'nested deeper than 32'],
+    [nested(500_000), 'nested deeper than 32'],
+    [`[${'1,'.repeat(JSON_VALUES_MAX)}1]`, 'more than 1024 values'],
+  ])('%.80s', (text, why) => {
+    expect(refusal(text)).toContain('bad_request: Cannot parse JSON: ');
+    expect(refusal(text)).toContain(why);
+  });
+
+  test('a key, prefix, value or row count one over its limit, and nothing at the limit', () => {
+    const { keyBytesMax, requestBytesMax, scanRowsMax } = LIMITS;
+    expect(refusal(key(keyBytesMax))).toBeUndefined();
+    expect(refusal(prefix(keyBytesMax))).toBeUndefined();
+    expect(refusal(setOf(requestBytesMax))).toBeUndefined();
+    expect(refusal(limit(scanRowsMax))).toBeUndefined();
+    expect(refusal(key(keyBytesMax + 1))).toBe(
+      'too_large: Cannot accept request: key is 65537, keyBytesMax is 65536',
+    );
+    expect(refusal(prefix(keyBytesMax + 2))).toContain('too_large: Cannot accept request: prefix is 65538');
+    expect(refusal(setOf(requestBytesMax + 1))).toContain('value is 1572865, requestBytesMax is 1572864');
+    expect(refusal(limit(scanRowsMax + 1))).toContain('limit is 10001, scanRowsMax is 10000');
+  });
+
+  test('invalid UTF-8 at every position of a request', () => {
+    const line = utf8('{"Set":{"key":"é","value":"😀"}}');
+    const accepted: number[] = [];
+    for (let i = 0; i < line.length; i++) {
+      for (const bad of [0xff, 0xc0, 0x80, 0xed]) {
+        const broken = line.slice();
+        if (broken[i] === bad) continue;
+        broken[i] = bad;
+        try {
+          decodeRequest(broken);
+          accepted.push(i);
+        } catch (error) {
+          expect(error).toMatchObject({ code: 'bad_request' });
+        }
+      }
+    }
+    // The changes that leave valid UTF-8: 0x80 as the second byte of é (À) and as the third of 😀 (U+1F000).
+    expect(accepted).toEqual([16, 30]);
+  });
+});
+
+describe('parseJson()', () => {
+  test('agrees with JSON.parse on random texts, whole and damaged', () => {
+    const random = new Random(20_260_101);
+    const rounds = often(10_000);
+    let acceptedCount = 0;
+    for (let round = 0; round < rounds; round++) {
+      let text = JSON.stringify(randomValue(random, 0));
+      if (random.chance(0.5)) text = damage(text, random);
+      const ours = attempt(() => parseJson(text));
+      const theirs = attempt(() => JSON.parse(text) as unknown);
+      if (theirs === undefined) expect(ours, text).toBeUndefined();
+      // Stricter only where it says so: duplicates, surrogates, ranges, sizes.
+      else if (ours !== undefined) expect(ours.value, text).toEqual(theirs.value);
+      if (ours !== undefined) acceptedCount += 1;
+    }
+    expect(acceptedCount).toBeGreaterThan(rounds / 2);
+  });
+
+  test('is linear in backslashes and quotes', () => {
+    const started = performance.now();
+    for (const text of [
+      `"${'\\\\'.repeat(700_000)}"`,
+      `"${'\\"'.repeat(700_000)}"`,
+      `"${'\\'.repeat(1_400_001)}"`,
+    ]) {
+      attempt(() => parseJson(text));
+    }
+    expect(performance.now() - started).toBeLessThan(5_000);
+  });
+});
+
+function attempt<T>(run: () => T): { readonly value: T } | undefined {
+  try {
+    return { value: run() };
+  } catch (error) {
+    if (error instanceof OxideError || error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+}
+
+function randomValue(random: Random, depth: number): unknown {
+  const kind = random.int(0, depth > 4 ? 3 : 5);
+  if (kind === 0) return random.int(-1000, 1000) / random.int(1, 8);
+  if (kind === 1) return [true, false, null][random.int(0, 2)];
+  if (kind <= 3) return randomText(random);
+  const size = random.int(0, 4);
+  if (kind === 4) return Array.from({ length: size }, () => randomValue(random, depth + 1));
+  return Object.fromEntries(
+    Array.from({ length: size }, () => [randomText(random), randomValue(random, depth + 1)]),
+  );
+}
+
+function randomText(random: Random): string {
+  const alphabet = ['a', '"', '\\', '\n', '\u0000', 'é', '😀', '\u2028', '{', ':', '__proto__', '/'];
+  return Array.from({ length: random.int(0, 6) }, () => alphabet[random.int(0, alphabet.length - 1)]).join(
+    '',
+  );
+}
+
+function damage(text: string, random: Random): string {
+  const from = random.int(0, text.length);
+  const insert = ['', '"', ',', '}', '\\', '\u0007', '0', 'e', ' '][random.int(0, 8)] ?? '';
+  return text.slice(0, from) + insert + text.slice(from + random.int(0, 2));
+}
+
+describe('decodeRequest() reads changes of the cluster', () => {
+  test.each([
+    [
+      '{"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}',
+      { kind: 'changeMembers', changes: [{ kind: 'add', node: 4, address: '127.0.0.1:8004' }] },
+    ],
+    [
+      '{"AddNode":{"server":{"node_id":4,"addr":"[::1]:8004"},"learner":true}}',
+      { kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 4, address: '[::1]:8004' }] },
+    ],
+    [
+      '{"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004","witness":true}}}',
+      { kind: 'changeMembers', changes: [{ kind: 'addWitness', node: 4, address: '127.0.0.1:8004' }] },
+    ],
+    ['{"PromoteNode":{"node_id":"4"}}', { kind: 'changeMembers', changes: [{ kind: 'promote', node: 4 }] }],
+    ['{"RemoveNode":{"node_id":4}}', { kind: 'changeMembers', changes: [{ kind: 'remove', node: 4 }] }],
+    ['{"TransferLeader":{"node_id":"2"}}', { kind: 'transferLeader', to: 2 }],
+    ['"TransferLeader"', { kind: 'transferLeader', to: 0 }],
+    ['"Compact"', { kind: 'compact' }],
+    ['"Ready"', { kind: 'ready' }],
+  ])('%s', (line, request) => {
+    expect(decodeRequest(utf8(line))).toMatchObject({ request });
+  });
+});

@@ -1,0 +1,185 @@
+/** What people at `nc` can do with transactions, locks and watches, on a real store. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { Cluster } from '../../../src/index.ts';
+import { NodeServer } from '../../../src/server/node-server.ts';
+import { FakeService } from '../fake-service.ts';
+import { ask, open, untilClosed } from '../wire.ts';
+
+let cluster: Cluster;
+let port: number;
+
+beforeAll(async () => {
+  cluster = await Cluster.start({ nodes: 1, clientPorts: true, historyRevisions: 10 });
+  port = Number(cluster.node(1).client.split(':')[1]);
+});
+
+afterAll(() => cluster.stop());
+
+/** The answers to requests, as JSON or to be made JSON, each asked when the one before was answered. */
+async function say(...requests: readonly unknown[]): Promise<readonly unknown[]> {
+  const answers: unknown[] = [];
+  for (const request of requests) {
+    const text = typeof request === 'string' ? request.replaceAll('\n', '') : JSON.stringify(request);
+    const [line = ''] = await ask(port, `${text}\n`);
+    answers.push(JSON.parse(line));
+  }
+  return answers;
+}
+
+const index = expect.any(Number);
+const ok = { status: 'ok', index, revision: expect.any(Number) };
+
+test('Set with ttl_ms: the key ends by itself', async () => {
+  const set = { Set: { key: 'brief', value: '1', ttl_ms: 100 } };
+  expect(await say(set, { Get: { key: 'brief' } })).toEqual([ok, { status: 'ok', data: '1' }]);
+  const gone = { status: 'not_found' };
+  await expect.poll(() => say({ Get: { key: 'brief' } })).toEqual([gone]);
+});
+
+test('Cas with ttl_ms: the same; without it a key keeps its time', async () => {
+  const [key, ttl_ms] = ['swapped', 60_000];
+  const failed = { status: 'error', code: 'compare_failed', message: expect.any(String) };
+  const inBase64 = { key: btoa(key), expected: btoa('0'), value: btoa('2'), ttl_ms, encoding: 'base64' };
+  expect(
+    await say(
+      { Cas: { key, expected: null, value: '1', ttl_ms } },
+      { Cas: { key, expected: null, value: '2', ttl_ms } },
+      { Cas: inBase64 },
+      { Cas: { key, expected: '1', value: '2', ttl_ms: 1000 } },
+      { Cas: { key, expected: '2', value: '3' } },
+    ),
+  ).toEqual([ok, { ...failed, actual: '1' }, { ...failed, actual: btoa('1'), encoding: 'base64' }, ok, ok]);
+  const gone = [{ status: 'not_found' }];
+  await expect.poll(() => say({ Get: { key } })).toEqual(gone);
+});
+
+test('a serializable Get or Scan answers like any other', async () => {
+  const row = { key: 'old', value: '1', revision: index, created: index, version: 1 };
+  const [set, ...found] = await say(
+    { Set: { key: 'old', value: '1' } },
+    { Get: { key: 'old', serializable: true } },
+    { Get: { key: 'oldest', serializable: true } },
+    { Get: { key: btoa('old'), serializable: true, encoding: 'base64' } },
+    { Scan: { prefix: 'old', serializable: true } },
+  );
+  expect(set).toEqual(ok);
+  expect(found).toEqual([
+    { status: 'ok', data: '1' },
+    { status: 'not_found' },
+    { status: 'ok', data: btoa('1'), encoding: 'base64' },
+    { status: 'ok', revision: index, data: [row], more: false },
+  ]);
+});
+
+test('Txn does one thing or the other, and tells of each step as if it were alone', async () => {
+  const txn = `{"Txn":{"if":[{"key":"a","value":null},{"key":"b","value":"1"}],
+    "then":[{"Set":{"key":"a","value":"2","ttl_ms":60000}},{"Get":{"key":"b"}},{"Delete":{"key":"b"}}],
+    "else":[{"Get":{"key":"a"}},{"Get":{"key":"b"}}]}}`;
+  expect(await say({ Set: { key: 'b', value: '1' } }, txn, txn)).toEqual([
+    ok,
+    { ...ok, succeeded: true, results: [ok, { status: 'ok', data: '1' }, { ...ok, existed: true }] },
+    { ...ok, succeeded: false, results: [{ status: 'ok', data: '2' }, { status: 'not_found' }] },
+  ]);
+  const twice = '{"Txn":{"then":[{"Set":{"key":"c","value":"1"}},{"Set":{"key":"c","value":"2"}}]}}';
+  const message = 'Cannot write: the store says duplicateKey';
+  expect(await say(twice)).toEqual([{ status: 'error', code: 'bad_request', message }]);
+});
+
+test('Txn in base64, in a session', async () => {
+  const [opened] = await say('"OpenSession"');
+  const session = `{"id":${Object(opened).session},"seq":1,"acked_below":1}`;
+  const txn = `{"Txn":{"then":[{"Set":{"key":"/w==","value":"AA=="}}],"session":${session},"encoding":"base64"}}`;
+  const [first, second] = await say(txn, txn);
+  expect(first).toEqual({ ...ok, succeeded: true, results: [ok] });
+  expect(second).toEqual(first);
+});
+
+test('Lock lets one in at a time, whose token renews and frees it; clients of the JS API see the same lock', async () => {
+  const lock = { name: 'job', ttl_ms: 60_000 };
+  const [held, refused] = await say({ Lock: lock }, { Lock: lock });
+  const { token } = Object(held);
+  expect(held).toEqual({ ...ok, token: index });
+  expect(refused).toEqual({
+    status: 'error',
+    code: 'compare_failed',
+    message: 'Cannot lock: another client holds it',
+  });
+  // oxlint-disable-next-line no-thenable -- a list, which nobody takes for a promise
+  const write = { if: [{ key: 'job', token }], then: [{ Set: { key: 'by holder', value: '1' } }] };
+  expect(await say({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: true }]);
+  const waiting = cluster.client().lock('job', (_signal, next) => next);
+  expect(await say({ Lock: { ...lock, token } }, { Unlock: { name: 'job', token: token + 1 } })).toEqual([
+    { ...ok, token },
+    { status: 'error', code: 'compare_failed', message: 'The lock is not held with this token any more' },
+  ]);
+  expect(await say({ Unlock: { name: 'job', token } })).toEqual([{ ...ok, token }]);
+  expect(await waiting).toBeGreaterThan(token);
+  expect(await say({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: false, results: [] }]);
+});
+
+test('Watch tells each change on a line, also after the client has ended its half, and begins where it is told to', async () => {
+  const client = cluster.client();
+  const wire = await open(port, { allowHalfOpen: true });
+  wire.socket.end('{"Get":{"key":"w/"}}\n{"Watch":{"prefix":"w/"}}\n{"Get":{"key":"never read"}}\n');
+  const [, first = ''] = await wire.waitLines(2);
+  const { revision } = JSON.parse(first);
+  expect(JSON.parse(first)).toEqual({ status: 'ok', revision: index });
+  await client.set('w/a', '1');
+  await client.set('other', '1');
+  await client.set('w/b', Uint8Array.of(0xff));
+  await client.delete('w/a');
+  const lines = (await wire.waitLines(5)).slice(2);
+  expect(lines).toEqual([
+    `{"revision":${revision + 1},"key":"w/a","value":"1","created":${revision + 1},"version":1}`,
+    `{"revision":${revision + 3},"key":"dy9i","value":"/w==","created":${revision + 3},"version":1,"encoding":"base64"}`,
+    `{"revision":${revision + 4},"key":"w/a","value":null,"created":0,"version":0}`,
+  ]);
+  wire.socket.destroy();
+  const again = await ask(port, `{"Watch":{"prefix":"w/","after":${revision + 1}}}\n`, 3);
+  expect(again.slice(1)).toEqual(lines.slice(1));
+});
+
+test('Watch says so and ends when the store never had that revision', async () => {
+  const told = await untilClosed(port, '{"Watch":{"prefix":"w/","after":99999}}\n');
+  expect(told).toContain('"code":"unavailable","message":"Cannot watch: the newest revision is');
+});
+
+test('Watch says so and ends when what comes next was compacted', async () => {
+  const client = cluster.client();
+  for (let i = 0; i < 30; i++) await client.set('w/c', String(i));
+  const told = await untilClosed(port, '{"Watch":{"prefix":"w/","after":2}}\n');
+  expect(told).toContain('"code":"unavailable","message":"Cannot watch: history before revision');
+});
+
+test('Watch asks for no more than its client reads, and cuts one off that reads nothing', async () => {
+  const service = new FakeService();
+  const value = new Uint8Array(2 ** 20).fill(0x61);
+  const row = { key: 'a', createRevision: 1, version: 1, lease: 0n, value };
+  service.tell = (_request, revision) => ({
+    kind: 'changes',
+    revision,
+    changes: [{ ...row, modRevision: revision }],
+  });
+  const limits = { writeStallMs: 200, lingerMs: 100 };
+  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  const wire = await open(server.port);
+  wire.socket.pause();
+  wire.socket.write('{"Watch":{"prefix":""}}\n');
+  await expect.poll(() => service.wanted).toBeGreaterThan(2);
+  await expect.poll(() => server.connections).toBe(0);
+  // What the system's own buffers hold.
+  expect(service.wanted).toBeLessThan(32);
+  expect(service.watches).toBe(0);
+  wire.socket.destroy();
+  await server.close();
+});
+
+test('Watch ends when its client is gone, though nothing changes', async () => {
+  const service = new FakeService();
+  const limits = { writeStallMs: 40 };
+  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  await ask(server.port, '{"Watch":{"prefix":"a"}}\n');
+  await expect.poll(() => server.connections).toBe(0);
+  expect(service.watches).toBe(0);
+  await server.close();
+});

@@ -1,0 +1,139 @@
+/** The output of a node whose sync is slow: it leaves when the sync is done, or never. */
+import { describe, expect, test } from 'vitest';
+import { bootstrapConfig } from '../../../src/raft/membership.ts';
+import { outputBatches } from '../../../src/sim/engine/scheduled-node.ts';
+import type { HostCall, HostResult, NodeHost } from '../../../src/sim/engine/host.ts';
+import { FAULTLESS } from '../../../src/sim/engine/network.ts';
+import { type SchedulerObserver, Scheduler } from '../../../src/sim/engine/scheduler.ts';
+import { FakeNode } from './fake-node.ts';
+import { OPEN_SESSION } from '../../../src/net/request-kinds.ts';
+
+const CALM = {
+  latencyMsMin: 1,
+  jitterMs: 0,
+  ...FAULTLESS,
+};
+const FRAME = new Uint8Array([1]);
+const IGNORED = (): void => undefined;
+const OBSERVER: SchedulerObserver = {
+  started: IGNORED,
+  observed: IGNORED,
+  wentDown: IGNORED,
+  submitted: IGNORED,
+  replied: IGNORED,
+  lost: IGNORED,
+};
+
+/** Node 1 answers a request and sends a frame to node 2 after `afterMs` with its disk. */
+class SlowHost implements NodeHost {
+  /** When frames came to node 2, on the clock of that node. */
+  readonly arrived: number[] = [];
+  readonly #afterMs: number;
+
+  constructor(afterMs: number) {
+    this.#afterMs = afterMs;
+  }
+
+  call(node: number, call: HostCall): HostResult {
+    const none = { sent: [], replies: [], granted: [], messages: 0 };
+    if (call.kind === 'crash') return { kind: 'down', reason: 'crashed', cause: 'requested', ...none };
+    const afterMs = this.#afterMs;
+    const seen = new FakeNode(node).show();
+    const up = { kind: 'up', deadlineMs: Infinity, diskMs: 0, events: [], seen, ...none } as const;
+    if (call.kind !== 'turn') return up;
+    if (node === 2 && call.frames.length > 0) this.arrived.push(call.nowMs);
+    if (node === 2 || call.requests.length === 0) return up;
+    const replies = call.requests.map(({ id }) => ({
+      id,
+      reply: { kind: 'ok', index: 1 } as const,
+      afterMs,
+    }));
+    return { ...up, diskMs: afterMs, sent: [{ to: 2, bytes: FRAME, afterMs }], replies };
+  }
+
+  readonly isAhead = false;
+
+  async close(): Promise<void> {
+    // Holds nothing.
+  }
+}
+
+function cluster(afterMs: number): {
+  readonly host: SlowHost;
+  readonly scheduler: Scheduler;
+  readonly answers: string[];
+} {
+  const host = new SlowHost(afterMs);
+  const answers: string[] = [];
+  const scheduler = new Scheduler({
+    nodes: [1, 2],
+    plan: {
+      voters: bootstrapConfig([1, 2]).voters,
+      seed: 'test',
+      raft: {},
+      cluster: 'simulation',
+      requestTimeoutMs: 1000,
+      snapshotEntries: 100,
+      trailingEntries: 10,
+      segmentBytesMax: 4096,
+      historyRevisions: 100,
+      reserveBytes: 0,
+      storage: { kind: 'memory' },
+      broken: undefined,
+    },
+    priorities: [10, 10],
+    pace: { turnMs: 0.1, turnJitterMs: 0, clientMs: 0.1, timersFirst: false, dropsOldFrames: true },
+    quality: CALM,
+    host,
+    observer: OBSERVER,
+    trace: undefined,
+  });
+  scheduler.start(1);
+  scheduler.start(2);
+  scheduler.run(10);
+  scheduler.submit(1, OPEN_SESSION, (answer) => void answers.push(answer === 'lost' ? answer : answer.kind));
+  return { host, scheduler, answers };
+}
+
+describe('a node on a slow disk', () => {
+  test('sends its output when the sync is done, and not before', () => {
+    const { host, scheduler, answers } = cluster(500);
+    scheduler.run(500);
+    expect([host.arrived.length, answers]).toEqual([0, []]);
+    scheduler.run(520);
+    expect([host.arrived.length, answers]).toEqual([1, ['ok']]);
+  });
+
+  test('sends nothing when it crashes in its sync, or loses the connection', () => {
+    const crashed = cluster(500);
+    crashed.scheduler.run(300);
+    crashed.scheduler.crash(1);
+    crashed.scheduler.run(1000);
+    expect([crashed.host.arrived.length, crashed.answers]).toEqual([0, ['lost']]);
+    const cut = cluster(500);
+    cut.scheduler.run(300);
+    cut.scheduler.reconnect(1, 2);
+    cut.scheduler.run(1000);
+    expect([cut.host.arrived.length, cut.answers]).toEqual([0, ['ok']]);
+  });
+
+  test('sends at once when its disk is repaired', () => {
+    const { host, scheduler, answers } = cluster(500);
+    scheduler.run(300);
+    scheduler.mendDisk(1);
+    scheduler.run(310);
+    expect([host.arrived.length, answers]).toEqual([1, ['ok']]);
+  });
+});
+
+test('outputBatches() keeps the order, and puts together what leaves together', () => {
+  const sent = [0, 0, 5, 9].map((afterMs) => ({ to: 2, bytes: FRAME, afterMs }));
+  const replies = [5, 7].map((afterMs, id) => ({ id, reply: { kind: 'ok', index: 1 } as const, afterMs }));
+  const batches = outputBatches({ sent, replies });
+  expect(batches.map((one) => [one.afterMs, one.sent.length, one.replies.length])).toEqual([
+    [0, 2, 0],
+    [5, 1, 1],
+    [7, 0, 1],
+    [9, 1, 0],
+  ]);
+});

@@ -1,0 +1,189 @@
+/** The real log on a simulated disk, and its model: the same writes and restarts leave the same. */
+import { describe, expect, it } from 'vitest';
+import { Stubs } from '../../../../src/sim/fuzz/core/disk.ts';
+import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
+import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
+import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
+import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
+import { compareLogs, adoptLog } from '../../../../src/sim/fuzz/core/survivors.ts';
+import { commandOf } from '../../../../src/sim/fuzz/core/model-log.ts';
+import { breaker } from '../../../../src/sim/mutants/index.ts';
+import { Random } from '../../../../src/lib/random.ts';
+import { DUTIES } from '../../../../src/node/safety-hooks.ts';
+import { type Entry, makeEntry } from '../../../../src/raft/entry.ts';
+import { bootstrapConfig } from '../../../../src/raft/membership.ts';
+import type { Write } from '../../../../src/raft/messages.ts';
+import { often } from '../../../support/often.ts';
+
+/** Alone, so that all it has on disk may be committed. */
+const founders = bootstrapConfig([1]);
+const WRITES = 60;
+
+/** A node that writes what random leaders send, whose disk has both a model and the real log. */
+class Follower {
+  readonly node: Replica = new Replica(1, founders);
+  readonly real: RealLog;
+  readonly checker: CoreChecker = new CoreChecker([this.node]);
+  readonly #random: Random;
+  #term = 1;
+  #commands = 0;
+
+  constructor(seed: string, duties = DUTIES) {
+    this.#random = new Random(seed);
+    const segmentBytesMax = this.#random.pick([60, 300, 5000]);
+    this.real = new RealLog({ segmentBytesMax, duties, random: this.#random.fork('disk') });
+    this.node.disk.real = this.real;
+  }
+
+  /** Gives the disk a write: new entries, and those of a new leader often in place of others. */
+  write(): void {
+    const { disk, memory } = this.node;
+    const random = this.#random;
+    const isNew = random.chance(0.3);
+    if (isNew) this.#term += 1;
+    const hard = { term: this.#term, vote: 0, commit: 0 };
+    const dropped = isNew ? random.int(0, 4) : 0;
+    const after = Math.max(memory.baseIndex, memory.lastIndex - dropped);
+    const entries = Array.from({ length: random.int(0, 4) }, (_, i) => this.#entry(after + 1 + i));
+    const seq = disk.givenSeq + 1;
+    const mark = { accTerm: this.#term, index: after + entries.length };
+    const write: Write = { seq, mark, hard, append: { after, entries } };
+    disk.give(write, undefined);
+    memory.write(write, undefined);
+    this.checker.wrote(this.node, write);
+  }
+
+  sync(): void {
+    const { disk } = this.node;
+    expect(this.real.write(disk.givenUpTo(disk.givenSeq))).toBe(true);
+    while (disk.outstanding > 0) disk.sync();
+  }
+
+  /** Saves a checkpoint of a durable entry, and compacts the log before it. */
+  compact(): void {
+    const { disk, memory } = this.node;
+    const { snapshot, log } = disk;
+    const index = this.#random.int(snapshot.position.index, log.lastIndex);
+    const [term, hash] = [log.termAt(index), log.hashAt(index)];
+    if (disk.outstanding > 0 || term === undefined || hash === undefined) return;
+    const position = { index, term };
+    this.checker.committed(this.node, index, () => undefined);
+    disk.keepSnapshot({ position, hash, config: founders }, index);
+    memory.compact(index);
+    this.real.compact(position, index);
+  }
+
+  /** Cuts the power with writes under way, and starts again. */
+  restart(): void {
+    const { node } = this;
+    this.real.cutPower(node.disk.givenUpTo(Infinity));
+    adoptLog(node, this.real, this.checker, new Stubs());
+    node.disk.lose();
+    node.memory = node.disk.log.copy();
+    this.#term = Math.max(this.#term, node.disk.hard.term) + 1;
+  }
+
+  #entry(index: number): Entry {
+    this.#commands += 1;
+    const payload = commandOf(this.#commands, new Uint8Array(this.#random.int(0, 30)));
+    return makeEntry({ index, term: this.#term, kind: 'command', payload });
+  }
+}
+
+function play(seed: string, duties = DUTIES): void {
+  const follower = new Follower(seed, duties);
+  const random = new Random(`${seed}/steps`);
+  for (let i = 0; i < WRITES; i++) {
+    follower.write();
+    if (random.chance(0.7)) follower.sync();
+    if (random.chance(0.2)) follower.compact();
+    if (random.chance(0.1)) follower.restart();
+    if (follower.node.disk.outstanding === 0) compareLogs(follower.node, follower.real.tryRestart());
+  }
+}
+
+describe('the model of the log', () => {
+  it('has what the real log has, after every write and every power cut', () => {
+    for (let seed = 1; seed <= often(100); seed++) play(`real log ${seed}`);
+  });
+
+  it.each(['cuts-only-in-memory', 'never-syncs'])('differs from a log that neglects its duty: %s', (name) => {
+    const { duties } = breaker(name);
+    expect(() => {
+      for (let seed = 1; seed <= 20; seed++) play(`real log ${seed}`, duties);
+    }).toThrow();
+  });
+
+  it('notices a missing entry, another one, and an older vote', () => {
+    const follower = new Follower('bad');
+    while (follower.node.memory.lastIndex < 2) follower.write();
+    follower.sync();
+    const { hard, entries } = follower.real.tryRestart();
+    const other = makeEntry({ index: 1, term: 1, kind: 'command', payload: commandOf(99, new Uint8Array()) });
+    for (const found of [
+      { hard, entries: entries.slice(1) },
+      { hard, entries: [other, ...entries.slice(1)] },
+      { hard: { ...hard, vote: 3 }, entries },
+    ])
+      expect(() => compareLogs(follower.node, found)).toThrow('a restart finds');
+    expect(() => compareLogs(follower.node, { hard, entries })).not.toThrow();
+  });
+});
+
+function entry(index: number, term: number): Entry {
+  return makeEntry({ index, term, kind: 'command', payload: commandOf(index, new Uint8Array()) });
+}
+
+/** What the profile is for, as a core and a log did it once. */
+describe('a wrong log is noticed', () => {
+  it('that keeps an old tail in front of a snapshot which contradicts it', () => {
+    const { node, real } = new Follower('tail');
+    const { disk } = node;
+    const mark = { accTerm: 2, index: 6 };
+    const old = { after: 0, entries: [1, 2, 3, 4, 5].map((index) => entry(index, 1)) };
+    disk.give({ seq: 1, mark, hard: { term: 1, vote: 0, commit: 0 }, append: old }, undefined);
+    const position = { index: 4, term: 2 };
+    const snapshot = { position, config: founders, keepLog: true };
+    const append = { after: 4, entries: [entry(5, 2), entry(6, 2)] };
+    const write = { seq: 2, mark, hard: { term: 2, vote: 0, commit: 4 }, snapshot, append };
+    disk.give(write, { position, hash: 1, config: founders });
+    expect(real.write(disk.givenUpTo(2))).toBe(true);
+    while (disk.outstanding > 0) disk.sync();
+    expect(() => compareLogs(node, real.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');
+  });
+
+  it('that believes a commit index before its entries', () => {
+    const { node, real, checker } = new Follower('commit');
+    const append = { after: 0, entries: [entry(1, 1)] };
+    const write = { seq: 1, mark: { accTerm: 1, index: 1 }, hard: { term: 1, vote: 0, commit: 0 }, append };
+    node.disk.give(write, undefined);
+    node.memory.write(write, undefined);
+    checker.wrote(node, write);
+    expect(real.write([write])).toBe(true);
+    node.disk.sync();
+    real.cutPower([]);
+    real.recovered = { ...real.recovered, hard: { term: 1, vote: 0, commit: 1 } };
+    expect(() => adoptLog(node, real, checker, new Stubs())).toThrow(
+      'its commit index is 1, but that entry is not committed',
+    );
+  });
+});
+
+describe('runLog()', () => {
+  it('repeats itself, and finds nothing in sound cores with sound logs', { timeout: 180_000 }, () => {
+    for (let seed = 1; seed <= often(30); seed++) {
+      const { report, failure } = runLog({ seed }, breaker);
+      expect(failure, `seed ${seed}`).toBeUndefined();
+      if (seed === 1) expect(runLog({ seed }, breaker).report, `seed ${seed}`).toEqual(report);
+    }
+  });
+
+  it.each([
+    ['cuts-only-in-memory', 12],
+    ['never-syncs', 1],
+    ['forgets-the-directory', 1],
+  ])('finds a log that neglects its duty: %s', { timeout: 180_000 }, (broken, first) => {
+    const seeds = Array.from({ length: 60 }, (_, i) => first + i);
+    expect(seeds.some((seed) => runLog({ seed, broken }, breaker).failure !== undefined)).toBe(true);
+  });
+});

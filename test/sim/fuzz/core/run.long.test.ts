@@ -1,0 +1,148 @@
+/** The simulator of the Raft core: it repeats itself, raises no false alarm, reaches rare paths, and finds broken rules. */
+import { describe, expect, it } from 'vitest';
+import { breaker } from '../../../../src/sim/mutants/index.ts';
+import { type CorePlan, planCore } from '../../../../src/sim/fuzz/core/plan.ts';
+import { runCore, runPlan } from '../../../../src/sim/fuzz/core/run.ts';
+import type { RunResult } from '../../../../src/sim/fuzz/report.ts';
+
+const FIXED_SEEDS = 5;
+/** One of so many runs twice. */
+const REPEATED_EVERY = 5;
+/** They have been in so many places that few runs see: a simulator that never gets there proves nothing. */
+const PATHS_MIN = 100;
+/** A change of what seeds draw may put off what the first one shows. */
+const WITNESS_SEEDS = 1000;
+/** Some seconds of one core; a busy machine takes longer. */
+const TIMEOUT_MS = 180_000;
+
+function run(seed: number, omit: readonly number[] = []): RunResult {
+  return runCore({ seed, omit: new Set(omit) }, breaker);
+}
+
+describe('runCore()', () => {
+  it(
+    `repeats itself, and finds nothing in the sound core: seeds 1 to ${FIXED_SEEDS}`,
+    () => {
+      const hashes = new Set<string>();
+      const paths = new Set<string>();
+      for (let seed = 1; seed <= FIXED_SEEDS; seed++) {
+        const { report, failure } = run(seed);
+        expect(failure, `seed ${seed}`).toBeUndefined();
+        expect(report.isVacuous, `seed ${seed}`).toBe(false);
+        expect(report.simulatedMs, `seed ${seed}`).toBeGreaterThan(planCore(seed).safetyMs);
+        if (seed % REPEATED_EVERY === 0) expect(run(seed).report, `seed ${seed}`).toEqual(report);
+        hashes.add(report.hash);
+        for (const path of report.paths) paths.add(path);
+      }
+      expect(hashes.size).toBe(FIXED_SEEDS);
+      expect(paths.size).toBeGreaterThan(PATHS_MIN);
+    },
+    TIMEOUT_MS,
+  );
+
+  it.each([
+    ['witness-stands', 'I31 data is kept', 12],
+    ['tells-witnesses-first', 'I27 liveness', 25],
+    ['witnesses-decide-alone', 'I27 liveness', 108],
+  ])(
+    'finds what is broken about witnesses: %s',
+    (broken, invariant, first) => {
+      const found: string[] = [];
+      for (let seed = first; seed < first + WITNESS_SEEDS && found.length === 0; seed++) {
+        if (planCore(seed).witnesses.length === 0) continue;
+        const { failure } = runCore({ seed, broken }, breaker);
+        if (failure !== undefined) found.push(failure.invariant);
+      }
+      expect(found).toEqual([invariant]);
+    },
+    TIMEOUT_MS,
+  );
+
+  it('leaves out the disturbances that it is told to, and no other', () => {
+    const whole = runCore({ seed: 1, broken: 'forgets-its-vote' }, breaker);
+    const { disturbances } = planCore(1);
+    const numbers = disturbances.map(({ number }) => number);
+    expect(numbers).toEqual(disturbances.map((_, i) => i + 1));
+    const [first, second, third] = numbers;
+    expect(first !== undefined && second !== undefined && third !== undefined).toBe(true);
+    const { failure } = runCore(
+      { seed: 1, broken: 'commits-one-short', omit: new Set([first ?? 0]) },
+      breaker,
+    );
+    expect(failure?.script.map(({ number }) => number)).not.toContain(first);
+    expect(whole.report.hash).not.toBe(run(1, [third ?? 0]).report.hash);
+    const nothing = run(1, numbers);
+    expect(nothing.report.faults).toEqual({});
+    expect(nothing.failure).toBeUndefined();
+  });
+
+  it('tells what happens, line by line', () => {
+    const lines: string[] = [];
+    runCore({ seed: 3, broken: 'commits-one-short', trace: (line) => void lines.push(line) }, breaker);
+    expect(lines.some((line) => line.includes('⇒ leader in term 1: won term 1'))).toBe(true);
+    expect(lines.every((line) => /^ *\d+\.\d{3} {2}\S/.test(line))).toBe(true);
+  });
+});
+
+describe('broken rules are found', () => {
+  it.each([
+    ['half-is-a-majority', 'I1 election safety'],
+    ['promises-before-the-disk', 'I3 durable before reply'],
+    ['commits-one-short', 'I9 committed is durable'],
+    ['lets-match-go-back', 'I12 monotonic'],
+    ['never-steps-down', 'I28 availability'],
+    ['forgets-its-leader', 'I28 availability'],
+    ['reads-before-its-no-op', 'I25 linearizable read'],
+    ['joint-counts-the-union', 'I9 committed is durable'],
+  ])(
+    '%s: %s',
+    (broken, invariant) => {
+      for (let seed = 1; seed <= 60; seed++) {
+        const { failure } = runCore({ seed, broken }, breaker);
+        if (failure === undefined) continue;
+        expect(failure.invariant, `seed ${seed}: ${failure.message}`).toBe(invariant);
+        return;
+      }
+      expect.unreachable('no seed found it');
+    },
+    TIMEOUT_MS,
+  );
+});
+
+/** Everybody has leases; clocks run up to 40 % fast or slow; nodes sleep and links break. */
+function withLeases(seed: number, leaseDrift: number): CorePlan {
+  const plan = planCore(seed);
+  const sudden = plan.disturbances.filter(({ atMs }) => atMs > 0).slice(0, 60);
+  return {
+    ...plan,
+    clockSpread: 0.4,
+    raft: { ...plan.raft, leaseReads: true, quiesceAfterMs: 0, leaseDrift },
+    disturbances: [
+      { number: 1, atMs: 0, kind: 'uneven clocks' },
+      ...sudden.map(({ atMs }, i) => ({
+        number: i + 2,
+        atMs,
+        kind: i % 3 === 0 ? ('pause' as const) : ('partition' as const),
+      })),
+    ],
+  };
+}
+
+function failureOf(seed: number, drift: number): string | undefined {
+  return runPlan(withLeases(seed, drift), { seed }, breaker).failure?.invariant;
+}
+
+describe('lease reads', () => {
+  it(
+    'go wrong where clocks drift further than allowed, and never inside the bound',
+    () => {
+      const seeds = Array.from({ length: 60 }, (_, i) => i + 1);
+      const unsafe = seeds.find((seed) => failureOf(seed, 0) === 'I25 linearizable read');
+      expect(unsafe).toBeDefined();
+      // The fastest clock is 1.4 / 0.6 times as fast as the slowest: a lease must be shorter by that.
+      const safe = [...seeds.slice(0, 5), unsafe ?? 0];
+      expect(safe.map((seed) => failureOf(seed, 1 - 0.6 / 1.4))).toEqual(safe.map(() => undefined));
+    },
+    TIMEOUT_MS,
+  );
+});

@@ -1,0 +1,65 @@
+/** Replays one seed of the corpus for nearly all that was seen: it still holds. The others are for corpus.long.test.ts. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { BREAKABLE } from '../../../src/sim/mutants/index.ts';
+import { UNSEEN, corpusLine, failureOf, parseCorpus } from '../../support/corpus.ts';
+
+const CORPUS = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
+/** A second of a quiet machine at most; a busy one takes longer. */
+const TIMEOUT_MS = 60_000;
+
+/** They take a second each, or more: only corpus.long.test.ts has them. */
+const SLOW: ReadonlySet<string> = new Set([
+  'full 5',
+  'disk 31',
+  'disk 77',
+  'disk 1089',
+  'disk 1556',
+  'disk 1736',
+  'disk 4423',
+  'membership 1',
+  'membership 118090028',
+  'lease 1',
+  'damage 2',
+  'full 711535',
+  'disk 1609643112',
+  'disk 7100853',
+  'disk 7101231',
+  'disk 7200429',
+  'disk 7500396',
+  'disk 7601217',
+  'disk 7601512',
+]);
+
+describe('the corpus', () => {
+  const broken = CORPUS.filter((entry) => entry.broken !== undefined);
+  const seen = new Map(
+    CORPUS.filter((entry) => entry.broken === undefined).map((entry) => [entry.showed, entry]),
+  );
+
+  test('has a seed for everything that can be broken', () => {
+    const names = new Set(broken.map((entry) => entry.broken));
+    const breakable = BREAKABLE.map(({ name }) => name);
+    const missing = breakable.filter((name) => !names.has(name) && !UNSEEN.has(name));
+    expect(missing, 'find seeds for them: npm run sim:corpus -- --find').toEqual([]);
+    const needless = [...UNSEEN.keys()].filter((name) => names.has(name) || !breakable.includes(name));
+    expect(needless).toEqual([]);
+  });
+
+  const named = [...seen.values()].map((entry) => [`${entry.profile} ${entry.seed}`, entry] as const);
+
+  test.each(named.filter(([name]) => !SLOW.has(name)))(
+    'finds nothing: %s',
+    (_, entry) => {
+      expect(failureOf(entry)).toBeUndefined();
+    },
+    TIMEOUT_MS,
+  );
+
+  test('reads what it writes, and refuses what is no entry', () => {
+    expect(parseCorpus(CORPUS.map(corpusLine).join('\n'))).toEqual(CORPUS);
+    expect(() => parseCorpus('{"profile":"core","seed":1.5,"showed":""}')).toThrow('line 1');
+    expect(() => parseCorpus('{"profile":"none","seed":1,"showed":""}')).toThrow('line 1');
+  });
+});

@@ -1,0 +1,51 @@
+/** Keys with a time to live in simulated runs, against a store that keeps them as long as a test wants. */
+import { found, wrote } from '../../support/requests.ts';
+import { expect, test } from 'vitest';
+import { Random } from '../../../src/lib/random.ts';
+import { ttlMsIn } from '../../../src/kv/operation.ts';
+import type { Reply, Request } from '../../../src/net/protocol.ts';
+import { operationIn } from '../../../src/net/request-kinds.ts';
+import { ExpiringKeys } from '../../../src/sim/fuzz/expiring-keys.ts';
+import { expectViolation } from './story.ts';
+
+/** Runs for ten minutes. @param part of its time to live that a key is there @returns the requests by kind */
+function run(part: number): ReadonlyMap<string, number> {
+  const endsMs = new Map<string, number>();
+  const counts = new Map<string, number>();
+  let nowMs = 0;
+  const answer = (request: Request): Reply => {
+    counts.set(request.kind, (counts.get(request.kind) ?? 0) + 1);
+    if (request.kind === 'query' && request.query.kind === 'row') {
+      const isThere = (endsMs.get(request.query.key) ?? 0) > nowMs;
+      return found(isThere ? new Uint8Array(1) : undefined);
+    }
+    const operation = operationIn(request)?.operation;
+    if (operation?.kind !== 'put') throw new Error('No put');
+    const { key, lease, ignoreValue } = operation;
+    const revision = 2;
+    if (ignoreValue && (endsMs.get(key) ?? 0) <= nowMs) {
+      const reason = 'keyNotFound';
+      const refused = { kind: 'refused', reason, revision, compactedRevision: 0 } as const;
+      return { kind: 'done', index: 1, result: refused };
+    }
+    endsMs.set(key, nowMs + (ttlMsIn(lease) ?? 0) * part);
+    return wrote(1, revision);
+  };
+  const keys = new ExpiringKeys(new Random('expiring'), {
+    clockSpread: 0.1,
+    nowMs: () => nowMs,
+    ask: (_node, request, done) => done(answer(request)),
+  });
+  for (; nowMs < 600_000; nowMs = keys.deadlineMs) keys.act([1, 2, 3]);
+  return counts;
+}
+
+test('a key with a time to live that ends early is a violation, whether it was renewed or not', () => {
+  expectViolation('I32 time to live', () => run(0.89));
+});
+
+test('one that ends as early as clocks may run fast is none', () => {
+  const counts = run(0.92);
+  expect(counts.get('query')).toBeGreaterThan(500);
+  expect(counts.get('write')).toBeGreaterThan(500);
+});

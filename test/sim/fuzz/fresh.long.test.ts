@@ -1,0 +1,35 @@
+/** Seeds that every run draws anew, and names. The fixed ones are in the corpus. */
+import { expect, test } from 'vitest';
+import { planCore } from '../../../src/sim/fuzz/core/plan.ts';
+import { failureOf } from '../../support/corpus.ts';
+
+const FRESH = Math.floor(Math.random() * 2 ** 32);
+
+/** Whether the members change all the time in this run of the core. */
+function isTurnover(seed: number): boolean {
+  return planCore(seed).disturbances.some(({ kind }) => kind === 'turnover');
+}
+
+test.each([
+  ['core', 20],
+  ['log', 20],
+  ['full', 2],
+  ['disk', 2],
+  ['membership', 2],
+  ['lease', 2],
+  ['damage', 2],
+] as const)(
+  `finds nothing: profile %s, %i seeds from ${FRESH} on`,
+  { timeout: 120_000 },
+  (profile, count) => {
+    for (let seed = FRESH; seed < FRESH + count; seed++)
+      expect(failureOf({ profile, seed, showed: '' }), `seed ${seed}`).toBeUndefined();
+  },
+);
+
+test(`finds nothing where members change all the time: from ${FRESH} on`, { timeout: 240_000 }, () => {
+  const seeds = Array.from({ length: 300 }, (_, i) => FRESH + i).filter(isTurnover);
+  expect(seeds.length).toBeGreaterThan(10);
+  for (const seed of seeds)
+    expect(failureOf({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();
+});

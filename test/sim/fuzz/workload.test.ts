@@ -1,0 +1,382 @@
+/** The clients of a simulation against a store in memory that answers, refuses, forgets and lies as a test wants. */
+import { decodeCommand } from '../../../src/kv/command-codec.ts';
+import { deleted, found, rowOf, unmet, wrote } from '../../support/requests.ts';
+import { describe, expect, test } from 'vitest';
+import { assert, unreachable } from '../../../src/lib/assert.ts';
+import { fromLatin1, latin1 } from '../../../src/lib/bytes.ts';
+import { Random } from '../../../src/lib/random.ts';
+import type { Reply, Request } from '../../../src/net/protocol.ts';
+import { type Operation, stepsOf } from '../../../src/sim/linearizability/history.ts';
+import type { Answer } from '../../../src/sim/engine/scheduler.ts';
+import { Workload, type WorkloadOptions } from '../../../src/sim/fuzz/workload.ts';
+import { expectViolation } from './story.ts';
+import type { Command } from '../../../src/kv/command.ts';
+import type { Operation as KvOperation } from '../../../src/kv/operation.ts';
+import { operationIn } from '../../../src/net/request-kinds.ts';
+
+interface Ask {
+  readonly node: number;
+  readonly request: Request;
+  readonly done: (answer: Answer) => void;
+}
+
+/** A store with sessions, on one thread: what a cluster should look like. */
+class Store {
+  readonly rows: Map<string, Uint8Array> = new Map();
+  readonly #answers: Map<string, Reply> = new Map();
+  index = 0;
+
+  answer(request: Request): Reply {
+    switch (request.kind) {
+      case 'query': {
+        if (request.query.kind === 'row') return found(this.rows.get(request.query.key));
+        const rows = Array.from(this.rows, ([key, value]) => rowOf(key, value));
+        const result = { kind: 'page', revision: 1, rows, more: false } as const;
+        return { kind: 'read', index: this.index, result };
+      }
+      case 'write':
+        return this.#write(decodeCommand(request.command));
+      case 'status':
+      case 'ready':
+      case 'compact':
+      case 'changeMembers':
+      case 'transferLeader':
+        throw new Error(`No client asks ${request.kind}`);
+      default:
+        return unreachable(request);
+    }
+  }
+
+  #write(command: Command): Reply {
+    if (command.kind === 'openSession') return { kind: 'session', id: (this.index += 1) };
+    const { session, operation } = command;
+    const name = session === undefined ? undefined : `${session.id}/${session.seq}`;
+    const known = name === undefined ? undefined : this.#answers.get(name);
+    if (known !== undefined) return known;
+    const answer = this.#apply(operation);
+    if (name !== undefined) this.#answers.set(name, answer);
+    return answer;
+  }
+
+  #apply(operation: KvOperation): Reply {
+    const index = (this.index += 1);
+    if (operation.kind === 'deleteRange') return deleted(index, this.rows.delete(operation.range.start));
+    if (operation.kind !== 'put') throw new Error(`No client asks for ${operation.kind}`);
+    const { key, value, onlyIf } = operation;
+    const actual = this.rows.get(key);
+    if (onlyIf !== undefined && (actual && latin1(actual)) !== onlyIf.value) return unmet(index, actual);
+    this.rows.set(key, fromLatin1(value));
+    return wrote(index);
+  }
+}
+
+/** Clients and a store, with a wire between them that a test holds in its hands. */
+class Bench {
+  readonly store: Store = new Store();
+  readonly asks: Ask[] = [];
+  readonly all: Ask[] = [];
+  readonly workload: Workload;
+  nowMs = 0;
+
+  constructor(options: Partial<WorkloadOptions> = {}) {
+    this.workload = new Workload({
+      seed: 'bench',
+      clients: 4,
+      keys: 3,
+      clientTimeoutMs: 50,
+      thinkMsMax: 10,
+      scans: true,
+      nowMs: () => this.nowMs,
+      ask: (node, request, done) => {
+        this.asks.push({ node, request, done });
+        this.all.push({ node, request, done });
+      },
+      ...options,
+    });
+  }
+
+  act(mayBegin = true): void {
+    this.workload.act([1, 2, 3], mayBegin);
+  }
+
+  /** Lets time pass, and gives every request to `answer`; undefined leaves it without one. */
+  run(ms: number, answer: (ask: Ask) => Reply | 'lost' | undefined, mayBegin = true): void {
+    for (let t = 0; t < ms; t += 5) {
+      this.nowMs += 5;
+      for (const ask of this.asks.splice(0)) {
+        const reply = answer(ask);
+        if (reply !== undefined) ask.done(reply);
+      }
+      this.act(mayBegin);
+    }
+  }
+
+  settle(): void {
+    for (let i = 0; i < 10_000 && !this.workload.isIdle; i++)
+      this.run(5, ({ request }) => this.store.answer(request), false);
+    expect(this.workload.isIdle).toBe(true);
+  }
+}
+
+function isWrite(request: Request): boolean {
+  return operationIn(request) !== undefined;
+}
+
+/** What a set would write. */
+function valueIn(request: Request): string | undefined {
+  const operation = operationIn(request)?.operation;
+  return operation?.kind === 'put' && operation.onlyIf === undefined ? operation.value : undefined;
+}
+
+/** The kind of an operation or of a query. */
+function kindOf(request: Request): string {
+  const asked = request.kind === 'query' ? request.query : operationIn(request)?.operation;
+  return asked?.kind === 'put' && asked.onlyIf !== undefined ? 'cas' : (asked ?? request).kind;
+}
+
+/** Answers, or does not, in every way that there is. */
+function moody(store: Store, random: Random): (ask: Ask) => Reply | 'lost' | undefined {
+  return ({ request }) => {
+    const refusal = { kind: 'error', message: '' } as const;
+    switch (random.int(0, 11)) {
+      case 0:
+        return 'lost';
+      case 1:
+        store.answer(request);
+        return 'lost';
+      case 2:
+        return undefined;
+      case 3:
+        store.answer(request);
+        return undefined;
+      case 4:
+        return { ...refusal, code: 'not_leader', leader: { id: 2, client: '' } };
+      case 5:
+        return { ...refusal, code: 'unavailable' };
+      case 6:
+        if (isWrite(request)) store.answer(request);
+        return isWrite(request) ? { ...refusal, code: 'unknown' } : store.answer(request);
+      case 7:
+        return operationIn(request)?.session === undefined
+          ? store.answer(request)
+          : { ...refusal, code: 'session_expired' };
+      default:
+        return store.answer(request);
+    }
+  };
+}
+
+/** Runs a bench whose store goes wrong after a while. */
+function broken(wrong: (bench: Bench, ask: Ask) => Reply): () => void {
+  return () => {
+    const bench = new Bench();
+    bench.run(1000, ({ request }) => bench.store.answer(request));
+    bench.run(5000, (ask) => wrong(bench, ask));
+    bench.settle();
+    bench.workload.finalReads();
+    bench.act(false);
+    bench.settle();
+    bench.workload.judge();
+  };
+}
+
+describe('Workload', () => {
+  test('works one operation a client, over all keys, in every kind', () => {
+    const bench = new Bench();
+    let waiting = 0;
+    bench.run(5000, (ask) => {
+      waiting = Math.max(waiting, bench.asks.length + 1);
+      return bench.store.answer(ask.request);
+    });
+    expect(waiting).toBeLessThanOrEqual(4);
+    const kinds = new Set(bench.all.map(({ request }) => kindOf(request)));
+    expect([...kinds].toSorted()).toEqual(['cas', 'deleteRange', 'page', 'put', 'row', 'write']);
+    const { ok, failed, unknown } = bench.workload.counts;
+    expect(ok).toBe(bench.workload.history.length);
+    expect(ok).toBeGreaterThan(500);
+    expect([failed, unknown]).toEqual([0, 0]);
+    const keys = new Set(bench.workload.history.flatMap(({ action }) => stepsOf(action).map((s) => s.key)));
+    expect([...keys].toSorted()).toEqual(['k0', 'k1', 'k2']);
+    expect(bench.workload.judge()).toBe(true);
+  });
+
+  test('is the same for the same seed', () => {
+    const texts = ['x', 'x', 'y'].map((seed) => {
+      const bench = new Bench({ seed });
+      bench.run(500, ({ request }) => bench.store.answer(request));
+      return JSON.stringify(bench.all);
+    });
+    expect(texts[0]).toBe(texts[1]);
+    expect(texts[0]).not.toBe(texts[2]);
+  });
+
+  test.each(Array.from({ length: 20 }, (_, i) => i))(
+    'a store in every mood leaves a history that can be ordered, and its keys as they may be (seed %i)',
+    (seed) => {
+      const bench = new Bench({ seed: `${seed}`, scans: seed % 2 === 0 });
+      bench.run(1500, moody(bench.store, new Random(`mood ${seed}`)));
+      bench.settle();
+      bench.workload.finalReads();
+      bench.act(false);
+      bench.settle();
+      expect(bench.workload.judge()).toBe(true);
+      const { ok, failed, unknown } = bench.workload.counts;
+      expect(Math.min(ok, failed, unknown)).toBeGreaterThan(0);
+      expect(bench.workload.history.length).toBeLessThanOrEqual(ok + failed + unknown);
+    },
+  );
+
+  test('repeats a write in a session with the same tag, and any other only when it certainly failed', () => {
+    const bench = new Bench();
+    bench.run(5000, moody(bench.store, new Random('mood')));
+    const attempts = new Map<string, Ask[]>();
+    for (const ask of bench.all) {
+      const value = valueIn(ask.request);
+      if (value === undefined) continue;
+      attempts.set(value, [...(attempts.get(value) ?? []), ask]);
+    }
+    const repeated = [...attempts.values()].filter((asks) => asks.length > 1);
+    expect(repeated.length).toBeGreaterThan(20);
+    for (const asks of repeated) {
+      const tags = new Set(asks.map(({ request }) => JSON.stringify(operationIn(request)?.session)));
+      expect(tags.size).toBe(1);
+    }
+  });
+
+  test('never repeats a write without a session that may have happened', () => {
+    const bench = new Bench();
+    bench.run(2000, ({ request }) => (isWrite(request) ? 'lost' : bench.store.answer(request)));
+    const loose = bench.all.filter(
+      ({ request }) => isWrite(request) && operationIn(request)?.session === undefined,
+    );
+    const values = loose.map(({ request }) => valueIn(request));
+    const sets = values.filter((value) => value !== undefined);
+    expect(sets.length).toBeGreaterThan(10);
+    expect(new Set(sets).size).toBe(sets.length);
+  });
+
+  test('follows the hint of a node that does not lead', () => {
+    const bench = new Bench({ clients: 1 });
+    let refused = 0;
+    bench.run(1000, ({ node, request }) => {
+      if (node === 3) return bench.store.answer(request);
+      refused += 1;
+      expect(bench.all.length).toBeGreaterThan(0);
+      return { kind: 'error', code: 'not_leader', message: '', leader: { id: 3, client: '' } };
+    });
+    const first = bench.all.findIndex(({ node }) => node !== 3);
+    expect(refused).toBeGreaterThan(5);
+    expect(bench.all[first + 1]?.node).toBe(3);
+  });
+
+  test('a client of which an operation is unknown goes on as another process', () => {
+    const bench = new Bench({ clients: 1 });
+    bench.run(20_000, moody(bench.store, new Random('mood')));
+    const open = new Set<number>();
+    for (const { process, outcome } of bench.workload.history) {
+      expect(open.has(process)).toBe(false);
+      if (outcome === 'unknown') open.add(process);
+    }
+    expect(open.size).toBeGreaterThan(3);
+  });
+
+  test('gives up waiting, ignores what comes late, and does not begin when it may not', () => {
+    const bench = new Bench({ clients: 1, clientTimeoutMs: 100 });
+    bench.run(100, () => undefined);
+    const [first] = bench.all;
+    assert(first !== undefined, 'a first request');
+    bench.run(2000, () => undefined);
+    expect(bench.all.length).toBeGreaterThan(2);
+    first.done(bench.store.answer(first.request));
+    first.done('lost');
+    bench.settle();
+    const count = bench.all.length;
+    bench.run(500, ({ request }) => bench.store.answer(request), false);
+    expect(bench.all.length).toBe(count);
+  });
+
+  test('waits while no node is there to be asked', () => {
+    const bench = new Bench();
+    bench.nowMs = 1;
+    bench.workload.act([], true);
+    expect(bench.all).toEqual([]);
+    expect(bench.workload.deadlineMs).toBeGreaterThan(1);
+    bench.nowMs = 500;
+    bench.act();
+    expect(bench.all.length).toBe(4);
+  });
+
+  test('says when it next has something to do', () => {
+    const bench = new Bench({ clients: 1 });
+    bench.act();
+    expect(bench.workload.deadlineMs).toBe(50);
+    expect(bench.workload.isIdle).toBe(false);
+  });
+});
+
+describe('a store that breaks its word', () => {
+  test('by losing an acknowledged write', () => {
+    expectViolation(
+      'I25 linearizable read',
+      broken((bench, { request }) => {
+        if (valueIn(request) === undefined) return { kind: 'error', code: 'unavailable', message: '' };
+        bench.store.index += 1;
+        return wrote(bench.store.index);
+      }),
+    );
+  });
+
+  test('by reading what is over', () => {
+    const old = new Map<string, Uint8Array>();
+    expectViolation(
+      'I25 linearizable read',
+      broken((bench, { request }) => {
+        if (old.size === 0) for (const [key, value] of bench.store.rows) old.set(key, value);
+        if (request.kind !== 'query' || request.query.kind !== 'row') return bench.store.answer(request);
+        return found(old.get(request.query.key));
+      }),
+    );
+  });
+
+  test('by doing what it refuses', () => {
+    expectViolation(
+      'I25 linearizable read',
+      broken((bench, { request }) => {
+        const answer = bench.store.answer(request);
+        return valueIn(request) !== undefined ? { kind: 'error', code: 'unavailable', message: '' } : answer;
+      }),
+    );
+  });
+
+  test('by refusing a compare-and-set for what it expected', () => {
+    expectViolation(
+      'I7 state machine safety',
+      broken((bench, { request }) => {
+        const operation = operationIn(request)?.operation;
+        if (operation?.kind !== 'put' || operation.onlyIf === undefined) return bench.store.answer(request);
+        bench.store.index += 1;
+        const { value } = operation.onlyIf;
+        return unmet(bench.store.index, value === undefined ? undefined : fromLatin1(value));
+      }),
+    );
+  });
+});
+
+describe('histories', () => {
+  test('hold a write of unknown outcome without an end, and a scan as reads of all keys', () => {
+    const bench = new Bench();
+    bench.run(5000, moody(bench.store, new Random('mood')));
+    const { history } = bench.workload;
+    const unknown = history.filter(({ outcome }) => outcome === 'unknown');
+    expect(unknown.length).toBeGreaterThan(5);
+    expect(unknown.every(({ end, action }) => end === undefined && action.kind !== 'get')).toBe(true);
+    const scans = history.filter(({ action }) => action.kind === 'txn');
+    expect(scans.length).toBeGreaterThan(5);
+    for (const { action } of scans)
+      expect(stepsOf(action).map((step) => step.key)).toEqual(['k0', 'k1', 'k2']);
+    const times = history.flatMap(({ start, end }: Operation) =>
+      end === undefined ? [start] : [start, end],
+    );
+    expect(new Set(times).size).toBe(times.length);
+  });
+});

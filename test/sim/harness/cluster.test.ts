@@ -1,0 +1,72 @@
+/** A cluster for ordinary tests, whose time stands, except for the milliseconds that an answer takes. */
+import { afterEach, expect, test } from 'vitest';
+import { Cluster } from '../../../src/simulate.ts';
+
+const MINUTE_MS = 60_000;
+const clusters: Cluster[] = [];
+
+async function start(): Promise<Cluster> {
+  const cluster = await Cluster.start();
+  clusters.push(cluster);
+  return cluster;
+}
+
+afterEach(async () => {
+  await Promise.all(clusters.splice(0).map((cluster) => cluster.stop()));
+});
+
+test('advance() lets half an hour of a session pass at once', async () => {
+  const cluster = await start();
+  const client = cluster.client();
+  await client.set('session', 'ann', { ttlMs: 30 * MINUTE_MS });
+  await cluster.advance(29 * MINUTE_MS);
+  expect(await client.getText('session')).toBe('ann');
+  await cluster.advance(2 * MINUTE_MS);
+  expect(await client.getText('session')).toBeUndefined();
+});
+
+test('time stands while a test waits for anything but an answer', async () => {
+  const cluster = await start();
+  const [ann, ben] = [cluster.client(), cluster.client()];
+  const order: string[] = [];
+  const held = ann.lock('job', () => new Promise<void>((resolve) => setTimeout(resolve, 50)));
+  await ann.set('a', '1');
+  const atMs = cluster.view().atMs;
+  const got = ben.lock('job', () => void order.push('ben'));
+  await held;
+  expect(cluster.view().atMs - atMs).toBeLessThan(100);
+  await cluster.advance(1000);
+  await got;
+  expect(order).toEqual(['ben']);
+});
+
+test('a cluster has the methods of one on threads', async () => {
+  const cluster = await start();
+  const client = cluster.client();
+  const leader = await cluster.leader();
+  await client.set('a', '1');
+  await leader.crash();
+  expect(await client.getText('a')).toBe('1');
+  expect((await cluster.leader()).id).not.toBe(leader.id);
+  await cluster.reset();
+  expect(leader.state).toBe('running');
+  expect(await client.getText('a')).toBeUndefined();
+  expect((await cluster.addNode()).id).toBe(4);
+  await cluster.removeNode(leader.id);
+  expect(cluster.nodes).toHaveLength(3);
+});
+
+test('a write finds a new leader when the old one is lost while the cluster sleeps', async () => {
+  const cluster = await start();
+  const client = cluster.client();
+  await client.set('a', '1');
+  await cluster.advance(MINUTE_MS);
+  const leader = await cluster.leader();
+  cluster.isolate(leader.id);
+  await client.set('a', '2');
+  cluster.rejoin(leader.id);
+  await cluster.advance(MINUTE_MS);
+  await (await cluster.leader()).crash();
+  await client.set('a', '3');
+  expect(await client.getText('a')).toBe('3');
+});

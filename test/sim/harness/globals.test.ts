@@ -1,0 +1,130 @@
+/** Clocks, timers and random numbers by caller: virtual for simulated code, and real for everybody else. */
+import nodeCrypto from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { createServer } from 'node:net';
+import timers from 'node:timers';
+import timersPromises, { scheduler, setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { expect, test } from 'vitest';
+import { type Simulation, simulate } from '../../../src/simulate.ts';
+import { failureOf, warningsOf } from './failure.ts';
+
+const RealDate = Date;
+const OWNERS: readonly object[] = [
+  globalThis,
+  timers,
+  timersPromises,
+  scheduler,
+  nodeCrypto,
+  crypto,
+  Math,
+  performance,
+  process,
+  process.hrtime,
+  RealDate,
+  RealDate.prototype,
+  AbortSignal,
+  console,
+];
+
+/** All functions that are there. */
+function functions(): readonly unknown[] {
+  return OWNERS.flatMap((owner) =>
+    Object.values(Object.getOwnPropertyDescriptors(owner))
+      .map(({ value }): unknown => value)
+      .filter((value) => typeof value === 'function'),
+  );
+}
+
+/** What each source gives within a simulation, after some virtual time. */
+async function sample(): Promise<readonly unknown[]> {
+  const begunMs = Date.now();
+  const [seconds, ns] = process.hrtime();
+  await sleep(1000);
+  await scheduler.wait(1000);
+  await promisify(setTimeout)(1000);
+  await new Promise<void>((resolve) => {
+    const timer = setInterval(() => {
+      clearInterval(timer);
+      resolve();
+    }, 1000);
+  });
+  const signal = AbortSignal.timeout(1000);
+  await new Promise((resolve) => signal.addEventListener('abort', resolve));
+  const [laterSeconds, laterNs] = process.hrtime([seconds, ns]);
+  return [
+    Date.now() - begunMs,
+    new Date().getTime() - begunMs,
+    laterSeconds + laterNs / 1e9,
+    signal.reason.name,
+    new Date() instanceof Date,
+    new Date().constructor === Date,
+    Math.random(),
+    performance.now(),
+  ];
+}
+
+test('simulated code has virtual time and seeded numbers, the same in each run', async () => {
+  const samples: (readonly unknown[])[] = [];
+  await simulate({ seeds: 1 }, async () => void samples.push(await sample()));
+  const [first, second] = samples;
+  expect(first).toEqual(second);
+  expect(first?.slice(0, 6)).toEqual([5000, 5000, 5, 'TimeoutError', true, true]);
+});
+
+test('code beside a simulation has the real ones, and nothing is left of it, also after a failure', async () => {
+  const before = functions();
+  const begunMs = performance.now();
+  const simulation = failureOf({ seeds: 1 }, async () => {
+    await sleep(3_600_000);
+    throw new Error('an hour later');
+  });
+  await new Promise((resolve) => setImmediate(resolve));
+  expect(Date.now()).toBeGreaterThan(RealDate.UTC(2026, 1));
+  const year = new Date().getFullYear();
+  expect(Math.abs(new RealDate(performance.timeOrigin + performance.now()).getFullYear() - year)).toBe(0);
+  await sleep(5);
+  expect(performance.now() - begunMs).toBeLessThan(60_000);
+  expect((await simulation).message).toMatch(/^an hour later/);
+  const after = new Set(functions());
+  expect(before.filter((each) => !after.has(each))).toEqual([]);
+});
+
+test('what cannot be repeated is named with its line', async () => {
+  let runs = 0;
+  const error = await failureOf({ seeds: 5 }, async ({ client }) => {
+    runs += 1;
+    for (let i = 0; i < runs; i++) await client.set('a', String(i));
+  });
+  expect(error.message).toMatch(/^Seed 1 cannot be repeated: one run has ".*a=\d" against the end/);
+});
+
+function warningsIn(body: (simulation: Simulation) => unknown): Promise<string> {
+  return warningsOf(() => simulate({ seeds: 3 }, body));
+}
+
+test('virtual time waits while a file is read, and the place is told', async () => {
+  const values: (string | undefined)[] = [];
+  const warnings = await warningsIn(async ({ client }) => {
+    const text = readFile(new URL(import.meta.url), 'utf8').then(() => client.set('a', 'file'));
+    await Promise.all([text, sleep(100).then(() => client.set('a', 'timer'))]);
+    values.push(await client.getText('a'));
+  });
+  expect(new Set(values)).toEqual(new Set(['timer']));
+  expect(warnings).toMatch(/uses something real:\n {2}a file at .*globals\.test\.ts:\d+/);
+});
+
+test('a real timer and an open port are told, and a test that has nothing else to wait for waits for them', async () => {
+  const real = setTimeout;
+  const warnings = await warningsIn(async ({ client }) => {
+    const server = createServer();
+    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+    await client.set('a', '1');
+    await new Promise((resolve) => real(resolve, 5));
+    server.close();
+  });
+  expect(warnings).toMatch(/a socket at .*globals\.test\.ts:\d+/);
+  expect(warnings).toMatch(
+    /a real timer from a function that was saved before the simulation began at .*globals\.test\.ts:\d+/,
+  );
+});

@@ -1,0 +1,81 @@
+/** A lock was tested only if it expired while its holder could do nothing about it, and somebody else took it. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { type SingleFault, singleFaults } from '../../../src/sim/harness/faults.ts';
+import { simulateGlobals } from '../../../src/sim/harness/globals.ts';
+import { type Body, type RunResult, play } from '../../../src/sim/harness/run.ts';
+import { EventLog } from '../../../src/sim/harness/event-log.ts';
+import type { ProcessContext } from '../../../src/simulate.ts';
+import { failureOf } from './failure.ts';
+
+/** Waits for a lock, and holds it for a moment. */
+async function work({ name, client }: ProcessContext, ttlMs: number): Promise<void> {
+  while (!(await client.cas('lock', undefined, name, { ttlMs }))) await sleep(ttlMs / 5);
+  await sleep(20);
+  if ((await client.getText('lock')) === name) await client.delete('lock');
+}
+
+async function run(body: Body, single?: SingleFault): Promise<RunResult> {
+  const leave = simulateGlobals(globalThis);
+  try {
+    const faults = single === undefined ? { kind: 'none' as const } : { kind: 'single' as const, single };
+    return await play({ seed: 1, nodes: 3, faults, limitMs: 600_000, log: new EventLog() }, body);
+  } finally {
+    leave();
+  }
+}
+
+test.each([1000, 90_000])(
+  'a lock of %d ms expires while its holder is frozen or dead, and another process takes it',
+  async (ttlMs) => {
+    const body: Body = async ({ spawn }) => {
+      for (const name of ['anna', 'ben']) spawn(name, (context) => work(context, ttlMs), { restarts: true });
+      await sleep(3 * ttlMs + 10_000);
+    };
+    const calm = await run(body);
+    expect(calm.takeovers).toEqual([]);
+    const found = new Set<string>();
+    for (const single of singleFaults(calm.log, calm.processes)) {
+      if (single.process !== 'anna' || single.fault === 'isolate') continue;
+      const { takeovers, isCutShort } = await run(body, single);
+      expect(isCutShort).toBe(false);
+      for (const { lock, from, fromWas, to } of takeovers)
+        found.add(`${lock}: ${from} was ${fromWas}, ${to}`);
+    }
+    expect([...found].toSorted()).toEqual(
+      expect.arrayContaining(['lock: anna was dead, ben', 'lock: anna was frozen, ben']),
+    );
+  },
+);
+
+test('a pause outlasts the lock of its holder, even a long one', async () => {
+  const error = await failureOf({ seeds: 40 }, async ({ spawn }) => {
+    let holder = '';
+    const server = async ({ name, client }: ProcessContext): Promise<void> => {
+      if (!(await client.cas('lock', undefined, name, { ttlMs: 90_000 }))) return;
+      holder = name;
+      await sleep(20);
+      if (holder !== name) throw new Error('Two work at a time');
+    };
+    const again = async (context: ProcessContext): Promise<void> => {
+      for (let i = 0; i < 80; i++) await server(context).then(() => sleep(1500));
+    };
+    await Promise.all(['anna', 'ben'].map((name) => spawn(name, again).done));
+  });
+  expect(error.message).toMatch(/Two work at a time[^]*is paused for 92000 ms/);
+});
+
+test('a fault that would outlast the test is shorter', async () => {
+  const error = await failureOf({ seeds: 40 }, async ({ spawn }) => {
+    let visits = 0;
+    spawn('anna', async ({ client }) => {
+      await client.cas('lock', undefined, 'anna', { ttlMs: 60_000 });
+      const before = visits;
+      await sleep(20);
+      if (visits > before) throw new Error('A visit gets lost');
+    });
+    spawn('ben', () => sleep(1000).then(() => (visits += 1)));
+    await sleep(10_000);
+  });
+  expect(error.message).toMatch(/A visit gets lost[^]*anna is paused for 2000 ms/);
+});

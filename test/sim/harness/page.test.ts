@@ -1,0 +1,52 @@
+/** What src/sim/harness/README.md shows: each mistake fails as it says, and its repair holds. */
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { OxideError } from '../../../src/client.ts';
+import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
+import { often } from '../../support/often.ts';
+import { blocks, programOf } from '../../support/readme.ts';
+
+const PAGE = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
+const MISTAKES = ['visits', 'leader', 'invoices', 'payments'];
+
+const load = createRequire(import.meta.url);
+
+/** Runs the test in these blocks. */
+async function play(marks: readonly string[], seeds: number): Promise<void> {
+  const code = ['common', ...marks].map((mark) => blocks(mark, PAGE)[0]).join('\n');
+  const tests: (() => unknown)[] = [];
+  await programOf(code)({
+    // As an import it would follow what the module has now.
+    sleep: (ms: number) => sleep(ms),
+    OxideError,
+    Redlock: load('redlock'),
+    Fastify: load('fastify'),
+    expect,
+    simulate: (options: SimulateOptions, body: (simulation: Simulation) => unknown) =>
+      simulate({ ...options, seeds }, body),
+    test: (_: string, run: () => unknown) => void tests.push(run),
+  });
+  expect(tests).toHaveLength(1);
+  await tests[0]?.();
+}
+
+/** What a failure tells, without the name of its file. */
+function told(error: unknown): string {
+  const [text = ''] = String(error).split('\n\nAgain, only');
+  return text.replace(' // Object.is equality', '');
+}
+
+test.each([...MISTAKES, 'redlock'])('%s: the mistake is found, and told as the page has it', async (mark) => {
+  const error: unknown = await play([mark], 100).catch((reason: unknown) => reason);
+  expect(`${told(error)}\n`).toBe(blocks(mark, PAGE)[1]);
+});
+
+test.each(MISTAKES)('%s: the repair holds', async (mark) => {
+  await play([mark, `${mark}-repaired`], often(100));
+});
+
+test('HTTP handlers can be simulated', async () => {
+  await play(['http'], 50);
+});

@@ -1,0 +1,145 @@
+/** Programs as people write them: what they do beside the store works in a simulation, or is told. */
+import { setInterval as ticks, setTimeout as sleep } from 'node:timers/promises';
+import { expect, test, vi } from 'vitest';
+import { OxideError, messageOf } from '../../../src/lib/errors.ts';
+import { simulate } from '../../../src/simulate.ts';
+import { failureOf } from './failure.ts';
+
+test('process.exit() ends the process that calls it, and a server starts again', async () => {
+  const starts: string[] = [];
+  const server = async ({ name }: { name: string }): Promise<void> => {
+    starts.push(name);
+    if (starts.filter((each) => each === name).length < 3) process.exit(1);
+    await sleep(10);
+  };
+  await simulate({ seeds: 1, faults: false }, async ({ spawn }) => {
+    starts.length = 0;
+    await spawn('anna', server, { restarts: true }).done;
+    await spawn('ben', () => process.exit()).done;
+  });
+  expect(starts).toEqual(['anna', 'anna', 'anna']);
+  const error = await failureOf({}, ({ spawn }) => spawn('anna', () => process.exit(3)).done);
+  expect(error.message).toMatch(/^anna exits with code 3/);
+});
+
+/** It has one insert after the other, as a database would. */
+class Queue {
+  rows = 0;
+  #last: Promise<unknown> = Promise.resolve();
+
+  insert(): Promise<void> {
+    const insertion = this.#last.then(() => sleep(5 * Math.random())).then(() => void (this.rows += 1));
+    this.#last = insertion;
+    return insertion;
+  }
+
+  async refuse(): Promise<never> {
+    await sleep(1);
+    throw new Error('No');
+  }
+}
+
+test('a service lives on when its callers are killed, and the dead hear nothing of it', async () => {
+  await simulate({ seeds: 30 }, async ({ spawn, service }) => {
+    const database = service(new Queue());
+    // Vitest waits for each `expect().rejects`, also of those who are killed.
+    const server = async (): Promise<void> => {
+      await database.insert();
+      const why = await database.refuse().catch(messageOf);
+      expect(why).toBe('No');
+    };
+    await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));
+    expect(database.rows).toBeGreaterThan(1);
+  });
+  await simulate({ seeds: 1 }, async ({ spawn, service }) => {
+    const database = service(new Queue());
+    let isTold = false;
+    const anna = spawn('anna', () => database.insert().then(() => (isTold = true)));
+    await sleep(1);
+    anna.crash();
+    await sleep(10);
+    expect([database.rows, isTold]).toEqual([1, false]);
+  });
+});
+
+test('Vitest waits in virtual time', async () => {
+  await simulate({ seeds: 3 }, async ({ spawn, client }) => {
+    spawn('anna', async ({ client: own }) => {
+      await sleep(3000);
+      await own.set('x', '1');
+    });
+    await vi.waitFor(async () => expect(await client.getText('x')).toBe('1'), { timeout: 60_000 });
+    await expect.poll(() => client.getText('x'), { timeout: 60_000 }).toBe('1');
+  });
+});
+
+test('who waits for time to pass without a timer is not kept waiting', async () => {
+  await simulate({ seeds: 1 }, async ({ spawn }) => {
+    const nowMs = Date.now();
+    while (Date.now() === nowMs);
+    const anna = { isReady: false };
+    spawn('anna', () => sleep(50).then(() => (anna.isReady = true)));
+    while (!anna.isReady) await new Promise((resolve) => void setImmediate(resolve));
+  });
+});
+
+test('clocks agree with each other, and an interval does not wait for the work in between', async () => {
+  await simulate({ seeds: 1 }, async () => {
+    const today = new Intl.DateTimeFormat('en-CA', { timeZone: 'UTC' }).format();
+    expect(today).toBe(new Date().toISOString().slice(0, 10));
+    expect(Math.abs(performance.timeOrigin + performance.now() - Date.now())).toBeLessThan(2);
+    expect(process.uptime()).toBeCloseTo(performance.now() / 1000);
+    const begunMs = performance.now();
+    let count = 0;
+    for await (const value of ticks(100, 'tick')) {
+      expect(value).toBe('tick');
+      await sleep(50);
+      if ((count += 1) === 10) break;
+    }
+    expect(performance.now() - begunMs).toBeCloseTo(1050, 0);
+    const controller = new AbortController();
+    const cut = (async () => {
+      for await (const _ of ticks(100, undefined, { signal: controller.signal })) controller.abort();
+    })();
+    await expect(cut).rejects.toThrow('aborted');
+  });
+});
+
+test('handlers of a simulated process do not stay in the test runner', async () => {
+  const count = process.listenerCount('SIGTERM');
+  await simulate(
+    { seeds: 5 },
+    ({ spawn, client }) => spawn('anna', () => void process.once('SIGTERM', () => void client.close())).done,
+  );
+  expect(process.listenerCount('SIGTERM')).toBe(count);
+});
+
+test('an error that comes in the first runs alone is not lost', async () => {
+  let runs = 0;
+  const error = await failureOf({ seeds: 3 }, () => {
+    if ((runs += 1) < 5) throw new Error('The cache is cold');
+  });
+  expect(error.message).toMatch(/^The cache is cold\n\nSeed 1 cannot be repeated/);
+});
+
+test('a deadlock tells what has led to it', async () => {
+  const move = (from: string, to: string) => async (client: { lock: Lock }) => {
+    for (;;)
+      try {
+        await client.lock(from, async () => {
+          await sleep(50);
+          await client.lock(to, () => sleep(10));
+        });
+      } catch (error) {
+        if (!(error instanceof OxideError)) throw error;
+      }
+  };
+  type Lock = (key: string, work: () => Promise<unknown>) => Promise<unknown>;
+  const error = await failureOf({ timeoutMs: 1500, limitMs: 86_400_000 }, async ({ spawn }) => {
+    const anna = spawn('anna', ({ client }) => move('a', 'b')(client));
+    const ben = spawn('ben', ({ client }) => move('b', 'a')(client));
+    await Promise.all([anna.done, ben.done]);
+  });
+  expect(error.message).toMatch(/^A run does not end/);
+  expect(error.message).toMatch(/anna +locks a/);
+});

@@ -1,0 +1,25 @@
+/** The long form of service.test.ts: 30 seeds, also while the machine is busy, or 500 with `EVERYTHING=1` in the environment. */
+import { Worker } from 'node:worker_threads';
+import { expect, test } from 'vitest';
+import { simulate } from '../../../src/simulate.ts';
+import { PART_NAMES, findsRace, serviceOf } from './service.ts';
+
+const SEEDS = process.env['EVERYTHING'] === '1' ? 500 : 30;
+const BUSY = 3;
+
+test.each(PART_NAMES)('the race of the %s is found', findsRace);
+
+test(`a right service holds in ${SEEDS} runs`, async () => {
+  const { runs } = await simulate({ seeds: SEEDS }, serviceOf(PART_NAMES));
+  expect(runs).toBe(SEEDS);
+}, 1_800_000);
+
+test('and with a busy machine, where a run takes many times as long', async () => {
+  const workers = Array.from({ length: BUSY }, () => new Worker('for (;;);', { eval: true }));
+  try {
+    const { runs } = await simulate({ seeds: SEEDS }, serviceOf(PART_NAMES));
+    expect(runs).toBe(SEEDS);
+  } finally {
+    await Promise.all(workers.map((worker) => worker.terminate()));
+  }
+}, 3_600_000);

@@ -1,0 +1,191 @@
+/**
+ * A service as people write it, on two servers: a rate limiter, idempotency keys, stock, an outbox, a job queue and a cron job. Each
+ * part can be right, or have the race that it often has.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect } from 'vitest';
+import { OxideError } from '../../../src/client.ts';
+import type { ProcessContext, Simulation } from '../../../src/simulate.ts';
+import { failureOf } from './failure.ts';
+
+type Client = ProcessContext['client'];
+/** What a part does again and again, and what must be so in the end. */
+interface Part {
+  readonly work: (context: ProcessContext) => Promise<void>;
+  readonly check: (client: Client) => Promise<void> | void;
+}
+
+const PAUSE_MS = 1000;
+const WORK_MS = 12_000;
+/** Longer than any lock, so that all work gets done. */
+const REST_MS = 15_000;
+
+async function numberAt(
+  store: { getText(key: string): Promise<string | undefined> },
+  key: string,
+): Promise<number> {
+  return Number((await store.getText(key)) ?? 0);
+}
+
+/** Three requests in ten seconds, and no more. */
+function limiter(isRight: boolean): Part {
+  const allowed = new Map<string, number>();
+  const mayPass = async (client: Client, key: string): Promise<boolean> => {
+    if (isRight)
+      return client.transaction(async (tx) => {
+        const count = await numberAt(tx, key);
+        if (count < 3) tx.set(key, String(count + 1), { ttlMs: 60_000 });
+        return count < 3;
+      });
+    const count = await numberAt(client, key);
+    if (count < 3) await client.set(key, String(count + 1), { ttlMs: 60_000 });
+    return count < 3;
+  };
+  return {
+    work: async ({ client }) => {
+      const key = `requests/${Math.floor(Date.now() / 10_000)}`;
+      if (await mayPass(client, key)) allowed.set(key, (allowed.get(key) ?? 0) + 1);
+    },
+    check: () => expect(Math.max(...allowed.values()), 'requests in ten seconds').toBeLessThan(4),
+  };
+}
+
+/** Customers who hear nothing send their order again, perhaps to the other server. */
+function idempotency(isRight: boolean): Part {
+  const charge = async (client: Client, id: string): Promise<void> => {
+    if (isRight)
+      return client.transaction(async (tx) => {
+        if ((await tx.get(`served/${id}`)) !== undefined) return;
+        tx.set(`served/${id}`, 'yes', { ttlMs: 86_400_000 });
+        tx.set('charged', String((await numberAt(tx, 'charged')) + 1));
+      });
+    if ((await client.get(`served/${id}`)) !== undefined) return;
+    await client.increment('charged');
+    await client.set(`served/${id}`, 'yes', { ttlMs: 86_400_000 });
+  };
+  return {
+    work: async ({ client }) => {
+      for (const id of ['a', 'b']) await charge(client, id);
+    },
+    check: async (client) => expect(await numberAt(client, 'charged'), 'orders that were charged').toBe(2),
+  };
+}
+
+/** What is sold is gone. */
+function stock(isRight: boolean): Part {
+  const sell = async (client: Client): Promise<void> => {
+    if (isRight)
+      return client.transaction(async (tx) => {
+        const apples = await numberAt(tx, 'apples');
+        if (apples === 4) return;
+        tx.set('apples', String(apples + 1));
+        tx.set('bills', String((await numberAt(tx, 'bills')) + 1));
+      });
+    const apples = await numberAt(client, 'apples');
+    if (apples === 4) return;
+    await client.set('apples', String(apples + 1));
+    await client.increment('bills');
+  };
+  return {
+    work: ({ client }) => sell(client),
+    check: async (client) => expect(await numberAt(client, 'bills'), 'bills for four apples').toBe(4),
+  };
+}
+
+/** For each order a letter is sent, by whoever finds it in the outbox. */
+function outbox(isRight: boolean): Part {
+  const letters = new Set<string>();
+  const order = async (client: Client, id: string): Promise<void> => {
+    if (isRight)
+      return client.transaction(async (tx) => {
+        if ((await tx.get(`order/${id}`)) !== undefined) return;
+        tx.set(`order/${id}`, 'tea');
+        tx.set(`outbox/${id}`, 'thanks');
+      });
+    if (!(await client.cas(`order/${id}`, undefined, 'tea'))) return;
+    await client.set(`outbox/${id}`, 'thanks');
+  };
+  return {
+    work: async ({ client }) => {
+      await order(client, '1');
+      for (const { key } of await client.scan('outbox/')) {
+        await sleep(20);
+        letters.add(String(key));
+        await client.delete(key);
+      }
+    },
+    check: () => expect([...letters], 'letters').toEqual(['outbox/1']),
+  };
+}
+
+/** Each job is done, also if a worker dies. */
+function queue(isRight: boolean): Part {
+  const claims = isRight ? { ttlMs: 5000 } : {};
+  return {
+    work: async ({ name, client }) => {
+      await client.cas('job/1', undefined, 'to do');
+      if ((await client.getText('job/1')) !== 'to do') return;
+      if (!(await client.cas('claim/1', undefined, name, claims))) return;
+      await sleep(20);
+      await client.set('job/1', 'done');
+    },
+    check: async (client) => expect(await client.getText('job/1'), 'the job').toBe('done'),
+  };
+}
+
+/** Each backup is made by one server. */
+function cron(isRight: boolean): Part {
+  const backups: string[] = [];
+  const mayRun = async (client: Client, due: string): Promise<boolean> => {
+    if (isRight) return client.cas(`backup/${due}`, undefined, 'mine', { ttlMs: 60_000 });
+    if ((await client.getText('backup')) === due) return false;
+    await client.set('backup', due);
+    return true;
+  };
+  return {
+    work: async ({ client }) => {
+      const due = new Date(Math.ceil(Date.now() / 5000) * 5000);
+      await sleep(due.getTime() - Date.now());
+      if (await mayRun(client, due.toISOString())) backups.push(due.toISOString());
+    },
+    check: () => expect(backups, 'backups').toEqual([...new Set(backups)]),
+  };
+}
+
+const PARTS = { limiter, idempotency, stock, outbox, queue, cron } as const;
+export type PartName = keyof typeof PARTS;
+export const PART_NAMES: readonly PartName[] = ['limiter', 'idempotency', 'stock', 'outbox', 'queue', 'cron'];
+
+/** What the store refuses, or cannot answer, is tried again. */
+async function repeat(context: ProcessContext, { work }: Part): Promise<never> {
+  for (;;) {
+    try {
+      await work(context);
+    } catch (error) {
+      if (!(error instanceof OxideError)) throw error;
+    }
+    await sleep(PAUSE_MS * (0.5 + Math.random()));
+  }
+}
+
+/** The service with these parts. `broken`: those that have their race. */
+export function serviceOf(names: readonly PartName[], broken: readonly PartName[] = []) {
+  return async ({ spawn, client, settle }: Simulation): Promise<void> => {
+    const parts = names.map((name) => PARTS[name](!broken.includes(name)));
+    const server = (context: ProcessContext): Promise<unknown> =>
+      Promise.all(parts.map((part) => repeat(context, part)));
+    for (const name of ['anna', 'ben']) spawn(name, server, { restarts: true });
+    await sleep(WORK_MS);
+    await settle();
+    await sleep(REST_MS);
+    for (const { check } of parts) await check(client);
+  };
+}
+
+/** The race of this part is found by default, or the test says that it had too little time. */
+export async function findsRace(name: PartName): Promise<void> {
+  const error = await failureOf({}, serviceOf([name], [name]));
+  expect(error.message).toMatch(
+    /^(?:AssertionError: )?(?:requests|orders|bills|letters|the job|backups)|^No fault found, but only|^A run does not end in time/,
+  );
+}

@@ -1,0 +1,45 @@
+/** Two-phase commit between simulated clusters: money goes from one to the other, and none is lost or made. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { OxideError, connect } from '../../../src/client.ts';
+import { type Simulation, simulate } from '../../../src/simulate.ts';
+import { often } from '../../support/often.ts';
+
+const ENDPOINTS = 'a:9001+b:9001';
+const ACCOUNTS = ['ann', 'bob', 'cleo', 'dora'];
+
+/** Sends 1 from one account to the next, again and again. */
+async function send(): Promise<void> {
+  const client = await connect(ENDPOINTS);
+  for (let i = 0; i < 6; i++) {
+    const [from = '', to = ''] = [ACCOUNTS[i % 4], ACCOUNTS[(i + 1) % 4]];
+    try {
+      await client.transaction(async (tx) => {
+        tx.set(from, String(Number(await tx.getText(from)) - 1));
+        tx.set(to, String(Number(await tx.getText(to)) + 1));
+      });
+    } catch (error) {
+      if (!(error instanceof OxideError)) throw error;
+    }
+    await sleep(300 * Math.random());
+  }
+}
+
+async function balances({ spawn, settle }: Simulation): Promise<void> {
+  const client = await connect(ENDPOINTS);
+  const sum = (): Promise<number> =>
+    client.transaction(async (tx) => {
+      const all = await Promise.all(ACCOUNTS.map((name) => tx.getText(name)));
+      return all.reduce((total, each) => total + Number(each), 0);
+    });
+  await client.transaction((tx) => ACCOUNTS.forEach((name) => tx.set(name, '10')));
+  const senders = ['anna', 'ben'].map((name) => spawn(name, send, { restarts: true }));
+  expect(await sum()).toBe(40);
+  await Promise.all(senders.map(({ done }) => done));
+  await settle();
+  expect(await sum()).toBe(40);
+}
+
+test('money that is sent between clusters is neither lost nor made, whoever dies', async () => {
+  await simulate({ seeds: often(150) }, balances);
+});

@@ -1,0 +1,225 @@
+/** Users' code in a simulated cluster: processes, what is done to them, and how a failure is told. */
+import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { connect } from '../../../src/client.ts';
+import { type Simulation, simulate } from '../../../src/simulate.ts';
+import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';
+import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { failureOf } from './failure.ts';
+
+/** Production code: it knows nothing of a simulation. */
+async function countVisit(): Promise<void> {
+  const client = await connect('127.0.0.1:1');
+  const visits = Number((await client.getText('visits')) ?? 0);
+  await client.set('visits', String(visits + 1));
+  await client.close();
+}
+
+test('simulate() tells the seed and the events of a failure, and keeps the error of the test', async () => {
+  const error = await failureOf({ seeds: 10 }, async ({ spawn, client }) => {
+    await Promise.all(['a', 'b'].map((name) => spawn(name, countVisit).done));
+    expect(await client.getText('visits')).toBe('2');
+  });
+  expect(error).toMatchObject({ name: 'AssertionError', actual: '1', expected: '2' });
+  expect(error.stack).toContain('simulate.test.ts');
+  const [head = '', log = '', again = ''] = error.message.split('\n\n').slice(1);
+  expect(head).toMatch(/^Seed 1 fails after 5\.\d{3} s of virtual time, without faults:$/);
+  expect(
+    log
+      .replaceAll(/^ +5\.\d{3} s +/gm, '')
+      .split('\n')
+      .toSorted(),
+  ).toEqual([
+    'a        get visits → nothing',
+    'a        visits=1',
+    'b        get visits → nothing',
+    'b        visits=1',
+    'test     get visits → 1',
+  ]);
+  expect(again).toMatch(
+    /OXIDE_SEED=1\n.*npx oxide-kv replay node_modules\/\.cache\/oxide-kv\/seed-1-\w{4}\.okv/,
+  );
+});
+
+test('the store does the same again when the file of a failure is replayed', async () => {
+  const error = await failureOf({ seeds: 1 }, async ({ client }) => {
+    await client.set('visits', '1');
+    throw new Error('no more');
+  });
+  const [path = ''] = /node_modules\S+\.okv/.exec(error.message) ?? [];
+  const shared = await runOfText(readFileSync(path, 'utf8'));
+  const cluster = await VirtualCluster.start({ ...shared, isToPlay: true, platform: MEMORY_PLATFORM });
+  // Rejects when anything differs.
+  await cluster.play(shared);
+  expect(cluster.hash.startsWith(shared.position.hash)).toBe(true);
+  await cluster.stop();
+});
+
+test('a process that was killed runs neither its promises nor `finally`, and starts again from the beginning', async () => {
+  const lives: string[] = [];
+  await simulate({ seeds: 1 }, async ({ spawn }) => {
+    lives.length = 0;
+    const server = spawn('anna', async ({ client }) => {
+      lives.push('begins');
+      try {
+        await client.set('a', '1');
+        await sleep(1000);
+        lives.push('ends');
+      } finally {
+        lives.push('finally');
+      }
+    });
+    await sleep(500);
+    server.crash();
+    await sleep(5000);
+    expect(lives).toEqual(['begins']);
+    server.restart();
+    await server.done;
+  });
+  expect(lives).toEqual(['begins', 'begins', 'ends', 'finally']);
+});
+
+test('a frozen process is paused while its clocks advance, and one that is cut off gets the answer later', async () => {
+  await simulate({ seeds: 1 }, async ({ spawn, client }) => {
+    const gapsMs: number[] = [];
+    const ticks = spawn('anna', async () => {
+      for (let i = 0; i < 3; i++) {
+        const begunMs = performance.now();
+        await sleep(100);
+        gapsMs.push(Math.round(performance.now() - begunMs));
+      }
+    });
+    const writer = spawn('ben', async ({ client: own }) => {
+      await sleep(100);
+      await own.set('a', '1');
+    });
+    await sleep(150);
+    ticks.freeze();
+    writer.isolate();
+    await sleep(3000);
+    expect(gapsMs).toEqual([100]);
+    ticks.thaw();
+    writer.rejoin();
+    await Promise.all([ticks.done, writer.done]);
+    expect(gapsMs).toEqual([100, 3050, 100]);
+    expect(await client.getText('a')).toBe('1');
+  });
+});
+
+test('the nodes of the store can be harmed by hand, and settle() ends all faults', async () => {
+  await simulate({ seeds: 3 }, async ({ client, nodes, settle }) => {
+    const leader = nodes.find(({ isLeader }) => isLeader);
+    leader?.isolate();
+    await client.set('a', '1');
+    expect(leader?.isLeader).toBe(false);
+    await settle();
+    expect(await client.getText('a')).toBe('1');
+  });
+});
+
+test('a test that waits for what never comes ends at once, and says so', async () => {
+  const realMs = performance.now();
+  const error = await failureOf({}, async ({ client }) => {
+    for await (const change of client.watch('nobody writes this')) expect(change).toBeUndefined();
+  });
+  expect(error.message).toMatch(/^The test hangs/);
+  expect(performance.now() - realMs).toBeLessThan(5000);
+});
+
+function run(work: () => unknown): (simulation: Simulation) => Promise<void> {
+  return async ({ spawn }) => {
+    spawn('anna', work);
+    await sleep(1000);
+  };
+}
+
+test('an error that a process throws, or leaves unhandled, ends the run', async () => {
+  const thrown = await failureOf(
+    {},
+    run(() => Promise.reject(new Error('thrown'))),
+  );
+  const late = await failureOf(
+    {},
+    run(() => void sleep(10).then(() => Promise.reject(new Error('forgotten')))),
+  );
+  const inTimer = await failureOf(
+    {},
+    run(() => void setTimeout(() => expect('a timer').toBe('b'), 10)),
+  );
+  expect([thrown, late, inTimer].map(({ message }) => message.split('\n')[0])).toEqual([
+    'thrown',
+    'forgotten',
+    "expected 'a timer' to be 'b' // Object.is equality",
+  ]);
+  expect(thrown.message).toContain('anna     ends with an error: thrown');
+});
+
+test('what a process prints is part of the events', async () => {
+  const error = await failureOf({}, async ({ spawn }) => {
+    // oxlint-disable-next-line no-console -- that is the point
+    await spawn('anna', () => console.log('%s has %d', 'anna', 3, { a: 1 })).done;
+    throw new Error('so');
+  });
+  expect(error.message).toContain('anna     anna has 3 { a: 1 }');
+});
+
+test('a simulation ends with the signal of its test', async () => {
+  const controller = new AbortController();
+  let runs = 0;
+  const simulation = simulate({ signal: controller.signal }, async ({ client }) => {
+    await client.set('a', '1');
+    if ((runs += 1) === 5) controller.abort(new Error('time is up'));
+  });
+  await expect(simulation).rejects.toThrow('time is up');
+  expect(runs).toBe(5);
+});
+
+test('a simulation whose seeds nobody has counted ends before test runners lose patience', async () => {
+  const clock = new Int32Array(new SharedArrayBuffer(4));
+  const { runs } = await simulate({}, () => void Atomics.wait(clock, 0, 0, 400));
+  expect(runs).toBeGreaterThan(1);
+  expect(runs).toBeLessThan(10);
+});
+
+test('a test that waits for a server that never returns is told so, in time', async () => {
+  const error = await failureOf({ limitMs: 86_400_000 }, async ({ spawn }) => {
+    await spawn('anna', async () => {
+      for (;;) await sleep(1);
+    }).done;
+  });
+  expect(error.message).toMatch(/^A run does not end/);
+});
+
+test('a client that a program keeps globally, and a module that it loads, serve all its processes', async () => {
+  // Nothing tells of it, as with import() in test runners.
+  const loaded = new Promise((resolve) => setTimeout(resolve, 50));
+  let kept: ReturnType<typeof connect> | undefined;
+  let runs = 0;
+  const error = await failureOf({ seeds: 5, faults: false }, async ({ spawn, client }) => {
+    for (const name of ['anna', 'ben'])
+      spawn(name, async () => {
+        await loaded;
+        await (await (kept ??= connect('127.0.0.1:1'))).set(name, '1');
+      });
+    await sleep(1000);
+    runs += 1;
+    // In the first run, too.
+    expect(await client.scan('')).toHaveLength(2);
+    if (runs > 3) throw new Error('so');
+  });
+  expect(error.message).toMatch(/ s {2}anna {5}anna=1\n/);
+  expect(error.message).toMatch(/ s {2}ben {6}ben=1\n/);
+  expect(error.message).not.toContain('real');
+});
+
+test('the options are checked, and so is OXIDE_SEED', async () => {
+  await expect(simulate({ seeds: 0 }, () => undefined)).rejects.toThrow(/seeds/);
+  await expect(Reflect.apply(simulate, undefined, [() => undefined])).rejects.toThrow(
+    'simulate({}, …) takes a function, and got undefined',
+  );
+  await expect(simulate({}, (simulation) => simulate({}, () => void simulation))).rejects.toThrow(
+    'simulate() cannot run in a simulation',
+  );
+});

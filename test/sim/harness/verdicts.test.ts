@@ -1,0 +1,177 @@
+/** The verdict of a simulation and its report tell what really happened, on every machine. */
+import { execFile } from 'node:child_process';
+import { pbkdf2 } from 'node:crypto';
+import { performance } from 'node:perf_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { gunzip, gzip } from 'node:zlib';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
+import { failureOf, warningsOf } from './failure.ts';
+
+type Body = (simulation: Simulation) => unknown;
+
+/** Makes the real clock run faster, as it seems to do on a slow machine. */
+function slowDownMachine(times: number): void {
+  const now = performance.now.bind(performance);
+  const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() * times);
+  onTestFinished(() => spy.mockRestore());
+}
+
+async function count({ client }: ProcessContext): Promise<void> {
+  for (let i = 0; i < 5; i++) await client.increment('n');
+}
+
+test.each<[string, Body]>([
+  ['returns at once', ({ spawn }) => void spawn('anna', count)],
+  [
+    'only reads a key',
+    async ({ spawn, client }) => {
+      spawn('anna', count);
+      await client.get('n');
+    },
+  ],
+  [
+    'only writes some keys',
+    async ({ spawn, client }) => {
+      spawn('anna', count, { restarts: true });
+      for (const key of ['a', 'b']) await client.set(key, '1');
+    },
+  ],
+  [
+    'waits before it starts the process',
+    async ({ spawn }) => {
+      await spawn('ben', count).done;
+      spawn('anna', count);
+    },
+  ],
+])('a test that %s is warned that its process was not tested', async (_, body) => {
+  expect(await warningsOf(() => simulate({ seeds: 3 }, body))).toMatch(
+    /^[^\n]* ends before anna could[^\n]*$/,
+  );
+});
+
+test.each<[string, Body]>([
+  ['its end', ({ spawn }) => spawn('anna', count).done],
+  [
+    'some time',
+    async ({ spawn }) => {
+      spawn('anna', count);
+      await sleep(20);
+    },
+  ],
+  [
+    'a change',
+    async ({ spawn, client }) => {
+      spawn('anna', count);
+      await client.watch('n')[Symbol.asyncIterator]().next();
+      await client.get('n');
+    },
+  ],
+])('a test that starts a process and waits for %s is not warned', async (_, body) => {
+  expect(await warningsOf(() => simulate({ seeds: 1 }, body))).toBe('');
+});
+
+const hash = (): Promise<unknown> => promisify(pbkdf2)('secret', 'salt', 200_000, 32, 'sha256');
+
+test.each<[string, number, () => Promise<unknown>]>([
+  ['a hash', 10_000, hash],
+  ['a compression', 10_000, async () => promisify(gunzip)(await promisify(gzip)(Buffer.alloc(4e6, 'abc')))],
+  ['a compression that fails', 1, () => promisify(gunzip)('no gzip').catch(() => undefined)],
+  ['a child process', 4, () => promisify(execFile)(process.execPath, ['-e', 'setTimeout(() => {}, 300)'])],
+])('virtual time waits for %s on a slow machine', async (_, times, work) => {
+  slowDownMachine(times);
+  await simulate({ seeds: 1 }, async ({ spawn }) => {
+    await spawn('anna', async ({ client }) => {
+      await client.get('a');
+      await work();
+      await client.set('a', '1');
+    }).done;
+  });
+});
+
+test('virtual time waits for work that is done only after a fault', async () => {
+  let hashes = 0;
+  await simulate({ seeds: 6 }, async ({ spawn }) => {
+    await spawn('anna', async ({ client }) => {
+      const beganMs = Date.now();
+      await client.get('a');
+      if (Date.now() - beganMs < 500) return;
+      await hash();
+      hashes += 1;
+    }).done;
+  });
+  expect(hashes).toBeGreaterThan(0);
+});
+
+const forbidRestarts: Body = async ({ spawn }) => {
+  let starts = 0;
+  const server = async ({ client }: ProcessContext): Promise<void> => {
+    starts += 1;
+    for (let i = 0; i < 20; i++)
+      await client.increment('n').then(
+        () => sleep(500),
+        () => undefined,
+      );
+  };
+  for (const name of ['anna', 'ben']) spawn(name, server, { restarts: true });
+  await sleep(10_000);
+  if (starts > 2) throw new Error('a server has restarted');
+};
+
+test('a slow machine reports the same faults as a fast one', async () => {
+  vi.stubEnv('OXIDE_SEED', '302');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const fast = await failureOf({ nodes: 1 }, forbidRestarts);
+  expect(fast.message).toMatch(/with 1 of its \d+ faults/);
+  slowDownMachine(1000);
+  expect((await failureOf({ nodes: 1 }, forbidRestarts)).message).toBe(fast.message);
+});
+
+const writeAndRead = async ({ name, client }: ProcessContext): Promise<void> => {
+  for (let i = 0; i < 3; i++) {
+    await client.set('n', `${name}${i}`);
+    await client.get('n');
+  }
+};
+
+test.each(['freeze', 'crash', 'isolate'] as const)(
+  'every read in a report shows the last write before it, whenever a process has to %s',
+  async (fault) => {
+    for (let atMs = 1; atMs < 30; atMs += 4) {
+      const { message } = await failureOf({ seeds: 1 }, async ({ spawn }) => {
+        const anna = spawn('anna', writeAndRead);
+        spawn('ben', async (context) => {
+          await writeAndRead(context);
+          await context.client.get('n');
+        });
+        await sleep(atMs);
+        anna[fault]();
+        await sleep(500);
+        anna.thaw();
+        anna.rejoin();
+        await sleep(500);
+        throw new Error('report');
+      });
+      let value: string | undefined;
+      const events = [...message.matchAll(/n=(\w+)|get n → (\w+)/g)];
+      expect(events.length).toBeGreaterThan(5);
+      for (const [, written, read] of events) {
+        value = written ?? value;
+        expect(read ?? value, message).toBe(value);
+      }
+    }
+  },
+);
+
+test.each<[string, (write: () => void) => unknown]>([
+  ['a timer', (write) => setTimeout(write, 100)],
+  ['a promise', (write) => sleep(100).then(write)],
+])('a write that %s makes after the end of its lock causes one warning for all runs', async (_, delay) => {
+  const body: Body = async ({ spawn }) => {
+    spawn('anna', ({ client }) => client.lock('job', () => void delay(() => void client.set('a', '1'))));
+    await sleep(1000);
+  };
+  const warnings = await warningsOf(() => simulate({ seeds: 3, faults: false }, body));
+  expect(warnings).toMatch(/^The lock "job" was released[^\n]*$/);
+});

@@ -1,0 +1,76 @@
+/** A store with a broken rule breaks its promise to clients, and the history of their answers shows it. */
+import { afterEach, expect, test } from 'vitest';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { parseCommand } from '../../../src/sim/script/commands.ts';
+import { type StageAnswer, Stage } from '../../../src/sim/script/executor.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+
+const undo: (() => Promise<unknown>)[] = [];
+
+afterEach(async () => {
+  for (const each of undo.splice(0)) await each();
+});
+
+async function start(broken?: string): Promise<Stage> {
+  const cluster = await VirtualCluster.start({
+    nodes: 5,
+    seed: 3,
+    makeHost: onOneThread,
+    ...(broken === undefined ? {} : { broken }),
+  });
+  const stage = new Stage(cluster);
+  undo.push(
+    () => stage.close(),
+    () => cluster.stop(),
+  );
+  for (let i = 0; i < 5; i++) cluster.time.steer('faster');
+  cluster.time.steer('run');
+  return stage;
+}
+
+function type(stage: Stage, text: string): Promise<StageAnswer> {
+  const parsed = parseCommand(text);
+  if (parsed.kind === 'error') throw new Error(parsed.why);
+  return stage.perform(parsed.act);
+}
+
+/** The leader, once it is another than `old`. */
+async function leaderAfter({ cluster }: Stage, old: number): Promise<number> {
+  const isNews = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== old;
+  while (!isNews()) await new Promise((resolve) => setImmediate(resolve));
+  return cluster.view().leader;
+}
+
+/** Writes to a leader with one follower, and reads from whom the others elect. */
+async function writeToFew(stage: Stage): Promise<void> {
+  const leader = await leaderAfter(stage, 0);
+  const others = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `n${id}`);
+  await type(stage, `partition n${leader} ${others[0]} | ${others.slice(1).join(' ')}`);
+  await type(stage, `write color red via n${leader}`).catch(() => undefined);
+  const next = await leaderAfter(stage, leader);
+  await type(stage, `read color via n${next}`);
+}
+
+test('a write that two of five nodes have is lost where that is taken for a majority', async () => {
+  const stage = await start('commits-one-short');
+  await writeToFew(stage);
+  const { contradiction } = stage.history.verdict;
+  expect(contradiction?.lines.map(({ text }) => text)).toEqual([
+    'set "color" to "red"',
+    'get "color" saw nothing',
+  ]);
+});
+
+test('expect history fails with the answers that contradict each other', async () => {
+  const stage = await start('commits-one-short');
+  expect(await type(stage, 'expect history')).toEqual({ text: 'Yes: history' });
+  await writeToFew(stage);
+  const found = 'set "color" to "red", then get "color" saw nothing';
+  await expect(type(stage, 'expect history')).rejects.toThrow(`Expected history, found ${found}`);
+});
+
+test('the same acts break no promise of the sound store', async () => {
+  const stage = await start();
+  await writeToFew(stage);
+  expect(stage.history.verdict).toEqual({ answerCount: 1, contradiction: undefined, unsure: [] });
+});

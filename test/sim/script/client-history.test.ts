@@ -1,0 +1,136 @@
+/** What clients were told is judged while it comes in, with bounded memory, and nobody is accused for what others did. */
+import { wrote } from '../../support/requests.ts';
+import { putOf } from '../../../src/kv/operation.ts';
+import { describe, expect, test } from 'vitest';
+import { type Operation, stepsOf } from '../../../src/sim/linearizability/history.ts';
+import type { Clock } from '../../../src/client/clock.ts';
+import type { VisitListener } from '../../../src/sim/time-travel/api.ts';
+import { ClientHistory } from '../../../src/sim/script/client-history.ts';
+import { visitRecorder } from '../../../src/sim/script/visits.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { correctHistory, MIXED, script } from '../linearizability/history-script.ts';
+import { often } from '../../support/often.ts';
+import { leastWorkMs } from '../../support/work.ts';
+import { writeOf } from '../../../src/net/request-kinds.ts';
+
+const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
+
+function newHistory(seesAll = true): ClientHistory {
+  return new ClientHistory({ clock: CLOCK, seesAll });
+}
+
+/** Tells a history of operations, in the order in which they began and ended. */
+function play(history: ClientHistory, operations: readonly Operation[]): void {
+  const moments = operations.flatMap((operation) => {
+    const step = at(stepsOf(operation.action), 0);
+    let recording: ReturnType<ClientHistory['begin']> | undefined;
+    const begin = { at: operation.start, run: () => void (recording = history.begin('screen', step)) };
+    const end = {
+      at: operation.end ?? operation.start + 1n,
+      run: () => defined(recording, 'recording').end(operation.outcome, step),
+    };
+    return [begin, end];
+  });
+  for (const { run } of moments.toSorted((a, b) => (a.at < b.at ? -1 : 1))) run();
+}
+
+describe('the verdict', () => {
+  test('finds the answers that contradict each other, and tells no others', () => {
+    const history = newHistory();
+    play(history, script('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'));
+    expect(history.verdict).toEqual({ answerCount: 4, contradiction: undefined, unsure: [] });
+    play(history, script('1 get k red 8-9'));
+    const story = defined(history.verdict.contradiction, 'contradiction');
+    expect(story.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
+  });
+
+  test('takes a write under way as one that may have happened', () => {
+    const history = newHistory();
+    play(history, script('1 set k red 0-1'));
+    const write = history.begin('screen', { kind: 'set', key: 'k', value: 'blue' });
+    play(history, script('1 get k blue 0-1 \n 1 get k blue 2-3'));
+    expect(history.verdict.contradiction).toBeUndefined();
+    write.end('fail', { kind: 'set', key: 'k', value: 'blue' });
+    play(history, script('1 get k blue 0-1'));
+    expect(history.verdict.contradiction).toBeDefined();
+  });
+
+  test('accuses nobody where others may write unseen', () => {
+    const history = newHistory(false);
+    play(history, script('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'));
+    expect(history.verdict).toEqual({ answerCount: 4, contradiction: undefined, unsure: ['k'] });
+  });
+});
+
+describe('a long history', () => {
+  test('of a correct store is never accused, and a late contradiction is found', () => {
+    for (let seed = 1; seed <= often(40); seed++) {
+      const random = new Random(`long ${seed}`);
+      const operations = correctHistory(random, { ...MIXED, processes: 3, values: seed % 2 === 0 ? 3 : 0 });
+      const history = newHistory();
+      play(history, operations);
+      expect(history.verdict, `seed ${seed}`).toMatchObject({ contradiction: undefined, unsure: [] });
+      const { key } = at(stepsOf(at(operations, 0).action), 0);
+      play(history, script(`1 set ${key} new 0-1 \n 1 get ${key} old 2-3`));
+      expect(history.verdict.contradiction, `seed ${seed}`).toBeDefined();
+    }
+  });
+
+  test('is judged quickly after much load, also without a majority', () => {
+    const ms = leastWorkMs(50, () => {
+      const history = newHistory();
+      for (let i = 0; i < 20_000; i++) {
+        const write = { kind: 'set', key: `k${i % 5}`, value: `${i}` } as const;
+        history.begin('load', write).end(i % 40 < 20 ? 'ok' : 'unknown', write);
+      }
+      return () => {
+        history.begin('load', { kind: 'get', key: 'k1', value: undefined });
+        expect(history.verdict).toMatchObject({ contradiction: undefined, unsure: [] });
+      };
+    });
+    expect(ms).toBeLessThan(50);
+  });
+});
+
+describe('visits', () => {
+  const tag = { id: 7, seq: 1, ackedBelow: 1 };
+  const set = (value: string, session = tag): Parameters<VisitListener>[0] =>
+    writeOf(putOf('k', value), session);
+
+  test('explain what the screen reads', () => {
+    const history = newHistory();
+    play(history, script('1 set k red 0-1'));
+    visitRecorder(history)(set('blue'))(wrote(2));
+    play(history, script('1 get k blue 0-1'));
+    expect(history.verdict).toEqual({ answerCount: 3, contradiction: undefined, unsure: [] });
+  });
+
+  test('are one write, however often they are repeated', () => {
+    const history = newHistory();
+    const visit = visitRecorder(history);
+    visit(set('red'))('lost');
+    play(history, script('1 get k red 0-1 \n 1 set k blue 2-3'));
+    visit(set('red'))(wrote(2));
+    play(history, script('1 get k blue 0-1'));
+    expect(history.verdict.contradiction).toBeUndefined();
+  });
+
+  test('that were refused and asked again may happen', () => {
+    const history = newHistory();
+    const visit = visitRecorder(history);
+    visit(set('red'))({ kind: 'error', code: 'not_leader', message: '' });
+    play(history, script('1 set k blue 2-3'));
+    visit(set('red'))(wrote(2));
+    play(history, script('1 get k red 0-1'));
+    expect(history.verdict.contradiction).toBeUndefined();
+  });
+
+  test('that cannot be read leave the judge unsure', () => {
+    const history = newHistory();
+    play(history, script('1 set k red 0-1'));
+    visitRecorder(history)(writeOf({ kind: 'leaseRevoke', id: 1n }));
+    play(history, script('1 get k blue 0-1'));
+    expect(history.verdict).toMatchObject({ contradiction: undefined, unsure: ['k'] });
+  });
+});

@@ -1,0 +1,90 @@
+/** The language of keys, prompts and scripts. */
+import { describe, expect, test } from 'vitest';
+import { type Act, actText } from '../../../src/sim/script/action.ts';
+import { COMMANDS, completions, parseCommand } from '../../../src/sim/script/commands.ts';
+
+function actOf(text: string): Act {
+  const parsed = parseCommand(text);
+  if (parsed.kind === 'error') throw new Error(parsed.why);
+  return parsed.act;
+}
+
+describe('parseCommand()', () => {
+  test.each(COMMANDS.map(({ form }) => form))(
+    'reads "%s" as the help writes it, and as events tell it',
+    (form) => {
+      const act = actOf(form);
+      expect(actText(act)).toBe(form);
+      expect(JSON.stringify(actOf(actText(act)))).toBe(JSON.stringify(act));
+    },
+  );
+
+  test('takes the words of people who come from elsewhere', () => {
+    expect(actOf('set x 1')).toEqual(actOf('write x 1'));
+    expect(actOf('get x')).toEqual(actOf('read x'));
+    expect(actOf('crash 3')).toEqual({ kind: 'crash', node: 3 });
+    expect(actOf('  partition 1 2|3 4 5 ')).toEqual({
+      kind: 'partition',
+      groups: [
+        [1, 2],
+        [3, 4, 5],
+      ],
+    });
+  });
+
+  test('asks a certain node, and keeps a value as it was typed', () => {
+    expect(actOf('write color dark  red via n2')).toEqual({
+      kind: 'request',
+      request: { kind: 'set', key: 'color', value: 'dark  red' },
+      via: 2,
+    });
+    expect(actOf('write road home via rome')).toMatchObject({ request: { value: 'home via rome' }, via: 0 });
+  });
+
+  test.each([
+    ['', /Type a command/],
+    ['crahs n1', /no command "crahs": did you mean "crash"/],
+    ['xyzzy', /lists the commands/],
+    ['crash', /like this: crash n1/],
+    ['crash n0', /crash n1/],
+    ['crash n1 n2', /crash n1/],
+    ['partition n1 n2', /partition n1 n2 \| n3 n4 n5/],
+    ['partition n1 | n1', /partition/],
+    ['write color', /write color red/],
+    ['cas color red', /cas color red blue/],
+    ['read a b', /read color/],
+    ['load', /load on, or load off/],
+    ['constructor', /lists the commands/],
+  ])('says of "%s" how it should be typed', (text, why) => {
+    expect(parseCommand(text)).toMatchObject({ kind: 'error', why: expect.stringMatching(why) as unknown });
+  });
+});
+
+function forms(text: string): readonly string[] {
+  return completions(text).map(({ form }) => form);
+}
+
+test('completions() lists what can follow', () => {
+  expect(forms('re')).toEqual([
+    'restart n1',
+    'rejoin n1',
+    'restart all',
+    'reset',
+    'read color',
+    'remove n1',
+    'replace n1',
+    'release',
+  ]);
+  expect(forms('add l')).toEqual(['add', 'add learner']);
+  expect(forms('zz')).toEqual([]);
+});
+
+test('no key stands for two things', () => {
+  const own = ['q', '?', 'f', 'g', ':', '1', '2', '3', '4', '5', '6', '7', '8', '9'];
+  const keys = new Set(COMMANDS.flatMap(({ key }) => (key === undefined ? [] : [key])));
+  for (const key of keys) {
+    expect(own, key).not.toContain(key[0]);
+    if (key.length === 2) expect(keys, key).not.toContain(key[0]);
+    expect(COMMANDS.filter((command) => command.key === key).length, key).toBeLessThanOrEqual(2);
+  }
+});

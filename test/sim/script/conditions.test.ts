@@ -1,0 +1,110 @@
+/** What scripts and lessons expect of a cluster. */
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import type { ShownView } from '../../../src/sim/time-travel/view.ts';
+import { parseCommand } from '../../../src/sim/script/commands.ts';
+import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
+import { Promises } from '../../../src/sim/script/promises.ts';
+import { type StageAnswer, Stage } from '../../../src/sim/script/executor.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+
+function found(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): string | undefined {
+  const condition = parseCondition(text);
+  if (condition === undefined) throw new Error(`Not a condition: ${text}`);
+  const history = { answerCount: 0, contradiction: undefined, unsure: [] };
+  const promises = new Promises();
+  promises.see(view);
+  return condition.mismatch({ view, verdict, promises, history: () => history });
+}
+
+describe('parseCondition()', () => {
+  test.each(CONDITIONS.map(({ form }) => form))('reads "%s" as the help writes it', (form) => {
+    expect(parseCondition(form)?.text).toBe(form);
+  });
+
+  test('reads values with blanks, and the node that holds them', () => {
+    expect(parseCondition('color = dark  red on 2')?.text).toBe('color = dark  red on n2');
+    expect(parseCondition('leader = x')?.text).toBe('leader = x');
+    expect(parseCondition('leader 2')?.text).toBe('leader n2');
+  });
+
+  test.each([
+    '',
+    'leader 0',
+    'leader n1 n2',
+    'committed',
+    'committed x',
+    'three leaders',
+    'color =',
+    'equals',
+  ])('refuses "%s"', (text) => expect(parseCondition(text)).toBeUndefined());
+});
+
+describe('a condition', () => {
+  let cluster: VirtualCluster;
+  let stage: Stage;
+
+  async function act(text: string): Promise<StageAnswer> {
+    const parsed = parseCommand(text);
+    if (parsed.kind === 'error') throw new Error(parsed.why);
+    return await stage.perform(parsed.act);
+  }
+
+  beforeAll(async () => {
+    cluster = await VirtualCluster.start({ nodes: 3, seed: 1, makeHost: onOneThread });
+    stage = new Stage(cluster);
+  });
+
+  afterAll(async () => {
+    await stage.close();
+    await cluster.stop();
+  });
+
+  test('tells what is there instead', async () => {
+    expect(found('leader', cluster.view())).toBe('no leader');
+    expect(found('no leader', cluster.view())).toBeUndefined();
+    expect(found('ok', cluster.view())).toBe('no request');
+    await act('run until leader');
+    const { leader } = cluster.view();
+    const other = (leader % 3) + 1;
+    expect(found(`leader n${leader}`, cluster.view())).toBeUndefined();
+    expect(found(`leader n${other}`, cluster.view())).toBe(`leader n${leader}`);
+    expect(found('two leaders', cluster.view())).toBe(`only n${leader}`);
+    expect(found('color = red', cluster.view())).toBe(`no color on n${leader}`);
+    const written = act('write color red');
+    await act('expect waiting');
+    await act('run until ok');
+    await written;
+    await act(`expect color = red on n${leader}`);
+    await expect(act('expect color = blue')).rejects.toThrow(
+      `Expected color = blue, found color = red on n${leader}`,
+    );
+    await act('run until equal');
+    await act('expect committed 3');
+    await expect(act('run until committed 99 within 100ms')).rejects.toThrow(/found committed \d/);
+  });
+
+  test('a frozen leader believes that it leads until it learns better', async () => {
+    const { leader } = cluster.view();
+    await act(`freeze n${leader}`);
+    await act('run until two leaders');
+    await act(`thaw n${leader}`);
+    await act('run 1s');
+    await expect(act('expect two leaders')).rejects.toThrow(/found only n\d/);
+  });
+
+  test('a write is lost once no node has it any more', async () => {
+    const { leader } = cluster.view();
+    await act(`cut n${leader}`);
+    const written = expect(act(`write color pink via n${leader}`)).rejects.toThrow(/may or may not/);
+    await act('run until copies 1');
+    await expect(act('expect lost')).rejects.toThrow(
+      `the last write is not safe yet: it is in the log of n${leader}`,
+    );
+    await act('run 2s');
+    await expect(act('expect lost')).rejects.toThrow('found a node still has it');
+    await act('heal');
+    await act('run until lost');
+    await written;
+  });
+});

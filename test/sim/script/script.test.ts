@@ -1,0 +1,60 @@
+/** Scripts for a cluster that people steer: stories that hold, and what is said of a line that does not. */
+import { readFileSync, readdirSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { readScript, runScript } from '../../../src/sim/script/script.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+
+/** Three nodes, of which n1 is elected first. @returns what was told, a line each */
+async function play(source: string): Promise<readonly string[]> {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, makeHost: onOneThread });
+  const told: string[] = [];
+  try {
+    await runScript(readScript(source), cluster, (what) =>
+      told.push('number' in what ? what.text : `  ${what.text}`),
+    );
+  } finally {
+    await cluster.stop();
+  }
+  return told;
+}
+
+const stories = new URL('scripts/', import.meta.url);
+
+describe('a story', () => {
+  test.each(readdirSync(stories))('%s ends as it says', async (name) => {
+    const source = readFileSync(new URL(name, stories), 'utf8');
+    const told = await play(source);
+    expect(told.filter((line) => !line.startsWith(' '))).toEqual(source.trimEnd().split('\n'));
+  });
+
+  test('that ends before an answer says that the outcome is unknown', async () => {
+    const told = await play('run until leader\nwrite color red via n1\nrun 1ms');
+    expect(told.at(-1)).toMatch(/^ {2}write color red via n1: unknown: /);
+  });
+
+  test('that was told is a script again', async () => {
+    const told = await play('run until leader\n\n# a comment\nwrite color red\nrun until ok');
+    expect(told.at(-1)).toBe('  write color red: ok, at index 3');
+    expect(readScript(told.join('\n')).map(({ text }) => text)).toEqual([
+      'run until leader',
+      '',
+      '# a comment',
+      'write color red',
+      'run until ok',
+    ]);
+  });
+});
+
+describe('a line that fails', () => {
+  test.each([
+    ['run until leader\nexpect leader n2', 'line 2: Expected leader n2, found leader n1'],
+    ['run until n1 within 5ms', 'line 1: Type it like this: run, or run 2s, or run until leader'],
+    ['# crash\n\ncrahs n1', 'line 3: There is no command "crahs": did you mean "crash"?'],
+    ['crash n7', 'line 1: There is no node 7'],
+    ['drop snapshots', 'line 1: No such message is in flight'],
+    ['run until committed 5 within 10ms', 'line 1: Expected committed 5, found committed 0'],
+  ])('%j', async (source, why) => {
+    await expect(play(source)).rejects.toThrow(why);
+  });
+});

@@ -1,0 +1,114 @@
+/** A suite as other programs have it: the `etcd3` of npm, which knows nothing of this package, and no sleep. */
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { packageOf } from '../../support/npm-packages.ts';
+
+/** As much of `etcd3` as is used here. */
+interface Etcd3 {
+  put(key: string): { value(value: string): Promise<unknown> };
+  get(key: string): {
+    string(): Promise<string | null>;
+    exec(): Promise<{ readonly header: { readonly revision: string } }>;
+  };
+  watch(): { key(key: string): { create(): Promise<Watcher> } };
+  lock(key: string): { ttl(seconds: number): { acquire(): Promise<unknown> } };
+  lease(ttlSeconds: number): {
+    put(key: string): { value(value: string): Promise<unknown> };
+    once(event: 'keepaliveSucceeded', hear: () => void): unknown;
+    release(): void;
+  };
+  close(): void;
+}
+
+interface Watcher {
+  once(event: 'put', hear: (row: { readonly value: Buffer }) => void): void;
+}
+
+const folder = packageOf('etcd3', '1.1.2');
+// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- as declared above
+const { Etcd3: Client } = createRequire(join(folder, 'package.json'))(folder) as {
+  readonly Etcd3: new (options: { readonly hosts: readonly string[] }) => Etcd3;
+};
+
+/** The store's ports, and nothing else of it. */
+interface Ports {
+  readonly hosts: readonly string[];
+  readonly run: (script: string) => Promise<void>;
+}
+
+type Suite = Readonly<Record<string, (client: Etcd3, ports: Ports) => Promise<void>>>;
+
+const SUITE: Suite = {
+  'a lease expires, unless its client renews it': async (client, { run }) => {
+    const [lease, other] = [client.lease(1800), client.lease(1800)];
+    const renewed = [lease, other].map(
+      (each) => new Promise<void>((resolve) => void each.once('keepaliveSucceeded', resolve)),
+    );
+    await lease.put('gone').value('ann');
+    await other.put('kept').value('ben');
+    await Promise.all(renewed);
+    lease.release();
+    await run('run 31m');
+    expect(await client.get('gone').string()).toBeNull();
+    expect(await client.get('kept').string()).toBe('ben');
+    await run('run 31m silent');
+    expect(await client.get('kept').string()).toBeNull();
+  },
+
+  'a lock is free once its holder has stalled': async (client, { run }) => {
+    await client.lock('job').ttl(60).acquire();
+    await expect(client.lock('job').ttl(60).acquire()).rejects.toThrow(/lock/i);
+    await run('run 2m silent');
+    await client.lock('job').ttl(60).acquire();
+  },
+
+  'the next leader has all writes': async (client, { run }) => {
+    await client.put('color').value('red');
+    await run('crash leader\nrun until leader');
+    expect(await client.get('color').string()).toBe('red');
+    await client.put('color').value('blue');
+    expect(await client.get('color').string()).toBe('blue');
+  },
+
+  'a watch goes on after a partition': async (_, { hosts, run }) => {
+    const [minority, majority] = [hosts.slice(0, 1), hosts.slice(1)].map(
+      (some) => new Client({ hosts: some }),
+    );
+    const watcher = await minority?.watch().key('color').create();
+    const seen = new Promise((resolve) => watcher?.once('put', ({ value }) => resolve(value.toString())));
+    await run('partition n1 | n2 n3\nrun until leader');
+    await majority?.put('color').value('green');
+    await run('heal');
+    expect(await seen).toBe('green');
+    minority?.close();
+    majority?.close();
+  },
+};
+
+/** @returns the revision after each test */
+async function runSuite(): Promise<readonly string[]> {
+  const store = await TestStore.start({ nodes: 3, seed: 1, clientPorts: {} });
+  const hosts = store.cluster.nodes.map((node) => node.client);
+  const run = async (script: string): Promise<void> => {
+    const response = await fetch(`http://${hosts[0]}/do`, { method: 'POST', body: script });
+    expect(await response.text(), script).toMatch(/^ok/);
+  };
+  const revisions: string[] = [];
+  for (const part of Object.values(SUITE)) {
+    await run('reset');
+    const client = new Client({ hosts });
+    await part(client, { hosts, run });
+    revisions.push((await client.get('any').exec()).header.revision);
+    client.close();
+  }
+  await store.stop();
+  return revisions;
+}
+
+test('leases, leaders and partitions of a suite for etcd need no sleep, and two runs give the same revisions', async () => {
+  const first = await runSuite();
+  expect(first).toHaveLength(Object.keys(SUITE).length);
+  expect(await runSuite()).toEqual(first);
+}, 120_000);

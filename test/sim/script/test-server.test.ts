@@ -1,0 +1,198 @@
+/** A store for tests of other programs: clients of etcd work with it, and its time and its faults are commands. */
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { at } from '../../../src/lib/assert.ts';
+import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { blocks } from '../../support/readme.ts';
+import { until } from '../../cluster/support.ts';
+import { GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
+
+const KV = '/etcdserverpb.KV';
+const LEASE = '/etcdserverpb.Lease';
+
+let store: TestStore;
+let clients: GrpcClient[];
+
+beforeEach(async () => {
+  clients = [];
+  store = await TestStore.start({ nodes: 3, seed: 1, clientPorts: {} });
+});
+afterEach(async () => {
+  for (const client of clients) client.close();
+  await store.stop();
+});
+
+function addressOf(node: number): string {
+  return store.cluster.node(node).client;
+}
+
+function clientOf(node: number): GrpcClient {
+  const client = new GrpcClient(Number(addressOf(node).split(':')[1]));
+  clients.push(client);
+  return client;
+}
+
+/** Sends a script to the port of a node. */
+async function run(script: string, node = 1): Promise<string> {
+  const response = await fetch(`http://${addressOf(node)}/do`, { method: 'POST', body: script });
+  return `${response.status} ${(await response.text()).trimEnd()}`;
+}
+
+/** A key or a value, as the gateway writes it. */
+function coded(text: string): string {
+  return Buffer.from(text).toString('base64');
+}
+
+async function put(client: GrpcClient, key: string, lease = '0'): Promise<Outcome> {
+  return await client.call(`${KV}/Put`, { key: coded(key), value: coded('here'), lease });
+}
+
+async function countOf(client: GrpcClient, key: string): Promise<unknown> {
+  const { answers } = await client.call(`${KV}/Range`, { key: coded(key) });
+  return answers.map((answer) => Object(answer).count ?? '0').join();
+}
+
+test('a lease of half an hour expires when a command says so, and not before', async () => {
+  const client = clientOf(1);
+  const { answers } = await client.call(`${LEASE}/LeaseGrant`, { TTL: '1800' });
+  await put(client, 'session', Object(at(answers, 0)).ID);
+  expect(await run('run 29m')).toBe('200 ok');
+  expect(await countOf(client, 'session')).toBe('1');
+  expect(await run('run 2m')).toBe('200 ok');
+  expect(await countOf(client, 'session')).toBe('0');
+});
+
+test('a lease with an open keep-alive stream lives on while time leaps, unless its client is to be silent', async () => {
+  const client = clientOf(2);
+  const { answers } = await client.call(`${LEASE}/LeaseGrant`, { TTL: '60' });
+  const { ID } = Object(at(answers, 0));
+  await put(client, 'session', ID);
+  const stream = client.open(`${LEASE}/LeaseKeepAlive`);
+  stream.send({ ID });
+  await until('it is renewed', () => stream.answers.length === 1);
+  expect(await run('run 5m')).toBe('200 ok');
+  expect(await countOf(client, 'session')).toBe('1');
+  expect(await run('run 2m silent')).toBe('200 ok');
+  expect(await countOf(client, 'session')).toBe('0');
+  // Once the stream is closed, nobody renews.
+  await put(
+    client,
+    'other',
+    Object(at((await client.call(`${LEASE}/LeaseGrant`, { TTL: '60', ID: '7' })).answers, 0)).ID,
+  );
+  const second = client.open(`${LEASE}/LeaseKeepAlive`);
+  second.send({ ID: '7' });
+  second.stream.end();
+  await second.outcome;
+  await run('run 2m');
+  expect(await countOf(client, 'other')).toBe('0');
+});
+
+test('no renewal arrives while time leaps silently', async () => {
+  const client = clientOf(1);
+  await client.call(`${LEASE}/LeaseGrant`, { TTL: '60', ID: '7' });
+  await put(client, 'session', '7');
+  const stream = client.open(`${LEASE}/LeaseKeepAlive`);
+  // With a node down, the leap takes long enough for renewals.
+  await run('crash n3\nrun until leader');
+  const renewing = setInterval(() => stream.send({ ID: '7' }), 5);
+  expect(await run('run 2m silent')).toBe('200 ok');
+  clearInterval(renewing);
+  expect(await countOf(client, 'session')).toBe('0');
+});
+
+test('clients of a crashed leader lose their connections, and commands still reach its port', async () => {
+  const { leader } = store.cluster.view();
+  const lost = clientOf(leader);
+  await put(lost, 'a');
+  const isClosed = new Promise((resolve) => void lost.socket.once('close', resolve));
+  expect(await run('crash leader', leader)).toBe('200 ok');
+  await isClosed;
+  const again = clientOf(leader);
+  await new Promise((resolve) => void again.socket.once('close', resolve));
+  expect((await fetch(`http://${addressOf(leader)}/health`)).status).toBe(503);
+  expect(await put(clientOf((leader % 3) + 1), 'a')).toMatchObject({ code: 0 });
+  expect(await run(`restart n${leader}\nrun 1s`, leader)).toBe('200 ok\nok');
+  expect(await countOf(clientOf(leader), 'a')).toBe('1');
+});
+
+test('reset gives the next test an empty store without faults', async () => {
+  const client = clientOf(1);
+  await put(client, 'a');
+  await run('partition n1 | n2 n3\ncrash n2');
+  expect(await run('reset')).toBe('200 ok');
+  expect(await countOf(client, 'a')).toBe('0');
+  const view = store.cluster.view();
+  expect(view.links).toEqual([]);
+  expect(view.nodes.map(({ state }) => state)).toEqual(['running', 'running', 'running']);
+});
+
+test('time stands while a watch waits, and the same requests give the same revisions', async () => {
+  const watch = clientOf(1).open('/etcdserverpb.Watch/Watch');
+  watch.send({ create_request: { key: coded('a') } });
+  await until('it has begun', () => watch.answers.length === 1);
+  const before = store.cluster.time.nowMs();
+  await new Promise((resolve) => void setTimeout(resolve, 50));
+  expect(store.cluster.time.nowMs()).toBe(before);
+  const first = await put(clientOf(2), 'a');
+  const other = await TestStore.start({ nodes: 3, seed: 1, clientPorts: {} });
+  const client = new GrpcClient(Number(other.cluster.node(2).client.split(':')[1]));
+  const second = await put(client, 'a');
+  expect(Object(at(first.answers, 0)).header.revision).toBe(Object(at(second.answers, 0)).header.revision);
+  client.close();
+  await other.stop();
+});
+
+test('another node leads after two seconds without the leader, and no client loses its connection', async () => {
+  expect(await run('run until leader n1')).toMatch(/^200/);
+  const client = clientOf(1);
+  await put(client, 'a');
+  expect(await run('cut leader\nrun 2s\nheal')).toBe('200 ok\nok\nok');
+  expect(store.cluster.view().leader).not.toBe(1);
+  await put(client, 'b');
+  expect(await countOf(client, 'b')).toBe('1');
+});
+
+test('a watch at any node sees a change, also after a partition, and nobody has to send another request', async () => {
+  const watches = store.cluster.nodes.map(({ id }) => clientOf(id).open('/etcdserverpb.Watch/Watch'));
+  for (const watch of watches) watch.send({ create_request: { key: coded('a') } });
+  const all = (count: number) => (): boolean => watches.every(({ answers }) => answers.length === count);
+  await until('all have begun', all(1));
+  for (const node of [1, 2, 3]) {
+    await put(clientOf(node), 'a');
+    await until('all have seen it', all(1 + node));
+  }
+  await run('partition n1 | n2 n3\nrun until leader');
+  const before = store.cluster.time.nowMs();
+  await put(clientOf(2), 'a');
+  await until('the others have seen it', () => watches.slice(1).every(({ answers }) => answers.length === 5));
+  // A node that cannot be reached does not keep time going.
+  expect(store.cluster.time.nowMs() - before).toBeLessThan(1000);
+  expect(at(watches, 0).answers).toHaveLength(4);
+  expect(await run('heal')).toBe('200 ok');
+  await until('the healed one has seen it', all(5));
+});
+
+test('says which line is no command, which failed, and obeys no web page', async () => {
+  expect(await run('crash n1\ncrahs n2')).toMatch(/^400 line 2: There is no command "crahs"/);
+  expect(store.cluster.node(1).state).toBe('running');
+  expect(await run('expect leader\nexpect no leader\ncrash n1')).toMatch(
+    /^409 Yes: leader\nline 2: Expected no leader/,
+  );
+  expect(store.cluster.node(1).state).toBe('running');
+  expect(await run('a'.repeat(70_000))).toMatch(/^400 .*too large/);
+  const headers = { origin: 'http://example.com' };
+  const foreign = await fetch(`http://${addressOf(1)}/do`, { method: 'POST', body: 'crash n1', headers });
+  expect(foreign.status).toBe(403);
+  expect(store.cluster.node(1).state).toBe('running');
+});
+
+test('the commands that the pages show can be carried out', async () => {
+  const scripts = [...blocks('tests'), ...blocks('commands')]
+    .join('')
+    .matchAll(/curl -d '([^']+)' localhost:2379\/do/g);
+  const shown = Array.from(scripts, ([, script = '']) => script);
+  expect(shown.length).toBeGreaterThan(4);
+  for (const script of shown) {
+    expect(await run(script), script).toBe('200 ok');
+  }
+});

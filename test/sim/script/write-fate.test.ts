@@ -1,0 +1,67 @@
+/** A write without an answer has two endings, and the logs tell which it was. */
+import { afterEach, expect, test } from 'vitest';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import type { ClientRequest } from '../../../src/sim/script/action.ts';
+import { parseCommand } from '../../../src/sim/script/commands.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+import { type FollowedWrite, fateText, followWrite, seenIn } from '../../../src/sim/script/write-fate.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+
+const undo: (() => Promise<unknown>)[] = [];
+
+afterEach(async () => {
+  for (const each of undo.splice(0)) await each();
+});
+
+/** A write to a leader that is cut off, with what is known of it after each command. */
+async function fates(request: ClientRequest, ...commands: readonly string[]): Promise<readonly string[]> {
+  const cluster = await VirtualCluster.start({ nodes: 5, seed: 3, makeHost: onOneThread });
+  const stage = new Stage(cluster);
+  undo.push(
+    () => stage.close(),
+    () => cluster.stop(),
+  );
+  let write: FollowedWrite | undefined;
+  const told: string[] = [];
+  cluster.onView((view) => void (write = write && seenIn(write, view)));
+  const type = async (text: string): Promise<void> => {
+    const parsed = parseCommand(text);
+    if (parsed.kind === 'error') throw new Error(parsed.why);
+    await stage.perform(parsed.act);
+  };
+  await type('run until leader');
+  const { leader } = cluster.view();
+  await type(`cut n${leader}`);
+  write = followWrite(request, cluster.view());
+  const answer = stage.perform({ kind: 'request', request, via: leader }).catch(() => undefined);
+  for (const command of commands) {
+    await type(command.replace('LEADER', `n${leader}`));
+    told.push(write?.fate === undefined ? '' : fateText(write.fate).replace(`n${leader}`, 'LEADER'));
+  }
+  await Promise.all([stage.close(), answer]);
+  return told;
+}
+
+const LONG = { kind: 'set', key: 'a rather long key', value: 'and a long value, too' } as const;
+
+test.each<ClientRequest>([
+  { kind: 'set', key: 'color', value: 'red' },
+  LONG,
+  { kind: 'delete', key: 'color' },
+  { kind: 'cas', key: 'color', expected: 'red', value: 'a long value' },
+])('$kind $key: committed when the cable is mended before anybody else leads', async (request) => {
+  expect(await fates(request, 'run 20ms', 'rejoin LEADER', 'run 500ms')).toEqual([
+    'not safe yet: it is in the log of LEADER only',
+    'not safe yet: it is in the log of LEADER only',
+    'safe: it was committed',
+  ]);
+});
+
+test('dropped when another leader was elected', async () => {
+  expect(await fates(LONG, 'run 20ms', 'run 2s', 'rejoin LEADER', 'run 1s')).toEqual([
+    'not safe yet: it is in the log of LEADER only',
+    'lost: it can never be committed, and LEADER will drop it',
+    'lost: it can never be committed, and LEADER will drop it',
+    'lost: no client was told that it was safe',
+  ]);
+});

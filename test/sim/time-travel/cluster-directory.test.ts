@@ -1,0 +1,108 @@
+/** The data of a cluster in virtual time: beside it for others to read, and for later clusters in either kind of time. */
+import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, describe, expect, onTestFinished, test } from 'vitest';
+import { Cluster } from '../../../src/cluster/cluster.ts';
+import { TEMPORARY_PREFIX } from '../../../src/cluster/temporary-directory.ts';
+import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { runHere } from '../../cli/fake-context.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+import { until } from '../../cluster/support.ts';
+
+const folders: string[] = [];
+afterEach(() => {
+  for (const folder of folders.splice(0)) rmSync(folder, { recursive: true, force: true });
+});
+
+function newFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-home-'));
+  folders.push(folder);
+  return folder;
+}
+
+/** Time runs at full speed. */
+async function started(
+  options: Partial<VirtualClusterOptions>,
+  where: 'threads' | 'one thread' = 'one thread',
+): Promise<VirtualCluster> {
+  const chosen = { seed: 3, ...options };
+  const cluster = await VirtualCluster.start(
+    where === 'threads' ? chosen : { ...chosen, makeHost: onOneThread },
+  );
+  onTestFinished(() => cluster.stop());
+  for (let i = 0; i < 3; i++) cluster.time.steer('faster');
+  cluster.time.steer('run');
+  return cluster;
+}
+
+async function inspect(path: string): Promise<string> {
+  const { out, err } = await runHere(['inspect', path, '--verify']);
+  return out + err;
+}
+
+describe('the data directory of a VirtualCluster', () => {
+  test.each(['memory', 'lsm'] as const)(
+    'is read beside it, and others go on from it: engine %s',
+    async (engine) => {
+      const dataDir = newFolder();
+      const first = await started({ dataDir, engine, nodes: 3 }, 'threads');
+      await first.client().set('color', 'red');
+      const { leader } = first.view();
+      const told = await inspect(join(dataDir, `node-${leader}`));
+      expect(told).toMatch(new RegExp(`node ${leader} of cluster "demo"[^]* engine ${engine}[^]*Sound`));
+      await first.node(leader).compact();
+      await first.client().set('shape', 'round');
+      await expect(VirtualCluster.start({ seed: 3, dataDir })).rejects.toThrow(/in use|uses/);
+      await first.removeNode(leader);
+      await first.stop();
+
+      const real = await Cluster.start({ dataDir });
+      onTestFinished(() => real.stop());
+      expect(real.nodes.map(({ id }) => id)).toEqual([1, 2, 3].filter((id) => id !== leader));
+      expect(await real.client().getText('color')).toBe('red');
+      await real.client().set('color', 'blue');
+      await real.stop();
+
+      const second = await started({ dataDir });
+      expect(await second.client().getText('color')).toBe('blue');
+      expect(await second.client().getText('shape')).toBe('round');
+      await second.time.begin('write color green');
+      await second.client().set('color', 'green');
+      expect((await second.addNode()).id).toBe(4);
+      await second.time.undo();
+      second.time.steer('run');
+      expect(await second.client().getText('color')).toBe('blue');
+      const { nodes } = second;
+      await second.stop();
+      const third = await started({ dataDir });
+      expect(third.nodes.map(({ id }) => id)).toEqual(nodes.map(({ id }) => id));
+    },
+  );
+
+  test('is gone afterwards when nobody chose it', async () => {
+    const before = new Set(readdirSync(tmpdir()));
+    const cluster = await started({ nodes: 1 });
+    await until('it leads', () => cluster.view().leader === 1);
+    const own = readdirSync(tmpdir()).filter(
+      (name) => name.startsWith(TEMPORARY_PREFIX) && !before.has(name),
+    );
+    const ours = own.filter((name) => existsSync(join(tmpdir(), name, 'node-1', 'node.json')));
+    expect(ours).not.toEqual([]);
+    await cluster.stop();
+    expect(ours.some((name) => !existsSync(join(tmpdir(), name)))).toBe(true);
+  });
+
+  test('is not trusted where a node has lost its own between two runs', async () => {
+    const dataDir = newFolder();
+    const first = await started({ dataDir, nodes: 3 });
+    await first.client().set('color', 'red');
+    await first.stop();
+    rmSync(join(dataDir, 'node-1'), { recursive: true });
+    const second = await started({ dataDir });
+    const refusing = new Set<number>();
+    second.onEvent(({ kind, node, text }) => kind === 'refuse' && text.includes('n1') && refusing.add(node));
+    await until('both others refuse it', () => refusing.size === 2);
+    expect(await second.client().getText('color')).toBe('red');
+  });
+});

@@ -1,0 +1,129 @@
+/** The real directory behind a simulated disk holds what is durable there, at every moment. */
+import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, expect, test } from 'vitest';
+import { DiskDirectory } from '../../../src/sim/time-travel/disk-directory.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { Random } from '../../../src/lib/random.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { SimDisk } from '../../../src/sim/engine/sim-disk.ts';
+import { StorageError } from '../../../src/lib/errors.ts';
+import type { File } from '../../../src/storage/fs.ts';
+
+const folders: string[] = [];
+afterEach(() => {
+  for (const folder of folders.splice(0)) rmSync(folder, { recursive: true, force: true });
+});
+
+function newFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-disk-'));
+  folders.push(folder);
+  return folder;
+}
+
+/** Files below a real directory, by path. */
+function realFiles(path: string): ReadonlyMap<string, string> {
+  if (!existsSync(path)) return new Map();
+  const files = readdirSync(path, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  return new Map(
+    files
+      .map(({ parentPath, name }) => join(parentPath, name))
+      .map((file) => [file.slice(path.length + 1), readFileSync(file, 'hex')] as const)
+      .toSorted(([a], [b]) => (a < b ? -1 : 1)),
+  );
+}
+
+/** Files that a power cut would certainly leave, by path. */
+function durableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
+  const after = new SimDisk({ seed: 'unused', packed: structuredClone(packed(fs)) });
+  after.losePower('worst');
+  const files: (readonly [string, string])[] = [];
+  const walk = (path: string): void => {
+    for (const name of after.fs.list(path)) {
+      try {
+        files.push([
+          `${path}/${name}`.slice('data/'.length),
+          Buffer.from(after.fs.peek(`${path}/${name}`)).toString('hex'),
+        ]);
+      } catch {
+        walk(`${path}/${name}`);
+      }
+    }
+  };
+  if (after.fs.exists('data')) walk('data');
+  return new Map(files.toSorted(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+function packed(fs: CrashFileSystem): ReturnType<SimDisk['pack']> {
+  return { ...new SimDisk({ seed: 'unused' }).pack(), image: fs.image };
+}
+
+const NAMES = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
+
+/** Does one thing that a program may do to files. What makes no sense is refused, as on any disk. */
+function act(fs: CrashFileSystem, open: Map<string, File>, random: Random): void {
+  const name = at(NAMES, random.int(0, NAMES.length - 1));
+  const other = at(NAMES, random.int(0, NAMES.length - 1));
+  const file = open.get(name);
+  const bytes = Uint8Array.from({ length: random.int(1, 40) }, () => random.int(0, 255));
+  const acts = [
+    () => void open.set(name, fs.open(name, fs.exists(name) ? 'readWrite' : 'create')),
+    () => file?.write(bytes, random.int(0, 60)),
+    () => file?.write(bytes, file.size()),
+    () => file?.truncate(random.int(0, 60)),
+    () => file?.sync(),
+    () => file?.sync(),
+    () => fs.rename(name, other),
+    () => fs.remove(name),
+    () => fs.syncDirectory('data'),
+    () => fs.syncDirectory('data/log'),
+  ];
+  try {
+    at(acts, random.int(0, acts.length - 1))();
+  } catch (error) {
+    expect(error).toBeInstanceOf(StorageError);
+  }
+}
+
+test.each([1, 2, 3, 4])('DiskDirectory follows whatever is done to the disk: seed %i', (seed) => {
+  const random = new Random(seed);
+  const path = join(newFolder(), 'node-1');
+  let disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
+  disk.fs.makeDirectory('data/log');
+  disk.fs.syncDirectory('');
+  let open = new Map<string, File>();
+  for (let step = 0; step < 400; step++) {
+    act(disk.fs, open, random);
+    const next = random.int(0, 99);
+    if (next < 2) {
+      disk.obey({ kind: 'cutPower', mode: 'any' });
+      open = new Map();
+    } else if (next < 4) {
+      disk = new SimDisk({
+        seed: 'test',
+        packed: structuredClone(disk.pack()),
+        home: new DiskDirectory(path),
+      });
+      open = new Map();
+    }
+    expect(realFiles(path), `after step ${step}`).toEqual(durableFiles(disk.fs));
+  }
+  expect(realFiles(path).size).toBeGreaterThan(0);
+  const again = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
+  expect(durableFiles(again.fs)).toEqual(realFiles(path));
+});
+
+test('DiskDirectory leaves a wiped directory as if it were new, but for its lock', () => {
+  const path = newFolder();
+  const disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
+  writeFileSync(join(path, 'LOCK.1'), '');
+  disk.fs.makeDirectory('data/log');
+  disk.fs.syncDirectory('');
+  disk.fs.open('data/log/1', 'create').sync();
+  disk.fs.syncDirectory('data/log');
+  disk.fs.syncDirectory('data');
+  expect(readdirSync(path)).toEqual(['LOCK.1', 'log']);
+  disk.obey({ kind: 'wipe' });
+  expect(readdirSync(path)).toEqual(['LOCK.1']);
+});

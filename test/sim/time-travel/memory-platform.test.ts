@@ -1,0 +1,52 @@
+/** A cluster without directories, threads and ports, as a web page has it, does what one with them does. */
+import { expect, onTestFinished, test } from 'vitest';
+import { breaker } from '../../../src/sim/mutants/index.ts';
+import { parseCommand } from '../../../src/sim/script/commands.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';
+import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
+
+const STORY = [
+  'run until leader',
+  'write color red',
+  'run 50ms',
+  'add',
+  'run 2s',
+  'undo',
+  'add',
+  'run 2s',
+  'remove n2',
+  'run 2s',
+  'crash n1',
+  'run 300ms',
+  'restart n1',
+  'run 300ms',
+];
+
+async function hashOf(options: Partial<VirtualClusterOptions>): Promise<string> {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, breaker, ...options });
+  onTestFinished(() => cluster.stop());
+  const stage = new Stage(cluster);
+  onTestFinished(() => stage.close());
+  for (const line of STORY) {
+    const parsed = parseCommand(line);
+    if (parsed.kind !== 'ok') throw new Error(`${line}: ${parsed.why}`);
+    const isDone = stage.perform(parsed.act);
+    // All others are done while later lines let time run.
+    if (/^(run|undo)/.test(line)) await isDone;
+    else isDone.catch(() => undefined);
+    // Two commands are two events.
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+  expect(cluster.view().nodes.map(({ id }) => id)).toContain(5);
+  return cluster.hash;
+}
+
+test.each(['memory', 'lsm'] as const)('the same run to the last bit: engine %s', async (engine) => {
+  expect(await hashOf({ engine, platform: MEMORY_PLATFORM })).toBe(await hashOf({ engine }));
+});
+
+test('it has no ports', async () => {
+  const start = VirtualCluster.start({ nodes: 3, seed: 5, clientPorts: true, platform: MEMORY_PLATFORM });
+  await expect(start).rejects.toThrow('There are no ports here');
+});

@@ -1,0 +1,90 @@
+import { describe, expect, test } from 'vitest';
+import { PastViews } from '../../../src/sim/time-travel/past-views.ts';
+import type { Position } from '../../../src/sim/time-travel/recording.ts';
+import type { ShownView } from '../../../src/sim/time-travel/view.ts';
+import { FakeCluster } from '../../demo/old-tui/fake-cluster.ts';
+
+const TIME = { isRunning: true, isPast: false, speed: 1, messageGroups: [], messages: [], lost: [] };
+
+/** A view of its own, as from another thread. */
+function viewAt(cluster: FakeCluster, atMs: number): ShownView {
+  return { ...structuredClone(cluster.view()), atMs, time: TIME };
+}
+
+function positionAt(atMs: number): Position {
+  return { step: atMs, atMs, actCount: Math.floor(atMs / 2), hash: '' };
+}
+
+/** Pictures at 0, 1, … ms, with an event at each of `events`. */
+function filled(count: number, events: readonly number[]): PastViews {
+  const cluster = new FakeCluster(3);
+  const past = new PastViews();
+  for (let atMs = 0; atMs < count; atMs++)
+    past.add(viewAt(cluster, atMs), { position: positionAt(atMs), isEvent: events.includes(atMs) });
+  return past;
+}
+
+describe('PastViews', () => {
+  test('leads back and forth by pictures and by events, and ends in the present', () => {
+    const past = filled(10, [2, 5]);
+    const positions = (['turn', 'event', 'event', 'event', 'turn'] as const).map((to) => {
+      past.back(to);
+      return past.shown?.atMs;
+    });
+    expect(positions).toEqual([8, 5, 2, 0, 0]);
+    expect(past.shown?.time).toMatchObject({ isPast: true, isRunning: false });
+    const forth = (['turn', 'event', 'event', 'event'] as const).map((to) => {
+      past.forward(to);
+      return past.shown?.atMs;
+    });
+    expect(forth).toEqual([1, 2, 5, undefined]);
+  });
+
+  test('goes on from a position, and forgets what came behind it', () => {
+    const past = filled(10, [2, 5]);
+    past.lookAt(positionAt(6));
+    expect(past.position).toEqual(positionAt(6));
+    past.forget();
+    expect(past.shown).toBeUndefined();
+    past.back('turn');
+    expect(past.shown?.atMs).toBe(5);
+  });
+
+  test('knows the moments at which something changed, and shows each', () => {
+    const cluster = new FakeCluster(3);
+    const past = new PastViews();
+    for (let atMs = 0; atMs < 10; atMs++) {
+      if (atMs === 4) void cluster.node(2).crash();
+      if (atMs === 7) cluster.isolate(3);
+      past.add(viewAt(cluster, atMs), { position: positionAt(atMs), isEvent: false });
+    }
+    expect(past.moments).toEqual([0, 4, 7, 9]);
+    const shown = [0, 4, 6.5, 7].map((atMs) => {
+      past.lookAtTime(atMs);
+      return past.shown?.atMs;
+    });
+    expect(shown).toEqual([0, 4, 6, 7]);
+    past.lookAtTime(9);
+    expect(past.shown).toBeUndefined();
+  });
+
+  test('keeps what did not change once', () => {
+    const cluster = new FakeCluster(3);
+    const past = new PastViews();
+    for (const atMs of [0, 1, 2])
+      past.add(viewAt(cluster, atMs), { position: positionAt(atMs), isEvent: false });
+    past.back('turn');
+    const later = past.shown?.nodes[0]?.status;
+    past.back('turn');
+    const earlier = past.shown?.nodes[0]?.status;
+    expect(later?.local.log).toBe(earlier?.local.log);
+    expect(later?.local.rows).toBe(earlier?.local.rows);
+  });
+
+  test('lets the oldest go', () => {
+    const past = filled(5000, []);
+    past.back('event');
+    expect(past.shown?.atMs).toBeGreaterThan(2900);
+    expect(past.shown?.atMs).toBeLessThan(3300);
+  });
+});

@@ -1,0 +1,31 @@
+/** What was done in a run is kept in little room, and comes back as it was. */
+import { putOf } from '../../../src/kv/operation.ts';
+import { expect, test } from 'vitest';
+import { Recording, type RecordedAct } from '../../../src/sim/time-travel/recording.ts';
+import type { VirtualAct } from '../../../src/sim/time-travel/virtual-run.ts';
+import { writeOf } from '../../../src/net/request-kinds.ts';
+
+function actOf(i: number): VirtualAct {
+  if (i % 100 === 0) return { kind: 'command', text: `command ${i}` };
+  if (i % 100 === 1) return { kind: 'partition', groups: [[1, 2], [3]] };
+  const session = { id: 7, seq: i, ackedBelow: i - 1 };
+  const request = writeOf(putOf(`key ${i}`, 'ü'.repeat(i % 7)), session);
+  return { kind: 'request', node: 1 + (i % 3), id: i + 1, request, forward: true };
+}
+
+test('Recording.before() gives the acts before a position, however many there are', () => {
+  const recording = new Recording();
+  const acts = Array.from({ length: 2500 }, (_, i): RecordedAct => {
+    const position = { step: i * 3, atMs: i * 1.1 + (i % 2), actCount: i, hash: `hash ${i}` };
+    return { position, act: actOf(i) };
+  });
+  for (const recorded of acts) recording.add(recorded);
+  expect(recording.count).toBe(2500);
+  for (const actCount of [0, 999, 1000, 1001, 2500]) {
+    const position = { step: 0, atMs: 0, actCount, hash: '' };
+    expect(recording.before(position)).toEqual(acts.slice(0, actCount));
+  }
+  expect(recording.commands.map(({ text }) => text)).toEqual(
+    Array.from({ length: 25 }, (_, i) => `command ${i * 100}`),
+  );
+});

@@ -1,0 +1,261 @@
+/** A run travels as a text: it is the same run elsewhere, and a text that is no run is refused with a reason. */
+import { casOf } from '../../../src/kv/operation.ts';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { runOfText, textOfRun, type SharedRun } from '../../../src/sim/time-travel/run-text.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import type { ClusterEvent } from '../../../src/cluster/view.ts';
+import type { ShownView } from '../../../src/sim/time-travel/view.ts';
+import type { VirtualAct } from '../../../src/sim/time-travel/virtual-run.ts';
+import { parseCommand } from '../../../src/sim/script/commands.ts';
+import { breaker } from '../../../src/sim/mutants/index.ts';
+import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+import { WorkerHost, type WorkerOptions } from '../../../src/sim/time-travel/worker-host.ts';
+import { defined } from '../../../src/lib/assert.ts';
+import { textOf, utf8 } from '../../../src/lib/bytes.ts';
+import { crc32 } from '../../../src/lib/crc32.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+import { writeOf } from '../../../src/net/request-kinds.ts';
+
+/** Somebody who types commands. */
+async function perform(cluster: VirtualCluster, commands: readonly string[]): Promise<Stage> {
+  const stage = new Stage(cluster);
+  onTestFinished(async () => {
+    await stage.close();
+    await cluster.stop();
+  });
+  for (const command of commands) {
+    const parsed = parseCommand(command);
+    if (parsed.kind === 'error') throw new Error(parsed.why);
+    const done = stage.perform(parsed.act);
+    // Who waits for an answer lets time run.
+    if (parsed.act.kind === 'runFor') await done;
+    else done.catch(() => undefined);
+  }
+  return stage;
+}
+
+/** The cluster and those who watch it while it plays. */
+async function replay(run: SharedRun): Promise<{ readonly cluster: VirtualCluster; readonly stage: Stage }> {
+  const cluster = await VirtualCluster.start({ ...run, makeHost: onOneThread, isToPlay: true });
+  const stage = await perform(cluster, []);
+  await cluster.play(run);
+  return { cluster, stage };
+}
+
+function runOf(...acts: readonly VirtualAct[]): SharedRun {
+  const position = { step: 0, atMs: 0, hash: '' };
+  return {
+    version: '0.1.0',
+    seed: 1,
+    nodes: 3,
+    eager: [],
+    engine: 'memory',
+    acts: acts.map((act, actCount) => ({ position: { ...position, actCount }, act })),
+    position: { ...position, actCount: acts.length },
+  };
+}
+
+function running({ nodes }: ShownView): unknown {
+  return nodes.filter(({ state }) => state === 'running');
+}
+
+/** Why a text is no run. */
+async function refused(text: string): Promise<string> {
+  try {
+    await runOfText(text);
+  } catch (error) {
+    return String(error);
+  }
+  return 'it was taken';
+}
+
+/** A text whose checksum is right. */
+function forged(body: string): string {
+  return `okv1.${body}.${crc32(utf8(body)).toString(16).padStart(8, '0')}`;
+}
+
+const STORY = [
+  'run until leader',
+  'load on',
+  'run 200ms',
+  'write color red',
+  'run 50ms',
+  'load off',
+  'add',
+  'run 1s',
+  'cut n1>n2',
+  'hold votes',
+  'clock n2 fast',
+  'run 300ms',
+  'crash n1',
+];
+
+describe('a run as text', () => {
+  test('is the same run elsewhere, told from its beginning, and goes on', async () => {
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm', makeHost: onOneThread });
+    const { history } = await perform(first, STORY);
+    const text = await first.time.share();
+    expect(text.length).toBeLessThan(1000);
+    const { cluster, stage } = await replay(await runOfText(text));
+    expect(cluster.hash).toBe(first.hash);
+    expect(running(cluster.view())).toEqual(running(first.view()));
+    expect(cluster.time.commands()).toEqual(first.time.commands());
+    expect(stage.history.verdict).toEqual(history.verdict);
+    expect(await cluster.time.share()).toBe(text);
+    const events: ClusterEvent[] = [];
+    cluster.onEvent((event) => events.push(event));
+    expect(events.map(({ text: said }) => said)).toEqual(expect.arrayContaining(['load on', 'crash n1']));
+    cluster.time.steer('eventBack');
+    expect(cluster.view().atMs).toBeLessThan(first.view().atMs);
+    cluster.time.steer('event');
+    await stage.perform({ kind: 'undo' });
+    expect(cluster.node(1).state).toBe('running');
+  });
+
+  test('keeps the rule that its nodes break, single entries and power cuts', async () => {
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, makeHost: onOneThread });
+    const beginning = {
+      nodes: 3,
+      seed: 1,
+      eager: [1],
+      broken: 'log-without-sync',
+      singleEntries: true,
+    } as const;
+    await first.time.restart(beginning);
+    await perform(first, [
+      'run until leader',
+      'write color red',
+      'run until ok',
+      'power cut',
+      'restart all',
+      'run 2s',
+    ]);
+    const run = await runOfText(await first.time.share());
+    expect(run).toMatchObject(beginning);
+    const { cluster } = await replay(run);
+    expect(cluster.hash).toBe(first.hash);
+    expect(cluster.view().nodes.flatMap(({ status }) => status?.local.rows ?? [])).toEqual([]);
+    // The next run is sound again.
+    await cluster.time.restart({ nodes: 3, seed: 1, eager: [1] });
+    expect(await runOfText(await cluster.time.share())).not.toHaveProperty('broken');
+  });
+
+  test('is refused where it breaks a rule that is not known here', async () => {
+    const run = await runOfText(await textOfRun({ ...runOf(), broken: 'no-such-rule' }));
+    const options = { ...run, platform: MEMORY_PLATFORM, breaker, isToPlay: true };
+    await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
+  });
+
+  test('does not grow with the time that a watch is open, and is the same on threads that know of no watch', async () => {
+    let host: WorkerHost | undefined;
+    const makeHost = (options: WorkerOptions): WorkerHost => (host = new WorkerHost(options));
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm', makeHost });
+    const stage = await perform(first, ['run until leader']);
+    const client = first.client();
+    const [written, changes] = [client.set('w/a', '1'), client.watch('w/', { after: 0 })];
+    const heard: string[] = [];
+    const reading = (async () => {
+      for await (const { value } of changes) heard.push(String(textOf(value ?? new Uint8Array(0))));
+    })();
+    await stage.perform({ kind: 'runFor', ms: 100 });
+    await written;
+    void client.set('w/a', '2');
+    await stage.perform({ kind: 'runFor', ms: 100 });
+    expect(heard).toEqual(['1', '2']);
+    const before = (await runOfText(await first.time.share())).acts.length;
+    await stage.perform({ kind: 'runFor', ms: 5000 });
+    const run = await runOfText(await first.time.share());
+    expect(run.acts).toHaveLength(before);
+    await defined(host, 'host').catchUp();
+    expect((await replay(run)).cluster.hash).toBe(first.hash);
+    await client.close();
+    await reading;
+  });
+
+  test('can be taken from what people look at in the past', async () => {
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, makeHost: onOneThread });
+    await perform(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
+    const { atMs } = first.view();
+    while (first.view().atMs > atMs / 2) first.time.steer('turnBack');
+    const { cluster } = await replay(await runOfText(await first.time.share()));
+    expect(cluster.view().atMs).toBe(first.view().atMs);
+    expect(cluster.time.commands().map(({ text }) => text)).toEqual(['crash n1']);
+  });
+
+  test('is refused where the run began with data of this machine', async () => {
+    const dataDir = mkdtempSync(join(tmpdir(), 'shared-run-'));
+    onTestFinished(() => rmSync(dataDir, { recursive: true }));
+    const options = { nodes: 3, seed: 5, dataDir, makeHost: onOneThread } as const;
+    const first = await VirtualCluster.start(options);
+    expect((await runOfText(await first.time.share())).nodes).toBe(3);
+    await first.stop();
+    const second = await VirtualCluster.start(options);
+    onTestFinished(() => second.stop());
+    await expect(second.time.share()).rejects.toThrow('existing data, which only this machine has');
+  });
+
+  test('every act comes back as it was', async () => {
+    const request = writeOf(casOf('a', undefined, 'b'));
+    const run = runOf(
+      { kind: 'start', node: 1, bootMs: 50 },
+      { kind: 'partition', groups: [[1, 2], [3]] },
+      { kind: 'isolate', node: 2 },
+      { kind: 'heal' },
+      { kind: 'cutPower', node: 2 },
+      { kind: 'link', from: 1, to: 2, faults: { blocked: false, loss: 0.5, delayMs: 3 } },
+      {
+        kind: 'message',
+        act: 'hold',
+        which: { links: [{ from: 1, to: 0 }], kinds: ['votes'], which: 'next' },
+      },
+      { kind: 'disk', node: 1, disk: 'full' },
+      { kind: 'clock', node: 3, clock: 'slow' },
+      { kind: 'command', text: 'crash n1 ✓' },
+      { kind: 'request', node: 1, id: 1, forward: true, request },
+    );
+    expect(await runOfText(await textOfRun(run))).toEqual(run);
+  });
+
+  test('is read as people copy it: over several lines, in a frame, with the command', async () => {
+    const run = runOf({ kind: 'command', text: 'crash n1' });
+    const text = await textOfRun(run);
+    const lines = [text.slice(0, 20), text.slice(20, 40), text.slice(40)].map((line) => `│${line}│  `);
+    expect(await runOfText(`$ oxide-kv replay “\n${lines.join('\r\n')}”\n`)).toEqual(run);
+  });
+
+  test('what is damaged, cut off, too new or no run is refused with the reason', async () => {
+    const text = await textOfRun(runOf({ kind: 'heal' }));
+    expect(await refused('hello')).toContain('does not look like');
+    expect(await refused(text.slice(0, -1))).toContain('does not look like');
+    expect(await refused(text.replace('okv1', 'okv2'))).toContain(
+      'format 2, and this version of oxide-kv knows format 1',
+    );
+    const at = 8;
+    const other = text[at] === 'A' ? 'B' : 'A';
+    expect(await refused(text.slice(0, at) + other + text.slice(at + 1))).toContain('damaged');
+    expect(await refused(forged('AAAA'))).toMatch(/unpacked|its contents are invalid/);
+    expect(await refused('x'.repeat(9_000_000))).toContain('characters');
+    expect(await refused(await textOfRun({ ...runOf(), version: 'latest; rm' }))).toContain(
+      'its contents are invalid',
+    );
+  });
+
+  test('what cannot be done in it is refused, and the nodes end', async () => {
+    const start = { kind: 'start', node: 1, bootMs: 0 } as const;
+    const faults = { blocked: true };
+    for (const acts of [
+      [start, start],
+      [{ kind: 'crash', node: 7 }],
+      [start, { kind: 'remove', node: 1 }],
+      [{ kind: 'thaw', node: 1 }],
+      [{ kind: 'partition', groups: [[1, 9]] }],
+      [{ kind: 'link', from: 1, to: 8, faults }],
+    ] as const) {
+      await expect(replay(runOf(...acts))).rejects.toThrow('cannot be done in this run');
+    }
+  });
+});

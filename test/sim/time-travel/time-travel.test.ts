@@ -1,0 +1,222 @@
+/** People act in the past, and undo what they did: the run is replayed up to there, and branches off. */
+import { connect } from 'node:net';
+import { once } from 'node:events';
+import { afterEach, describe, expect, test, vi } from 'vitest';
+import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import type { ClusterEvent } from '../../../src/cluster/view.ts';
+import { parseCommand } from '../../../src/sim/script/commands.ts';
+import { type StageAnswer, Stage } from '../../../src/sim/script/executor.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+
+const stages: Stage[] = [];
+
+afterEach(async () => {
+  for (const stage of stages.splice(0)) {
+    await stage.close();
+    await stage.cluster.stop();
+  }
+});
+
+/** Somebody who types commands. */
+class Teacher {
+  readonly stage: Stage;
+  readonly cluster: VirtualCluster;
+  readonly events: ClusterEvent[] = [];
+
+  private constructor(cluster: VirtualCluster) {
+    this.cluster = cluster;
+    this.stage = new Stage(cluster);
+    stages.push(this.stage);
+    cluster.onEvent((event) => this.events.push(event));
+  }
+
+  /** The first leader is there. */
+  static async enter(options: Partial<VirtualClusterOptions> = { makeHost: onOneThread }): Promise<Teacher> {
+    const teacher = new Teacher(await VirtualCluster.start({ nodes: 3, seed: 5, ...options }));
+    await teacher.say('run until leader');
+    return teacher;
+  }
+
+  say(command: string): Promise<StageAnswer> {
+    const parsed = parseCommand(command);
+    if (parsed.kind === 'error') throw new Error(parsed.why);
+    return this.stage.perform(parsed.act);
+  }
+
+  async sayAll(...commands: readonly string[]): Promise<void> {
+    for (const command of commands) await this.say(command);
+  }
+}
+
+describe('TimeTravel', () => {
+  test('another run begins, and is the same as in a cluster that begins with it', async () => {
+    const teacher = await Teacher.enter({ makeHost: onOneThread, clientPorts: true });
+    const written = teacher.say('write color red').catch((error: unknown) => error);
+    await teacher.sayAll('run 2ms', 'crash n1');
+    const beginning = { nodes: 4, seed: 7, eager: [2] };
+    await teacher.cluster.time.restart(beginning);
+    expect(teacher.cluster.view()).toMatchObject({
+      atMs: 0,
+      leader: 0,
+      time: { isRunning: false, isPast: false },
+    });
+    expect(
+      teacher.cluster.nodes.filter(({ state, client }) => state === 'running' && client !== ''),
+    ).toHaveLength(4);
+    expect(await written).toMatchObject({ code: 'unknown' });
+    await teacher.say('run until leader n2');
+    const { cluster } = await Teacher.enter({ makeHost: onOneThread, ...beginning });
+    expect(cluster.hash).toBe(teacher.cluster.hash);
+    // So is what is shared.
+    const { text } = await teacher.say('share');
+    expect(await runOfText(text)).toMatchObject(beginning);
+    // Looking back, nobody sees the run before.
+    for (let i = 0; i < 9; i++) teacher.cluster.time.steer('eventBack');
+    expect(teacher.cluster.view()).toMatchObject({ atMs: 0, nodes: { length: 4 } });
+  });
+
+  test('a write that waits is part of the run at once: of one that is shared, and of one that goes back', async () => {
+    const teacher = await Teacher.enter();
+    const written = teacher.say('write color red via n1').catch((error: unknown) => error);
+    // Two commands are two events.
+    await new Promise((resolve) => setImmediate(resolve));
+    const { text } = await teacher.say('share');
+    expect((await runOfText(text)).acts.map(({ act }) => act.kind)).toContain('request');
+    await teacher.sayAll('crash n1', 'undo');
+    expect(await written).toMatchObject({ code: 'unknown' });
+    await teacher.say('run until color = red within 3s');
+  });
+
+  test.each([
+    ['threads', {}],
+    ['one thread', { makeHost: onOneThread }],
+  ])('undo goes back to just before the last act, on %s', async (_, options) => {
+    const teacher = await Teacher.enter(options);
+    const { cluster } = teacher;
+    const { atMs, leader } = cluster.view();
+    const { hash } = cluster;
+    await teacher.sayAll(`crash n${leader}`, 'run 700ms');
+    expect(cluster.view().leader).not.toBe(leader);
+    expect(await teacher.say('undo')).toMatchObject({ text: `Undone: crash n${leader}` });
+    expect(cluster.view()).toMatchObject({ atMs, leader, time: { isRunning: false, isPast: false } });
+    expect(cluster.hash).toBe(hash);
+    expect(teacher.events.at(-1)).toMatchObject({ kind: 'undo', atMs, text: `undoes: crash n${leader}` });
+    await expect(teacher.say('undo')).rejects.toThrow('there is no earlier command');
+    await expect(cluster.time.undo(`crash n${leader}`)).rejects.toThrow(
+      'this command is no longer part of the run',
+    );
+  });
+
+  test('undo shows again what was known of nodes that are down or frozen', async () => {
+    const teacher = await Teacher.enter();
+    const { cluster } = teacher;
+    const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== cluster.view().leader);
+    await teacher.sayAll('run 100ms', `freeze n${first}`, 'run 100ms', `crash n${second}`, 'run 10ms');
+    const { nodes } = cluster.view();
+    expect(nodes.every(({ status }) => status !== undefined && status.raft.last.index > 0)).toBe(true);
+    await teacher.sayAll('heal', 'run 1s', 'undo');
+    expect(cluster.view().nodes).toEqual(nodes);
+    const restarting = expect(teacher.say(`restart n${second}`)).rejects.toThrow('branches off');
+    const starting = cluster.view().nodes;
+    await teacher.sayAll('heal', 'undo');
+    await restarting;
+    expect(cluster.view().nodes).toEqual(starting);
+  });
+
+  test('an act in the past goes on from there, and what came later never was', async () => {
+    const teacher = await Teacher.enter();
+    const { cluster } = teacher;
+    const first = cluster.view().leader;
+    await teacher.sayAll('run 100ms', `crash n${first}`, 'next');
+    const { atMs } = cluster.view();
+    await teacher.sayAll('run until leader', 'run 300ms');
+    const second = cluster.view().leader;
+    cluster.time.steer('eventBack');
+    for (let steps = 0; steps < 100 && cluster.view().atMs > atMs; steps++) cluster.time.steer('turnBack');
+    expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: true } });
+    const other = 6 - first - second;
+    await teacher.say(`cut n${other}`);
+    expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: false } });
+    expect(cluster.time.commands().map(({ text }) => text)).toEqual([`crash n${first}`, `cut n${other}`]);
+    await teacher.say('run 1s');
+    do {
+      expect(cluster.view().leader).toBe(0);
+      cluster.time.steer('turnBack');
+    } while (cluster.view().atMs > atMs);
+    expect(cluster.view().atMs).toBe(atMs);
+  });
+
+  test('going back by events stops exactly where they happened, and an act there goes on from what is shown', async () => {
+    const teacher = await Teacher.enter();
+    const { cluster } = teacher;
+    await teacher.sayAll(`crash n${cluster.view().leader}`, 'run 1s');
+    const seen: number[] = [];
+    const won = teacher.events.filter(({ text }) => text.includes('⇒ leader')).at(-1);
+    for (let steps = 0; steps < 20 && cluster.view().atMs !== won?.atMs; steps++) {
+      cluster.time.steer('eventBack');
+      seen.push(cluster.view().atMs);
+    }
+    expect(seen.at(-1)).toBe(won?.atMs);
+    const { nodes, leader } = cluster.view();
+    expect(leader).toBe(won?.node);
+    await teacher.say('lossy n1>n2 50%');
+    expect(cluster.view().nodes).toEqual(nodes);
+  });
+
+  test('a step has ended when it is answered, also where the machine is so slow that it takes many slices', async () => {
+    const teacher = await Teacher.enter();
+    let nowMs = performance.now();
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 100));
+    try {
+      const { atMs } = teacher.cluster.view();
+      await teacher.say('next');
+      expect(teacher.cluster.view().time?.isRunning).toBe(false);
+      expect(teacher.cluster.view().atMs).toBeGreaterThan(atMs);
+    } finally {
+      clock.mockRestore();
+    }
+  });
+
+  test('clients that wait are told why, and their ports stay open', async () => {
+    const teacher = await Teacher.enter({ makeHost: onOneThread, clientPorts: true });
+    const { cluster } = teacher;
+    const address = cluster.node(1).client;
+    const socket = connect(Number(address.split(':')[1]), '127.0.0.1');
+    await once(socket, 'connect');
+    const writing = teacher.say('write color red');
+    const refusal = expect(writing).rejects.toThrow(/^The run branches off at \d\.\d{3} s$/);
+    await teacher.say('undo');
+    await refusal;
+    expect(cluster.node(1).client).toBe(address);
+    socket.write('{"Set":{"key":"color","value":"blue"}}\n');
+    const heard = once(socket, 'data');
+    for (let i = 0; i < 5; i++) cluster.time.steer('faster');
+    cluster.time.steer('run');
+    const [answer]: unknown[] = await heard;
+    expect(String(answer)).toContain('"ok"');
+    socket.destroy();
+    expect(await teacher.say('read color')).toEqual({ text: 'blue' });
+  });
+
+  test('the load, new nodes and what clients were told are as they were', async () => {
+    const teacher = await Teacher.enter();
+    const { cluster, stage } = teacher;
+    await teacher.sayAll('load on', 'run 500ms');
+    const gaveUp = expect(teacher.say('add')).rejects.toThrow('branches off');
+    await teacher.sayAll('run 20ms', 'load off', 'undo');
+    await gaveUp;
+    expect(stage.workload.stats.isOn).toBe(true);
+    expect(cluster.nodes).toHaveLength(4);
+    await teacher.say('undo');
+    expect(cluster.nodes).toHaveLength(3);
+    await teacher.say('undo');
+    expect(stage.workload.stats.isOn).toBe(false);
+    expect(cluster.time.commands()).toEqual([]);
+    const again = teacher.say('add');
+    await teacher.say('run 2s');
+    await again;
+    expect(cluster.nodes).toHaveLength(4);
+    expect(stage.history.verdict.contradiction).toBeUndefined();
+  });
+});

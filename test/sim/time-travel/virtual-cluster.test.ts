@@ -1,0 +1,353 @@
+/** A cluster in virtual time, steered by the keys of the real screen: with nodes on threads, and on this one. */
+import { execFileSync } from 'node:child_process';
+import { afterEach, describe, expect, test } from 'vitest';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import type { ClusterEvent } from '../../../src/cluster/view.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+import { KeyDecoder } from '../../../src/demo/old-tui/keys.ts';
+import { ScreenSession } from '../../../src/demo/old-tui/session.ts';
+import { sleep, until } from '../../cluster/support.ts';
+
+const NODES = [1, 2, 3, 4, 5];
+const open: Student[] = [];
+
+afterEach(async () => {
+  for (const student of open.splice(0)) await student.leave();
+});
+
+/** Somebody at the keys, who waits for each step to end before the next one. */
+class Student {
+  readonly events: ClusterEvent[] = [];
+  readonly cluster: VirtualCluster;
+  readonly #session: ScreenSession;
+  readonly #keys = new KeyDecoder();
+
+  private constructor(cluster: VirtualCluster) {
+    this.cluster = cluster;
+    cluster.onEvent((event) => this.events.push(event));
+    this.#session = new ScreenSession({
+      cluster: Promise.resolve(cluster),
+      nodes: NODES.length,
+      ascii: false,
+      size: { columns: 120, rows: 40 },
+      show: () => undefined,
+      suspend: () => undefined,
+    });
+    void this.#session.run();
+    // Otherwise time runs after each act.
+    this.#session.line('stop');
+  }
+
+  static async sitDown(where: 'threads' | 'one thread', seed = 7): Promise<Student> {
+    const options = { nodes: NODES.length, seed };
+    const cluster = await VirtualCluster.start(
+      where === 'threads' ? options : { ...options, makeHost: onOneThread },
+    );
+    const student = new Student(cluster);
+    open.push(student);
+    await immediate();
+    return student;
+  }
+
+  /** Types keys. The same one twice without another between them would be a held one, which counts once. */
+  async type(keys: string): Promise<void> {
+    for (const key of this.#keys.push(new TextEncoder().encode(keys))) {
+      this.#session.keys([key]);
+      while (this.cluster.view().time?.isRunning === true) await immediate();
+      await immediate();
+    }
+  }
+
+  /** Presses `>` until it is so. */
+  async goOnUntil(isSo: () => boolean): Promise<void> {
+    for (let steps = 0; !isSo(); steps++) {
+      expect(steps, `${this.events.at(-1)?.text}`).toBeLessThan(200);
+      await this.step('event');
+    }
+  }
+
+  async step(act: 'event' | 'turn'): Promise<void> {
+    this.cluster.time.steer(act);
+    while (this.cluster.view().time?.isRunning === true) await immediate();
+    await immediate();
+  }
+
+  /** Whether the last request began so, whichever node was asked, and is done. */
+  isDone(what: string): boolean {
+    const [last] = this.#session.state.results;
+    return last?.request.startsWith(what) === true && last.verdict === 'ok';
+  }
+
+  async leave(): Promise<void> {
+    this.#session.close();
+    await this.cluster.stop();
+  }
+}
+
+function immediate(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
+/** An election, a write, the crash of the leader, another write, the old leader's return, and one more node, all by keys. */
+async function lesson(student: Student): Promise<void> {
+  const { cluster } = student;
+  await student.goOnUntil(() => cluster.view().leader !== 0);
+  const first = cluster.view().leader;
+  await student.type('wcolor red\r');
+  await student.goOnUntil(() => student.isDone('write color red'));
+  await student.type(`${first}c`);
+  await student.type('wcolor blue\r');
+  await student.goOnUntil(() => student.isDone('write color blue'));
+  expect(cluster.view().leader).not.toBe(first);
+  await student.type('r');
+  await student.type('x.');
+  await student.type('h>');
+  await student.goOnUntil(() =>
+    cluster.view().nodes.every(({ status }) => status?.local.rows[0]?.value === 'blue'),
+  );
+  await student.type('ma');
+  await student.goOnUntil(() => student.isDone('add'));
+}
+
+/** Members come, go and take the place of others, and the leader is crashed and started again meanwhile, all by keys. */
+async function changes(student: Student): Promise<void> {
+  const { cluster } = student;
+  const standings = (): string =>
+    cluster
+      .view()
+      .nodes.map(({ id, standing }) => `${id} ${standing}`)
+      .join(', ');
+  await student.goOnUntil(() => cluster.view().leader !== 0);
+  await student.type('ma');
+  expect(cluster.node(6).state).toBe('starting');
+  await student.goOnUntil(() => student.isDone('add'));
+  expect(standings()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
+  expect(cluster.view()).toMatchObject({ quorum: 4, runningCount: 6 });
+  await student.type('ml');
+  await student.goOnUntil(() => student.isDone('add learner'));
+  expect(standings()).toContain('6 voter, 7 learner');
+  const first = cluster.view().leader;
+  await student.type(`${first}c`);
+  await student.type('r');
+  expect(cluster.node(first).state).toBe('starting');
+  await student.type('7mv');
+  await student.goOnUntil(() => student.isDone('promote n7'));
+  await student.type(`${cluster.view().leader}mdy`);
+  await student.goOnUntil(() => student.isDone('remove'));
+  expect(cluster.nodes).toHaveLength(6);
+  await student.type(`${cluster.view().leader}mry`);
+  await student.goOnUntil(() => student.isDone('replace'));
+  expect(standings()).toMatch(/^(\d voter, ){5}8 voter$/);
+  await student.type('wcolor green\r');
+  await student.goOnUntil(() => student.isDone('write color green'));
+  await student.goOnUntil(() =>
+    cluster.view().nodes.every(({ status }) => status?.local.rows[0]?.value === 'green'),
+  );
+}
+
+describe('VirtualCluster', () => {
+  test('changes its members', async () => {
+    await changes(await Student.sitDown('one thread'));
+  });
+
+  test('refuses a wiped node that comes back as if nothing had happened', async () => {
+    const student = await Student.sitDown('one thread');
+    const { cluster, events } = student;
+    await student.goOnUntil(() => cluster.view().leader !== 0);
+    await student.type('wcolor red\r');
+    await student.goOnUntil(() => student.isDone('write color red'));
+    const lost = cluster.view().leader === 1 ? 2 : 1;
+    await cluster.node(lost).wipe();
+    expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'crashed', status: undefined });
+    void cluster.node(lost).restart();
+    await student.goOnUntil(() => events.filter(({ kind }) => kind === 'refuse').length === 4);
+    expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
+  });
+
+  test('is the same run for the same seed and keys, on threads and on one thread', async () => {
+    const threads = await Student.sitDown('threads');
+    const single = await Student.sitDown('one thread');
+    const other = await Student.sitDown('one thread', 8);
+    await lesson(threads);
+    await lesson(single);
+    await lesson(other);
+    expect(threads.cluster.view().atMs).toBe(single.cluster.view().atMs);
+    expect(threads.events).toEqual(single.events);
+    expect(threads.cluster.hash).toBe(single.cluster.hash);
+    expect(other.cluster.hash).not.toBe(single.cluster.hash);
+  });
+
+  test('elects another leader while the first is frozen or cut off, and both come back', async () => {
+    const student = await Student.sitDown('one thread');
+    const { cluster } = student;
+    const leader = (): number => cluster.view().leader;
+    const stateOf = (id: number): string | undefined => cluster.view().nodes[id - 1]?.state;
+    await student.goOnUntil(() => leader() !== 0);
+    const first = leader();
+    await student.type(`${first}z`);
+    expect(stateOf(first)).toBe('frozen');
+    await student.goOnUntil(() => leader() !== first);
+    const second = leader();
+    await student.type(`${first}z`);
+    expect(stateOf(first)).toBe('running');
+    await student.type(`${second}x`);
+    await student.goOnUntil(() => leader() !== second && leader() !== 0);
+    await student.type('h');
+    await student.goOnUntil(() => {
+      const { nodes, term } = cluster.view();
+      return nodes.every(({ status }) => status?.raft.term === term && status.raft.leader === leader());
+    });
+    await student.type('wcolor red\r');
+    await student.goOnUntil(() => student.isDone('write color red'));
+  });
+
+  test('starts in a process that has nothing else to do', () => {
+    const program = new URL('../../../dist/src/sim/time-travel/virtual-cluster.js', import.meta.url);
+    const script = `const { VirtualCluster } = await import('${program.href}');
+      const cluster = await VirtualCluster.start({ nodes: 1, seed: 1 });
+      console.log(cluster.view().runningCount);
+      await cluster.stop();`;
+    const output = execFileSync(process.execPath, ['--input-type=module', '-e', script], {
+      encoding: 'utf8',
+    });
+    expect(output).toBe('1\n');
+  });
+
+  test('is stopped until a command runs it, and stops by itself', async () => {
+    const { cluster } = await Student.sitDown('one thread');
+    await new Promise((resolve) => setTimeout(resolve, 50));
+    expect(cluster.view()).toMatchObject({ atMs: 0, leader: 0, time: { isRunning: false } });
+    cluster.time.steer('run');
+    await until('somebody leads', () => cluster.view().leader !== 0);
+    cluster.time.steer('stop');
+    const { atMs } = cluster.view();
+    await new Promise((resolve) => setTimeout(resolve, 50));
+    expect(cluster.view().atMs).toBe(atMs);
+  });
+});
+
+test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and healed', async (word) => {
+  const student = await Student.sitDown('one thread');
+  const { cluster } = student;
+  await student.goOnUntil(() => cluster.view().leader !== 0);
+  const { leader } = cluster.view();
+  const deaf = (leader % NODES.length) + 1;
+  const roleOf = (id: number): string | undefined =>
+    cluster.view().nodes.find((node) => node.id === id)?.status?.raft.role;
+  await student.goOnUntil(() => roleOf(deaf) === 'follower');
+  const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[word] ?? '';
+  await student.type(`:${word} n${leader}>n${deaf}${amount}\r`);
+  expect(cluster.view().links).toMatchObject([{ from: leader, to: deaf, blocked: word === 'cut' }]);
+  // It hears nothing from its leader, and can ask all others.
+  await student.goOnUntil(() => roleOf(deaf) === 'preCandidate');
+  expect(cluster.view().leader).toBe(leader);
+  await student.type(`:heal n${leader}>n${deaf}\r`);
+  expect(cluster.view().links).toEqual([]);
+  await student.goOnUntil(() => roleOf(deaf) === 'follower');
+});
+
+async function sitDownWithLeader(): Promise<{ student: Student; leader: number }> {
+  const student = await Student.sitDown('one thread');
+  await student.goOnUntil(() => student.cluster.view().leader !== 0);
+  return { student, leader: student.cluster.view().leader };
+}
+
+describe('by keys,', () => {
+  test('a leader with a slow clock is followed by another', async () => {
+    const { student, leader } = await sitDownWithLeader();
+    await student.type(`${leader}ks`);
+    await student.goOnUntil(() => student.cluster.view().leader !== leader);
+    await student.type('kr');
+    expect(student.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'right' });
+  });
+
+  test('a node with a fast clock misses heartbeats that come in time', async () => {
+    const { student, leader } = await sitDownWithLeader();
+    const hasty = (leader % NODES.length) + 1;
+    await student.goOnUntil(() => student.cluster.view().nodes[hasty - 1]?.status?.raft.leader === leader);
+    await student.type(`${hasty}kf`);
+    await student.goOnUntil(
+      () => student.cluster.view().nodes[hasty - 1]?.status?.raft.role === 'preCandidate',
+    );
+    expect(student.cluster.view().leader).toBe(leader);
+  });
+
+  test('a disk fails in the next write, once, and the node stops', async () => {
+    const { student, leader } = await sitDownWithLeader();
+    await student.type(`${leader}dxwcolor red\r`);
+    await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
+    await student.type(`${leader}c`);
+    await student.type('r');
+    await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
+    expect(student.cluster.view().nodes[leader - 1]?.hardware?.disk).toBe('healthy');
+  });
+
+  test('a disk is full, the node waits, and goes on when there is room again', async () => {
+    const { student, leader } = await sitDownWithLeader();
+    const crowded = (leader % NODES.length) + 1;
+    const status = () => student.cluster.view().nodes[crowded - 1]?.status;
+    await student.type(`${crowded}df`);
+    await student.type(`${leader}wcolor red\r`);
+    await student.goOnUntil(() => student.isDone('write color red') && status()?.storage === 'full');
+    expect(status()?.raft.durable).toBeLessThan(
+      student.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0,
+    );
+    await student.type(`${crowded}dh`);
+    await student.goOnUntil(() => status()?.local.rows[0]?.value === 'red');
+  });
+
+  test('a slow disk holds a write up', async () => {
+    const { student, leader } = await sitDownWithLeader();
+    const { cluster } = student;
+    await student.type(`${leader}ds`);
+    const startedMs = cluster.time.nowMs();
+    await student.type('wcolor red\r');
+    await student.goOnUntil(() => student.isDone('write color red'));
+    expect(cluster.time.nowMs() - startedMs).toBeGreaterThan(100);
+  });
+
+  test('a single message is held back, lost or handed over, and no other like it', async () => {
+    const { student, leader } = await sitDownWithLeader();
+    const { cluster } = student;
+    const follower = (leader % NODES.length) + 1;
+    await student.type(`:slow n${leader}>n${follower} 500ms\r`);
+    const onLink = () =>
+      (cluster.view().time?.messages ?? []).filter(({ from, to }) => from === leader && to === follower);
+    await student.type('wcolor red\r');
+    await student.goOnUntil(() => onLink().filter(({ what }) => what === 'heartbeat').length > 3);
+    const before = onLink();
+    const second = before.filter(({ what }) => what === 'heartbeat')[1];
+    expect(second?.selector).toBe(`2nd heartbeat n${leader}>n${follower}`);
+    await student.type(`:hold ${second?.selector}\r`);
+    expect(onLink().map(({ atMs }) => atMs)).toEqual([
+      ...before.filter((each) => each !== second).map(({ atMs }) => atMs),
+      undefined,
+    ]);
+    const held = onLink().at(-1);
+    await student.type(`:drop ${held?.selector}\r`);
+    expect(onLink().map(({ atMs }) => atMs)).toEqual(
+      before.filter((each) => each !== second).map(({ atMs }) => atMs),
+    );
+    await student.type(`:deliver ${onLink().at(-1)?.selector}\r`);
+    expect(onLink()).toHaveLength(before.length - 2);
+  });
+});
+
+test('time goes on at its own pace under a load, and is slow for the first request alone', async () => {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 7, makeHost: onOneThread });
+  const { time } = cluster;
+  await time.runFor(5000, () => cluster.view().leader !== 0);
+  const client = cluster.client();
+  time.every(50, () => void client.set('key', 'value').catch(() => undefined));
+  time.steer('faster');
+  time.steer('run');
+  const startMs = time.nowMs();
+  let slowMs = 0;
+  while (time.nowMs() < startMs + 600) {
+    if (cluster.view().time?.speed === 0.1) slowMs = time.nowMs() - startMs;
+    await sleep(5);
+  }
+  expect(slowMs).toBeGreaterThan(0);
+  expect(slowMs).toBeLessThan(120);
+  await cluster.stop();
+});

@@ -1,0 +1,137 @@
+/** A run in virtual time is replayed from its seed and its acts: with nodes on threads, and on this one. */
+import { putOf } from '../../../src/kv/operation.ts';
+import { syncBuiltinESMExports } from 'node:module';
+import timers from 'node:timers';
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import type { Position } from '../../../src/sim/time-travel/recording.ts';
+import { VirtualRun } from '../../../src/sim/time-travel/virtual-run.ts';
+import { WorkerHost } from '../../../src/sim/time-travel/worker-host.ts';
+import { at } from '../../../src/lib/assert.ts';
+import type { NodeHost } from '../../../src/sim/engine/host.ts';
+import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
+import { writeOf } from '../../../src/net/request-kinds.ts';
+
+const NODES = [1, 2, 3];
+const SEED = 'again';
+const hosts: NodeHost[] = [];
+
+afterEach(() => {
+  for (const host of hosts.splice(0)) void host.close();
+});
+
+function newHost(where: 'threads' | 'one thread'): NodeHost {
+  const host = where === 'threads' ? new WorkerHost({ seed: SEED }) : new InProcessHost({ seed: SEED });
+  hosts.push(host);
+  return host;
+}
+
+function begin(where: 'threads' | 'one thread'): VirtualRun {
+  const run = new VirtualRun({
+    settings: {
+      nodes: NODES,
+      founders: NODES,
+      seed: 1,
+      cluster: 'test',
+      engine: 'memory',
+      run: 1,
+      eager: [],
+      broken: undefined,
+    },
+    host: newHost(where),
+    observer: {
+      started: () => undefined,
+      observed: () => undefined,
+      wentDown: () => undefined,
+      submitted: () => undefined,
+      replied: () => undefined,
+      lost: () => undefined,
+    },
+    answered: () => undefined,
+    logAct: () => undefined,
+    beforeAct: () => undefined,
+  });
+  for (const node of NODES) run.act({ kind: 'start', node, bootMs: 0 });
+  return run;
+}
+
+function write(run: VirtualRun, id: number): void {
+  const request = writeOf(putOf('color', `${id}`));
+  run.act({ kind: 'request', node: run.scheduler.leader || 1, id, request, forward: true });
+}
+
+/**
+ * A crash, a cut and writes, by the clock of the run, and alarms of clients, which a replay does not have.
+ *
+ * @param from the step to begin with: a run that stands where another stood then goes on as that did
+ * @returns the position before each step, and the last
+ */
+function play(run: VirtualRun, from = 0): readonly Position[] {
+  const { scheduler } = run;
+  const positions: Position[] = [run.position];
+  for (let i = from; i < 20; i++) {
+    scheduler.alarm(33.3, () => write(run, i + 1));
+    scheduler.run((i + 1) * 60 + 0.123);
+    if (i === 8) run.act({ kind: 'crash', node: scheduler.leader });
+    if (i === 10) run.act({ kind: 'isolate', node: scheduler.up[0]?.id ?? 0 });
+    if (i === 14) run.act({ kind: 'heal' });
+    positions.push(run.position);
+  }
+  return positions;
+}
+
+describe('VirtualRun', () => {
+  test.each(['threads', 'one thread'] as const)('repeat() makes the same run again, on %s', async (where) => {
+    const run = begin(where);
+    const positions = play(run);
+    const last = run.position;
+    await run.replay(newHost('one thread'), last);
+    expect(run.position).toEqual(last);
+    await run.replay(newHost(where), last);
+    expect(run.position).toEqual(last);
+    const cutOff = at(positions, 12);
+    await run.replay(newHost(where), cutOff);
+    expect(run.position).toEqual(cutOff);
+    expect(NODES.filter((id) => run.network.isIsolated(id))).toHaveLength(1);
+  });
+
+  test('repeat() ends in the same state after a hundred times back and forward again', async () => {
+    const run = begin('one thread');
+    const positions = play(run);
+    for (let i = 0; i < 100; i++) {
+      const from = (i * 7) % 20;
+      await run.replay(newHost('one thread'), at(positions, from));
+      expect(play(run, from)).toEqual(positions.slice(from));
+    }
+  });
+
+  test('repeat() lets keys and the screen act now and then, however close to each other the acts are', async () => {
+    const run = begin('one thread');
+    for (let i = 1; i <= 200; i++) {
+      run.act({ kind: 'command', text: `${i}` });
+      run.scheduler.run(i * 2);
+    }
+    let nowMs = 0;
+    // Each look at the clock takes a millisecond.
+    vi.spyOn(performance, 'now').mockImplementation(() => nowMs++);
+    const immediate = vi.spyOn(timers, 'setImmediate');
+    syncBuiltinESMExports();
+    onTestFinished(() => {
+      vi.restoreAllMocks();
+      syncBuiltinESMExports();
+    });
+    await run.replay(newHost('one thread'), run.position);
+    expect(immediate.mock.calls.length).toBeGreaterThan(run.scheduler.steps / 20);
+  });
+
+  test('replay() refuses a position behind the recording, and says where a run has diverged', async () => {
+    const run = begin('one thread');
+    play(run);
+    const position = run.position;
+    const host = newHost('one thread');
+    await expect(run.replay(host, { ...position, actCount: 1000 })).rejects.toThrow('the recording is full');
+    expect(run.position).toEqual(position);
+    await expect(run.replay(host, { ...position, hash: '0' })).rejects.toThrow(
+      'The run has diverged before 1.200 s',
+    );
+  });
+});

@@ -1,0 +1,73 @@
+/** Programs that ask at the ports of a cluster in virtual time. */
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { connect } from '../../../src/client/connect.ts';
+import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { LIMITS } from '../../../src/net/protocol.ts';
+import { onOneThread } from '../../support/one-thread.ts';
+import { say, until } from '../../cluster/support.ts';
+
+async function started(): Promise<VirtualCluster> {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 3, clientPorts: true, makeHost: onOneThread });
+  onTestFinished(() => cluster.stop());
+  for (let i = 0; i < 3; i++) cluster.time.steer('faster');
+  return cluster;
+}
+
+describe('the servers of a VirtualCluster', () => {
+  test('serve while time runs, at every node, and name each other', async () => {
+    const cluster = await started();
+    cluster.time.steer('run');
+    const client = await connect(cluster.nodes.map((node) => node.client));
+    onTestFinished(() => client.close());
+    await client.set('color', 'red');
+    for (const { client: address } of cluster.nodes)
+      expect(await say(address, { Get: { key: 'color' } })).toEqual({ status: 'ok', data: 'red' });
+    const leader = cluster.node(cluster.view().leader);
+    expect(await say(at(cluster.nodes, 0).client, 'Status')).toMatchObject({
+      data: { leader: { id: leader.id, client: leader.client } },
+    });
+    await leader.crash();
+    expect(await say(leader.client, { Get: { key: 'color' } })).toMatchObject({ code: 'unavailable' });
+    expect(await client.getText('color')).toBe('red');
+  });
+
+  test('refuse what is over a limit, and the run can still be told', async () => {
+    const cluster = await started();
+    cluster.time.steer('run');
+    const large = 'x'.repeat(LIMITS.requestBytesMax);
+    const server = at(cluster.nodes, 0).client;
+    expect(await say(server, { Cas: { key: 'k', expected: large, value: large } })).toMatchObject({
+      status: 'error',
+      code: 'too_large',
+    });
+    expect((await runOfText(await cluster.time.share())).nodes).toBe(3);
+  });
+
+  test('go on after a client has added a member that does not run', async () => {
+    const cluster = await started();
+    cluster.time.steer('run');
+    const server = at(cluster.nodes, 0).client;
+    const addition = { AddNode: { server: { node_id: 4, addr: '127.0.0.1:8004' } } };
+    expect(await say(server, addition)).toMatchObject({ status: 'ok' });
+    expect(await say(server, { Set: { key: 'k', value: 'v' } })).toMatchObject({ status: 'ok' });
+    expect(await say(server, { RemoveNode: { node_id: 4 } })).toMatchObject({ status: 'ok' });
+  });
+
+  test('say at once that time is stopped, and no client tries again', async () => {
+    const cluster = await started();
+    cluster.time.steer('run');
+    await until('somebody leads', () => cluster.view().leader !== 0);
+    const client = await connect(cluster.nodes.map((node) => node.client));
+    onTestFinished(() => client.close());
+    await client.set('color', 'red');
+    cluster.time.steer('stop');
+    const beforeMs = performance.now();
+    await expect(client.set('color', 'blue')).rejects.toMatchObject({ code: 'paused' });
+    await expect(client.getText('color')).rejects.toThrow(/press Space/);
+    expect(performance.now() - beforeMs).toBeLessThan(2000);
+    cluster.time.steer('run');
+    expect(await client.getText('color')).toBe('red');
+  });
+});

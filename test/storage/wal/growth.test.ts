@@ -1,0 +1,110 @@
+/** The file of a log grows ahead of its records, so that zeros end it. */
+import { describe, expect, test } from 'vitest';
+
+import { concatBytes } from '../../../src/lib/bytes.ts';
+import { defined } from '../../../src/lib/assert.ts';
+import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
+import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
+import { findDamage } from '../../../src/storage/wal/damage.ts';
+import {
+  diskWith,
+  newDisk,
+  openWal,
+  put,
+  recovered,
+  segmentOf,
+  texts,
+  threeSegments,
+  worst,
+} from './support.ts';
+
+const FIRST = 'wal/000001.wal';
+
+describe('a log that grows ahead', () => {
+  test('the file grows ahead of its records, and ends with the last when the log rolls or closes', () => {
+    const fs = newDisk();
+    const { wal } = openWal(fs);
+    const sizes = new Set<number>();
+    for (let i = 0; i < 100; i++) {
+      wal.append(1, 0, [new Uint8Array(50_000).fill(7)]);
+      const { length } = fs.peek(FIRST);
+      expect(length).toBeGreaterThanOrEqual(wal.bytes);
+      expect(length - wal.bytes).toBeLessThanOrEqual(2 ** 20);
+      sizes.add(length);
+    }
+    expect(sizes.size).toBeLessThan(12);
+    expect(fs.usedBytes).toBe(wal.bytes);
+    const { bytes } = wal;
+    wal.roll();
+    expect(worst(fs).peek(FIRST)).toHaveLength(bytes);
+  });
+
+  test('an older copy in the place of the log is noticed, whatever its size, and also before the first write', () => {
+    const fs = newDisk();
+    const { wal } = openWal(fs);
+    put(wal, 'a');
+    const copy = new Uint8Array(fs.peek(FIRST));
+    put(wal, 'b');
+    wal.close();
+    const again = openWal(fs).wal;
+    expect(again.isInPlace).toBe(true);
+    fs.rename(FIRST, 'wal/aside');
+    expect(() => again.isInPlace).toThrow(/ENOENT/);
+    fs.poke(FIRST, concatBytes([copy, new Uint8Array(1000)]));
+    expect(again.isInPlace).toBe(false);
+  });
+
+  test('where a file cannot grow ahead, it grows with each record', () => {
+    const fs = newDisk();
+    const { wal } = openWal(fs);
+    fs.intercept = ({ kind }) => (kind === 'truncate' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
+    for (const text of ['a', 'b', 'c']) {
+      put(wal, text);
+      wal.sync();
+      expect(fs.peek(FIRST)).toHaveLength(wal.bytes);
+    }
+    wal.close();
+    expect(recovered(worst(fs))).toEqual(['a', 'b', 'c']);
+  });
+
+  test('Wal.open() takes zeros behind the last record for the unused rest, and cuts garbage', () => {
+    const whole = segmentOf([['a'], ['b']]);
+    const garbage = Uint8Array.from({ length: 5000 }, (_, i) => (i * 167) & 0xff);
+    for (const tail of [new Uint8Array(1), new Uint8Array(4096), garbage]) {
+      for (const rest of [new Uint8Array(0), new Uint8Array(5000)]) {
+        const fs = diskWith({ '000001.wal': concatBytes([whole, tail, rest]) });
+        const { wal, records, cut } = openWal(fs);
+        expect(texts(records)).toEqual(['a', 'b']);
+        expect(cut).toEqual(
+          tail === garbage ? { segment: 1, offset: whole.length, bytes: tail.length } : undefined,
+        );
+        expect([wal.bytes, worst(fs).peek(FIRST)]).toEqual([whole.length, whole]);
+      }
+    }
+  });
+
+  test('zeros in place of the last records of a segment are corruption if another follows; behind them they are unused', () => {
+    const fs = threeSegments();
+    const whole = fs.peek('wal/000002.wal');
+    const secondRecord = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a2'.length;
+    for (const start of [SEGMENT_HEADER_BYTES, secondRecord]) {
+      fs.poke('wal/000002.wal', whole.slice().fill(0, start));
+      expect(() => openWal(fs)).toThrow(
+        `"wal/000002.wal": damaged at offset ${start}: its size is ${start} bytes, expected ${whole.length}`,
+      );
+    }
+    fs.poke('wal/000002.wal', concatBytes([whole, new Uint8Array(100)]));
+    expect(recovered(fs)).toHaveLength(6);
+  });
+
+  test('findDamage() looks behind the zeros that end a segment, and not among them for the newest record', () => {
+    const fs = threeSegments();
+    for (const name of ['000002.wal', '000003.wal'])
+      fs.poke(`wal/${name}`, concatBytes([fs.peek(`wal/${name}`), new Uint8Array(100)]));
+    const damaged = fs.peek(FIRST);
+    damaged.fill(0, SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a1'.length);
+    fs.poke(FIRST, damaged);
+    const { place, before, newest } = defined(findDamage(fs, 'wal'), 'damage');
+    expect([place.segment, texts(before), texts(newest)]).toEqual([1, ['a1'], ['a2', 'b2', 'a3', 'b3']]);
+  });
+});

@@ -1,0 +1,74 @@
+/** Shared by the tests of the log: a disk with an empty directory, records in short form. */
+import { utf8 } from '../../../src/lib/bytes.ts';
+import { Random } from '../../../src/lib/random.ts';
+import type { FileSystem } from '../../../src/storage/fs.ts';
+import { Wal } from '../../../src/storage/wal/wal.ts';
+import type { WalOpening } from '../../../src/storage/wal/wal.ts';
+import type { WalRecord } from '../../../src/storage/wal/segment.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+
+export function newDisk(): CrashFileSystem {
+  const fs = new CrashFileSystem();
+  fs.makeDirectory('wal');
+  fs.syncDirectory('.');
+  return fs;
+}
+
+export function openWal(fs: FileSystem, segmentBytesMax?: number): WalOpening {
+  return Wal.open({ fs, directory: 'wal', ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }) });
+}
+
+/** Appends `text` as a record of type 1, shard 0. */
+export function put(wal: Wal, text: string): void {
+  wal.append(1, 0, [utf8(text)]);
+}
+
+export function texts(records: readonly WalRecord[]): readonly string[] {
+  return records.map((record) => Buffer.from(record.payload).toString());
+}
+
+/** The texts found after opening, and the log closed again. */
+export function recovered(fs: FileSystem): readonly string[] {
+  const { wal, records } = openWal(fs);
+  wal.close();
+  return texts(records);
+}
+
+/** The disk as the worst power cut leaves it: only what is durable. */
+export function worst(fs: CrashFileSystem): CrashFileSystem {
+  return fs.crash(new Random(0), 'worst');
+}
+
+/** A disk with one durable segment file of these bytes, for each given name. */
+export function diskWith(segments: Readonly<Record<string, Uint8Array>>): CrashFileSystem {
+  const fs = newDisk();
+  for (const [name, bytes] of Object.entries(segments)) fs.poke(`wal/${name}`, bytes);
+  return fs;
+}
+
+/** One segment, with a sync after each of the groups. */
+export function segmentOf(groups: readonly (readonly string[])[]): Uint8Array {
+  const fs = newDisk();
+  const { wal } = openWal(fs);
+  for (const group of groups) {
+    for (const text of group) put(wal, text);
+    wal.sync();
+  }
+  wal.close();
+  return fs.peek('wal/000001.wal');
+}
+
+/** Three segments with two records each: a1 b1, a2 b2, a3 b3. */
+export function threeSegments(): CrashFileSystem {
+  const fs = newDisk();
+  const { wal } = openWal(fs);
+  for (const number of [1, 2, 3]) {
+    if (number > 1) wal.roll();
+    put(wal, `a${number}`);
+    wal.sync();
+    put(wal, `b${number}`);
+    wal.sync();
+  }
+  wal.close();
+  return fs;
+}
