@@ -10,7 +10,7 @@ import { describe, expect, test } from 'vitest';
  */
 const ORDER = `
   lib raft storage kv net server client client.ts node cluster index.ts
-  sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts lock-page sim/mutants sim/fuzz sim/script
+  sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts sim/mutants sim/fuzz sim/script
   demo/lessons demo/old-tui demo/old-web cli`
   .trim()
   .split(/\s+/);

@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 publishes the package, and the demo and the lock page as a web site. Needs two settings of the repository:
+# A tag such as v0.1.0 publishes the package, and the demo as a web site. Needs two settings of the repository:
 # the secret NPM_TOKEN (Secrets and variables, Actions), and "GitHub Actions" as the source of Pages (Pages).
 name: release
 on:
@@ -34,10 +34,10 @@ jobs:
           npm publish --provenance --access public
         env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-      - name: The pages, which are whole in one file each
+      - name: The page, which is a single file
         run: |
           mkdir site
-          cp dist/oxide-kv.html dist/oxide-kv-lock.html site/
+          cp dist/oxide-kv.html site/
           cp dist/oxide-kv.html site/index.html
       - uses: actions/upload-pages-artifact@v3
         with:

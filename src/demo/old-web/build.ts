@@ -1,9 +1,8 @@
-/** Builds the pages, each as a single file. Run `node dist/src/demo/old-web/build.js` at the root of the repository. */
+/** Builds the page as a single file. Run `node dist/src/demo/old-web/build.js` at the root of the repository. */
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { rolldown } from 'rolldown';
-import { LOCK_STYLE } from './lock-style.ts';
 import { PAGE_STYLE } from './page-style.ts';
 import { PAPERS, PICTURE_STYLE } from './picture-style.ts';
 
@@ -15,34 +14,26 @@ const REPLACED = /^node:|\/(?:local-platform|etcd\/connection)\.ts$/;
 /** Overrides a wrong charset in the headers of a web server, with which the script would not match its hash. */
 const BYTE_ORDER_MARK = '\u{feff}';
 
-/** Each page with its program, HTML and style. */
-const PAGES = [
-  ['oxide-kv', 'main.ts', 'index.html', PAGE_STYLE],
-  ['oxide-kv-lock', 'lock.ts', 'lock.html', LOCK_STYLE],
-] as const;
-
-for (const [name, program, frame, style] of PAGES) {
-  const bundle = await rolldown({
-    input: `${FOLDER}/${program}`,
-    platform: 'browser',
-    plugins: [{ name: 'node', resolveId: (id) => (REPLACED.test(id) ? NODE : null) }],
-    transform: {
-      inject: {
-        Buffer: ['buffer', 'Buffer'],
-        setImmediate: [NODE, 'setImmediate'],
-        process: [NODE, 'process'],
-      },
+const bundle = await rolldown({
+  input: `${FOLDER}/main.ts`,
+  platform: 'browser',
+  plugins: [{ name: 'node', resolveId: (id) => (REPLACED.test(id) ? NODE : null) }],
+  transform: {
+    inject: {
+      Buffer: ['buffer', 'Buffer'],
+      setImmediate: [NODE, 'setImmediate'],
+      process: [NODE, 'process'],
     },
-  });
-  const { output } = await bundle.generate({ format: 'iife', minify: true, codeSplitting: false });
-  await bundle.close();
+  },
+});
+const { output } = await bundle.generate({ format: 'iife', minify: true, codeSplitting: false });
+await bundle.close();
 
-  // In HTML these would end the script, or begin a comment.
-  const script = output[0].code.replaceAll('</script', '<\\/script').replaceAll('<!--', '<\\!--');
-  const hash = `sha256-${createHash('sha256').update(script).digest('base64')}`;
-  const html = readFileSync(`${FOLDER}/${frame}`, 'utf8')
-    .replace('HASH', () => hash)
-    .replace('<style></style>', () => `<style>${PAPERS}${PICTURE_STYLE}${style}</style>`)
-    .replace('<script></script>', () => `<script>${script}</script>`);
-  writeFileSync(`dist/${name}.html`, `${BYTE_ORDER_MARK}${html}`);
-}
+// In HTML these would end the script, or begin a comment.
+const script = output[0].code.replaceAll('</script', '<\\/script').replaceAll('<!--', '<\\!--');
+const hash = `sha256-${createHash('sha256').update(script).digest('base64')}`;
+const html = readFileSync(`${FOLDER}/index.html`, 'utf8')
+  .replace('HASH', () => hash)
+  .replace('<style></style>', () => `<style>${PAPERS}${PICTURE_STYLE}${PAGE_STYLE}</style>`)
+  .replace('<script></script>', () => `<script>${script}</script>`);
+writeFileSync('dist/oxide-kv.html', `${BYTE_ORDER_MARK}${html}`);

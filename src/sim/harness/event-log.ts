@@ -146,12 +146,12 @@ export function textOf(what: ProcessEvent): string {
 }
 
 /** Whether the condition of an operation did not hold. */
-export function isRefused(result: OperationResult): boolean {
+function isRefused(result: OperationResult): boolean {
   return result.kind === 'txn' ? !result.succeeded : result.kind === 'put' && result.isUnmet === true;
 }
 
 /** Whether it only reads when a key was written, as `WATCH` of Redis does. */
-export function isLook(query: Query): boolean {
+function isLook(query: Query): boolean {
   return query.kind === 'range' && query.keysOnly;
 }
 
@@ -209,7 +209,7 @@ function stepText(step: TxnStep): string {
 }
 
 /** The result of a read. */
-export function foundIn(result: QueryResult): string {
+function foundIn(result: QueryResult): string {
   if (result.kind === 'row') return result.row === undefined ? 'nothing' : valueText(result.row.value);
   if (result.kind !== 'range' && result.kind !== 'page') return result.kind;
   const [row] = result.rows;

@@ -1,21 +1,20 @@
-/** The pages work from any web server, whatever it says of them. */
+/** The page works from any web server, whatever charset the server declares. */
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CHROMIUM, Chromium } from './chromium.ts';
 
-const PAGES = ['oxide-kv', 'oxide-kv-lock'];
+const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
 if (CHROMIUM === undefined)
-  process.stdout.write('NOT TESTED: the pages from a web server. There is no chromium on the PATH\n');
+  process.stdout.write('NOT TESTED: the page from a web server. There is no chromium on the PATH\n');
 
 describe.skipIf(CHROMIUM === undefined)('from a web server', () => {
   let browser: Chromium;
   let charset = '';
   const server = createServer(({ url = '' }, response) => {
-    const name = PAGES.find((each) => url === `/${each}.html`);
-    const page = name && readFileSync(new URL(`../../dist/${name}.html`, import.meta.url));
+    const page = url === '/oxide-kv.html' ? readFileSync(PAGE) : undefined;
     response.writeHead(page ? 200 : 404, { 'Content-Type': `text/html${charset}` }).end(page);
   });
 
@@ -34,13 +33,11 @@ describe.skipIf(CHROMIUM === undefined)('from a web server', () => {
     charset = said;
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- it listens at a port
     const { port } = server.address() as AddressInfo;
-    for (const name of PAGES) {
-      browser.problems.length = 0;
-      await browser.goTo('about:blank');
-      await browser.goTo(`http://127.0.0.1:${port}/${name}.html`);
-      await browser.until(`document.readyState === 'complete'`);
-      expect(browser.problems.filter((each) => !each.includes('favicon'))).toEqual([]);
-      expect(await browser.ask('document.characterSet')).toBe('UTF-8');
-    }
+    browser.problems.length = 0;
+    await browser.goTo('about:blank');
+    await browser.goTo(`http://127.0.0.1:${port}/oxide-kv.html`);
+    await browser.until(`document.readyState === 'complete'`);
+    expect(browser.problems.filter((each) => !each.includes('favicon'))).toEqual([]);
+    expect(await browser.ask('document.characterSet')).toBe('UTF-8');
   });
 });
