@@ -15,7 +15,8 @@ import { assert } from '../lib/assert.ts';
 import type { BinaryReader } from '../lib/codec/reader-writer.ts';
 import { concatBytes, uint32At, writeUint64 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../lib/errors.ts';
-import { type BinaryForm, binaryFormOf } from '../lib/codec/binary.ts';
+import { binaryFormOf } from '../lib/codec/binary.ts';
+import type { BinaryForm } from '../lib/codec/declaration.ts';
 import {
   type Codec,
   type Layout,

@@ -1,7 +1,9 @@
 /** The binary encoding of the log: compiles the declarations of schema.ts to functions. Each value has exactly one encoding. */
 import { assert, at, defined } from '../assert.ts';
-import type { BinaryReader, BinaryWriter } from './reader-writer.ts';
 import {
+  type Layout,
+  type AnyBinaryForm,
+  type BinaryForm,
   type Declaration,
   type DeclarationOf,
   checkedForm,
@@ -9,22 +11,6 @@ import {
   compilerOf,
   viaForm,
 } from './declaration.ts';
-import type { Layout } from './schema.ts';
-
-/** Encodes a `T`, and decodes it with every check that untrusted bytes need. */
-export interface BinaryForm<T> {
-  /** Length of the shortest encoding. */
-  readonly bytesMin: number;
-  readonly write: (writer: BinaryWriter, value: T) => void;
-  readonly read: (reader: BinaryReader) => T;
-}
-
-/** A {@link BinaryForm} whose type is not known. */
-export interface AnyBinaryForm {
-  readonly bytesMin: number;
-  write(this: void, writer: BinaryWriter, value: unknown): void;
-  read(this: void, reader: BinaryReader): unknown;
-}
 
 /** The encoder and decoder of a layout. */
 export function binaryFormOf<T>(layout: Layout<T>): BinaryForm<T>;

@@ -1,8 +1,6 @@
 /** The declarations that schema.ts returns, as data, and what their compilers share. */
 import { assert } from '../assert.ts';
-import type { AnyBinaryForm } from './binary.ts';
-import type { BinaryReader } from './reader-writer.ts';
-import type { Make } from './schema.ts';
+import type { BinaryReader, BinaryWriter } from './reader-writer.ts';
 
 /** The kinds of declarations, each with its parameters. */
 interface Kinds {
@@ -58,6 +56,44 @@ export interface Optional<L = Declaration, Missing = 'absent' | 'undefined'> {
 /** A property. `number` is its field number in Protobuf, by default its position. */
 export type Field = (Declaration | Optional) & { readonly number?: number };
 export type Fields = Readonly<Record<string, Field>>;
+
+/** The declaration of a `T`. It compiles only with every variant and field of `T`, and no other. */
+export type Layout<T, Whole = Required<T>> = Declaration & {
+  /** Exists only as a type. `whole` demands optional fields too: a declaration without them would lose their values. */
+  readonly type?: { readonly takes: (value: T) => void; readonly gives: T; readonly whole: Whole };
+};
+
+/** The type that a layout declares. */
+export type TypeOf<L> = [L] extends [{ readonly type?: { readonly gives: infer T } }] ? T : unknown;
+
+/**
+ * Decodes a record field by field, in order, with code written out by hand. The general loop takes twice as long, which matters for
+ * records that arrive by the hundreds.
+ *
+ * @param present a bit for each optional field that has a value; that of the first is 1
+ */
+export type Make<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, present: number) => T;
+
+type Reader<L> = Pick<BinaryForm<TypeOf<L>>, 'read'>;
+
+type Readers<F extends Fields> = {
+  readonly [K in keyof F]: [F[K]] extends [Optional<infer L>] ? { readonly value: Reader<L> } : Reader<F[K]>;
+};
+
+/** Encodes a `T`, and decodes it with every check that untrusted bytes need. */
+export interface BinaryForm<T> {
+  /** Length of the shortest encoding. */
+  readonly bytesMin: number;
+  readonly write: (writer: BinaryWriter, value: T) => void;
+  readonly read: (reader: BinaryReader) => T;
+}
+
+/** A {@link BinaryForm} whose type is not known. */
+export interface AnyBinaryForm {
+  readonly bytesMin: number;
+  write(this: void, writer: BinaryWriter, value: unknown): void;
+  read(this: void, reader: BinaryReader): unknown;
+}
 
 /** Compiles declarations, each once. @param make a function for each kind */
 export function compilerOf<F>(make: { readonly [K in keyof Kinds]: (layout: DeclarationOf<K>) => F }): (

@@ -7,20 +7,22 @@
  * field 0. An enum name's number is its position among the names. Numbers never change: new ones are appended.
  */
 import { assert } from '../assert.ts';
-import { type BinaryForm, binaryFormOf } from './binary.ts';
+import { binaryFormOf } from './binary.ts';
 import { BinaryReader, BinaryWriter } from './reader-writer.ts';
 import { type OwnBytes, isBytes } from '../bytes.ts';
-import type { Declaration, Field, Fields, Optional } from './declaration.ts';
+import type {
+  Declaration,
+  Field,
+  Fields,
+  Optional,
+  BinaryForm,
+  Layout,
+  TypeOf,
+  Make,
+} from './declaration.ts';
 import { OxideError } from '../errors.ts';
 
-/** The declaration of a `T`. It compiles only with every variant and field of `T`, and no other. */
-export type Layout<T, Whole = Required<T>> = Declaration & {
-  /** Exists only as a type. `whole` demands optional fields too: a declaration without them would lose their values. */
-  readonly type?: { readonly takes: (value: T) => void; readonly gives: T; readonly whole: Whole };
-};
-
-/** The type that a layout declares. */
-export type TypeOf<L> = [L] extends [{ readonly type?: { readonly gives: infer T } }] ? T : unknown;
+export type { Layout, TypeOf } from './declaration.ts';
 
 /** A `T` in which any property may be missing, at any depth: it has its default value, or is absent. */
 export type Sparse<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
@@ -42,18 +44,6 @@ export type RecordOf<F extends Fields> = { readonly [K in Exclude<keyof F, Absen
 type Variants = Readonly<Record<string, readonly [code: number, fields: Fields]>>;
 type VariantOf<V extends Variants, K extends keyof V> = { readonly kind: K } & RecordOf<V[K][1]>;
 type Makers<V extends Variants> = { readonly [K in keyof V]?: Make<V[K][1], NoInfer<VariantOf<V, K>>> };
-
-/**
- * Decodes a record field by field, in order, with code written out by hand. The general loop takes twice as long, which matters for
- * records that arrive by the hundreds.
- *
- * @param present a bit for each optional field that has a value; that of the first is 1
- */
-export type Make<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, present: number) => T;
-type Reader<L> = Pick<BinaryForm<TypeOf<L>>, 'read'>;
-type Readers<F extends Fields> = {
-  readonly [K in keyof F]: [F[K]] extends [Optional<infer L>] ? { readonly value: Reader<L> } : Reader<F[K]>;
-};
 
 /** An integer from `min` to `max`, in as few bytes as it needs. */
 export function natural(min = 0, max: number = Number.MAX_SAFE_INTEGER): Layout<number> {
