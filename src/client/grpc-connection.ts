@@ -1,7 +1,7 @@
 /** One connection to a node of this store, with one gRPC call for all requests and watches: see net/client-stream.ts. */
 import { textOf } from '../lib/bytes.ts';
 import { OxideError, codeOf, isErrorCode } from '../lib/errors.ts';
-import type { HeaderField } from '../net/http2/hpack.ts';
+import type { HeaderField } from '../net/http2/frames.ts';
 import { isObject, parseJson } from '../lib/validate.ts';
 import {
   NODE_MESSAGE_BYTES_MAX,

@@ -3,7 +3,7 @@
  * way. It is private to this store. The client begins with the name of its cluster, and a node of another cluster rejects the call.
  */
 import { isErrorCode } from '../lib/errors.ts';
-import type { HeaderField } from './http2/hpack.ts';
+import type { HeaderField } from './http2/frames.ts';
 import { type Layout, natural, orOneOf, text, via } from '../lib/codec/schema.ts';
 import { type ProtobufListCodec, protobufListOf } from '../lib/codec/protobuf.ts';
 import { isObject, parseJson } from '../lib/validate.ts';

@@ -1,7 +1,6 @@
 /** Unary gRPC calls, on the client side. */
 import { OxideError } from '../lib/errors.ts';
-import type { HeaderField } from './http2/hpack.ts';
-import { Http2Code } from './http2/frames.ts';
+import { type HeaderField, Http2Code } from './http2/frames.ts';
 import { CODES } from './etcd-errors.ts';
 import { MessageSplitter, PREFIX_BYTES, endIn, setPrefix } from './grpc-frames.ts';
 import type { Http2Connection } from './http2/connection.ts';

@@ -5,7 +5,8 @@
  */
 import type { Duplex } from 'node:stream';
 import { OxideError } from '../lib/errors.ts';
-import { type HeaderField, encodeFields } from './http2/hpack.ts';
+import { encodeFields } from './http2/hpack.ts';
+import type { HeaderField } from './http2/frames.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { MessageSplitter, endFields, encodeRequestHeaders } from './grpc-frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from './http2/connection.ts';

@@ -1,6 +1,6 @@
 /** A client that speaks HTTP/2: gRPC, or the JSON gateway. */
-import { type HeaderField, encodeFields } from '../net/http2/hpack.ts';
-import { Http2Code } from '../net/http2/frames.ts';
+import { encodeFields } from '../net/http2/hpack.ts';
+import { type HeaderField, Http2Code } from '../net/http2/frames.ts';
 import { TALK } from '../net/client-stream.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../net/http2/connection.ts';
 import type { Connection, ConnectionHost } from './connection.ts';

@@ -1,8 +1,8 @@
 /** Frames of HTTP/2, right and wrong ones, and a connection in one thread that takes them. */
 import { Duplex } from 'node:stream';
-import { type HeaderField, FieldReader, encodeFields } from '../../src/net/http2/hpack.ts';
+import { FieldReader, encodeFields } from '../../src/net/http2/hpack.ts';
 import { Http2Connection, type Http2Options, type Http2Stream } from '../../src/net/http2/connection.ts';
-import { Flag, Frame } from '../../src/net/http2/frames.ts';
+import { type HeaderField, Flag, Frame } from '../../src/net/http2/frames.ts';
 
 export const PREFACE: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 

@@ -1,7 +1,7 @@
 /** The calls on one connection to an etcd member. Adds the user's auth token, and renews it when it has expired. */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { OxideError } from '../../lib/errors.ts';
-import type { HeaderField } from '../../net/http2/hpack.ts';
+import type { HeaderField } from '../../net/http2/frames.ts';
 import { type Failure, call, framed } from '../../net/grpc-call.ts';
 import { encodeRequestHeaders } from '../../net/grpc-frames.ts';
 import type { Http2Connection, Http2Stream, StreamListener } from '../../net/http2/connection.ts';

@@ -6,8 +6,18 @@
  * server reset streams whose work has begun (CVE-2025-8671).
  */
 import type { Duplex } from 'node:stream';
-import { FIELDS_BYTES_MAX, FieldReader, type HeaderField, TABLE_BYTES_MAX } from './hpack.ts';
-import { Flag, Frame, Http2Code, Http2Error, Setting, areValid, unwrap, demand } from './frames.ts';
+import { FIELDS_BYTES_MAX, FieldReader, TABLE_BYTES_MAX } from './hpack.ts';
+import {
+  type HeaderField,
+  Flag,
+  Frame,
+  Http2Code,
+  Http2Error,
+  Setting,
+  areValid,
+  unwrap,
+  demand,
+} from './frames.ts';
 import { InFlight } from '../../lib/in-flight.ts';
 import { Http2Stream, STREAM_WINDOW_BYTES, type StreamHost, type StreamListener } from './stream.ts';
 import { FRAME_BYTES, FrameWriter, WINDOW_BYTES } from './writer.ts';

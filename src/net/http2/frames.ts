@@ -1,5 +1,4 @@
 /** The rules for frames and header fields of HTTP/2 (RFC 9113). */
-import type { HeaderField } from './hpack.ts';
 
 /** Frame types. */
 export const Frame = {
@@ -71,6 +70,12 @@ export function unwrap(type: number, flags: number, stream: number, payload: Buf
 const PSEUDO: readonly string[] = [':method', ':scheme', ':path', ':authority'];
 /** Connection-specific fields (§8.2.2). */
 const FORBIDDEN = new Set(['connection', 'keep-alive', 'proxy-connection', 'transfer-encoding', 'upgrade']);
+
+/** Name and value are latin-1 strings: one character a byte. */
+export interface HeaderField {
+  readonly name: string;
+  readonly value: string;
+}
 
 /** Whether a request, or trailers, have valid fields. `:authority` is not checked: clients of etcd send a URL or a list in it. */
 export function areValid(fields: readonly HeaderField[], isRequest: boolean): boolean {

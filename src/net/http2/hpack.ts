@@ -4,14 +4,8 @@
  */
 import { defined } from '../../lib/assert.ts';
 import { equalBytes, latin1At } from '../../lib/bytes.ts';
-import { Http2Code, demand } from './frames.ts';
+import { type HeaderField, Http2Code, demand } from './frames.ts';
 import { huffmanDecoded } from './huffman.ts';
-
-/** Name and value are latin-1 strings: one character a byte. */
-export interface HeaderField {
-  readonly name: string;
-  readonly value: string;
-}
 
 /** SETTINGS_MAX_HEADER_LIST_SIZE. It counts decoded fields (§4.1), since a short index can stand for a large field. */
 export const FIELDS_BYTES_MAX = 65_536;

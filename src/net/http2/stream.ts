@@ -1,7 +1,6 @@
 /** One request and its answer on an HTTP/2 connection, at either end (RFC 9113, §5). */
 import { isBytes } from '../../lib/bytes.ts';
-import type { HeaderField } from './hpack.ts';
-import { Flag, Frame, Http2Code, demand } from './frames.ts';
+import { type HeaderField, Flag, Frame, Http2Code, demand } from './frames.ts';
 import type { FrameWriter } from './writer.ts';
 
 /** The flow-control window for receiving on a stream. The largest request of an etcd client fits in it. */

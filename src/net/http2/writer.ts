@@ -5,7 +5,6 @@
 import type { Duplex } from 'node:stream';
 import { concatBytes } from '../../lib/bytes.ts';
 import { Flag, Frame, Http2Code, demand } from './frames.ts';
-import type { Http2Stream } from './stream.ts';
 
 /**
  * The initial SETTINGS_MAX_FRAME_SIZE, which every endpoint must accept. Larger frames would save nothing, and delay other
@@ -21,6 +20,12 @@ const PIECE_BYTES = 262_144;
 /** In front of header fields: sets the size of the dynamic table, which we do not use, to 0 (RFC 7541, §6.3). */
 const NO_TABLE = Uint8Array.of(0x20);
 
+/** A stream that has data to send. */
+export interface SendingStream {
+  /** Sends one frame of data if the windows allow it. Returns whether the stream's window allows another. */
+  sendPart(): boolean;
+}
+
 export class FrameWriter {
   /** The connection's flow-control window for sending. */
   #windowBytes: number = WINDOW_BYTES;
@@ -33,7 +38,7 @@ export class FrameWriter {
   /** Bytes of data still queued in the streams. */
   waitingBytes = 0;
   /** Streams with queued data and an open flow-control window, in round-robin order. */
-  readonly waiting: Set<Http2Stream> = new Set();
+  readonly waiting: Set<SendingStream> = new Set();
   readonly #socket: Duplex;
   /** Memory for several writes. Frames are written to `#slab[#start..#end)`, and never to bytes that the socket was given. */
   #slab: Buffer = Buffer.alloc(0);
@@ -57,7 +62,7 @@ export class FrameWriter {
   }
 
   /** Sends the data of a stream, at once or in its turn. */
-  enqueue(stream: Http2Stream): void {
+  enqueue(stream: SendingStream): void {
     if (this.waiting.size === 0 && !stream.sendPart()) return;
     this.waiting.add(stream);
     this.sendWaiting();

@@ -5,7 +5,8 @@
  */
 import { Deque } from '../../lib/deque.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { type HeaderField, encodeFields } from '../../net/http2/hpack.ts';
+import { encodeFields } from '../../net/http2/hpack.ts';
+import type { HeaderField } from '../../net/http2/frames.ts';
 import { shown } from '../../lib/validate.ts';
 import {
   CLIENT_MESSAGE_BYTES_MAX,

@@ -1,5 +1,6 @@
 /** A member of an etcd that the test plays: what it was asked, and what it answers. */
-import { type HeaderField, encodeFields } from '../../../src/net/http2/hpack.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
+import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import type { ProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
 import { CODES, EtcdError } from '../../../src/net/etcd-errors.ts';
 import * as m from '../../../src/net/etcd-messages.ts';

@@ -5,8 +5,8 @@ import { type ClientHttp2Session, type Settings, connect, constants } from 'node
 import { type Server, type Socket, connect as connectSocket, createServer } from 'node:net';
 import { promisify } from 'node:util';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { type HeaderField, encodeFields } from '../../../src/net/http2/hpack.ts';
-import { Http2Code } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
+import { type HeaderField, Http2Code } from '../../../src/net/http2/frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { REQUEST } from '../../support/http2-frames.ts';
 

@@ -1,8 +1,8 @@
 /** What a server answers to each kind of frame, right or wrong: the rules of RFC 9113 and 7541, by their sections. */
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
-import { type HeaderField, encodeFields } from '../../../src/net/http2/hpack.ts';
-import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
+import { type HeaderField, Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import {
   Conversation,
   PREFACE,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { latin1 } from '../../../src/lib/bytes.ts';
-import { type HeaderField, FieldReader, encodeFields } from '../../../src/net/http2/hpack.ts';
-import { Http2Code, Http2Error } from '../../../src/net/http2/frames.ts';
+import { FieldReader, encodeFields } from '../../../src/net/http2/hpack.ts';
+import { type HeaderField, Http2Code, Http2Error } from '../../../src/net/http2/frames.ts';
 import { huffmanDecoded } from '../../../src/net/http2/huffman.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { often } from '../../support/often.ts';

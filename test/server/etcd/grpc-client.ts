@@ -1,6 +1,7 @@
 /** A client of the etcd server over gRPC, on our own HTTP/2. The tests of HTTP/2 itself have clients of others. */
 import { type Socket, connect } from 'node:net';
-import { type HeaderField, encodeFields } from '../../../src/net/http2/hpack.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
+import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { isObject } from '../../../src/lib/validate.ts';
 import { MessageSplitter, PREFIX_BYTES, setPrefix } from '../../../src/net/grpc-frames.ts';
 import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connection.ts';

@@ -2,7 +2,7 @@
 import { type Socket, connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
-import type { HeaderField } from '../../../src/net/http2/hpack.ts';
+import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { keysWith } from '../../../src/lib/key-range.ts';
 import {
   type RemoteReply,
