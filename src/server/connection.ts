@@ -1,5 +1,5 @@
 /** The interface between the server and its connections, whatever their protocol, and the limits for all of them. */
-import type { Handshaker } from './secure-connection.ts';
+import type { Handshaker } from './handshaker.ts';
 import { type ErrorReply, LIMITS, type NodeService, type Request, failed } from '../net/protocol.ts';
 import type { ServerFigures } from './counters.ts';
 import type { TurnScheduler } from './turns.ts';

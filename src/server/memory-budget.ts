@@ -2,7 +2,12 @@
  * The memory that all clients of a server may use together. It is divided among requests, responses and streams, so that clients
  * that exhaust one part do not block the others. admission.ts reserves from it for one connection.
  */
-import type { ServerLimits } from './connection.ts';
+
+/** The limits of a server that the budget enforces. `SERVER_LIMITS` in connection.ts describes them. */
+interface BudgetLimits {
+  readonly clientsBytesMax: number;
+  readonly evictionMs: number;
+}
 
 /** A connection may have this many bytes of unread responses even while others have exhausted the pool. */
 export const GUARANTEED_RESPONSE_BYTES = 65_536;
@@ -24,7 +29,7 @@ export class MemoryBudget {
   readonly #bytesMax: number;
   #requestBytes = 0;
 
-  constructor({ clientsBytesMax, evictionMs }: Pick<ServerLimits, 'clientsBytesMax' | 'evictionMs'>) {
+  constructor({ clientsBytesMax, evictionMs }: BudgetLimits) {
     this.#bytesMax = clientsBytesMax;
     // Requests get a quarter. The remaining 3/16 are for the guaranteed shares.
     this.responses = new ResponsePool((clientsBytesMax * 3) / 8, evictionMs);

@@ -13,7 +13,7 @@ import { ServerFigures } from './counters.ts';
 import { JsonConnection } from './json-lines/connection.ts';
 import { MemoryBudget } from './memory-budget.ts';
 import { ProbePort } from './probes.ts';
-import { Handshaker } from './secure-connection.ts';
+import { Handshaker } from './handshaker.ts';
 import { TurnScheduler } from './turns.ts';
 
 export interface ServerSettings {
