@@ -16,7 +16,8 @@ import {
 import type { Lease, LeaseTable } from '../kv/leases.ts';
 import { type Backup, type BackupPart, type ErrorReply, failed } from '../net/protocol.ts';
 import { type BoltBucket, type BoltPart, type BoltRow, boltFile } from '../storage/bolt-file.ts';
-import { type History, sorted } from '../storage/history.ts';
+import { sorted } from '../storage/history.ts';
+import type { History } from '../storage/version-engine.ts';
 import { exclusionOf } from './readiness.ts';
 import type { Replica } from './replica.ts';
 

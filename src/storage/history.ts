@@ -3,16 +3,7 @@
  * slices.
  */
 import { at } from '../lib/assert.ts';
-import { type Version, isTombstone } from './version-engine.ts';
-
-/** An immutable view. It holds memory or disk space until it is closed. */
-export interface History {
-  /** Number of keys that exist at its last revision. */
-  readonly keys: number;
-  /** All versions, in the order of revisions. The iterator must be read to its end or ended with `return()` before the next call. */
-  versions(): IterableIterator<Version>;
-  close(): void;
-}
+import { type History, type Version, isTombstone } from './version-engine.ts';
 
 /** Items sorted or merged in a slice: about a millisecond. */
 const ITEMS_A_SLICE = 4096;

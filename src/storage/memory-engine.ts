@@ -7,10 +7,16 @@
  */
 import { assert } from '../lib/assert.ts';
 import type { KeyRange } from '../lib/key-range.ts';
-import { type History, historyInMemory } from './history.ts';
+import { historyInMemory } from './history.ts';
 import { OpenIterator } from './open-iterator.ts';
 import { SortedKeys } from './sorted-keys.ts';
-import { type EngineStats, type Version, type VersionEngine, isTombstone } from './version-engine.ts';
+import {
+  type History,
+  type EngineStats,
+  type Version,
+  type VersionEngine,
+  isTombstone,
+} from './version-engine.ts';
 
 /** Memory for a version besides its key and value: measured. */
 const VERSION_OVERHEAD_BYTES = 320;

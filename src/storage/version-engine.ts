@@ -7,7 +7,6 @@
  * r.
  */
 import type { KeyRange } from '../lib/key-range.ts';
-import type { History } from './history.ts';
 
 /** A change of a key. */
 export interface Version {
@@ -24,6 +23,15 @@ export interface Version {
   readonly lease: bigint;
   /** One character a byte, as in keys. Empty for a tombstone. */
   readonly value: string;
+}
+
+/** An immutable view. It holds memory or disk space until it is closed. */
+export interface History {
+  /** Number of keys that exist at its last revision. */
+  readonly keys: number;
+  /** All versions, in the order of revisions. The iterator must be read to its end or ended with `return()` before the next call. */
+  versions(): IterableIterator<Version>;
+  close(): void;
 }
 
 /** Whether a version marks the deletion of its key. */

@@ -1,7 +1,6 @@
 /** The plainest engine with versions: a list, searched from end to end. The reference for tests of what stands above an engine. */
 import { EVERYTHING, type KeyRange } from '../../src/lib/key-range.ts';
-import type { History } from '../../src/storage/history.ts';
-import type { EngineStats, Version, VersionEngine } from '../../src/storage/version-engine.ts';
+import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 
 export class ModelEngine implements VersionEngine {
   readonly pressurePercent = 0;

@@ -7,8 +7,7 @@ import { expect } from 'vitest';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { EVERYTHING, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';
-import type { History } from '../../src/storage/history.ts';
-import type { EngineStats, Version, VersionEngine } from '../../src/storage/version-engine.ts';
+import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 
 /** Above every revision. */
 export const NOW: number = Number.MAX_SAFE_INTEGER;

@@ -6,8 +6,8 @@
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
 import { freeBytesOf, removeQuietly } from '../files.ts';
-import { type History, Keeping, compareRevisions, sorted } from '../history.ts';
-import type { Version } from '../version-engine.ts';
+import { Keeping, compareRevisions, sorted } from '../history.ts';
+import type { Version, History } from '../version-engine.ts';
 import { mergeRuns } from './merge.ts';
 import { type Run, tablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
