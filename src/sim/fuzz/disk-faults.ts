@@ -12,7 +12,7 @@ import type { CrashMode, DiskFault, Errno } from '../engine/disk.ts';
 import type { Disturbances } from './fault-schedule.ts';
 import { drawDuration } from './generate.ts';
 import { type DiskState, HEALTHY_DISK, type Observation } from '../engine/host.ts';
-import type { Disturb, Target } from './nemesis.ts';
+import type { Disturb, Target } from './target.ts';
 
 /** A fault affects one of so many next calls. */
 const CALLS_AHEAD = 60;

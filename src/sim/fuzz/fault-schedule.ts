@@ -1,11 +1,19 @@
 /** Schedules and records the disturbances of a run, and ends all of them before the cluster has to recover. */
-import type { Disturbance } from './report.ts';
 
 /** A planned disturbance. Its details are drawn when it happens, from a random stream of its own. */
 export interface Planned<K extends string> {
   readonly number: number;
   readonly atMs: number;
   readonly kind: K;
+}
+
+/** A disturbance that has happened, such as a fault or a change of members. */
+export interface Disturbance {
+  /** Its number within the run, for `omit`. */
+  readonly number: number;
+  readonly atMs: number;
+  /** A description: `cut n1 from n2 n3`. */
+  readonly text: string;
 }
 
 export class Disturbances {

@@ -11,7 +11,7 @@ import { type Config, membersOf } from '../../raft/membership.ts';
 import { HEALTHY_DISK } from '../engine/host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { Availability } from './service.ts';
-import type { Simulation } from './simulation.ts';
+import type { RunState } from './run-state.ts';
 import { fail } from './violation.ts';
 import { putOf } from '../../kv/operation.ts';
 import { writeOf } from '../../net/request-kinds.ts';
@@ -32,7 +32,7 @@ const RETRY_MS = 10;
 const CATCH_UP_MS = 30_000;
 
 /** Ends the faults of a run and checks its recovery. Throws the violation. */
-export function recover(run: Simulation): void {
+export function recover(run: RunState): void {
   const random = new Random(`${run.plan.node.seed}/recovery`);
   run.supervisor.hold();
   if (run.plan.nodes.length > run.plan.node.voters.length) endChanges(run);
@@ -54,7 +54,7 @@ interface Healthy {
 }
 
 /** Lets all nodes complete pending membership changes: before that it is unknown which majority counts. */
-function endChanges(run: Simulation): void {
+function endChanges(run: RunState): void {
   const { scheduler, plan } = run;
   scheduler.remark('let changes of members come to an end');
   scheduler.network.heal(plan.calm);
@@ -67,7 +67,7 @@ function endChanges(run: Simulation): void {
 }
 
 /** A random majority of the voters; or all undamaged nodes during a membership change, when several configurations may count. */
-function drawMajority(run: Simulation, random: Random): readonly NodeId[] {
+function drawMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
   const known = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
   const [first] = known.filter(({ voters }) => voters.length > 0);
@@ -89,7 +89,7 @@ function areEqual(a: Config, b: Config): boolean {
   return String([a.voters, a.outgoing, a.promoting]) === String([b.voters, b.outgoing, b.promoting]);
 }
 
-function healMajority(run: Simulation, core: readonly NodeId[], random: Random): Healthy {
+function healMajority(run: RunState, core: readonly NodeId[], random: Random): Healthy {
   const { scheduler, plan } = run;
   scheduler.network.heal(plan.calm);
   const slow: NodeId[] = [];
@@ -113,7 +113,7 @@ function healMajority(run: Simulation, core: readonly NodeId[], random: Random):
 }
 
 function injectFault(
-  run: Simulation,
+  run: RunState,
   id: NodeId,
   fate: (typeof MINORITY_FAULTS)[number],
   random: Random,
@@ -145,7 +145,7 @@ function injectFault(
 
 /** The leader among these nodes, followed by the members of its cluster in `core`; undefined without a leader. */
 function membersIn(
-  run: Simulation,
+  run: RunState,
   core: readonly NodeId[],
   slow: readonly NodeId[] = [],
 ): readonly ScheduledNode[] | undefined {
@@ -159,13 +159,13 @@ function membersIn(
 }
 
 /** Starts a node that is down, and restarts one whose disk has failed. */
-function revive(run: Simulation, id: NodeId, delayMs: number): void {
+function revive(run: RunState, id: NodeId, delayMs: number): void {
   const node = run.scheduler.node(id);
   if (node.isUp && node.seen?.storage === 'failed') run.scheduler.crash(id);
   if (!node.isUp) run.supervisor.startAfter(id, delayMs);
 }
 
-function elect(run: Simulation, { core, slow }: Healthy): void {
+function elect(run: RunState, { core, slow }: Healthy): void {
   const { scheduler, plan } = run;
   const withinMs = ELECTIONS * 2 * plan.electionMs + 100;
   // Requests wake a quiescent cluster, which would not elect a leader otherwise.
@@ -189,7 +189,7 @@ function follows({ seen }: ScheduledNode, leader: NodeId, term: number): boolean
 }
 
 /** Some clients write one value after the other, and retry failed writes. */
-function operate(run: Simulation, { core, slow }: Healthy, random: Random): void {
+function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
   const { scheduler, plan } = run;
   const watch = new Availability(GAP_ELECTIONS * 2 * plan.electionMs, scheduler.nowMs);
   let begun = 0;
@@ -237,7 +237,7 @@ function operate(run: Simulation, { core, slow }: Healthy, random: Random): void
   );
 }
 
-function bringBack(run: Simulation): void {
+function bringBack(run: RunState): void {
   const { scheduler, supervisor, plan, workload } = run;
   scheduler.remark('bring all back');
   // Damage may be detected only now, and then the node must be restarted.
@@ -259,7 +259,7 @@ function bringBack(run: Simulation): void {
 }
 
 /** Runs until all members have applied the same log, and no change of members or request is pending. @returns the members */
-function settle(run: Simulation, complaint: string): readonly ScheduledNode[] {
+function settle(run: RunState, complaint: string): readonly ScheduledNode[] {
   const { scheduler, workload, plan } = run;
   const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;
   const isSettled = (): boolean => {

@@ -13,11 +13,10 @@ import type { CrashMode } from '../engine/disk.ts';
 import type { Observation } from '../engine/host.ts';
 import { DiskFaults } from './disk-faults.ts';
 import { Disturbances } from './fault-schedule.ts';
-import { type FaultKind, type RunPlan, drawDuration } from './generate.ts';
+import { type FaultKind, drawDuration } from './generate.ts';
 import { changesText, drawChanges } from './member-changes.ts';
 import { PARTITIONS, type Pair, partition } from '../engine/network.ts';
-import type { Scheduler } from '../engine/scheduler.ts';
-import type { Supervisor } from './supervisor.ts';
+import type { Target, Disturb } from './target.ts';
 
 /** Replacing a machine: intervals in election timeouts, and limits, of checks for its removal and of requests to add the new one. */
 const CHECK_EVERY = 0.5;
@@ -26,18 +25,6 @@ const REQUEST_EVERY = 2;
 const REQUESTS_MAX = 4;
 /** The most writes that a leader gets while it is being deposed. */
 const DEPOSED_WRITES_MAX = 30;
-
-/** The cluster to disturb. */
-export interface Target {
-  readonly scheduler: Scheduler;
-  readonly supervisor: Supervisor;
-  readonly plan: RunPlan;
-  /** Called when a node is replaced by a new one, without its log and votes. */
-  readonly replaced: (id: NodeId) => void;
-}
-
-/** Begins a disturbance of a node. @returns its description; undefined when it was impossible */
-export type Disturb = (id: NodeId, random: Random) => string | undefined;
 
 /** The disturbances of one run. */
 export class Nemesis {

@@ -4,7 +4,7 @@
  */
 
 import { messageOf } from '../../lib/errors.ts';
-import type { Disturbances } from './fault-schedule.ts';
+import type { Disturbances, Disturbance } from './fault-schedule.ts';
 import type { Breaker } from '../engine/host.ts';
 import type { RunHash } from '../engine/run-hash.ts';
 import { InvariantViolation } from './violation.ts';
@@ -27,15 +27,6 @@ export interface RunOptions {
   readonly omit?: ReadonlySet<number>;
   /** Called with a line of text for each event. */
   readonly trace?: (line: string) => void;
-}
-
-/** A disturbance that has happened, such as a fault or a change of members. */
-export interface Disturbance {
-  /** Its number within the run, for `omit`. */
-  readonly number: number;
-  readonly atMs: number;
-  /** A description: `cut n1 from n2 n3`. */
-  readonly text: string;
 }
 
 /** The statistics of a run. */

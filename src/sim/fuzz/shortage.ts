@@ -7,7 +7,7 @@ import { putOf } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
 import type { Request } from '../../net/protocol.ts';
 import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
-import type { Simulation } from './simulation.ts';
+import type { RunState } from './run-state.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { fail } from './violation.ts';
 import { writeOf } from '../../net/request-kinds.ts';
@@ -25,7 +25,7 @@ const KEY = 'short';
 const READ: Request = { kind: 'query', query: { kind: 'row', key: KEY } };
 
 /** Causes shortages in a cluster without faults: of disk space, then of file descriptors. Throws the violation. */
-export function checkShortages(run: Simulation): void {
+export function checkShortages(run: RunState): void {
   const { plan } = run;
   const random = new Random(`${plan.node.seed}/shortage`);
   checkShortage(run, random, {
@@ -39,7 +39,7 @@ export function checkShortages(run: Simulation): void {
 }
 
 function checkShortage(
-  run: Simulation,
+  run: RunState,
   random: Random,
   shortage: { readonly what: string; readonly disk: () => DiskState; readonly keepsLeader: boolean },
 ): void {
@@ -73,7 +73,7 @@ function checkShortage(
 
 /** Sends requests, and checks that every node runs and the leader stays. */
 class Watch {
-  readonly #run: Simulation;
+  readonly #run: RunState;
   readonly #nodes: readonly ScheduledNode[];
   /** The leader that must stay, and its term; undefined when it may change. */
   #leader: { readonly node: ScheduledNode; readonly term: number } | undefined;
@@ -83,7 +83,7 @@ class Watch {
   readonly #snapshots: ReadonlyMap<number, number | undefined>;
   readonly #open: Map<number, { readonly what: string; readonly sinceMs: number }> = new Map();
 
-  constructor(run: Simulation, nodes: readonly ScheduledNode[], keepsLeader: boolean) {
+  constructor(run: RunState, nodes: readonly ScheduledNode[], keepsLeader: boolean) {
     this.#run = run;
     this.#nodes = nodes;
     this.#snapshots = new Map(nodes.map(({ id, seen }) => [id, seen?.snapshotIndex]));

@@ -31,6 +31,7 @@ import { Supervisor } from './supervisor.ts';
 import { rotDeposedLeader, tamper } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';
 import { Workload, type WorkloadOptions } from './workload.ts';
+import type { RunState } from './run-state.ts';
 
 /** Polling interval of idle clients. */
 const IDLE_MS = 1;
@@ -68,8 +69,8 @@ export function runNodes(
   };
 }
 
-/** The state of one run, which its phases share. */
-export class Simulation implements SchedulerObserver {
+/** One run: it calls the phases in order, and checks the invariants after every turn. */
+class Simulation implements RunState, SchedulerObserver {
   readonly plan: RunPlan;
   readonly scheduler: Scheduler;
   readonly supervisor: Supervisor;
@@ -86,7 +87,6 @@ export class Simulation implements SchedulerObserver {
   /** Nodes to which clients send requests. */
   #served: readonly NodeId[];
   #mayBegin = true;
-  /** Nodes that run on an old copy of their disk, and are not checked. */
   readonly distrusted: Set<NodeId> = new Set();
   /** Whether a disk has lost durable data: then nodes may report it. */
   #hasLostData = false;
@@ -140,14 +140,12 @@ export class Simulation implements SchedulerObserver {
     });
   }
 
-  /** Nodes that still have their data. */
   get sound(): readonly NodeId[] {
     return this.plan.nodes.filter(
       (id) => !this.nemesis.disks.wiped.has(id) && !this.supervisor.givenUp.has(id),
     );
   }
 
-  /** Records that a node has lost durable data without noticing. */
   lostData(id: NodeId): void {
     this.#hasLostData = true;
     this.#invariants.wiped(id);
@@ -158,13 +156,11 @@ export class Simulation implements SchedulerObserver {
     return !this.nemesis.disks.wiped.has(id) && !this.distrusted.has(id);
   }
 
-  /** From now on clients send requests only to these nodes, and begin no new operations. */
   serve(nodes: readonly NodeId[]): void {
     this.#served = nodes;
     this.#mayBegin = false;
   }
 
-  /** Lets the clients continue. Call it whenever they may have something to do. */
   act(): void {
     const { workload, scheduler } = this;
     const up = this.#served.filter((id) => scheduler.node(id).isUp && this.#belongs(id));

@@ -6,7 +6,7 @@
 import { assert, defined } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import type { Simulation } from './simulation.ts';
+import type { RunState } from './run-state.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { fail } from './violation.ts';
 import { putOf } from '../../kv/operation.ts';
@@ -17,7 +17,7 @@ const WRITES = 5;
 const ELECTIONS_MAX = 20;
 
 /** Tampers with the disk of one node, in some runs. Throws the violation. */
-export function tamper(run: Simulation): void {
+export function tamper(run: RunState): void {
   const { plan, scheduler, nemesis, sound } = run;
   const random = new Random(`${plan.node.seed}/tampering`);
   const isWhole = nemesis.disks.damaged.size === 0 && sound.length === plan.nodes.length;
@@ -30,7 +30,7 @@ export function tamper(run: Simulation): void {
 }
 
 /** Deposes the leader, and damages its log after it has replaced its last entries. Throws the violation. */
-export function rotDeposedLeader(run: Simulation): void {
+export function rotDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
   if (nemesis.disks.damaged.size > 0) return;
   supervisor.hold();
@@ -63,7 +63,7 @@ export function rotDeposedLeader(run: Simulation): void {
     );
 }
 
-function restoreOldCopy(run: Simulation, id: NodeId): void {
+function restoreOldCopy(run: RunState, id: NodeId): void {
   const { scheduler } = run;
   scheduler.remark(`put an old copy of the disk of n${id} back`);
   scheduler.tamper(id, { kind: 'copy' });
@@ -90,7 +90,7 @@ function restoreOldCopy(run: Simulation, id: NodeId): void {
   awaitConvergence(run, `n${id} is on its own disk again`);
 }
 
-function cutLog(run: Simulation, id: NodeId, random: Random): void {
+function cutLog(run: RunState, id: NodeId, random: Random): void {
   const { scheduler, plan } = run;
   const leader = leaderOf(run);
   scheduler.crash(id);
@@ -107,7 +107,7 @@ function cutLog(run: Simulation, id: NodeId, random: Random): void {
 }
 
 /** Runs until all nodes have applied the same log, and may vote. */
-function awaitConvergence({ scheduler, plan }: Simulation, why: string): void {
+function awaitConvergence({ scheduler, plan }: RunState, why: string): void {
   const isEqual = (): boolean => {
     const { leader } = scheduler;
     if (leader === 0) return false;
@@ -123,7 +123,7 @@ function awaitConvergence({ scheduler, plan }: Simulation, why: string): void {
 }
 
 /** Some writes, one after the other, at the leader. */
-function write({ scheduler, plan }: Simulation): void {
+function write({ scheduler, plan }: RunState): void {
   let done = 0;
   const next = (): void => {
     const [first] = scheduler.up;
@@ -140,12 +140,12 @@ function write({ scheduler, plan }: Simulation): void {
     fail('I27 liveness', `only ${done} of ${WRITES} writes were answered in ${withinMs} ms`);
 }
 
-function leaderOf({ scheduler }: Simulation): NonNullable<ScheduledNode['seen']> {
+function leaderOf({ scheduler }: RunState): NonNullable<ScheduledNode['seen']> {
   assert(scheduler.leader !== 0, 'A healthy cluster has a leader');
   return defined(scheduler.node(scheduler.leader).seen, 'a leader that runs');
 }
 
 /** The leader's match index of this node. */
-function matchOf(run: Simulation, id: NodeId): number | undefined {
+function matchOf(run: RunState, id: NodeId): number | undefined {
   return leaderOf(run).raft.peers.find((peer) => peer.id === id)?.match;
 }

@@ -2,19 +2,37 @@
  * A simulated client. It sends one operation at a time, retries it where that is safe, and records the outcome: done, certainly
  * not done, or unknown.
  */
-import type { Action, Outcome } from '../linearizability/history.ts';
+import type { Action, Outcome, Operation } from '../linearizability/history.ts';
 import type { CommandSession } from '../../kv/command.ts';
 import { type KeyValue, type Query, casOf, deletionOf, putOf } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { displayText, fromLatin1, latin1OfText } from '../../lib/bytes.ts';
 import { keysWith } from '../../lib/key-range.ts';
 import type { Random } from '../../lib/random.ts';
-import type { Reply, Request } from '../../net/protocol.ts';
+import type { Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import { OPEN_SESSION, operationIn, writeOf } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Answer } from '../engine/scheduler.ts';
 import { fail } from './violation.ts';
-import type { Workload } from './workload.ts';
+import type { RunPlan } from './generate.ts';
+
+/** What the clients of a run share: the keys, the clock, the network and the history. */
+export interface ClientContext {
+  readonly options: Pick<RunPlan, 'clientTimeoutMs' | 'thinkMsMax' | 'scans'>;
+  readonly keys: readonly string[];
+  /** The time of the last call or response. */
+  readonly nowMs: number;
+  /** Sends a request to a node. `done` is called at most once. */
+  ask(node: NodeId, request: Request, done: (answer: Answer) => void, manner: SubmitOptions): void;
+  /** Returns a unique time stamp for the history. */
+  stamp(): bigint;
+  /** Returns an unused process number for the history. */
+  newProcess(): number;
+  /** Returns a value that was never written. */
+  newValue(): string;
+  /** Records an operation that has ended. */
+  ended(operation: Operation): void;
+}
 
 /** Attempts at one operation. */
 const ATTEMPTS_MAX = 6;
@@ -36,7 +54,7 @@ interface Task {
 }
 
 export class WorkloadClient {
-  readonly #workload: Workload;
+  readonly #workload: ClientContext;
   readonly #random: Random;
   readonly #usesSession: boolean;
   #process: number;
@@ -50,7 +68,7 @@ export class WorkloadClient {
   /** When {@link act} has something to do: a timeout, a retry or a new operation. */
   wakeMs: number = 0;
 
-  constructor(workload: Workload, random: Random, usesSession: boolean) {
+  constructor(workload: ClientContext, random: Random, usesSession: boolean) {
     this.#workload = workload;
     this.#random = random;
     this.#usesSession = usesSession;

@@ -10,7 +10,7 @@ import type { Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Answer } from '../engine/scheduler.ts';
 import { fail } from './violation.ts';
-import { WorkloadClient, isWrite } from './workload-client.ts';
+import { type ClientContext, WorkloadClient, isWrite } from './workload-client.ts';
 
 export interface WorkloadOptions extends Pick<
   RunPlan,
@@ -28,7 +28,7 @@ export interface WorkloadOptions extends Pick<
 }
 
 /** The clients of one run. Deterministic: equal seeds and equal answers give equal requests. */
-export class Workload {
+export class Workload implements ClientContext {
   readonly options: WorkloadOptions;
   readonly keys: readonly string[];
   /** Operations that have ended, in the order of their ends. */

@@ -1,0 +1,28 @@
+/** The state that the phases of a simulated run share. simulation.ts owns it, and calls the phases in order. */
+import type { NodeId } from '../../raft/entry.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
+import type { RunPlan } from './generate.ts';
+import type { Nemesis } from './nemesis.ts';
+import type { TrafficMeter } from './service.ts';
+import type { Supervisor } from './supervisor.ts';
+import type { Workload } from './workload.ts';
+
+/** The part of a run that a phase may read and control. */
+export interface RunState {
+  readonly plan: RunPlan;
+  readonly scheduler: Scheduler;
+  readonly supervisor: Supervisor;
+  readonly nemesis: Nemesis;
+  readonly workload: Workload;
+  readonly traffic: TrafficMeter;
+  /** Nodes that still have their data. */
+  readonly sound: readonly NodeId[];
+  /** Nodes that run on an old copy of their disk, and are not checked. */
+  readonly distrusted: Set<NodeId>;
+  /** Records that a node has lost durable data without noticing. */
+  lostData(id: NodeId): void;
+  /** From now on clients send requests only to these nodes, and begin no new operations. */
+  serve(nodes: readonly NodeId[]): void;
+  /** Lets the clients continue. Call it whenever they may have something to do. */
+  act(): void;
+}
