@@ -8,7 +8,6 @@ export type {
   ClusterOptions,
   ClientPortOptions,
   ClientPortOptions as DoorOptions,
-  LinkFaults,
   RemoveNodeOptions,
 } from './cluster/api.ts';
 export type { ClientOptions, LogClient, Written } from './client/api.ts';
@@ -20,6 +19,7 @@ export type {
   NodeState,
   NodeStatus,
   NodeView,
+  LinkFaults,
 } from './cluster/view.ts';
 export { StartError } from './cluster/start-error.ts';
 export * from './client.ts';

@@ -19,7 +19,6 @@ import type {
   ClusterHandle,
   ClusterNode,
   ClusterOptions,
-  LinkFaults,
   RemoveNodeOptions,
 } from './api.ts';
 import type { ClientOptions, LogClient } from '../client/api.ts';
@@ -46,7 +45,7 @@ import {
   settingsOf,
 } from './options.ts';
 import { SupervisedNode } from './supervised-node.ts';
-import type { ClusterEvent, ClusterView, EventLevel } from './view.ts';
+import type { ClusterEvent, ClusterView, EventLevel, LinkFaults } from './view.ts';
 import { asStartError } from './start-error.ts';
 import type { WorkerPlan } from './worker-handle.ts';
 

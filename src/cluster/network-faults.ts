@@ -2,9 +2,8 @@
 import { checkOptions } from '../lib/options.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { LinkTable } from '../net/faults.ts';
-import type { LinkFaults } from './api.ts';
 import { LINK_RULES, noNode } from './options.ts';
-import type { LinkView } from './view.ts';
+import type { LinkView, LinkFaults } from './view.ts';
 
 /** Adds an event; node 0 is the whole cluster. */
 export type LogAct = (node: number, kind: string, text: string) => void;

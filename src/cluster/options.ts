@@ -7,9 +7,9 @@ import type {
   ChangeOptions,
   ClusterOptions,
   ClientPortOptions,
-  LinkFaults,
   RemoveNodeOptions,
 } from './api.ts';
+import type { LinkFaults } from './view.ts';
 import type { ClientOptions } from '../client/api.ts';
 import { addressOf } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';

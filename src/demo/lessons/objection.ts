@@ -7,7 +7,8 @@ import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { actIn, takePosition } from './lesson.ts';
 import type { Level } from './level.ts';
 import { endOf, nextLineAfter } from '../../sim/script/script.ts';
-import type { Stage, StageAnswer } from '../../sim/script/executor.ts';
+import type { Stage } from '../../sim/script/executor.ts';
+import type { StageAnswer } from '../../sim/script/action.ts';
 
 /** The first event that differs because of the rule. */
 export interface Objection {

@@ -2,9 +2,9 @@
 import type { Step } from '../../sim/linearizability/history.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { ShownCluster, VisitListener } from '../../sim/time-travel/api.ts';
-import type { Act } from '../../sim/script/action.ts';
+import type { Act, StageAnswer } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
-import { type StageAnswer, answerOf } from '../../sim/script/executor.ts';
+import { answerOf } from '../../sim/script/executor.ts';
 import { answered, stepOf } from '../../sim/script/visits.ts';
 
 type Reply = Parameters<ReturnType<VisitListener>>[0];

@@ -1,11 +1,11 @@
 /** Checks the goals of a lesson for the session, and lets time run to the next moment that matters. */
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
-import { type Act, actText } from '../../sim/script/action.ts';
+import { type StageAnswer, type Act, actText } from '../../sim/script/action.ts';
 import { isLevel, type Level } from '../lessons/level.ts';
 import { answerTo, nextStep } from '../lessons/level-steps.ts';
 import { goalsOf, type Place } from '../lessons/lesson.ts';
 import { Pauses, QUIET } from '../lessons/pauses.ts';
-import type { Stage, StageAnswer } from '../../sim/script/executor.ts';
+import type { Stage } from '../../sim/script/executor.ts';
 import { positionOf, UNJUDGED } from './positions.ts';
 import { display, displayOwn } from './text.ts';
 

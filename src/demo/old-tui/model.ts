@@ -9,7 +9,7 @@ import type { Place } from '../lessons/lesson.ts';
 import type { Level } from '../lessons/level.ts';
 import type { HistoryVerdict } from '../../sim/script/client-history.ts';
 import type { ConditionResult } from '../../sim/script/conditions.ts';
-import type { StageAnswer } from '../../sim/script/executor.ts';
+import type { StageAnswer } from '../../sim/script/action.ts';
 import { display, displayOwn } from './text.ts';
 
 /** A view whose strings are safe to show. Made by {@link screenView} only. */

@@ -3,13 +3,13 @@ import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
 import { messageOf, OxideError } from '../../lib/errors.ts';
-import { type Act, actText, performAct } from '../../sim/script/action.ts';
+import { type StageAnswer, type Act, actText, performAct } from '../../sim/script/action.ts';
 import { addressOf, type Progress, readAddress } from '../lessons/address.ts';
 import { type Place, takePosition } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findObjection } from '../lessons/objection.ts';
 import { isStart } from '../lessons/tour.ts';
-import { type StageAnswer, Stage, verdictOf } from '../../sim/script/executor.ts';
+import { Stage, verdictOf } from '../../sim/script/executor.ts';
 import { playedTo } from '../lessons/unanswered.ts';
 import {
   type FollowedWrite,

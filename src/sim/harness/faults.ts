@@ -5,20 +5,11 @@
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
-import type { FaultControls } from './api.ts';
 import { type Holder, Locks } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
 import { type EventLog, TIMER } from './event-log.ts';
 import type { SimulatedStore } from './simulated-store.ts';
-
-/** A process or a node. */
-export interface Target extends FaultControls {
-  readonly name: string;
-  /** Its clock is wrong from now on. */
-  skew(): void;
-  /** Its clock is right again. */
-  adjust(): void;
-}
+import type { Target } from './target.ts';
 
 /** By the method that begins a fault: its text, the method that ends it, and its longest duration. */
 const FAULTS = {

@@ -6,7 +6,8 @@ import type { Scheduler } from '../engine/scheduler.ts';
 import { textOfRun } from '../time-travel/run-text.ts';
 import { StoreNode } from './store-node.ts';
 import { VirtualClients } from '../time-travel/virtual-clients.ts';
-import { type VirtualAct, VirtualRun } from '../time-travel/virtual-run.ts';
+import { VirtualRun } from '../time-travel/virtual-run.ts';
+import type { VirtualAct } from '../time-travel/api.ts';
 import { VirtualTime } from '../time-travel/virtual-time.ts';
 import { runSeed } from '../time-travel/run-settings.ts';
 

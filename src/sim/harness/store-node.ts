@@ -1,7 +1,7 @@
 /** A node of the simulated store, for tests and for faults. */
-import type { VirtualAct } from '../time-travel/virtual-run.ts';
+import type { VirtualAct } from '../time-travel/api.ts';
 import type { SimulatedNode } from './api.ts';
-import type { Target } from './faults.ts';
+import type { Target } from './target.ts';
 
 const BOOT_MS = 50;
 

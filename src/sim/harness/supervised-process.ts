@@ -1,5 +1,5 @@
 /** A process of the user, with all its restarts. */
-import type { Target } from './faults.ts';
+import type { Target } from './target.ts';
 import type { SimProcess } from './process.ts';
 
 /** The delay after which a supervisor restarts a process that has exited. */

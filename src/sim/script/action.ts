@@ -1,19 +1,11 @@
 /** The user's acts on a cluster: a table with the command text and the code of each. Keys, commands and scripts all use it. */
-import type { LinkFaults } from '../../cluster/api.ts';
-import type { MessageAct, TimeAct } from '../time-travel/api.ts';
-import type { Hardware } from '../../cluster/view.ts';
-import { unreachable } from '../../lib/assert.ts';
+import type { MessageAct, TimeAct, ShownCluster, TimeControl } from '../time-travel/api.ts';
+import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type Groups, LEADER, type Selector, selectorText } from '../engine/selectors.ts';
 import type { Condition } from './conditions.ts';
-import type { Stage, StageAnswer } from './executor.ts';
-
-/** A request of a client to the store. */
-export type ClientRequest =
-  | { readonly kind: 'set'; readonly key: string; readonly value: string }
-  | { readonly kind: 'delete'; readonly key: string }
-  | { readonly kind: 'cas'; readonly key: string; readonly expected: string; readonly value: string }
-  | { readonly kind: 'get'; readonly key: string };
+import { type ClientRequest, requestText } from './client-request.ts';
+import type { SafeWrite } from './safe-write.ts';
 
 /** A change of members or of the leader, or a snapshot. `node`: its target. */
 export type Change =
@@ -75,11 +67,31 @@ export type Act<K extends ActKind = ActKind> = { [P in K]: { readonly kind: P } 
 /** An act on a node as a whole. */
 export type NodeAct = Act<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'isolate' | 'rejoin'>;
 
+/** The result of an act in a few words, or empty. It may contain data of clients: sanitize it before showing it. */
+export interface StageAnswer {
+  readonly text: string;
+  /** The write, if it was one. */
+  readonly written?: SafeWrite | undefined;
+}
+
+/** What acts need of the `Stage` that carries them out (executor.ts). */
+export interface ActContext {
+  readonly cluster: ShownCluster;
+  /** @throws OxideError if time is real */
+  readonly time: TimeControl;
+  readonly workload: { start(): void; stop(): void };
+  request(request: ClientRequest, via: number): Promise<StageAnswer>;
+  change(change: Change): Promise<StageAnswer>;
+  holds(condition: Condition): boolean;
+  expect(condition: Condition): StageAnswer;
+  undo(): Promise<StageAnswer>;
+}
+
 interface ActRow<K extends ActKind> {
   /** The command that can be typed. */
   readonly text: (act: Act<K>) => string;
   /** Starts at once. Throws or rejects with the reason if the act is impossible. */
-  readonly perform: (act: Act<K>, stage: Stage) => Promise<StageAnswer | void> | StageAnswer | void;
+  readonly perform: (act: Act<K>, stage: ActContext) => Promise<StageAnswer | void> | StageAnswer | void;
   /** It does not change the run, so there is nothing to undo. */
   readonly isReadOnly?: true;
 }
@@ -226,7 +238,7 @@ function nodeText(node: number): string {
 }
 
 /** Carries out an act. See `Stage.perform`. */
-export async function performAct<K extends ActKind>(act: Act<K>, stage: Stage): Promise<StageAnswer> {
+export async function performAct<K extends ActKind>(act: Act<K>, stage: ActContext): Promise<StageAnswer> {
   return (await ACTS[act.kind].perform(act, stage)) ?? { text: '' };
 }
 
@@ -242,22 +254,6 @@ function linkText({ from, to, faults }: Act<'link'>): string {
 /** `n1 n2 | n3 n4 n5`. */
 export function groupsText(groups: Groups): string {
   return groups.map((group) => group.map((id) => `n${id}`).join(' ')).join(' | ');
-}
-
-/** `write color red`. */
-export function requestText(request: ClientRequest): string {
-  switch (request.kind) {
-    case 'set':
-      return `write ${request.key} ${request.value}`;
-    case 'delete':
-      return `delete ${request.key}`;
-    case 'cas':
-      return `cas ${request.key} ${request.expected} ${request.value}`;
-    case 'get':
-      return `read ${request.key}`;
-    default:
-      return unreachable(request);
-  }
 }
 
 /** `transfer n4`. */

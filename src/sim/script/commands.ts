@@ -2,12 +2,13 @@
  * The commands for a cluster: one table for the `:` prompt, scripts, keys, menus and the help. A line is parsed into an
  * act; a key builds the same act from the selection.
  */
-import type { LinkFaults } from '../../cluster/api.ts';
+import type { LinkFaults } from '../../cluster/view.ts';
 import type { MessageAct, TimeAct } from '../time-travel/api.ts';
 import { durationOf } from '../../lib/duration.ts';
 import { nearest } from '../../lib/nearest.ts';
 import { LEADER, type Selector, groupsOf, nodeOf, selectorOf } from '../engine/selectors.ts';
-import { type Act, type Change, type ClientRequest, type NodeAct, RUN_MS_MAX, TIME_WORDS } from './action.ts';
+import { type Act, type Change, type NodeAct, RUN_MS_MAX, TIME_WORDS } from './action.ts';
+import type { ClientRequest } from './client-request.ts';
 import { CONDITIONS, parseCondition } from './conditions.ts';
 
 /** The headings under which the help lists commands. */

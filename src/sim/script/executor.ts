@@ -8,18 +8,20 @@ import { unreachable } from '../../lib/assert.ts';
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
 import {
+  type ActContext,
+  type StageAnswer,
   type Act,
   type Change,
-  type ClientRequest,
   actText,
   atNode,
   isReadOnly,
   performAct,
 } from './action.ts';
+import type { ClientRequest } from './client-request.ts';
 import { ClientHistory } from './client-history.ts';
 import type { Condition, ConditionResult, Situation } from './conditions.ts';
 import { type PromiseCount, Promises } from './promises.ts';
-import { type SafeWrite, safeWrite } from './safe-write.ts';
+import { safeWrite } from './safe-write.ts';
 import { visitRecorder } from './visits.ts';
 import { type FollowedWrite, followWrite, seenIn } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
@@ -27,13 +29,6 @@ import { DemoLoad } from './workload.ts';
 const REQUEST_TIMEOUT_MS = 5000;
 /** The timeout of a change. To remove a half-added node again may take a little longer. */
 const CHANGE_TIMEOUT_MS = 15_000;
-
-/** The result of an act in a few words, or empty. It may contain data of clients: sanitize it before showing it. */
-export interface StageAnswer {
-  readonly text: string;
-  /** The write, if it was one. */
-  readonly written?: SafeWrite | undefined;
-}
 
 const LOAD_ON = actText({ kind: 'workload', isOn: true });
 const LOAD_OFF = actText({ kind: 'workload', isOn: false });
@@ -46,7 +41,7 @@ interface LastRequest {
 }
 
 /** Carries out acts on one cluster. The caller stops the cluster. */
-export class Stage {
+export class Stage implements ActContext {
   readonly cluster: ShownCluster;
   /** The clock of the cluster. */
   readonly clock: Clock;

@@ -6,9 +6,9 @@ import type { ShownCluster } from '../time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { messageOf, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
-import { type Act, actText } from './action.ts';
+import { type StageAnswer, type Act, actText } from './action.ts';
 import { parseCommand } from './commands.ts';
-import { type StageAnswer, Stage, verdictOf } from './executor.ts';
+import { Stage, verdictOf } from './executor.ts';
 
 /** A line of a script. */
 export interface ScriptLine {

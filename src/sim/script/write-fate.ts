@@ -5,7 +5,7 @@
 import type { LogCell, NodeView } from '../../cluster/view.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import { at, unreachable } from '../../lib/assert.ts';
-import type { ClientRequest } from './action.ts';
+import type { ClientRequest } from './client-request.ts';
 
 /**
  * `logged`: `nodes` have it in their logs, but it is not committed. `overruled`: they still have it, but it never will be

@@ -5,7 +5,34 @@ import type { Reply, Request } from '../../net/protocol.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type { ShownView } from './view.ts';
 import type { ClusterHandle } from '../../cluster/api.ts';
-import type { VirtualAct } from './virtual-run.ts';
+import type { Hardware, LinkFaults } from '../../cluster/view.ts';
+
+/** External input: an act of the user or a program. */
+export type VirtualAct =
+  /** `add`: a node with an empty disk, not started, and not a member yet. `remove`: the node must be down. */
+  | { readonly kind: 'add' | 'remove' | 'crash' | 'wipe' | 'freeze' | 'thaw'; readonly node: number }
+  /** The node crashes, and its disk loses all unsynced writes. */
+  | { readonly kind: 'cutPower'; readonly node: number }
+  /** Starts the node after `bootMs`, unless another act cancels that. */
+  | { readonly kind: 'start'; readonly node: number; readonly bootMs: number }
+  | { readonly kind: 'partition'; readonly groups: readonly (readonly number[])[] }
+  | { readonly kind: 'isolate' | 'rejoin'; readonly node: number }
+  | { readonly kind: 'heal' }
+  | { readonly kind: 'link'; readonly from: number; readonly to: number; readonly faults: LinkFaults }
+  | { readonly kind: 'message'; readonly act: MessageAct; readonly which: Selector }
+  | { readonly kind: 'disk'; readonly node: number; readonly disk: Hardware['disk'] }
+  | { readonly kind: 'clock'; readonly node: number; readonly clock: Hardware['clock'] }
+  /** The text of the user's next command, for the recording. Has no effect. */
+  | { readonly kind: 'command'; readonly text: string }
+  /** `id` is unique in a run. */
+  | {
+      readonly kind: 'request';
+      readonly node: number;
+      readonly id: number;
+      readonly request: Request;
+      readonly forward: boolean;
+      readonly repeat?: true;
+    };
 
 /**
  * Controls of virtual time. `turn` and `event` advance to the next turn that changes something, and to the next important event;

@@ -20,8 +20,8 @@ import { request } from '../../net/client-messages.ts';
 import { line, words } from '../../net/watch-codec.ts';
 import { NODES_MAX } from '../../net/faults.ts';
 import { selectorOf, selectorText } from '../engine/selectors.ts';
-import type { LinkFaults } from '../../cluster/api.ts';
-import type { VirtualAct } from './virtual-run.ts';
+import type { LinkFaults } from '../../cluster/view.ts';
+import type { VirtualAct } from './api.ts';
 
 /** One hour of the demo's load. */
 const ACTS_MAX = 100_000;

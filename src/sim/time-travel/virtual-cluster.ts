@@ -16,11 +16,10 @@ import type {
   ClusterNode,
   ClusterOptions,
   ClientPortOptions,
-  LinkFaults,
   RemoveNodeOptions,
 } from '../../cluster/api.ts';
 import type { ClientOptions } from '../../client/api.ts';
-import type { Beginning, MessageAct, ShownCluster, TimeControl, VisitListener } from './api.ts';
+import type { Beginning, MessageAct, ShownCluster, TimeControl, VisitListener, VirtualAct } from './api.ts';
 import { resetCluster } from '../../cluster/calls.ts';
 import { EventStream } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
@@ -36,12 +35,12 @@ import { newestMembers, viewOf } from '../../cluster/cluster-view.ts';
 import type { SharedRun } from './run-text.ts';
 import { timeControls } from './time-controls.ts';
 import { TimeTravel } from './time-travel.ts';
-import type { ClusterEvent, NodeStatus } from '../../cluster/view.ts';
+import type { ClusterEvent, NodeStatus, LinkFaults } from '../../cluster/view.ts';
 import type { ShownView } from './view.ts';
 import { VirtualClients } from './virtual-clients.ts';
 import type { VirtualServers } from './virtual-servers.ts';
 import { type NodeContext, VirtualNode } from './virtual-node.ts';
-import { type VirtualAct, VirtualRun } from './virtual-run.ts';
+import { VirtualRun } from './virtual-run.ts';
 import { runSeed } from './run-settings.ts';
 import { TurnNews, VirtualTime } from './virtual-time.ts';
 import { asStartError } from '../../cluster/start-error.ts';

@@ -3,7 +3,8 @@ import { OxideError } from '../../lib/errors.ts';
 import type { ClusterNode } from '../../cluster/api.ts';
 import { NODE_NEWS, type NodeNewsKind } from '../../cluster/node-news.ts';
 import type { Hardware, NodeState, NodeStatus, NodeView } from '../../cluster/view.ts';
-import type { VirtualAct, VirtualRun } from './virtual-run.ts';
+import type { VirtualRun } from './virtual-run.ts';
+import type { VirtualAct } from './api.ts';
 
 /** The virtual time that a node takes to start. */
 const BOOT_MS = 50;

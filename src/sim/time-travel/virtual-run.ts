@@ -8,12 +8,11 @@ import { only } from '../engine/message-control.ts';
 import type { InFlightMessage } from '../engine/in-flight-message.ts';
 import { type Answer, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
 import { choiceOf, type Selector } from '../engine/selectors.ts';
-import type { LinkFaults } from '../../cluster/api.ts';
-import type { MessageAct } from './api.ts';
+import type { MessageAct, VirtualAct } from './api.ts';
 import { NetworkFaults, type LogAct } from '../../cluster/network-faults.ts';
 import { HARDWARE_NEWS } from './time-news.ts';
 import { type RecordedCommand, type Position, type RecordedAct, Recording } from './recording.ts';
-import type { Hardware, LinkView } from '../../cluster/view.ts';
+import type { LinkView } from '../../cluster/view.ts';
 import { betweenSlices } from './virtual-time.ts';
 import {
   CLOCK_RATES,
@@ -23,33 +22,6 @@ import {
   linkQuality,
   schedulerOptions,
 } from './run-settings.ts';
-
-/** External input: an act of the user or a program. */
-export type VirtualAct =
-  /** `add`: a node with an empty disk, not started, and not a member yet. `remove`: the node must be down. */
-  | { readonly kind: 'add' | 'remove' | 'crash' | 'wipe' | 'freeze' | 'thaw'; readonly node: number }
-  /** The node crashes, and its disk loses all unsynced writes. */
-  | { readonly kind: 'cutPower'; readonly node: number }
-  /** Starts the node after `bootMs`, unless another act cancels that. */
-  | { readonly kind: 'start'; readonly node: number; readonly bootMs: number }
-  | { readonly kind: 'partition'; readonly groups: readonly (readonly number[])[] }
-  | { readonly kind: 'isolate' | 'rejoin'; readonly node: number }
-  | { readonly kind: 'heal' }
-  | { readonly kind: 'link'; readonly from: number; readonly to: number; readonly faults: LinkFaults }
-  | { readonly kind: 'message'; readonly act: MessageAct; readonly which: Selector }
-  | { readonly kind: 'disk'; readonly node: number; readonly disk: Hardware['disk'] }
-  | { readonly kind: 'clock'; readonly node: number; readonly clock: Hardware['clock'] }
-  /** The text of the user's next command, for the recording. Has no effect. */
-  | { readonly kind: 'command'; readonly text: string }
-  /** `id` is unique in a run. */
-  | {
-      readonly kind: 'request';
-      readonly node: number;
-      readonly id: number;
-      readonly request: Request;
-      readonly forward: boolean;
-      readonly repeat?: true;
-    };
 
 /** A node that lags for longer is not waited for. */
 const CATCH_UP_MS = 1000;

@@ -3,7 +3,7 @@
  * writes well enough for the screen, repeats itself exactly, and moves only when `advance` is called.
  */
 import { PagedScan } from '../../../src/client/scan.ts';
-import type { AddNodeOptions, ClusterHandle, ClusterNode, LinkFaults } from '../../../src/cluster/api.ts';
+import type { AddNodeOptions, ClusterHandle, ClusterNode } from '../../../src/cluster/api.ts';
 import type { Data, LogClient, Written } from '../../../src/client/api.ts';
 import type {
   ClusterEvent,
@@ -15,6 +15,7 @@ import type {
   NodeStanding,
   NodeState,
   NodeView,
+  LinkFaults,
 } from '../../../src/cluster/view.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import { at, defined } from '../../../src/lib/assert.ts';

@@ -2,7 +2,8 @@
 import { afterEach, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { type StageAnswer, Stage } from '../../../src/sim/script/executor.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+import type { StageAnswer } from '../../../src/sim/script/action.ts';
 import { onOneThread } from '../../support/one-thread.ts';
 
 const undo: (() => Promise<unknown>)[] = [];

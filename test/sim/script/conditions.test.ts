@@ -5,7 +5,8 @@ import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
 import { Promises } from '../../../src/sim/script/promises.ts';
-import { type StageAnswer, Stage } from '../../../src/sim/script/executor.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+import type { StageAnswer } from '../../../src/sim/script/action.ts';
 import { onOneThread } from '../../support/one-thread.ts';
 
 function found(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): string | undefined {

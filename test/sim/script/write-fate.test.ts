@@ -1,7 +1,7 @@
 /** A write without an answer has two endings, and the logs tell which it was. */
 import { afterEach, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import type { ClientRequest } from '../../../src/sim/script/action.ts';
+import type { ClientRequest } from '../../../src/sim/script/client-request.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { type FollowedWrite, fateText, followWrite, seenIn } from '../../../src/sim/script/write-fate.ts';

@@ -2,7 +2,7 @@
 import { putOf } from '../../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import { Recording, type RecordedAct } from '../../../src/sim/time-travel/recording.ts';
-import type { VirtualAct } from '../../../src/sim/time-travel/virtual-run.ts';
+import type { VirtualAct } from '../../../src/sim/time-travel/api.ts';
 import { writeOf } from '../../../src/net/request-kinds.ts';
 
 function actOf(i: number): VirtualAct {

@@ -8,7 +8,7 @@ import { runOfText, textOfRun, type SharedRun } from '../../../src/sim/time-trav
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
-import type { VirtualAct } from '../../../src/sim/time-travel/virtual-run.ts';
+import type { VirtualAct } from '../../../src/sim/time-travel/api.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { breaker } from '../../../src/sim/mutants/index.ts';
 import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';

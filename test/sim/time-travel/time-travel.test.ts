@@ -6,7 +6,8 @@ import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/tim
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { type StageAnswer, Stage } from '../../../src/sim/script/executor.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+import type { StageAnswer } from '../../../src/sim/script/action.ts';
 import { onOneThread } from '../../support/one-thread.ts';
 
 const stages: Stage[] = [];
