@@ -9,11 +9,17 @@ import { describe, expect, test } from 'vitest';
  * unknown, and what runs a store (up to `index.ts`) loads no simulator, demo or command.
  */
 const ORDER = `
-  lib raft storage kv net server client client.ts node cluster index.ts
+  lib raft storage kv net node server client client.ts cluster index.ts
   sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts sim/mutants sim/fuzz sim/script
   demo/lessons demo/old-tui demo/old-web cli`
   .trim()
   .split(/\s+/);
+
+/** Folders of one layer, which do not import each other in either direction. */
+const SIBLINGS = [
+  ['raft', 'storage', 'kv'],
+  ['node', 'server', 'client'],
+];
 
 /** Returns the position in `ORDER` of the folder that holds a file, or -1. */
 function findLayer(path: string): number {
@@ -99,6 +105,19 @@ describe('the sources', () => {
       expect(place, `${path} has no place in the order`).not.toBe(-1);
       const later = importsOf(path).filter((target) => findLayer(target) > place);
       return later.map((target) => `${path} imports ${target}`);
+    });
+    expect(wrong).toEqual([]);
+  });
+
+  test('import no other folder of their own layer, except for the port of the storage engines', () => {
+    const wrong = [...sources.keys()].flatMap((path) => {
+      const folder = ORDER[findLayer(path)] ?? '';
+      const others =
+        SIBLINGS.find((layer) => layer.includes(folder))?.filter((name) => name !== folder) ?? [];
+      return importsOf(path)
+        .filter((target) => others.includes(ORDER[findLayer(target)] ?? ''))
+        .filter((target) => folder !== 'kv' || target !== 'src/storage/version-engine.ts')
+        .map((target) => `${path} imports ${target}`);
     });
     expect(wrong).toEqual([]);
   });
