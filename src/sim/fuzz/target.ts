@@ -1,5 +1,5 @@
 /** The types that all kinds of disturbances share: the cluster that they act on, and how each one begins. */
-import { Random } from '../../lib/random.ts';
+import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { RunPlan } from './generate.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
