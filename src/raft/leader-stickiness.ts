@@ -14,12 +14,21 @@
  *   - If v restarted in between and has forgotten what it heard, it does not vote for an election timeout.
  *   So a lease and a late transfer exclude each other, without any assumption about clocks or delays.
  */
-import type { Core } from './core.ts';
+import type { RaftConfig } from './config.ts';
 import type { Term } from './entry.ts';
 import type { LeaderRound, Round } from './messages.ts';
+import type { Rules } from './rules.ts';
+
+/** What leader stickiness reads of the core. */
+interface StickinessContext {
+  readonly config: RaftConfig;
+  readonly rules: Rules;
+  /** The time of the current step. */
+  readonly nowMs: number;
+}
 
 export class LeaderStickiness {
-  readonly #core: Core;
+  readonly #core: StickinessContext;
   /** The newest term whose leader was heard, and the highest round of that leader. */
   #term: Term = 0;
   #round: Round = 0;
@@ -29,7 +38,7 @@ export class LeaderStickiness {
   readonly #forgottenUntilMs: number;
 
   /** @param isFresh this node has never run before */
-  constructor(core: Core, isFresh: boolean) {
+  constructor(core: StickinessContext, isFresh: boolean) {
     const { rules, nowMs, config } = core;
     const { electionMs, leaseReads } = config;
     this.#core = core;
