@@ -2,7 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import { Progress } from '../../src/raft/progress.ts';
-import { type Packet, RaftNetwork } from '../support/raft-network.ts';
+import { RaftNetwork } from '../support/raft-network.ts';
+import type { Packet } from '../support/raft-trace.ts';
 
 /** A leader that has its whole log, in its first round. */
 const LEADER = { base: 0, round: 1 };

@@ -14,31 +14,20 @@ import {
   makeEntry,
   stubsOf,
 } from '../../src/raft/entry.ts';
-import type { Event, Input, Message, ReadMode } from '../../src/raft/messages.ts';
+import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
 import { DUTIES } from '../../src/node/safety-hooks.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
 import { type Choice, MessageControl } from '../../src/sim/engine/message-control.ts';
 import { ExpectationFailure, type Groups } from '../../src/sim/engine/selectors.ts';
-import { type ModelSnapshot, commandOf } from '../../src/sim/fuzz/core/model-log.ts';
+import { commandOf } from '../../src/sim/fuzz/core/model-log.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import type { CorePlan } from '../../src/sim/fuzz/core/plan.ts';
 import type { Request } from '../../src/sim/fuzz/core/requests.ts';
 import { outcomeText } from '../../src/sim/fuzz/core/trace.ts';
-import { packetLine, text, writeText } from './raft-trace.ts';
+import { type Packet, packetLine, text, writeText } from './raft-trace.ts';
 import type { ScriptHooks } from '../../src/sim/fuzz/core/observers.ts';
 import { CoreCluster } from '../../src/sim/fuzz/core/core-cluster.ts';
-
-/** A message, snapshot or report in flight. A `report` tells the sender of a snapshot its result, and may be late like a message. */
-export type Packet = {
-  readonly from: NodeId;
-  readonly to: NodeId;
-} & (
-  | { readonly kind: 'message'; readonly message: Message }
-  | { readonly kind: 'snapshot'; readonly term: Term; readonly snapshot: ModelSnapshot }
-  /** `life`: the start of the receiver that sent the snapshot; after a restart the report is ignored. */
-  | { readonly kind: 'report'; readonly ok: boolean; readonly life: number }
-);
 
 /** Receives a line of text for each event, with the packet or event itself. */
 export type Teller = (

@@ -29,12 +29,12 @@ import { assert, at, defined } from '../../src/lib/assert.ts';
 import type { Entry, NodeId } from '../../src/raft/entry.ts';
 import type { Input } from '../../src/raft/messages.ts';
 import type { Rules } from '../../src/raft/rules.ts';
-import { type InitialDisk, type Packet, RaftNetwork } from './raft-network.ts';
+import { type InitialDisk, RaftNetwork } from './raft-network.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import { isCertain } from '../../src/sim/fuzz/core/requests.ts';
 import { change, fieldsOf, id, milliseconds, mismatchOf, option, raftConfigOf } from './words.ts';
 import { at as position, outcomeText } from '../../src/sim/fuzz/core/trace.ts';
-import { logText, packetLine, packetWord, statusLines, text } from './raft-trace.ts';
+import { type Packet, logText, packetLine, packetWord, statusLines, text } from './raft-trace.ts';
 import { type Cast, type Commands, Script, type Words } from './script.ts';
 
 /** A script that tells of cores. @param rules for every cluster of the script; those of Raft by default */

@@ -2,12 +2,23 @@
 import { unreachable } from '../../src/lib/assert.ts';
 import { displayText } from '../../src/lib/bytes.ts';
 import { decodeConfig, describeConfig } from '../../src/raft/membership.ts';
-import type { Entry } from '../../src/raft/entry.ts';
-import type { Write } from '../../src/raft/messages.ts';
+import type { Entry, NodeId, Term } from '../../src/raft/entry.ts';
+import type { Write, Message } from '../../src/raft/messages.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import { wordOf } from '../../src/sim/engine/selectors.ts';
 import { at, messageLine } from '../../src/sim/fuzz/core/trace.ts';
-import type { Packet } from './raft-network.ts';
+import type { ModelSnapshot } from '../../src/sim/fuzz/core/model-log.ts';
+
+/** A message, snapshot or report in flight. A `report` tells the sender of a snapshot its result, and may be late like a message. */
+export type Packet = {
+  readonly from: NodeId;
+  readonly to: NodeId;
+} & (
+  | { readonly kind: 'message'; readonly message: Message }
+  | { readonly kind: 'snapshot'; readonly term: Term; readonly snapshot: ModelSnapshot }
+  /** `life`: the start of the receiver that sent the snapshot; after a restart the report is ignored. */
+  | { readonly kind: 'report'; readonly ok: boolean; readonly life: number }
+);
 
 /** A packet with an arrow: `→` sent, `⇥` lost. */
 export function packetLine(packet: Packet, arrow: string): string {
