@@ -1,3 +1,3 @@
 /** The same as index.cjs for `oxide-kv/client`. */
 // oxlint-disable-next-line no-underscore-dangle -- that is its name
-module.exports = require('node:module')._load(`${__dirname}/../../dist/src/public/client.js`);
+module.exports = require('node:module')._load(`${__dirname}/../dist/src/public/client.js`);

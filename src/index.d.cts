@@ -1,6 +1,6 @@
 /** The types of index.cjs. A compiler takes those of an ES module here only one by one. */
-import type * as api from '../../dist/src/index.js' with { 'resolution-mode': 'import' };
-export type * from '../../dist/src/index.js' with { 'resolution-mode': 'import' };
+import type * as api from '../dist/src/index.js' with { 'resolution-mode': 'import' };
+export type * from '../dist/src/index.js' with { 'resolution-mode': 'import' };
 export declare const Cluster: typeof api.Cluster;
 export type Cluster = api.Cluster;
 export declare const OxideError: typeof api.OxideError;

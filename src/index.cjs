@@ -3,4 +3,4 @@
  * modules; so this asks the loader of Node.js, which does.
  */
 // oxlint-disable-next-line no-underscore-dangle -- that is its name
-module.exports = require('node:module')._load(`${__dirname}/../../dist/src/public/index.js`);
+module.exports = require('node:module')._load(`${__dirname}/../dist/src/public/index.js`);
