@@ -1,6 +1,6 @@
 /**
- * `npm run bench`: durable writes through the JS client on three nodes with sync on, next to a bare prototype of the
- * same data path and, if it is on the PATH, to etcd, in one run on one machine. Prints what it measured; judges nothing.
+ * `npm run bench`: durable writes through the JS client on three nodes with sync on, next to etcd if it is on
+ * the PATH, in one run on one machine. It prints what it measured and judges nothing.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { arch, cpus, platform, release, tmpdir, totalmem } from 'node:os';
@@ -10,7 +10,6 @@ import { parseArgs } from 'node:util';
 import { Cluster } from '../../src/index.ts';
 import { Etcd, etcdVersion } from './etcd.ts';
 import { KEY_BYTES, type Measured, VALUE_BYTES, type WriteOne, measure } from './measure.ts';
-import { Prototype } from './prototype.ts';
 
 const HELP = `Usage: npm run bench -- [options]
 
@@ -96,12 +95,8 @@ async function compare(directory: string): Promise<void> {
   const cluster = await Cluster.start({ nodes: 3, dataDir: join(directory, 'oxide') });
   await cluster.leader();
   const client = cluster.client();
-  const prototype = new Prototype(directory);
   const etcd = version === undefined ? undefined : await Etcd.start(directory);
-  const systems = new Map<string, WriteOne>([
-    ['prototype', (key, value) => prototype.set(key, value)],
-    ['oxide-kv', (key, value) => client.set(key, value)],
-  ]);
+  const systems = new Map<string, WriteOne>([['oxide-kv', (key, value) => client.set(key, value)]]);
   if (etcd !== undefined) systems.set('etcd', (key, value) => etcd.set(key, value));
   for (const write of systems.values()) await measure(write, { inFlight: 256, seconds: warmUpSeconds });
   const rows: Row[] = [];
@@ -116,7 +111,6 @@ async function compare(directory: string): Promise<void> {
   }
   await client.close();
   await cluster.stop();
-  await prototype.close();
   await etcd?.close();
   if (values.json)
     process.stdout.write(
