@@ -1,4 +1,4 @@
-/** `npm run attack`: everything that power cuts, failing calls and rot do to the storage, and tables of what came of it. */
+/** `npm run tool -- attack`: everything that power cuts, failing calls and rot do to the storage, and tables of what came of it. */
 import { parseArgs } from 'node:util';
 import { type CrashRow, CRASH_EVERYTHING, attackByCrashes } from './crash-attack.ts';
 import { type FaultRow, attackByFaults } from './fault-attack.ts';
@@ -6,7 +6,7 @@ import { type FlipRow, attackByFlips } from './flip-attack.ts';
 import { flipTargets } from './flip-targets.ts';
 import { SCENARIOS } from './scenarios.ts';
 
-const HELP = `Usage: npm run attack -- [options]
+const HELP = `Usage: npm run tool -- attack [options]
 
 Restarts every disk that a power cut could leave at any moment of short lives of the storage, lets every call of the file
 system fail in turn, flips every bit and cuts every length of its files. Exit code 1 when something came out wrong.

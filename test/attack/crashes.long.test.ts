@@ -1,4 +1,4 @@
-/** Some of what `npm run attack` does with power cuts: a few disks for each moment of each scenario. */
+/** Some of what `npm run tool -- attack` does with power cuts: a few disks for each moment of each scenario. */
 import { describe, expect, test } from 'vitest';
 import { CARELESS } from './careless.ts';
 import { CRASH_GATE, attackByCrashes } from './crash-attack.ts';

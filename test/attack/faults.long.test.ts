@@ -1,4 +1,4 @@
-/** Some of what `npm run attack` does with failing calls: one call of a few, with every error. */
+/** Some of what `npm run tool -- attack` does with failing calls: one call of a few, with every error. */
 import { describe, expect, test } from 'vitest';
 import { CARELESS } from './careless.ts';
 import { attackByFaults } from './fault-attack.ts';

@@ -1,4 +1,4 @@
-/** Some of what `npm run attack` does with rot: one bit and one length of a few, for each kind of file. */
+/** Some of what `npm run tool -- attack` does with rot: one bit and one length of a few, for each kind of file. */
 import { describe, expect, test } from 'vitest';
 import { carelessTarget } from './careless.ts';
 import { attackByFlips } from './flip-attack.ts';

@@ -1,4 +1,4 @@
-/** `npm run sim:corpus`: keeps the seeds that every run of the tests replays (test/support/corpus.ts). */
+/** `npm run tool -- corpus`: keeps the seeds that every run of the tests replays (test/support/corpus.ts). */
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -9,7 +9,7 @@ import { parseSeeds } from '../../src/sim/fuzz/seeds.ts';
 import { type CorpusEntry, UNSEEN, corpusLine, parseCorpus } from '../support/corpus.ts';
 import { profilesOf } from './hunt.ts';
 
-const HELP = `Usage: npm run sim:corpus -- [options]
+const HELP = `Usage: npm run tool -- corpus [options]
 
 Keeps test/sim/fuzz/corpus.jsonl, the seeds that the tests replay.
 

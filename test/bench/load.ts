@@ -1,4 +1,4 @@
-/** `npm run load`: see the help text. */
+/** `npm run tool -- load`: see the help text. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

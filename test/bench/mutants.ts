@@ -1,10 +1,10 @@
-/** `npm run mutants`: a table of every broken rule and duty, and what it took to catch it. */
+/** `npm run tool -- mutants`: a table of every broken rule and duty, and what it took to catch it. */
 import { parseArgs } from 'node:util';
 import { BREAKABLE } from '../../src/sim/mutants/index.ts';
 import { UNSEEN } from '../support/corpus.ts';
 import { runHunts } from './hunt.ts';
 
-const HELP = `Usage: npm run mutants -- [options]
+const HELP = `Usage: npm run tool -- mutants [options]
 
 Breaks every rule of Raft and every duty of a node in turn, and runs simulated seeds until the checker notices.
 Exit code 1 when one got away.
@@ -14,8 +14,8 @@ Exit code 1 when one got away.
   --json          print one JSON object instead of the table
 
 Examples:
-  npm run mutants
-  npm run mutants -- --only forgets-its-vote,never-syncs
+  npm run tool -- mutants
+  npm run tool -- mutants --only forgets-its-vote,never-syncs
 `;
 
 const { values } = parseArgs({

@@ -1,5 +1,5 @@
 /**
- * `npm run sim:nodes [version…]`: runs 500 seeds twice on this Node.js and on others, 24 unless told, and compares the hashes
+ * `npm run tool -- sim-nodes [version…]`: runs 500 seeds twice on this Node.js and on others, 24 unless told, and compares the hashes
  * over all that happened. A run that depends on the machine is no replay.
  */
 import { execFile } from 'node:child_process';

@@ -1,4 +1,4 @@
-/** `npm run failover`: see the help text. */
+/** `npm run tool -- failover`: see the help text. */
 import { failover } from './failover-campaign.ts';
 import { machine, print, progress, readArguments } from './report.ts';
 

@@ -1,4 +1,4 @@
-/** `npm run members`: see the help text. */
+/** `npm run tool -- members`: see the help text. */
 import { members } from './members-campaign.ts';
 import { machine, print, progress, readArguments } from './report.ts';
 

@@ -1,4 +1,4 @@
-/** `npm run programs`: see the help text. */
+/** `npm run tool -- programs`: see the help text. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

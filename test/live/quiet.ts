@@ -1,4 +1,4 @@
-/** `npm run quiet`: see the help text. */
+/** `npm run tool -- quiet`: see the help text. */
 import { quiet } from './quiet-campaign.ts';
 import { machine, print, progress, readArguments } from './report.ts';
 

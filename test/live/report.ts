@@ -109,5 +109,5 @@ function help(name: string, description: string, options: Readonly<Record<string
     ([option, { help: what, value }]) =>
       `  --${option.padEnd(12)} ${what}${value === '' ? '' : ` (default ${value})`}`,
   );
-  return `npm run ${name} -- [options]\n\n${description}\n\n${lines.join('\n')}\n  --${'json'.padEnd(12)} print the result as one JSON object\n`;
+  return `npm run tool -- ${name} [options]\n\n${description}\n\n${lines.join('\n')}\n  --${'json'.padEnd(12)} print the result as one JSON object\n`;
 }

@@ -1,4 +1,4 @@
-/** `npm run shards`: see the help text. */
+/** `npm run tool -- shards`: see the help text. */
 import type { ClusterClient } from '../../src/client/api.ts';
 import { ShardedClient, storesOf } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';

@@ -1,4 +1,4 @@
-/** `npm run torture`: see the help text. */
+/** `npm run tool -- torture`: see the help text. */
 import { machine, print, progress, readArguments } from './report.ts';
 import { appendResult, readResults, totals } from './results.ts';
 import type { Mode } from './targets.ts';

@@ -1,5 +1,5 @@
 /**
- * `npm run check:nodes [version…] [-- vitest arguments]`: runs the tests on other versions of Node.js, 22 and 24 unless
+ * `npm run tool -- check-nodes [version…] [-- vitest arguments]`: runs the tests on other versions of Node.js, 22 and 24 unless
  * told. Downloads the binaries and nothing else (npm-packages.ts).
  */
 import { execFileSync, spawnSync } from 'node:child_process';

@@ -27,7 +27,7 @@ test('the sound ones find nothing', { timeout: 2 * TIMEOUT_MS }, () => {
 test.each(broken.map((entry) => [entry.broken, entry] as const))(
   'still catches %s',
   (name, entry) => {
-    const why = `${entry.profile} ${entry.seed} and those after it catch ${name} no more: npm run sim:corpus -- --find finds another seed`;
+    const why = `${entry.profile} ${entry.seed} and those after it catch ${name} no more: npm run tool -- corpus --find finds another seed`;
     expect(isCaught(entry), why).toBe(true);
   },
   TIMEOUT_MS,

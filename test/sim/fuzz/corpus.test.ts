@@ -42,7 +42,7 @@ describe('the corpus', () => {
     const names = new Set(broken.map((entry) => entry.broken));
     const breakable = BREAKABLE.map(({ name }) => name);
     const missing = breakable.filter((name) => !names.has(name) && !UNSEEN.has(name));
-    expect(missing, 'find seeds for them: npm run sim:corpus -- --find').toEqual([]);
+    expect(missing, 'find seeds for them: npm run tool -- corpus --find').toEqual([]);
     const needless = [...UNSEEN.keys()].filter((name) => names.has(name) || !breakable.includes(name));
     expect(needless).toEqual([]);
   });

@@ -1,0 +1,24 @@
+/** `npm run tool -- NAME [options]` runs one of the attacks and measurements. src/sim/fuzz/README.md describes them. */
+const TOOLS = new Map<string, () => Promise<unknown>>([
+  ['torture', () => import('./live/torture.ts')],
+  ['mutants', () => import('./bench/mutants.ts')],
+  ['corpus', () => import('./bench/corpus.ts')],
+  ['attack', () => import('./attack/attack.ts')],
+  ['bench', () => import('./bench/bench.ts')],
+  ['load', () => import('./bench/load.ts')],
+  ['failover', () => import('./live/failover.ts')],
+  ['quiet', () => import('./live/quiet.ts')],
+  ['members', () => import('./live/members.ts')],
+  ['shards', () => import('./live/shards.ts')],
+  ['programs', () => import('./live/programs.ts')],
+  ['check-nodes', () => import('./support/check-nodes.ts')],
+  ['sim-nodes', () => import('./bench/sim-nodes.ts')],
+]);
+
+// The name is removed from the arguments, so that the tool sees only its own options.
+const [name = '--help'] = process.argv.splice(2, 1);
+const runTool = TOOLS.get(name);
+if (runTool === undefined) {
+  process.stderr.write(`Usage: npm run tool -- NAME [options]\n\nNames: ${[...TOOLS.keys()].join(', ')}\n`);
+  if (name !== '--help') process.exitCode = 64;
+} else await runTool();
