@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { messageOf } from '../../src/lib/errors.ts';
 import { freePorts } from '../support/ports.ts';
 import { Cli } from './processes.ts';
+import { requireKernel } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const KEYS = 60;
@@ -87,16 +88,12 @@ async function expectAll(client: Client): Promise<void> {
   }
 }
 
-/** Whether a file system can be mounted here. */
-function canMount(): boolean {
-  if (process.platform !== 'linux' || process.getuid?.() !== 0) return false;
+/** Throws unless a file system can be mounted here. */
+function probeMount(): void {
   const place = mkdtempSync(join(tmpdir(), 'oxide-kv-mount-'));
   try {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', place], { stdio: 'ignore' });
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', place], { stdio: 'pipe' });
     execFileSync('umount', [place]);
-    return true;
-  } catch {
-    return false;
   } finally {
     rmSync(place, { recursive: true, force: true });
   }
@@ -115,7 +112,7 @@ function fill(path: string): void {
   }
 }
 
-describe.runIf(canMount())('serve on a disk that is full', () => {
+describe('serve on a disk that is full', requireKernel(['mount', 'umount'], probeMount), () => {
   beforeEach(() => {
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=40m', 'tmpfs', directory]);
   });

@@ -1,13 +1,13 @@
 /** Disks like network drives and shared folders: they cannot sync directories, and take no sockets. */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../support/ports.ts';
 import { Cli, cli } from './processes.ts';
+import { requireLinux } from '../support/requirements.ts';
 
-const canPreload = process.platform === 'linux' && spawnSync('cc', ['--version']).status === 0;
 const WARNING =
   /^Warning: The disk of "[^"]+" cannot sync directories, .* a power cut may lose new files, and acknowledged writes with them$/gm;
 
@@ -29,34 +29,40 @@ int bind(int fd, const struct sockaddr *address, socklen_t length) {
 }
 `;
 
-test.runIf(canPreload)('a weak disk is used with a warning, and its lock is never guessed away', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-weak-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  writeFileSync(join(folder, 'weak.c'), WEAK);
-  execFileSync('cc', ['-shared', '-fPIC', '-o', join(folder, 'weak.so'), join(folder, 'weak.c'), '-ldl']);
-  const env = { LD_PRELOAD: join(folder, 'weak.so') };
-  const data = join(folder, 'data');
-  const port = await freePorts(2);
-  const addresses = ['--addr', `127.0.0.1:${port}`, '--client-addr', `127.0.0.1:${port + 1}`];
-  const commands = [
-    ['serve', '--nodes', '3', '--client-port', String(port), '--data', data],
-    ['node', ...addresses, '--data', join(folder, 'node')],
-  ];
-  for (const command of commands) {
-    const first = new Cli(command, { env });
-    onTestFinished(() => void first.child.kill('SIGKILL'));
-    await first.printed(/leader in term \d/);
-    // One for all nodes and syncs.
-    expect(first.err.match(WARNING), first.err).toHaveLength(1);
-    expect(first.out).not.toContain('cannot sync');
-    expect(await cli(command, { env })).toMatchObject({
-      end: 1,
-      err: expect.stringContaining(
-        `it was in use by process ${first.child.pid}, and this machine cannot see`,
-      ),
-    });
-    expect(await first.stop()).toMatchObject({ end: 0 });
-  }
-  const locks = readdirSync(data, { recursive: true, encoding: 'utf8' }).filter((name) => /LOCK/.test(name));
-  expect(locks).toEqual([]);
-});
+test(
+  'a weak disk is used with a warning, and its lock is never guessed away',
+  requireLinux('cc'),
+  async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-weak-'));
+    onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+    writeFileSync(join(folder, 'weak.c'), WEAK);
+    execFileSync('cc', ['-shared', '-fPIC', '-o', join(folder, 'weak.so'), join(folder, 'weak.c'), '-ldl']);
+    const env = { LD_PRELOAD: join(folder, 'weak.so') };
+    const data = join(folder, 'data');
+    const port = await freePorts(2);
+    const addresses = ['--addr', `127.0.0.1:${port}`, '--client-addr', `127.0.0.1:${port + 1}`];
+    const commands = [
+      ['serve', '--nodes', '3', '--client-port', String(port), '--data', data],
+      ['node', ...addresses, '--data', join(folder, 'node')],
+    ];
+    for (const command of commands) {
+      const first = new Cli(command, { env });
+      onTestFinished(() => void first.child.kill('SIGKILL'));
+      await first.printed(/leader in term \d/);
+      // One for all nodes and syncs.
+      expect(first.err.match(WARNING), first.err).toHaveLength(1);
+      expect(first.out).not.toContain('cannot sync');
+      expect(await cli(command, { env })).toMatchObject({
+        end: 1,
+        err: expect.stringContaining(
+          `it was in use by process ${first.child.pid}, and this machine cannot see`,
+        ),
+      });
+      expect(await first.stop()).toMatchObject({ end: 0 });
+    }
+    const locks = readdirSync(data, { recursive: true, encoding: 'utf8' }).filter((name) =>
+      /LOCK/.test(name),
+    );
+    expect(locks).toEqual([]);
+  },
+);

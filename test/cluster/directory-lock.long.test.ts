@@ -1,14 +1,17 @@
 /** Locks of data directories, with many processes at once. */
-import { spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { holderOf } from '../../src/cluster/directory-lock.ts';
 import { Contender, locksIn, refusalOf } from './contender.ts';
 import { temporaryDirectory } from './support.ts';
+import { requireKernel } from '../support/requirements.ts';
 
 /** A container as far as processes and networks go. Needs root, or namespaces for users. */
 const [UNSHARE, ...APART] = ['unshare', '-p', '-n', '-u', '-f', '--mount-proc', '--kill-child'] as const;
-const hasContainers = spawnSync(UNSHARE, [...APART, 'true']).status === 0;
+const needsContainers = requireKernel([UNSHARE], () =>
+  execFileSync(UNSHARE, [...APART, 'true'], { stdio: 'pipe' }),
+);
 
 describe('DirectoryLock.take()', () => {
   test('lets exactly one in of processes that start at once, whatever others have left', async () => {
@@ -40,7 +43,7 @@ describe('DirectoryLock.take()', () => {
     expect(await refusalOf(directory)).toBe('taken');
   });
 
-  test.runIf(hasContainers)('tells the living from the dead across containers', async () => {
+  test('tells the living from the dead across containers', needsContainers, async () => {
     const directory = temporaryDirectory();
     const inside = [UNSHARE, ...APART, 'sh', '-c', 'hostname "$0"; exec "$@"'];
     const first = await Contender.start([...inside, 'first']);

@@ -21,6 +21,7 @@ import { NodeFileSystem } from '../../src/storage/fs.ts';
 import type { File } from '../../src/storage/fs.ts';
 import { fileSystemConformance } from '../conformance/file-system.ts';
 import { CrashFileSystem, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
+import { requireLinux } from '../support/requirements.ts';
 
 function temporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
   const root = mkdtempSync(`${tmpdir()}/oxide-kv-fs-`);
@@ -320,8 +321,9 @@ describe('files', () => {
 });
 
 // Node's own recursive mkdir never returns here.
-test.runIf(process.platform === 'linux')(
+test(
   '`NodeFileSystem.makeDirectory()` fails, and ends, on a file system that makes nothing',
+  requireLinux(),
   () => {
     expect(() => new NodeFileSystem().makeDirectory('/proc/oxide-kv/data')).toThrow(StorageError);
   },

@@ -7,11 +7,11 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
-import { messageOf } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 import { put, texts } from './wal/support.ts';
+import { requireKernel } from '../support/requirements.ts';
 
 /** EXT4_IOC_SHUTDOWN without flushing the journal. */
 const SHUT_DOWN = `import fcntl, os, struct, sys
@@ -27,19 +27,13 @@ function mount(): void {
   execFileSync('mount', ['-o', 'loop', image, root], { stdio: 'pipe' });
 }
 
-/** Why this machine cannot do it; undefined if it can. */
-function obstacle(): string | undefined {
-  try {
-    fs.makeDirectory(root);
-    execFileSync('truncate', ['-s', '24M', image], { stdio: 'pipe' });
-    execFileSync('mkfs.ext4', ['-q', '-m', '0', image], { stdio: 'pipe' });
-    mount();
-    execFileSync('umount', [root], { stdio: 'pipe' });
-    execFileSync('python3', ['--version'], { stdio: 'pipe' });
-    return undefined;
-  } catch (error) {
-    return messageOf(error);
-  }
+/** Makes the image, and throws unless it can be mounted. */
+function probeLoopDevice(): void {
+  fs.makeDirectory(root);
+  execFileSync('truncate', ['-s', '24M', image], { stdio: 'pipe' });
+  execFileSync('mkfs.ext4', ['-q', '-m', '0', image], { stdio: 'pipe' });
+  mount();
+  execFileSync('umount', [root], { stdio: 'pipe' });
 }
 
 function open(name: string): ReturnType<typeof Wal.open> {
@@ -59,12 +53,11 @@ function fill(): void {
       }
 }
 
-const problem = obstacle();
-if (problem !== undefined) process.stdout.write(`The log is not tried on a real disk: ${problem}\n`);
+const needsDisk = requireKernel(['truncate', 'mkfs.ext4', 'mount', 'umount', 'python3'], probeLoopDevice);
 
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-describe.skipIf(problem !== undefined)('Wal on a real disk', () => {
+describe('Wal on a real disk', needsDisk, () => {
   beforeAll(mount);
   afterAll(() => void spawnSync('umount', [root]));
 

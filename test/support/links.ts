@@ -1,24 +1,23 @@
 /** The ways from a client to a store: what holds over one has to hold over all. src/client/README.md lists the differences of an etcd. */
-import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll } from 'vitest';
+import { afterAll, test } from 'vitest';
 import { type Cluster, type ClusterClient, connect } from '../../src/index.ts';
 import { Cli } from '../cli/processes.ts';
 import { freePorts } from './ports.ts';
+import { requirePrograms } from './requirements.ts';
 
 /** Its name, and how to open a client. */
 export type NamedLink = [string, () => Promise<ClusterClient>];
 
-const hasEtcd = spawnSync('etcd', ['--version']).status === 0;
-if (!hasEtcd)
-  process.stderr.write(
-    'Tests over a real etcd are left out: it is not installed. "micromamba create -n etcd -c conda-forge etcd" has one\n',
-  );
+const needsEtcd = requirePrograms('etcd');
 
 /** The links to a cluster, and to a real etcd if there is one on PATH. @param clusterOf is called when a link is opened */
 export function linksTo(clusterOf: () => Cluster): readonly NamedLink[] {
+  const hasEtcd = needsEtcd.skip !== true;
+  // This placeholder makes the report show that the tests over one link are missing.
+  if (!hasEtcd) test('over a real etcd', needsEtcd);
   const first = (): string => clusterOf().node(1).client;
   return [
     ['a port', async () => clusterOf().client()],

@@ -1,5 +1,5 @@
 /** HTTP/2 with clients that others have written, and with our own. */
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { Client, type ClientUnaryCall, credentials } from '@grpc/grpc-js';
 import { type ClientHttp2Session, type Settings, connect, constants } from 'node:http2';
 import { type Server, type Socket, connect as connectSocket, createServer } from 'node:net';
@@ -9,6 +9,7 @@ import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { type HeaderField, Http2Code } from '../../../src/net/http2/frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { REQUEST } from '../../support/http2-frames.ts';
+import { requirePrograms } from '../../support/requirements.ts';
 
 const HEAD = encodeFields([
   { name: ':status', value: '200' },
@@ -191,31 +192,23 @@ describe('@grpc/grpc-js', () => {
   });
 });
 
-/** Whether a program is there; says aloud if not. */
-function isInstalled(program: string, ...versionArguments: readonly string[]): boolean {
-  const isThere = spawnSync(program, versionArguments).status === 0;
-  if (!isThere)
-    process.stdout.write(`Not tried as a client of HTTP/2, since it is not installed: ${program}\n`);
-  return isThere;
-}
-
 describe('programs', () => {
   const run = promisify(execFile);
 
-  test.runIf(isInstalled('curl', '--version'))('curl', async () => {
+  test('curl', requirePrograms('curl'), async () => {
     const body = 'x'.repeat(100_000);
     const place = `http://127.0.0.1:${port}/`;
     const { stdout } = await run('curl', ['--silent', '--http2-prior-knowledge', '--data', body, place]);
     expect(stdout).toBe(body);
   });
 
-  test.runIf(isInstalled('h2load', '--version'))('h2load', async () => {
+  test('h2load', requirePrograms('h2load'), async () => {
     const load = ['--clients=3', '--max-concurrent-streams=50', '--requests=3000'];
     const { stdout } = await run('h2load', [...load, '--header-table-size=0', `http://127.0.0.1:${port}/`]);
     expect(stdout).toContain('3000 succeeded, 0 failed');
   });
 
-  test.runIf(isInstalled('etcdctl', 'version'))('etcdctl', async () => {
+  test('etcdctl', requirePrograms('etcdctl'), async () => {
     const authorities = new Set<string | undefined>();
     open = (stream, fields) => {
       authorities.add(fields.find(({ name }) => name === ':authority')?.value);

@@ -11,11 +11,12 @@ import { Cluster } from '../../../src/index.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { isObject, valueAt } from '../../../src/lib/validate.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
-import { Etcd, etcdVersion } from '../../bench/etcd.ts';
+import { Etcd } from '../../bench/etcd.ts';
 import { play } from '../../support/words.ts';
 import { CallScript } from './call-script.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { base64 as b } from './marks.ts';
+import { requirePrograms } from '../../support/requirements.ts';
 
 const CLIENTS = 9;
 const ROUNDS = 6;
@@ -89,11 +90,7 @@ test('one client at a time has a lock, whichever nodes they ask, and while the l
   expect(holders).toHaveLength(CLIENTS * ROUNDS);
 });
 
-const version = etcdVersion();
-if (version === undefined)
-  process.stderr.write('Locks and elections are not compared with an etcd: it is not installed\n');
-
-test.runIf(version !== undefined)('an etcd answers what the scripts say', async () => {
+test('an etcd answers what the scripts say', requirePrograms('etcd'), async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-etcd-'));
   const etcd = await Etcd.start(folder);
   const client = new GrpcClient(etcd.port);

@@ -2,9 +2,10 @@
 import { describe } from 'vitest';
 import { NODES, useCluster } from './cluster-of-scripts.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
+import { skipBecause } from '../../support/requirements.ts';
 
 const portsFrom = useCluster();
 
-describe.skipIf(ETCDCTL_PROBLEM !== undefined).each(NODES)('etcdctl at node %i', (node) => {
+describe.each(NODES)('etcdctl at node %i', skipBecause(ETCDCTL_PROBLEM), (node) => {
   testEtcdctl(new URL('scripts/etcdctl', import.meta.url), () => portsFrom(node));
 });

@@ -9,14 +9,15 @@ import { AUTHORITY, NODE } from '../../support/certificates.ts';
 import { NODES, useCluster } from './cluster-of-scripts.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
+import { skipBecause } from '../../support/requirements.ts';
 
 const portsFrom = useCluster();
 
-describe.skipIf(ETCDCTL_PROBLEM !== undefined).each(NODES)('etcdctl at node %i', (node) => {
+describe.each(NODES)('etcdctl at node %i', skipBecause(ETCDCTL_PROBLEM), (node) => {
   testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => portsFrom(node));
 });
 
-describe.skipIf(ETCDCTL_PROBLEM !== undefined)('etcdctl with a certificate authority', () => {
+describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), () => {
   test('puts and gets at a port that speaks TLS alone, and is told so without one', async () => {
     const place = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
     const server = await NodeServer.listen({ ...place, tls: NODE });

@@ -1,5 +1,4 @@
 /** What `etcdctl snapshot save` gets here, `etcdctl snapshot restore` makes an etcd of, which then gives the same answers. */
-import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,10 +10,9 @@ import { Cli } from '../../cli/processes.ts';
 import { freePorts } from '../../support/ports.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { ask, base64 as b, fieldsOf } from './marks.ts';
+import { requirePrograms } from '../../support/requirements.ts';
 
-const missing = ['etcd', 'etcdctl'].find((name) => spawnSync(name, ['--help']).error !== undefined);
-if (missing !== undefined)
-  process.stderr.write(`Tests that restore an etcd are left out: ${missing} is not installed\n`);
+const needsEtcd = requirePrograms('etcd', 'etcdctl');
 
 const EVERYTHING = { key: b('\0'), range_end: b('\0') };
 const COMPACTED = 60;
@@ -62,8 +60,9 @@ async function etcdctl(...args: readonly string[]): Promise<string> {
   return end === 0 ? out : expect.fail(out + err);
 }
 
-test.skipIf(missing !== undefined).each(['memory', 'lsm'] as const)(
+test.each(['memory', 'lsm'] as const)(
   'an etcd goes on with keys, history, hashes and leases of a store in %s',
+  needsEtcd,
   async (engine) => {
     const cluster = await Cluster.start({ nodes: 3, clientPorts: true, engine });
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
@@ -97,42 +96,39 @@ test.skipIf(missing !== undefined).each(['memory', 'lsm'] as const)(
   },
 );
 
-test.skipIf(missing !== undefined)(
-  'a store goes on from the database file of an etcd that is dead',
-  async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
-    const port = await freePorts(2);
-    const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
-    const urls = [
-      `--listen-client-urls=${url}`,
-      `--advertise-client-urls=${url}`,
-      `--listen-peer-urls=${peerUrl}`,
-    ];
-    const words = ['--data-dir', join(folder, 'etcd'), '--logger=zap', '--log-outputs=stdout', ...urls];
-    const etcd = new Cli(words, { program: 'etcd' });
-    await etcd.printed(/serving client traffic/, 10_000);
-    const before = new GrpcClient(port);
-    await write(before);
-    const { kvs } = fieldsOf(await ask(before, 'Range', EVERYTHING));
-    before.close();
-    await etcd.stop('SIGTERM');
+test('a store goes on from the database file of an etcd that is dead', needsEtcd, async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
+  const port = await freePorts(2);
+  const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
+  const urls = [
+    `--listen-client-urls=${url}`,
+    `--advertise-client-urls=${url}`,
+    `--listen-peer-urls=${peerUrl}`,
+  ];
+  const words = ['--data-dir', join(folder, 'etcd'), '--logger=zap', '--log-outputs=stdout', ...urls];
+  const etcd = new Cli(words, { program: 'etcd' });
+  await etcd.printed(/serving client traffic/, 10_000);
+  const before = new GrpcClient(port);
+  await write(before);
+  const { kvs } = fieldsOf(await ask(before, 'Range', EVERYTHING));
+  before.close();
+  await etcd.stop('SIGTERM');
 
-    const dataDir = join(folder, 'restored');
-    const { code, err } = await runHere([
-      'snapshot',
-      'restore',
-      join(folder, 'etcd/member/snap/db'),
-      '--data',
-      dataDir,
-    ]);
-    expect([code, err]).toEqual([0, expect.stringContaining('the file has no checksum')]);
-    const cluster = await Cluster.start({ nodes: 3, clientPorts: true, dataDir });
-    const after = new GrpcClient(Number(cluster.nodes[0]?.client?.split(':').at(-1)));
-    const found = fieldsOf(await ask(after, 'Range', EVERYTHING));
-    expect(found['kvs']).toEqual(kvs);
-    expect(Number(fieldsOf(found['header'])['revision'])).toBeLessThan(1e14);
-    after.close();
-    await cluster.stop();
-    rmSync(folder, { recursive: true, force: true });
-  },
-);
+  const dataDir = join(folder, 'restored');
+  const { code, err } = await runHere([
+    'snapshot',
+    'restore',
+    join(folder, 'etcd/member/snap/db'),
+    '--data',
+    dataDir,
+  ]);
+  expect([code, err]).toEqual([0, expect.stringContaining('the file has no checksum')]);
+  const cluster = await Cluster.start({ nodes: 3, clientPorts: true, dataDir });
+  const after = new GrpcClient(Number(cluster.nodes[0]?.client?.split(':').at(-1)));
+  const found = fieldsOf(await ask(after, 'Range', EVERYTHING));
+  expect(found['kvs']).toEqual(kvs);
+  expect(Number(fieldsOf(found['header'])['revision'])).toBeLessThan(1e14);
+  after.close();
+  await cluster.stop();
+  rmSync(folder, { recursive: true, force: true });
+});

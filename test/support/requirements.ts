@@ -1,0 +1,55 @@
+/**
+ * Options that skip a test or a suite on a machine that lacks something, and record the reason. `.ci/run` lists the reasons, and
+ * as root it accepts only a refusal by the kernel. A program that is required here also belongs in the table of `.ci/run`.
+ *
+ * @example
+ * test('answers curl', requirePrograms('curl'), async () => { … });
+ */
+import { existsSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import type { TestOptions } from 'vitest';
+
+declare module 'vitest' {
+  interface TaskMeta {
+    skipReason?: string;
+    isRefusedByKernel?: boolean;
+  }
+}
+
+/** Skips if there is a reason. */
+export function skipBecause(reason: string | undefined): TestOptions {
+  return reason === undefined ? {} : { skip: true, meta: { skipReason: reason } };
+}
+
+function describeMissing(programs: readonly string[]): string | undefined {
+  const folders = (process.env['PATH'] ?? '').split(delimiter);
+  const missing = programs.filter((name) => !folders.some((folder) => existsSync(join(folder, name))));
+  return missing.length === 0 ? undefined : `not installed: ${missing.join(', ')}`;
+}
+
+/** Skips unless all the programs are on PATH. */
+export function requirePrograms(...programs: readonly string[]): TestOptions {
+  return skipBecause(describeMissing(programs));
+}
+
+/** Skips unless this is Linux and all the programs are on PATH. */
+export function requireLinux(...programs: readonly string[]): TestOptions {
+  return skipBecause(process.platform === 'linux' ? describeMissing(programs) : 'needs Linux');
+}
+
+/**
+ * Like `requireLinux()`, and also skips if the kernel refuses a privileged operation, as it does in most containers.
+ *
+ * @param probe tries the operation with these programs, and throws if it is refused
+ */
+export function requireKernel(programs: readonly string[], probe: () => void): TestOptions {
+  const options = requireLinux(...programs);
+  if (options.skip === true) return options;
+  try {
+    probe();
+    return {};
+  } catch (error) {
+    const skipReason = `the kernel refuses: ${String(error).replaceAll(/\s+/g, ' ').trim()}`;
+    return { skip: true, meta: { skipReason, isRefusedByKernel: true } };
+  }
+}
