@@ -49,7 +49,12 @@ const paths = ['src', 'workers', 'bin', 'test'].flatMap((folder) =>
 const sources: ReadonlyMap<string, string> = new Map(
   paths.filter((path) => /\.tsx?$/.test(path)).map((path) => [path, read(path)]),
 );
-const pages = ['README.md', 'CHANGELOG.md', ...paths.filter((path) => path.endsWith('.md'))];
+const pages = [
+  'README.md',
+  'CHANGELOG.md',
+  '.github/CONTRIBUTING.md',
+  ...paths.filter((path) => path.endsWith('.md')),
+];
 
 /** The files that a file imports, types included. */
 function importsOf(path: string): readonly string[] {
