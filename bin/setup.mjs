@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 /** The build writes this file last, so an interrupted build does not count as current. */
 const LAST_OUTPUT = 'dist/oxide-kv.html';
 const SOURCE_FOLDERS = ['src', 'workers', 'bin'];
-const BUILD_SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', 'rolldown.config.ts'];
+const BUILD_SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', 'rolldown.config.mjs'];
 
 function readManifest(folder) {
   const path = join(folder, 'package.json');

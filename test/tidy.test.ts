@@ -28,7 +28,7 @@ function findLayer(path: string): number {
 
 /** The top of the repository, besides the files of git, npm and the linters. */
 const TOP =
-  /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|(?:vitest|rolldown)\.config\.ts|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
+  /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
 /** Where programs begin: the package, the pages that browsers load, and the build. All other files are imported. */
 const ENTRIES: ReadonlySet<string> = new Set([
