@@ -48,7 +48,7 @@ interface Packed {
 }
 
 const CONTENTS =
-  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|dist\/oxide-kv\.html|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/\w+\/README\.md|src\/\w+\.(?:cjs|d\.cts))$/;
+  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|dist\/oxide-kv\.html|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/README\.md|src\/\w+\.(?:cjs|d\.cts))$/;
 
 /** A pack of the package as it is built, without running its scripts: other tests use dist/ at this moment. */
 function pack(folder: string): { readonly file: string; readonly names: readonly string[] } {
