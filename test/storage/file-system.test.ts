@@ -323,9 +323,8 @@ describe('files', () => {
 // Node's own recursive mkdir never returns here.
 test(
   '`NodeFileSystem.makeDirectory()` fails, and ends, on a file system that makes nothing',
-  requireLinux(),
+  { ...requireLinux(), timeout: 2000 },
   () => {
     expect(() => new NodeFileSystem().makeDirectory('/proc/oxide-kv/data')).toThrow(StorageError);
   },
-  2000,
 );

@@ -16,7 +16,7 @@ const needsEtcd = requirePrograms('etcd');
 /** The links to a cluster, and to a real etcd if there is one on PATH. @param clusterOf is called when a link is opened */
 export function linksTo(clusterOf: () => Cluster): readonly NamedLink[] {
   const hasEtcd = needsEtcd.skip !== true;
-  // This placeholder makes the report show that the tests over one link are missing.
+  // oxlint-disable-next-line vitest/no-conditional-tests -- this skipped placeholder reports that a link is missing
   if (!hasEtcd) test('over a real etcd', needsEtcd);
   const first = (): string => clusterOf().node(1).client;
   return [
