@@ -16,8 +16,6 @@ export type ProcessEvent =
       readonly kind: 'step';
       readonly request?: Request | undefined;
       readonly reply?: Reply | undefined;
-      /** When the store answered. The process may get the answer much later. */
-      readonly answeredMs?: number;
     }
   | { readonly kind: 'text'; readonly text: string };
 
@@ -223,6 +221,6 @@ function valueText(value: Uint8Array): string {
 }
 
 /** A key or a value, shortened. */
-export function shown(data: string): string {
+function shown(data: string): string {
   return valueText(fromLatin1(data));
 }

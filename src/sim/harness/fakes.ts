@@ -83,7 +83,7 @@ function randomInt(env: ProcessEnvironment, args: readonly unknown[]): unknown {
 
 const randomBytes: StandIn = (env, args) => toCallback(env, args, fill(env, Buffer.alloc(Number(args[0]))));
 
-/** Random numbers of `node:crypto` and of the browser's `crypto`. */
+/** Random numbers of `node:crypto` and of the global `crypto`. */
 export const CHANCE: StandIns = {
   randomUUID: randomUuid,
   getRandomValues: (env, [into]) => fill(env, into),

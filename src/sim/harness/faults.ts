@@ -205,7 +205,7 @@ export function singleFaults(
 
 /** For each of these steps of a process, the durations of a fault that outlasts its locks, longest first. */
 function durationsAt(log: EventLog, name: string, steps: readonly number[]): readonly (readonly number[])[] {
-  const holder: Holder = { name, isDead: false, stoppedMs: undefined };
+  const holder: Holder = { name };
   const locks = new Locks();
   const chosen = new Set(steps);
   let step = 0;

@@ -173,9 +173,8 @@ function replaceEverything(realm: object): void {
   const clock = Reflect.getPrototypeOf(performance);
   if (clock !== null) replaceProperty(clock, 'timeOrigin', (env) => env.wallMs() - env.nowMs());
   replaceFormats(Intl.DateTimeFormat);
-  // Pages have no such modules.
-  replaceAll(process.getBuiltinModule?.('node:os'), { uptime });
-  replaceAll(process.getBuiltinModule?.('node:http').ServerResponse.prototype, { writeHead });
+  replaceAll(process.getBuiltinModule('node:os'), { uptime });
+  replaceAll(process.getBuiltinModule('node:http').ServerResponse.prototype, { writeHead });
   replaceProperty(process, 'pid', ({ pid }) => pid);
   const warnings = new Set<string>();
   replaceAll(process, {

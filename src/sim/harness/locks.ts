@@ -1,6 +1,6 @@
 /**
- * The locks of a run: keys with a time to live that a process created because they were absent. A lock was tested only if it expired while
- * its holder could do nothing about it, and another process took it.
+ * The locks of a run: keys with a time to live that a process created because they were absent. Faults use them to outlast the
+ * locks that a process holds.
  */
 import {
   type Compare,
@@ -14,24 +14,10 @@ import {
 import { contains, singleKeyOf } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { operationIn } from '../../net/request-kinds.ts';
-import { shown } from './event-log.ts';
 
 /** A process in one of its lives. */
 export interface Holder {
   readonly name: string;
-  readonly isDead: boolean;
-  /** Since when it is frozen or dead; undefined while it runs. */
-  readonly stoppedMs: number | undefined;
-}
-
-/** A lock expired while its holder was frozen or dead, and another process, or a later life of the holder, took it. */
-export interface Takeover {
-  readonly lock: string;
-  readonly from: string;
-  readonly fromWas: 'frozen' | 'dead';
-  readonly to: string;
-  /** In virtual time. */
-  readonly atMs: number;
 }
 
 interface Lock {
@@ -49,11 +35,8 @@ interface Caller {
 
 /** A key that lives longer is no lock, but a record, for example of served requests. */
 const LOCK_MS_MAX = 3_600_000;
-/** The longest time from an operation in the store to its answer. */
-const ANSWER_MS_MAX = 100;
 
 export class Locks {
-  readonly takeovers: Takeover[] = [];
   readonly #held: Map<string, Lock> = new Map();
 
   /** To be called with each answer of the store, even if the process never gets it. */
@@ -96,14 +79,6 @@ export class Locks {
   }
 
   #take({ key, lease }: Put, { holder, atMs }: Caller): void {
-    const before = this.#held.get(key);
-    const hasExpired = before !== undefined && atMs + ANSWER_MS_MAX >= before.untilMs;
-    if (hasExpired && before.holder !== holder) {
-      const { name, isDead, stoppedMs = Infinity } = before.holder;
-      const fromWas = isDead ? 'dead' : 'frozen';
-      if (stoppedMs <= before.untilMs)
-        this.takeovers.push({ lock: shown(key), from: name, fromWas, to: holder.name, atMs });
-    }
     const ttlMs = ttlMsIn(lease) ?? Infinity;
     this.#held.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
   }

@@ -52,7 +52,6 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   /** By how much its wall clock is ahead. */
   #wallOffMs = 0;
   #isDead = false;
-  stoppedMs: number | undefined;
   isConnected = true;
   /** It has started, and has neither used its client nor set a timer yet: perhaps it loads modules. */
   isLoading = false;
@@ -101,10 +100,14 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     return this.#isDead;
   }
 
+  /** Whether the process is frozen or dead. */
+  get isStopped(): boolean {
+    return this.#isFrozen || this.#isDead;
+  }
+
   /** Ends it: no promise continues, and no `finally` runs. */
   kill(): void {
     this.#isDead = true;
-    this.stoppedMs ??= this.store.time.nowMs();
   }
 
   nowMs(): number {
@@ -152,11 +155,10 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     const isStep = request !== undefined;
     if (request !== undefined && reply !== undefined) this.#observer.answered(request, reply);
     if (!isStep) this.hasWaited = true;
-    const answeredMs = this.store.time.nowMs();
     this.#readCount = 0;
     this.#resume(
       () => {
-        if (isStep) this.#observer.happened({ kind: 'step', request, reply, answeredMs });
+        if (isStep) this.#observer.happened({ kind: 'step', request, reply });
         run();
       },
       { isStep, isTimer: false },
@@ -166,13 +168,11 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   /** Pauses it, but not its clocks. */
   freeze(): void {
     this.#isFrozen = true;
-    this.stoppedMs ??= this.store.time.nowMs();
   }
 
   thaw(): void {
     if (!this.#isFrozen) return;
     this.#isFrozen = false;
-    if (!this.isDead) this.stoppedMs = undefined;
     // Node.js runs timers first. Each call is an event of its own, so that promises run in between.
     const late = this.#late.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
     this.#late = [];

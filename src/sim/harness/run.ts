@@ -3,7 +3,7 @@ import { OxideError, messageOf } from '../../lib/errors.ts';
 import type { FaultControls, ProcessContext, SimulatedProcess, Simulation, SpawnOptions } from './api.ts';
 import { type FaultPlan, Faults } from './faults.ts';
 import type { Mark } from './ids.ts';
-import { Locks, type Takeover } from './locks.ts';
+import { Locks } from './locks.ts';
 import { SupervisedProcess } from './supervised-process.ts';
 import type { RealResources } from './real-resources.ts';
 import { type Observer, SimProcess } from './process.ts';
@@ -48,8 +48,6 @@ export interface RunResult {
   readonly faults: readonly string[];
   /** Whether it ended before a fault did. */
   readonly isCutShort: boolean;
-  /** The locks that were tested. */
-  readonly takeovers: readonly Takeover[];
   /** Whether the test or a process could see how many nodes the store has. */
   readonly hasShownNodes: boolean;
   readonly processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[];
@@ -134,7 +132,6 @@ class Run {
       story: this.#story,
       faults: this.#faults.done,
       isCutShort: this.#faults.isOn,
-      takeovers: this.#locks.takeovers,
       hasShownNodes: store.clusters.some(({ hasShownNodes }) => hasShownNodes),
       processes: this.#supervised,
       abandoned: this.#findAbandoned(),
@@ -153,7 +150,7 @@ class Run {
       test.lastStepMs < this.#store.time.nowMs() ||
       this.#supervised.some(({ isDone }) => isDone);
     return this.#supervised
-      .filter(({ isDone, life, process }) => !isDone && life === 1 && process.stoppedMs === undefined)
+      .filter(({ isDone, life, process }) => !isDone && life === 1 && !process.isStopped)
       .filter(({ process }) => !hasTestWaited || (process.steps === 0 && !process.hasWaited))
       .map(({ name }) => name);
   }

@@ -1,4 +1,4 @@
-/** A lock was tested only if it expired while its holder could do nothing about it, and somebody else took it. */
+/** Faults last long enough for the locks of their process to expire. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { type SingleFault, singleFaults } from '../../../src/sim/harness/faults.ts';
@@ -8,10 +8,18 @@ import { EventLog } from '../../../src/sim/harness/event-log.ts';
 import type { ProcessContext } from '../../../src/simulate.ts';
 import { failureOf } from './failure.ts';
 
-/** Waits for a lock, and holds it for a moment. */
-async function work({ name, client }: ProcessContext, ttlMs: number): Promise<void> {
+interface SharedLock {
+  holder: string | undefined;
+  readonly takeovers: string[];
+}
+
+/** Waits for a lock, and holds it for a moment. Records a takeover if the previous holder has not finished. */
+async function work({ name, client }: ProcessContext, ttlMs: number, lock: SharedLock): Promise<void> {
   while (!(await client.cas('lock', undefined, name, { ttlMs }))) await sleep(ttlMs / 5);
+  if (lock.holder !== undefined) lock.takeovers.push(`${lock.holder} to ${name}`);
+  lock.holder = name;
   await sleep(20);
+  lock.holder = undefined;
   if ((await client.getText('lock')) === name) await client.delete('lock');
 }
 
@@ -28,23 +36,24 @@ async function run(body: Body, single?: SingleFault): Promise<RunResult> {
 test.each([1000, 90_000])(
   'a lock of %d ms expires while its holder is frozen or dead, and another process takes it',
   async (ttlMs) => {
+    let takeovers: string[] = [];
     const body: Body = async ({ spawn }) => {
-      for (const name of ['anna', 'ben']) spawn(name, (context) => work(context, ttlMs), { restarts: true });
+      takeovers = [];
+      const lock: SharedLock = { holder: undefined, takeovers };
+      for (const name of ['anna', 'ben'])
+        spawn(name, (context) => work(context, ttlMs, lock), { restarts: true });
       await sleep(3 * ttlMs + 10_000);
     };
     const calm = await run(body);
-    expect(calm.takeovers).toEqual([]);
+    expect(takeovers).toEqual([]);
     const found = new Set<string>();
     for (const single of singleFaults(calm.log, calm.processes)) {
       if (single.process !== 'anna' || single.fault === 'isolate') continue;
-      const { takeovers, isCutShort } = await run(body, single);
+      const { isCutShort } = await run(body, single);
       expect(isCutShort).toBe(false);
-      for (const { lock, from, fromWas, to } of takeovers)
-        found.add(`${lock}: ${from} was ${fromWas}, ${to}`);
+      if (takeovers.includes('anna to ben')) found.add(single.fault);
     }
-    expect([...found].toSorted()).toEqual(
-      expect.arrayContaining(['lock: anna was dead, ben', 'lock: anna was frozen, ben']),
-    );
+    expect([...found].toSorted()).toEqual(['crash', 'freeze']);
   },
 );
 

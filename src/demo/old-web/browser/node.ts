@@ -26,13 +26,6 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
   return checksumOf(bytes, 0, bytes.length, seed);
 }
 
-/** `node:util` */
-export function format(...all: readonly unknown[]): string {
-  return all
-    .map((each) => (typeof each === 'string' ? each : (JSON.stringify(each) ?? String(each))))
-    .join(' ');
-}
-
 /**
  * `node:async_hooks`. Processes in virtual time run one after the other, each until its promises are done. So a stored
  * value only has to last for one turn of the event loop.
@@ -61,9 +54,5 @@ export class AsyncLocalStorage<T> {
 export const [connect, isIP, types] = [undefined, undefined, undefined];
 export const [createSecureContext, createPrivateKey, X509Certificate] = [undefined, undefined, undefined];
 
-/** `node:module`. The page has no modules to update. */
-export function syncBuiltinESMExports(): void {}
-
-/** Simulated code uses global timers, so the harness has nothing to replace here. */
-export default { scheduler: {} };
-export const process = { hrtime: {} };
+/** A page has no process, so every property that the store looks up is absent. */
+export const process = {};
