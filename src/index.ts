@@ -7,7 +7,6 @@ export type {
   ClusterNode,
   ClusterOptions,
   ClientPortOptions,
-  ClientPortOptions as DoorOptions,
   RemoveNodeOptions,
 } from './cluster/api.ts';
 export type { ClientOptions, LogClient, Written } from './client/api.ts';

@@ -21,10 +21,6 @@ import { NodeTalk } from './multiplexer.ts';
 
 /** `UNIMPLEMENTED` */
 const UNKNOWN_METHOD = 12;
-/** How a node of a version without this call begins to say so. */
-const OLD_WORDS = 'unknown method';
-const OLD =
-  'the node runs an earlier version of Oxide-KV, which this client cannot talk to: update the node, or use the client of its version';
 const FOREIGN = 'another program listens there, which';
 const ETCD_PERHAPS = `${FOREIGN} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
 const GONE = failed('unavailable', 'The node does not answer');
@@ -111,8 +107,7 @@ export class TalkConnection implements NodeConnection {
     if (end === undefined || end.code === 0) return;
     const refusal = refusalIn(fields);
     if (refusal !== undefined) this.#socket.close(this.#refusedBy(refusal));
-    else if (end.code === UNKNOWN_METHOD)
-      this.#socket.close(new ForeignError(end.message.startsWith(OLD_WORDS) ? OLD : ETCD_PERHAPS));
+    else if (end.code === UNKNOWN_METHOD) this.#socket.close(new ForeignError(ETCD_PERHAPS));
     else this.#socket.close(new Error(`the node has ended the call: ${end.message}`));
   }
 

@@ -39,7 +39,6 @@ const CLUSTER: OptionShapes<ClusterOptions> = {
   seed: natural(0),
   engine: oneOf('memory', 'lsm'),
   clientPorts: portsShape,
-  doors: portsShape,
   electionMs: number(1, TIMER_MS_MAX),
   heartbeatMs: number(1, TIMER_MS_MAX),
   leaseReads: flag,
@@ -99,8 +98,8 @@ export function noNode(id: unknown): OxideError {
 
 /** @returns a copy. @throws OxideError `bad_request` */
 export function checkClusterOptions(passed: ClusterOptions): ClusterOptions {
-  const { doors, ...options } = checkOptions('Cluster.start()', passed, CLUSTER);
-  const { clientPorts = doors } = options;
+  const options = checkOptions('Cluster.start()', passed, CLUSTER);
+  const { clientPorts } = options;
   const copy = {
     ...options,
     ...given({

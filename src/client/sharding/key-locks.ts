@@ -29,7 +29,6 @@ import {
   deletionOf,
   isAt,
   isEmpty,
-  leaseFor,
   putOf,
   txnOf,
 } from '../../kv/operation.ts';
@@ -56,8 +55,6 @@ const LOCK_LINE = objectOf({
   revision: optional(natural()),
   /** The time to live has a key of its own. */
   isTimed: optional(flag),
-  /** As older clients wrote it: it runs from when the lock is carried out. */
-  ttlMs: optional(natural(1)),
 });
 
 export interface Lock extends ReturnType<typeof LOCK_LINE> {
@@ -118,14 +115,14 @@ export function endOf(lock: Lock, times: readonly KeyValue[] | undefined): Txn {
 }
 
 function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
-  const { does, key, value, revision = 0, isTimed = false, ttlMs } = lock;
+  const { does, key, value, revision = 0, isTimed = false } = lock;
   switch (does) {
     case 'read':
       return [];
     case 'delete':
       return [deletionOf(key)];
     case 'put': {
-      if (!isTimed) return [putOf(key, value, ttlMs === undefined ? 0n : leaseFor(ttlMs))];
+      if (!isTimed) return [putOf(key, value, 0n)];
       const time = times.find((row) => row.key === TIME + key);
       if (time === undefined) return [deletionOf(key)];
       // It may expire before this arrives.

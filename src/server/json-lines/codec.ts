@@ -289,11 +289,6 @@ const OTHERS: Operations = {
   Compact: via(objectOf({}), () => ({ kind: 'compact' })),
 };
 
-/** Requests of clients of this store before they used gRPC. */
-const RETIRED: readonly string[] = ['Cluster', 'Query', 'Subscribe', 'Write'];
-const TOO_EARLY =
-  'The node runs a later version of Oxide-KV than this client: update the package in the client application';
-
 const OPERATIONS = { text: operationsWith(plain, false), base64: operationsWith(base64, true) };
 
 /**
@@ -310,8 +305,6 @@ export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
   const { encoding, concurrent } = isObject(body) ? body : {};
   const isBase64 = encoding === 'base64';
   const shape = named(OPERATIONS[isBase64 ? 'base64' : 'text'], operation);
-  // An early client treats the node as unavailable, and tries others, which may have its version.
-  if (RETIRED.includes(operation)) throw new OxideError('unavailable', TOO_EARLY);
   if (shape === undefined)
     return refuse(
       `unknown operation ${shown(operation)}, known are ${Object.keys(OPERATIONS.text).join(', ')}`,

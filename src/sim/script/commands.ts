@@ -124,7 +124,7 @@ const WORD_CHARACTERS_MAX = 40;
 /** Longer forms are left out if many are suggested. */
 const SUGGESTED_CHARACTERS_MAX = 12;
 
-/** Commands of other stores, and earlier names. */
+/** Other words for the same commands, such as those of other stores. */
 const SYNONYMS: ReadonlyMap<string, string> = new Map([
   ['set', 'write'],
   ['put', 'write'],

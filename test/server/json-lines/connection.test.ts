@@ -109,18 +109,6 @@ describe('json lines: requests and replies', () => {
     ]);
   });
 
-  test.each([{ Cluster: { name: 'test' } }, { Write: { command: '' } }])(
-    '%j of an early client is answered with what to do, and nothing behind it is done',
-    async (request) => {
-      const answers = await untilClosed(server.port, line(request) + line({ Set: { key: 'a', value: '1' } }));
-      expect(answers.split('\n')).toEqual([
-        expect.stringMatching(/"code":"unavailable",.* a later version .*: update the package/),
-        '',
-      ]);
-      expect(service.writes).toBe(0);
-    },
-  );
-
   test.each(['"Status"', '{"Status":{}}'])('%s answers the status in snake_case', async (request) => {
     const [reply] = await ask(server.port, `${request}\n`);
     expect(JSON.parse(reply ?? '')).toEqual({
