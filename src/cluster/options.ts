@@ -18,7 +18,7 @@ import type { WorkerStart } from './control.ts';
 /** Options that each node gets. */
 export type NodeSettings = Pick<
   ClusterOptions,
-  'electionMs' | 'heartbeatMs' | 'leaseReads' | 'sleepAfterMs' | 'snapshotEntries' | 'historyRevisions'
+  'electionMs' | 'heartbeatMs' | 'leaseReads' | 'snapshotEntries' | 'historyRevisions'
 >;
 
 const ELECTION_MS = 250;
@@ -42,7 +42,6 @@ const CLUSTER: OptionShapes<ClusterOptions> = {
   electionMs: number(1, TIMER_MS_MAX),
   heartbeatMs: number(1, TIMER_MS_MAX),
   leaseReads: flag,
-  sleepAfterMs: number(0, TIMER_MS_MAX),
   autoRestart: flag,
   snapshotEntries: natural(1),
   historyRevisions: natural(0),
@@ -118,13 +117,12 @@ export function checkClusterOptions(passed: ClusterOptions): ClusterOptions {
 /** The part of a thread's configuration that follows from the options of its cluster. */
 export function settingsOf({
   leaseReads = false,
-  sleepAfterMs = 0,
   snapshotEntries = 100_000,
   historyRevisions,
   ...times
 }: NodeSettings): Pick<WorkerStart, 'raft' | 'requestTimeoutMs' | 'snapshotEntries' | 'historyRevisions'> {
   return {
-    raft: { ...timesOf(times), leaseReads, quiesceAfterMs: sleepAfterMs },
+    raft: { ...timesOf(times), leaseReads },
     requestTimeoutMs: 10_000,
     snapshotEntries,
     ...given({ historyRevisions }),

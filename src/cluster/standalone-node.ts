@@ -47,8 +47,6 @@ export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'e
   readonly tls?: Certificates;
   /** `host:port` where it serves health, readiness and metrics over plain HTTP. Default: only the client port serves them. */
   readonly probes?: string;
-  /** 0 to 10: a node of lower priority waits longer before it stands for election. Default 10. */
-  readonly priority?: number;
   /** With `join`: the node votes, keeps no data and never leads. It must be added as a witness. */
   readonly witness?: boolean;
 }
@@ -116,7 +114,7 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
 }
 
 function planOf(options: SingleNodeOptions): WorkerPlan {
-  const { id, addr, clientAddr, peers, priority, witness } = options;
+  const { id, addr, clientAddr, peers, witness } = options;
   const settings = settingsOf(options);
   const isFounder = options.join !== true || options.wasFounder === true;
   const founders = [...(isFounder ? [{ id, addr }] : []), ...peers].toSorted((a, b) => a.id - b.id);
@@ -129,7 +127,7 @@ function planOf(options: SingleNodeOptions): WorkerPlan {
     directory: options.dataDir,
     seed: crypto.randomUUID(),
     ...settings,
-    raft: { ...settings.raft, ...given({ priority, witness }) },
+    raft: { ...settings.raft, ...given({ witness }) },
     server: {
       ...parseAddress(options.clientListen ?? clientAddr),
       forward: options.forward,

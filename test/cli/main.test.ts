@@ -358,11 +358,8 @@ describe('node: readPlan()', () => {
     expect(readPlan(inside).listen).toBe('127.0.0.1:8001');
   });
 
-  test('leases, sleep and priority are off unless asked for, and a lease does not sleep', () => {
-    expect(read()).toMatchObject({ leaseReads: false, sleepAfterMs: 0, priority: 10 });
-    expect(read('--lease-reads', '--priority', '3')).toMatchObject({ leaseReads: true, priority: 3 });
-    expect(read('--sleep-after-ms', '5000')).toMatchObject({ sleepAfterMs: 5000 });
-    expect(() => read('--sleep-after-ms', '5000', '--lease-reads')).toThrow('Lease reads need heartbeats');
-    expect(() => read('--priority', '11')).toThrow('Option --priority is "11"');
+  test('lease reads are off unless asked for', () => {
+    expect(read()).toMatchObject({ leaseReads: false });
+    expect(read('--lease-reads')).toMatchObject({ leaseReads: true });
   });
 });

@@ -1,41 +1,11 @@
 /** Crashes that take long, or come again and again. */
 import { describe, expect, test } from 'vitest';
-import type { ClusterEvent } from '../../src/index.ts';
 import { crashAgainAndAgain } from './crash-loop.ts';
 import { statusOf, converged, eventsOf, followersOf, sharedCluster, started, until } from './support.ts';
 
 const healthy = sharedCluster();
 
-function isAsleep(events: readonly ClusterEvent[], id: number): boolean {
-  const last = events.findLast(({ node, kind }) => node === id && kind === 'quiesce');
-  return last?.text.startsWith('falls asleep') === true;
-}
-
 describe('ClusterNode.crash()', () => {
-  test('of the leader while everybody sleeps: the others notice by themselves', async () => {
-    const cluster = await started({ sleepAfterMs: 150 });
-    const events = eventsOf(cluster);
-    await cluster.client().set('a', '1');
-    await until('everybody sleeps', () => cluster.nodes.every(({ id }) => isAsleep(events, id)));
-    const { leader, term } = cluster.view();
-    await cluster.node(leader).crash();
-    await until('another leads', () => ![0, leader].includes(cluster.view().leader));
-    expect(cluster.view().term).toBeGreaterThan(term);
-    expect(events.map(({ text }) => text)).toContain(`wakes: the connection to n${leader} broke`);
-  });
-
-  test('of the network of a sleeping leader: a write at another node has a new one elected', async () => {
-    const cluster = await started({ sleepAfterMs: 150 });
-    const events = eventsOf(cluster);
-    await cluster.client().set('a', '1');
-    await until('everybody sleeps', () => cluster.nodes.every(({ id }) => isAsleep(events, id)));
-    const { leader } = cluster.view();
-    cluster.isolate(leader);
-    const client = cluster.client({ node: leader === 1 ? 2 : 1 });
-    await client.set('a', '2');
-    expect(await client.getText('a')).toBe('2');
-  });
-
   test('again and again under load: the ledger of acknowledged writes agrees with every node', async () => {
     await crashAgainAndAgain(await healthy(), 4);
   });

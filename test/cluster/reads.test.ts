@@ -6,7 +6,6 @@ import type { ClusterOptions } from '../../src/cluster/api.ts';
 const KINDS: readonly (readonly [string, ClusterOptions])[] = [
   ['by a round of messages', {}],
   ['from a lease', { leaseReads: true }],
-  ['from a cluster that sleeps', { sleepAfterMs: 150 }],
 ];
 
 describe.each(KINDS)('a read %s', (_, options) => {

@@ -71,10 +71,6 @@ export const command: CliCommand = {
     '--heartbeat-ms MS': 'Heartbeat interval (default 50, or a fifth of --election-ms if that is less)',
     '--lease-reads':
       'Serve reads with a lease, without a round trip to a majority; requires a clock drift below 10 %; set it on all nodes or on none',
-    '--priority N':
-      'Election priority, 0 to 10: a lower one gives this node a longer election timeout (default 10)',
-    '--sleep-after-ms MS':
-      'Stop heartbeats after this long without requests; the crash of an idle leader is then detected only with the next request (default: never)',
     '--snapshot-entries N': `Take a snapshot and compact the log after this many entries (default ${SNAPSHOT_ENTRIES})`,
     '--insecure-listen':
       'Let other machines reach the client port without --client-ca, and the peer port without --secret',
@@ -124,9 +120,6 @@ export function readPlan(args: Args): SingleNodeOptions {
       `Heartbeats every ${heartbeatMs} ms are too rare for election timeouts of ${electionMs} ms`,
     );
   }
-  const sleepAfterMs = args.integer('sleep-after-ms', { min: 0, max: 86_400_000 }, 0);
-  if (sleepAfterMs > 0 && args.has('lease-reads'))
-    throw new UsageError('Lease reads need heartbeats', 'Leave out --sleep-after-ms or --lease-reads');
   const join = args.has('join');
   if (args.has('witness') && !join)
     throw new UsageError(
@@ -159,8 +152,6 @@ export function readPlan(args: Args): SingleNodeOptions {
     electionMs,
     heartbeatMs,
     leaseReads: args.has('lease-reads'),
-    sleepAfterMs,
-    priority: args.integer('priority', { min: 0, max: 10 }, 10),
     witness: args.has('witness'),
     forward: !args.has('no-forward'),
     ...connectionsOf(args),
