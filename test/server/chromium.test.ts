@@ -16,7 +16,6 @@ describe.skipIf(CHROMIUM === undefined)('Chromium', () => {
   beforeAll(async () => {
     server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, tls: BROWSABLE });
     browser = await Chromium.open({ width: 800, height: 600 });
-    await browser.trustAll();
   });
 
   afterAll(async () => {
