@@ -14,12 +14,15 @@ import {
   rowOfVersion,
 } from '../kv/etcd-rows.ts';
 import type { Lease, LeaseTable } from '../kv/leases.ts';
+import type { StateMachine } from '../kv/state-machine.ts';
 import { type Backup, type BackupPart, type ErrorReply, failed } from '../net/protocol.ts';
+import type { Raft } from '../raft/raft.ts';
 import { type BoltBucket, type BoltPart, type BoltRow, boltFile } from '../storage/bolt-file.ts';
 import { sorted } from '../storage/history.ts';
 import type { History } from '../storage/version-engine.ts';
-import { exclusionOf } from './readiness.ts';
-import type { Replica } from './replica.ts';
+import { type ExclusionContext, exclusionOf } from './readiness.ts';
+import type { NodeOptions } from './env.ts';
+import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 /** Limit of the concurrent backups: each keeps versions in memory that compaction would free. */
 const BACKUPS_MAX = 4;
@@ -34,13 +37,23 @@ const WITNESS = failed('unavailable', 'This node is a witness and has no data: b
 const CLOSED = failed('closed', 'The backup is closed');
 const REPLACED = 'This node installed a snapshot from the leader during the backup: try again';
 
+/** What {@link Backups} needs of its node. */
+export interface BackupContext extends ExclusionContext {
+  readonly options: Pick<NodeOptions, 'id' | 'raft'>;
+  readonly checkpoints: Pick<Checkpoints, 'engine'>;
+  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases'>;
+  readonly raft: Pick<Raft, 'log' | 'term' | 'lossObstacle'>;
+  /** Stops the node after an error of its storage, and rethrows any other error. */
+  failStorage(error: unknown): void;
+}
+
 /** The backups in progress. */
 export class Backups {
-  readonly #node: Replica;
+  readonly #node: BackupContext;
   readonly #open: Set<OpenBackup> = new Set();
   #closed: ErrorReply | undefined;
 
-  constructor(node: Replica) {
+  constructor(node: BackupContext) {
     this.#node = node;
   }
 
@@ -75,12 +88,12 @@ export class Backups {
 }
 
 class OpenBackup implements Backup {
-  readonly #node: Replica;
+  readonly #node: BackupContext;
   readonly #onEnd: () => void;
   readonly #steps: Generator<BoltPart | undefined, void>;
   #end: ErrorReply | undefined;
 
-  constructor(node: Replica, onEnd: () => void) {
+  constructor(node: BackupContext, onEnd: () => void) {
     this.#node = node;
     this.#onEnd = onEnd;
     this.#steps = backupOf(node);
@@ -126,7 +139,7 @@ class OpenBackup implements Backup {
 }
 
 /** The steps of a backup, of about a millisecond each. Those that sort and plan return no part. */
-function* backupOf(node: Replica): Generator<BoltPart | undefined, void> {
+function* backupOf(node: BackupContext): Generator<BoltPart | undefined, void> {
   const { machine, checkpoints } = node;
   const { compactedRevision, count } = machine.store;
   const meta = metaRows(node);
@@ -184,7 +197,7 @@ function* mapped<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIterator
 }
 
 /** The position in the log, which a restore replaces, and the compacted revision. */
-function metaRows({ machine, raft }: Replica): readonly BoltRow[] {
+function metaRows({ machine, raft }: BackupContext): readonly BoltRow[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;
   const compacted = revisionKey(compactedRevision, 0);

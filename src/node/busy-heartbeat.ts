@@ -4,14 +4,26 @@
  * leader would step down, because the followers are busy with the same entry and do not answer.
  */
 import { RAFT_CONFIG } from '../raft/config.ts';
-import type { Replica } from './replica.ts';
+import type { Raft } from '../raft/raft.ts';
+import type { NodeEnv, NodeOptions } from './env.ts';
+import type { Outbox } from './outbox.ts';
+
+/** What {@link LongWork} needs of its node. */
+export interface LongWorkContext {
+  readonly env: Pick<NodeEnv, 'nowMs'>;
+  readonly options: Pick<NodeOptions, 'raft'>;
+  readonly raft: Pick<Raft, 'keepAlives' | 'step'>;
+  readonly outbox: Pick<Outbox, 'add' | 'flush'>;
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
 
 export class LongWork {
-  readonly #node: Replica;
+  readonly #node: LongWorkContext;
   /** When this node last sent heartbeats from here, as leader. */
   #sentMs = -Infinity;
 
-  constructor(node: Replica) {
+  constructor(node: LongWorkContext) {
     this.#node = node;
   }
 

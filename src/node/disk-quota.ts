@@ -12,10 +12,19 @@ import {
   messageOf,
   shortageOf,
 } from '../lib/errors.ts';
+import type { StateMachine } from '../kv/state-machine.ts';
 import type { NodeStatus } from '../net/protocol.ts';
-import type { Write } from '../raft/messages.ts';
+import type { InstalledSnapshot, Write } from '../raft/messages.ts';
+import type { Raft } from '../raft/raft.ts';
 import { freeBytesOf } from '../storage/files.ts';
-import type { Replica } from './replica.ts';
+import type { FileSystem } from '../storage/fs.ts';
+import type { NodeEnv, NodeOptions } from './env.ts';
+import type { EventSink } from './events.ts';
+import type { Handshakes } from './handshakes.ts';
+import type { LogStore } from './log-store.ts';
+import type { Figures } from './metrics.ts';
+import type { Duties } from './safety-hooks.ts';
+import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 /** Interval at which waiting writes are retried. */
 const RETRY_MS = 200;
@@ -58,8 +67,28 @@ export const SHORTAGES: Readonly<Record<WriteObstacle, { readonly what: string; 
     },
   };
 
+/** What {@link DiskRoom} needs of its node. */
+export interface DiskRoomContext extends EventSink {
+  readonly env: Pick<NodeEnv, 'nowMs'>;
+  readonly options: Pick<NodeOptions, 'directory' | 'reserveBytes'>;
+  readonly duties: Pick<Duties, 'waitsAfter'>;
+  readonly fs: FileSystem;
+  readonly figures: Pick<Figures, 'syncs'>;
+  readonly handshakes: Pick<Handshakes, 'lives'>;
+  readonly checkpoints: Pick<Checkpoints, 'mergeBytes'>;
+  readonly store: Pick<LogStore, 'write' | 'sync' | 'hasFailed' | 'isInPlace'>;
+  readonly machine: Pick<StateMachine, 'store'>;
+  readonly raft: Pick<Raft, 'step'>;
+  /** Installs the snapshot that comes with a write. */
+  readonly snapshots: { install(snapshot: InstalledSnapshot): void };
+  /** Tells how much disk space the next snapshot needs. */
+  readonly saving: { readonly roomBytes: number };
+  /** The time of the current turn, which {@link DiskRoom.persisted} advances after a sync. */
+  nowMs: number;
+}
+
 export class DiskRoom {
-  readonly #node: Replica;
+  readonly #node: DiskRoomContext;
   #waiting: Write[] = [];
   #retryAtMs = Infinity;
   #resumeAtMs = Infinity;
@@ -83,7 +112,7 @@ export class DiskRoom {
   /** Why the node no longer uses the disk; undefined while it does. */
   failure: string | undefined;
 
-  constructor(node: Replica) {
+  constructor(node: DiskRoomContext) {
     this.#node = node;
   }
 

@@ -14,6 +14,12 @@ export interface NodeEvent {
   readonly text: string;
 }
 
+/** Where the parts of a node log their events. */
+export interface EventSink {
+  /** @param text a sentence without its subject, which is the node */
+  logEvent(level: EventLevel, kind: string, text: string): void;
+}
+
 /** Events kept until they are read; further ones are only counted. */
 const EVENTS_MAX = 512;
 

@@ -6,11 +6,15 @@
 import { encodeCommand } from '../kv/command-codec.ts';
 import { LeaseClock } from '../kv/lease-clock.ts';
 import type { Operation } from '../kv/operation.ts';
+import type { StateMachine } from '../kv/state-machine.ts';
 import { OLD_VERSION_BYTES } from '../kv/store.ts';
 import { RAFT_CONFIG } from '../raft/config.ts';
 import type { LogIndex, Term } from '../raft/entry.ts';
 import type { RequestOutcome, Proposal } from '../raft/messages.ts';
-import type { Replica } from './replica.ts';
+import type { Raft } from '../raft/raft.ts';
+import type { DiskRoom } from './disk-quota.ts';
+import type { NodeOptions } from './env.ts';
+import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 /** Default of `NodeOptions.historyRevisions`. */
 export const HISTORY_REVISIONS = 100_000;
@@ -31,8 +35,19 @@ interface Compacting {
   index: LogIndex | undefined;
 }
 
+/** What {@link Upkeep} needs of its node. */
+export interface UpkeepContext {
+  readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions'>;
+  readonly checkpoints: Pick<Checkpoints, 'engine'>;
+  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases' | 'historyDue'>;
+  readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'step'>;
+  readonly room: Pick<DiskRoom, 'isWriting' | 'shortage' | 'spareBytes'>;
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
+
 export class Upkeep {
-  readonly #node: Replica;
+  readonly #node: UpkeepContext;
   readonly #clock: LeaseClock;
   /** The term in which this node leads, once it has applied an entry of it; undefined otherwise. */
   #term: Term | undefined;
@@ -48,7 +63,7 @@ export class Upkeep {
   #leasesDueMs = Infinity;
   #nextId = -1;
 
-  constructor(node: Replica) {
+  constructor(node: UpkeepContext) {
     this.#node = node;
     const { leases } = node.machine;
     this.#clock = new LeaseClock(leases);

@@ -4,12 +4,23 @@
  */
 import { addressOf, addressText } from '../net/address.ts';
 import { type MemberChange, membersOf } from '../raft/membership.ts';
-import type { Replica } from './replica.ts';
+import type { Raft } from '../raft/raft.ts';
+import type { NodeOptions } from './env.ts';
+import type { Handshakes } from './handshakes.ts';
+import type { Peers } from './peers.ts';
 
 type Addition = Extract<MemberChange, { readonly address: string }>;
 
+/** What a node knows about its members and about the nodes that have connected to it. */
+export interface AdditionContext {
+  readonly options: Pick<NodeOptions, 'id' | 'memberAddresses'>;
+  readonly handshakes: Pick<Handshakes, 'isKnown' | 'helloOf' | 'refusalOf'>;
+  readonly raft: Pick<Raft, 'log'>;
+  readonly peers: Pick<Peers, 'clientOf'>;
+}
+
 /** Why an addition is invalid, with the right command if it is known; undefined when it is valid. */
-export function additionProblem(node: Replica, changes: readonly MemberChange[]): string | undefined {
+export function additionProblem(node: AdditionContext, changes: readonly MemberChange[]): string | undefined {
   const additions = changes.filter((change) => 'address' in change);
   for (const addition of additions) {
     const problem = formProblem(node, addition) ?? placeProblem(node, addition, additions);
@@ -18,7 +29,7 @@ export function additionProblem(node: Replica, changes: readonly MemberChange[])
   return undefined;
 }
 
-function formProblem({ options }: Replica, { address }: Addition): string | undefined {
+function formProblem({ options }: AdditionContext, { address }: Addition): string | undefined {
   const { memberAddresses: rule = 'any' } = options;
   if (rule === 'none' && address !== '')
     return 'it must not have an address, because the nodes of this cluster are threads of one process';
@@ -29,7 +40,7 @@ function formProblem({ options }: Replica, { address }: Addition): string | unde
 
 /** Compares an addition with the members, and with the node's own hello if it has connected already. */
 function placeProblem(
-  { options, raft, peers, handshakes }: Replica,
+  { options, raft, peers, handshakes }: AdditionContext,
   { kind, node, address }: Addition,
   additions: readonly Addition[],
 ): string | undefined {

@@ -2,18 +2,35 @@
  * The peers of a node and the messages between them besides Raft: handshakes (handshakes.ts), alarms, and audits of their states
  * (corruption-check.ts).
  */
+import type { StateMachine } from '../kv/state-machine.ts';
 import type { Envelope, EnvelopeOf, LeaderHint } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { type Config, holdersIn } from '../raft/membership.ts';
-import type { Contact } from './env.ts';
-import type { Replica } from './replica.ts';
+import type { Raft } from '../raft/raft.ts';
+import type { Contact, NodeOptions } from './env.ts';
+import type { DiskRoom } from './disk-quota.ts';
+import type { EventSink } from './events.ts';
+import type { Handshakes } from './handshakes.ts';
+import type { Outbox } from './outbox.ts';
 import { StateAudit } from './corruption-check.ts';
 
 /** After this time without another attempt, a refused connection is no longer a problem. */
 const REFUSED_CONNECTION_MS = 10_000;
 
+/** What {@link Peers} needs of its node. */
+export interface PeersContext extends EventSink {
+  readonly options: Pick<NodeOptions, 'id'>;
+  readonly outbox: Pick<Outbox, 'add' | 'drop'>;
+  readonly handshakes: Handshakes;
+  readonly machine: Readonly<StateMachine>;
+  readonly raft: Pick<Raft, 'log' | 'step'>;
+  readonly room: Pick<DiskRoom, 'ignoreShortage'>;
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
+
 export class Peers {
-  readonly #node: Replica;
+  readonly #node: PeersContext;
   readonly audit: StateAudit;
   /** Peers whose connection broke or is new, not reported to the core yet: messages in flight are lost. */
   readonly #lost: Set<NodeId> = new Set();
@@ -25,7 +42,7 @@ export class Peers {
   /** The configuration as of the last {@link follow}. */
   config: Config;
 
-  constructor(node: Replica) {
+  constructor(node: PeersContext) {
     this.#node = node;
     this.config = this.follow();
     this.audit = new StateAudit({

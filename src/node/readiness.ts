@@ -1,22 +1,50 @@
 /** The readiness check for scripts, health checks and load balancers: whether a node can serve clients. */
-import { NEWEST_REVISION } from '../kv/operation.ts';
-import { type ErrorReply, type ReadRequest, type Reply, failed } from '../net/protocol.ts';
+import type { StateMachine } from '../kv/state-machine.ts';
+import { type ErrorReply, type Reply, failed } from '../net/protocol.ts';
 import { membersOf } from '../raft/membership.ts';
-import type { Replica } from './replica.ts';
+import type { Raft } from '../raft/raft.ts';
+import type { DiskRoom } from './disk-quota.ts';
+import type { NodeOptions } from './env.ts';
+import type { Handshakes } from './handshakes.ts';
+import type { Peers } from './peers.ts';
 import { notLeader } from './replies.ts';
+import { NEWEST, type Requests } from './requests.ts';
 
 /** Time limit for the leader to answer and for this node to catch up. A health check with a timeout of 600 ms still gets the reason. */
 const READY_MS_MAX = 500;
 
-/** Reads the newest revision. As for any read, this node first applies all entries that were committed at the time of the request. */
-export const NEWEST: ReadRequest = { kind: 'query', query: NEWEST_REVISION };
+/** What decides whether a node is an accepted member. */
+export interface ExclusionContext {
+  readonly options: Pick<NodeOptions, 'id'>;
+  readonly handshakes: Pick<Handshakes, 'peerRefusal' | 'rejection'>;
+  readonly raft: Pick<Raft, 'log'>;
+}
+
+/** What decides whether a node can serve clients. */
+export interface ReadinessContext extends ExclusionContext {
+  readonly raft: Pick<Raft, 'log' | 'leader' | 'lossObstacle'>;
+  readonly room: Pick<DiskRoom, 'isWaiting' | 'problem'>;
+}
+
+/** What {@link checkReady} needs to read through the leader. */
+export interface ReadyCheckContext extends ReadinessContext {
+  readonly machine: Pick<StateMachine, 'applied'>;
+  readonly requests: Pick<Requests, 'submit'>;
+}
+
+/** What decides whether a node, which may be a witness, can serve watches. */
+export interface WatchContext extends ReadinessContext {
+  readonly options: Pick<NodeOptions, 'id' | 'raft'>;
+  readonly handshakes: Pick<Handshakes, 'peerRefusal' | 'rejection' | 'helloOf'>;
+  readonly peers: Pick<Peers, 'hintOf'>;
+}
 
 /**
  * Replies `ok` once this node has applied all entries that were committed at the time of the request; `unavailable` with the reason if
  * that takes too long, or if the node is not a member or is refused by one. A witness, which applies nothing, only needs an
  * answer from the leader.
  */
-export function checkReady(node: Replica, done: (reply: Reply) => void): void {
+export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void): void {
   const obstacle = obstacleOf(node);
   if (obstacle !== undefined) return done(failed('unavailable', obstacle));
   node.requests.submit(NEWEST, { forward: true, timeoutMs: READY_MS_MAX }, (reply) => {
@@ -29,7 +57,7 @@ export function checkReady(node: Replica, done: (reply: Reply) => void): void {
 }
 
 /** Why a node cannot serve watches; undefined if it can. */
-export function watchObstacle(node: Replica): ErrorReply | undefined {
+export function watchObstacle(node: WatchContext): ErrorReply | undefined {
   // It has no data.
   if (node.options.raft?.witness === true) return notLeader(node.peers.hintOf(node.raft.leader));
   const why = obstacleOf(node);
@@ -37,7 +65,7 @@ export function watchObstacle(node: Replica): ErrorReply | undefined {
 }
 
 /** Why a witness cannot read changes from the leader; undefined if it can. */
-export function relayObstacle(node: Replica): ErrorReply | undefined {
+export function relayObstacle(node: WatchContext): ErrorReply | undefined {
   const why = obstacleOf(node);
   if (why !== undefined) return failed('unavailable', why);
   const { leader } = node.raft;
@@ -47,7 +75,7 @@ export function relayObstacle(node: Replica): ErrorReply | undefined {
 }
 
 /** Why a node cannot serve clients; undefined if it can. */
-function obstacleOf(node: Replica): string | undefined {
+function obstacleOf(node: ReadinessContext): string | undefined {
   const { raft, room } = node;
   const exclusion = exclusionOf(node);
   if (exclusion !== undefined) return exclusion;
@@ -57,7 +85,7 @@ function obstacleOf(node: Replica): string | undefined {
 }
 
 /** Why a node is not a member of the cluster, or is refused as one; undefined if it is an accepted member. */
-export function exclusionOf({ raft, handshakes, options }: Replica): string | undefined {
+export function exclusionOf({ raft, handshakes, options }: ExclusionContext): string | undefined {
   const { config } = raft.log;
   if (config.voters.length === 0) return handshakes.peerRefusal ?? 'It waits to be added to a cluster';
   if (handshakes.rejection !== undefined) return handshakes.rejection;

@@ -16,7 +16,7 @@ import {
   type WatchRequest,
   failed,
 } from '../net/protocol.ts';
-import { NEWEST } from './readiness.ts';
+import { NEWEST } from './requests.ts';
 import { type OpenWatch, WatchSet, sendChanges } from './watch-set.ts';
 
 const WATCHES_MAX = 10_000;

@@ -2,6 +2,7 @@
 import { displayText, fromLatin1 } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
+import type { StateMachine } from '../kv/state-machine.ts';
 import type { LogCell, MemberStanding, MemberStatus, NodeStatus } from '../net/protocol.ts';
 import type { Entry, NodeId } from '../raft/entry.ts';
 import {
@@ -13,14 +14,33 @@ import {
   isWitness,
   membersOf,
 } from '../raft/membership.ts';
-import type { Replica } from './replica.ts';
+import type { Raft } from '../raft/raft.ts';
+import type { DiskRoom } from './disk-quota.ts';
+import type { NodeEnv, NodeOptions } from './env.ts';
+import type { LogStore } from './log-store.ts';
+import type { Peers } from './peers.ts';
+import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 const CELLS_MAX = 16;
 const KEYS_MAX = 12;
 const VALUE_CHARACTERS_MAX = 24;
 
+/** What the status shows of a node. */
+export interface StatusContext {
+  readonly env: Pick<NodeEnv, 'nowMs' | 'problems'>;
+  readonly options: Pick<NodeOptions, 'cluster'>;
+  readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
+  readonly store: Pick<LogStore, 'walBytes'>;
+  readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get'>;
+  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'durable' | 'lossObstacle' | 'tail'>;
+  readonly room: Pick<DiskRoom, 'state' | 'freeBytes' | 'failure' | 'problem'>;
+  readonly peers: Pick<Peers, 'hintOf' | 'clientOf' | 'problems'>;
+  /** Stops the node after an error of its storage, and rethrows any other error. */
+  failStorage(error: unknown): void;
+}
+
 /** The status of a node, as clients receive it. */
-export function statusOf(node: Replica): NodeStatus {
+export function statusOf(node: StatusContext): NodeStatus {
   const { raft, machine, peers, room, store, checkpoints, options } = node;
   return {
     version: VERSION,
@@ -43,7 +63,11 @@ export function statusOf(node: Replica): NodeStatus {
 }
 
 /** The status at `nowMs`, including its `local` part. `timerTotalMs`: the duration for which the node's timer was set. */
-export function localStatusOf(node: Replica, nowMs: number, timerTotalMs: number): Required<NodeStatus> {
+export function localStatusOf(
+  node: StatusContext,
+  nowMs: number,
+  timerTotalMs: number,
+): Required<NodeStatus> {
   // This comes first: a row that cannot be read stops the node, and the status must report that.
   const rows = recentRows(node);
   const status = statusOf(node);
@@ -61,9 +85,9 @@ export function localStatusOf(node: Replica, nowMs: number, timerTotalMs: number
 }
 
 /** The cells of the last status: the screen refreshes many times a second, and a command of a megabyte takes milliseconds to decode. */
-const shownCells: WeakMap<Replica, readonly LogCell[]> = new WeakMap();
+const shownCells: WeakMap<StatusContext, readonly LogCell[]> = new WeakMap();
 
-function cellsOf(node: Replica): readonly LogCell[] {
+function cellsOf(node: StatusContext): readonly LogCell[] {
   const shown = shownCells.get(node) ?? [];
   const cells = node.raft.tail(CELLS_MAX).map((entry) => {
     const { index, term } = entry;
@@ -76,7 +100,7 @@ function cellsOf(node: Replica): readonly LogCell[] {
 }
 
 /** The present problems, a sentence each. */
-function problemsOf({ raft, room, peers, env }: Replica): readonly string[] {
+function problemsOf({ raft, room, peers, env }: StatusContext): readonly string[] {
   const stop = room.failure === undefined ? [] : [`It has stopped: ${room.failure}`];
   const lacking = room.problem === undefined ? [] : [room.problem];
   const obstacle = isVoter(raft.log.config, raft.status.id) ? raft.lossObstacle : undefined;
@@ -85,7 +109,7 @@ function problemsOf({ raft, room, peers, env }: Replica): readonly string[] {
 }
 
 /** The keys written last and their values, as text. If the disk is damaged, they may be unreadable. */
-function recentRows(node: Replica): Required<NodeStatus>['local']['rows'] {
+function recentRows(node: StatusContext): Required<NodeStatus>['local']['rows'] {
   const { machine, room } = node;
   if (room.failure !== undefined) return [];
   try {
@@ -99,7 +123,7 @@ function recentRows(node: Replica): Required<NodeStatus>['local']['rows'] {
 }
 
 /** Every member, by id. */
-function membersIn({ raft, peers }: Replica): readonly MemberStatus[] {
+function membersIn({ raft, peers }: StatusContext): readonly MemberStatus[] {
   const { config } = raft.log;
   return membersOf(config).map((id) => ({
     id,

@@ -3,7 +3,7 @@ import { putOf, rowsIn } from '../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import type { Reply } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
-import { NEWEST } from '../../src/node/readiness.ts';
+import { NEWEST } from '../../src/node/requests.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, helloOf } from './solo.ts';
 

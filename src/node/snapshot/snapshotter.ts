@@ -2,11 +2,20 @@
  * Saves snapshots of this node: after enough applied entries, when the engine's memory is full, or on request. Then it compacts the log. It
  * writes a slice per turn, since a large store takes longer than an election timeout.
  */
+import type { StateMachine } from '../../kv/state-machine.ts';
 import { type ErrorReply, type Reply, failed } from '../../net/protocol.ts';
 import type { LogIndex } from '../../raft/entry.ts';
+import type { Raft } from '../../raft/raft.ts';
 import type { CheckpointWriter } from '../../storage/checkpoint.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../storage/snapshot-file.ts';
-import type { Replica } from '../replica.ts';
+import type { LongWork } from '../busy-heartbeat.ts';
+import type { DiskRoom } from '../disk-quota.ts';
+import type { NodeEnv, NodeOptions } from '../env.ts';
+import type { EventSink } from '../events.ts';
+import type { LogStore } from '../log-store.ts';
+import type { Duties } from '../safety-hooks.ts';
+import type { Checkpoints } from './checkpoints.ts';
+import type { SnapshotTransfer } from './transfer.ts';
 
 /** Entries before a snapshot that stay in the log, so that a follower slightly behind needs no snapshot. */
 const TRAILING_ENTRIES = 10_000;
@@ -41,8 +50,27 @@ interface Saving {
   readonly waiting: readonly ((reply: Reply) => void)[];
 }
 
+/** What {@link SnapshotSaving} needs of its node. */
+export interface SavingContext extends EventSink {
+  readonly env: Pick<NodeEnv, 'nowMs' | 'wake'>;
+  readonly options: Pick<NodeOptions, 'snapshotEntries' | 'trailingEntries'>;
+  readonly duties: Pick<Duties, 'snapshotState'>;
+  readonly checkpoints: Checkpoints;
+  readonly store: Pick<LogStore, 'compact' | 'isRemoving' | 'removeSlice'>;
+  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'stateLines'>;
+  readonly raft: Pick<Raft, 'log' | 'step'>;
+  readonly room: Pick<
+    DiskRoom,
+    'spareBytes' | 'failure' | 'isPaused' | 'isInstalling' | 'tryInBackground' | 'resumed'
+  >;
+  readonly snapshots: Pick<SnapshotTransfer, 'logFloor'>;
+  readonly longWork: Pick<LongWork, 'done'>;
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
+
 export class SnapshotSaving {
-  readonly #node: Replica;
+  readonly #node: SavingContext;
   #saving: Saving | undefined;
   #requests: ((reply: Reply) => void)[] = [];
   /** When the next slice is due; undefined: at once. */
@@ -52,7 +80,7 @@ export class SnapshotSaving {
   /** When the last snapshot began. */
   #beganMs = -Infinity;
 
-  constructor(node: Replica) {
+  constructor(node: SavingContext) {
     this.#node = node;
   }
 

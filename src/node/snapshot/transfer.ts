@@ -5,26 +5,48 @@
  */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { CorruptionError } from '../../lib/errors.ts';
+import type { StateMachine } from '../../kv/state-machine.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { InstalledSnapshot } from '../../raft/messages.ts';
+import type { Raft } from '../../raft/raft.ts';
 import { RULES } from '../../raft/rules.ts';
-import { configOfSnapshot } from './checkpoints.ts';
+import { type Checkpoints, configOfSnapshot } from './checkpoints.ts';
 import { LogRetention, type SavedSnapshot } from './log-retention.ts';
-import type { Replica } from '../replica.ts';
+import type { DiskRoom } from '../disk-quota.ts';
+import type { NodeEnv, NodeOptions } from '../env.ts';
+import type { EventSink } from '../events.ts';
+import type { LogStore } from '../log-store.ts';
+import type { Outbox } from '../outbox.ts';
 import { type ArrivedSnapshot, type ReceiverView, SnapshotReceiver, type TransferEnd } from './receiver.ts';
 import { type EndedTransfer, SnapshotSender } from './sender.ts';
 
 export type SnapshotEnvelope = EnvelopeOf<'snapshotPart' | 'snapshotAck' | 'snapshotEnd'>;
 
+/** What {@link SnapshotTransfer} needs of its node. */
+export interface TransferContext extends EventSink {
+  readonly env: Pick<NodeEnv, 'transport' | 'wake'>;
+  readonly options: Pick<NodeOptions, 'raft' | 'rules'>;
+  readonly outbox: Pick<Outbox, 'add'>;
+  readonly checkpoints: Checkpoints;
+  readonly store: Pick<LogStore, 'walBytes'>;
+  readonly machine: Readonly<StateMachine>;
+  readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
+  readonly room: Pick<DiskRoom, 'spareBytes' | 'failure' | 'isPaused' | 'isInstalling' | 'tryInBackground'>;
+  /** Aborts the snapshot that this node is saving. */
+  readonly saving: { abort(): void };
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
+
 export class SnapshotTransfer {
-  readonly #node: Replica;
+  readonly #node: TransferContext;
   readonly sender: SnapshotSender = new SnapshotSender();
   readonly receiver: Readonly<SnapshotReceiver>;
   readonly #retention: LogRetention = new LogRetention();
 
-  constructor(node: Replica) {
+  constructor(node: TransferContext) {
     this.#node = node;
     this.receiver = new SnapshotReceiver(node.checkpoints);
   }
