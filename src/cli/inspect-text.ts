@@ -55,9 +55,9 @@ export function inspectionJson(report: NodeReport, holder: Holder | undefined): 
 
 function ownerText({ identity }: NodeReport): string {
   if (identity === undefined) return 'unknown';
-  const { nodeId, cluster, incarnation, witness } = identity;
+  const { nodeId, cluster, incarnation } = identity;
   const of = cluster === undefined ? '' : ` of cluster "${cluster}"`;
-  return `node ${nodeId}${of}${witness ? ', a witness' : ''}, incarnation ${incarnation}`;
+  return `node ${nodeId}${of}, incarnation ${incarnation}`;
 }
 
 function logLines(log: LogReport | undefined, isRunning: boolean): readonly string[] {

@@ -42,7 +42,7 @@ export async function resetCluster(
   for (const { id } of lost) {
     const standing = cluster.view().nodes.find((node) => node.id === id)?.standing;
     await cluster.removeNode(id, { keepData: false });
-    await cluster.addNode({ learner: standing === 'learner', witness: standing === 'witness' });
+    await cluster.addNode({ learner: standing === 'learner' });
   }
   // Not clear(), which keeps the keys by which a cluster is known as a shard.
   await Promise.all([cleaner.deleteRange(EVERYTHING, { keepsMark: false }), cleaner.endLeases()]);

@@ -3,7 +3,7 @@ import { majority } from '../raft/quorum.ts';
 import type { ClusterView, NodeView } from './view.ts';
 
 /** The voters of the new configuration. */
-const VOTING: ReadonlySet<NodeView['standing']> = new Set(['voter', 'witness', 'joining']);
+const VOTING: ReadonlySet<NodeView['standing']> = new Set(['voter', 'joining']);
 
 /** The view of these nodes, with their standing in the newest configuration. */
 export function viewOf(

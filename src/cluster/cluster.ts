@@ -90,7 +90,7 @@ export class Cluster implements ClusterHandle {
     this.#options = options;
     this.#random = new Random(options.seed ?? crypto.getRandomValues(new Uint32Array(1))[0] ?? 1);
     this.#members = new Members({
-      startNode: (witness) => this.#startNode(witness),
+      startNode: () => this.#startNode(),
       forgetNode: (id, keepData) => this.#forgetNode(id, keepData),
       client: (timeoutMs) => this.#storeClient({ timeoutMs }),
       shownIndex: () => newestMembers(this.#nodes)?.raft.configIndex ?? 0,
@@ -310,13 +310,12 @@ export class Cluster implements ClusterHandle {
   }
 
   /** Starts a node on a new directory, where it waits to be added. */
-  async #startNode(witness: boolean): Promise<SupervisedNode> {
+  async #startNode(): Promise<SupervisedNode> {
     this.#checkRunning();
     const id = defined(this.#identity, 'identity of a started cluster').takeId(NODES_MAX);
     const note = await this.#clientPorts?.add(id);
     if (note !== undefined) this.#addEvent(0, id, 'ports', note);
-    const plan = this.#planOf(id, []);
-    const node = this.#newNode({ ...plan, raft: { ...plan.raft, witness } });
+    const node = this.#newNode(this.#planOf(id, []));
     this.#nodes = [...this.#nodes, node].toSorted((a, b) => a.id - b.id);
     try {
       await node.lock();

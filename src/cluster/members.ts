@@ -17,7 +17,7 @@ const UNDO_MS = 2000;
 
 export interface MembersHost {
   /** Starts a new node on an empty directory and connects it. Cleans up and rejects when it cannot start. */
-  startNode(witness: boolean): Promise<Pick<ClusterNode, 'id'>>;
+  startNode(): Promise<Pick<ClusterNode, 'id'>>;
   forgetNode(id: number, keepData: boolean): Promise<void>;
   /** A client of the cluster; the caller closes it. */
   client(timeoutMs: number): StoreClient;
@@ -36,17 +36,14 @@ export class Members {
     this.#host = host;
   }
 
-  add({ learner = false, witness = false, timeoutMs }: AddNodeOptions = {}): Promise<number> {
+  add({ learner = false, timeoutMs }: AddNodeOptions = {}): Promise<number> {
     return this.#inTurn(timeoutMs, async (change) => {
-      if (learner && witness)
-        throw new OxideError('bad_request', 'A node cannot be both a witness and a learner');
-      const id = await this.#start(witness);
-      const kind = learner ? 'addLearner' : witness ? 'addWitness' : 'add';
-      const becomes = witness ? 'witness' : 'voter';
+      const id = await this.#start();
+      const kind = learner ? 'addLearner' : 'add';
       try {
         await change.make([{ kind, node: id, address: '' }], (status) => standing(status, id) !== undefined);
         if (!learner)
-          await change.until(`node ${id} could vote`, (status) => standing(status, id) === becomes);
+          await change.until(`node ${id} could vote`, (status) => standing(status, id) === 'voter');
       } catch (error) {
         await this.#undo(id);
         throw error;
@@ -67,9 +64,7 @@ export class Members {
   /** See `ClusterHandle.replaceNode`. @returns the id of the new node */
   replace(old: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
     return this.#inTurn(timeoutMs, async (change) => {
-      if (standing(await change.status(), old) === 'witness')
-        throw new OxideError('bad_request', `Node ${old} is a witness: remove it, and add another`);
-      const id = await this.#start(false);
+      const id = await this.#start();
       this.#host.logAct(id, 'replace', `is to take the place of n${old}`);
       try {
         await change.make(
@@ -103,8 +98,8 @@ export class Members {
     return this.#inTurn(timeoutMs, (change) => change.transfer(to));
   }
 
-  async #start(witness: boolean): Promise<number> {
-    const { id } = await this.#host.startNode(witness);
+  async #start(): Promise<number> {
+    const { id } = await this.#host.startNode();
     this.#host.logAct(id, 'add', 'starts, and waits to be added');
     return id;
   }

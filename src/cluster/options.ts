@@ -74,7 +74,7 @@ export const CLIENT_RULES: OptionShapes<ClientOptions> = {
 export const WAIT_RULES: OptionShapes<ChangeOptions> = { timeoutMs: TIMEOUT };
 
 /** For adding a node. */
-export const ADD_RULES: OptionShapes<AddNodeOptions> = { ...WAIT_RULES, learner: flag, witness: flag };
+export const ADD_RULES: OptionShapes<AddNodeOptions> = { ...WAIT_RULES, learner: flag };
 
 /** For removing a node. */
 export const REMOVE_RULES: OptionShapes<RemoveNodeOptions> = { ...WAIT_RULES, keepData: flag };

@@ -47,8 +47,6 @@ export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'e
   readonly tls?: Certificates;
   /** `host:port` where it serves health, readiness and metrics over plain HTTP. Default: only the client port serves them. */
   readonly probes?: string;
-  /** With `join`: the node votes, keeps no data and never leads. It must be added as a witness. */
-  readonly witness?: boolean;
 }
 
 export interface SingleNode {
@@ -114,7 +112,7 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
 }
 
 function planOf(options: SingleNodeOptions): WorkerPlan {
-  const { id, addr, clientAddr, peers, witness } = options;
+  const { id, addr, clientAddr, peers } = options;
   const settings = settingsOf(options);
   const isFounder = options.join !== true || options.wasFounder === true;
   const founders = [...(isFounder ? [{ id, addr }] : []), ...peers].toSorted((a, b) => a.id - b.id);
@@ -127,7 +125,6 @@ function planOf(options: SingleNodeOptions): WorkerPlan {
     directory: options.dataDir,
     seed: crypto.randomUUID(),
     ...settings,
-    raft: { ...settings.raft, ...given({ witness }) },
     server: {
       ...parseAddress(options.clientListen ?? clientAddr),
       forward: options.forward,

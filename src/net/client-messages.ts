@@ -40,7 +40,6 @@ const change: Layout<MemberChange> = variants({
   addLearner: [2, { node, address }],
   promote: [3, { node }],
   remove: [4, { node }],
-  addWitness: [5, { node, address }],
 });
 /** Client requests; the recording of a run uses it too. */
 export const request: Layout<Request> = variants(

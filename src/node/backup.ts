@@ -33,7 +33,6 @@ const BACKUPS_MAX = 4;
 const STEPS_A_SLICE = 2;
 const LEASES_A_SLICE = 1024;
 
-const WITNESS = failed('unavailable', 'This node is a witness and has no data: back up another node');
 const CLOSED = failed('closed', 'The backup is closed');
 const REPLACED = 'This node installed a snapshot from the leader during the backup: try again';
 
@@ -76,9 +75,8 @@ export class Backups {
   }
 
   #refusal(): ErrorReply | undefined {
-    const { options, raft } = this.#node;
+    const { raft } = this.#node;
     if (this.#closed !== undefined) return this.#closed;
-    if (options.raft?.witness === true) return WITNESS;
     // Without a leader a node backs up the state that it has, as etcd does: it may be the last copy. A node that lost data has no such state.
     const why = exclusionOf(this.#node) ?? raft.lossObstacle;
     if (why !== undefined) return failed('unavailable', why);

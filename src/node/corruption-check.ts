@@ -19,7 +19,7 @@ export interface StateAuditOptions {
   readonly id: NodeId;
   readonly machine: Pick<StateMachine, 'applied' | 'stateHash'>;
   /** All members that keep data, including this node. */
-  readonly holders: () => readonly NodeId[];
+  readonly members: () => readonly NodeId[];
   readonly send: (to: NodeId, audit: Audit) => void;
   /** Reports different states as an event. */
   readonly report: (text: string) => void;
@@ -83,9 +83,9 @@ export class StateAudit {
   }
 
   #judge(): void {
-    const { id, holders, report } = this.#options;
+    const { id, report } = this.#options;
     const own = this.#hashes.get(id);
-    const members = holders();
+    const members = this.#options.members();
     const received = members.filter((member) => this.#hashes.has(member));
     if (own === undefined || received.length < majority(members.length)) return;
     const before = this.#differing;
@@ -102,6 +102,6 @@ export class StateAudit {
   }
 
   #sendToAll(audit: Audit): void {
-    for (const to of this.#options.holders()) if (to !== this.#options.id) this.#options.send(to, audit);
+    for (const to of this.#options.members()) if (to !== this.#options.id) this.#options.send(to, audit);
   }
 }

@@ -10,7 +10,7 @@
  */
 import type { EngineKind, EnvelopeOf, Life } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
-import { type Config, bootstrapConfig, isVoter, isWitness, membersOf } from '../raft/membership.ts';
+import { type Config, bootstrapConfig, isVoter, membersOf } from '../raft/membership.ts';
 import { majority } from '../raft/quorum.ts';
 import { defined } from '../lib/assert.ts';
 import type { FileSystem } from '../storage/fs.ts';
@@ -83,8 +83,6 @@ export interface HandshakeOptions extends Pick<
   'id' | 'voters' | 'addresses' | 'cluster' | 'incarnation' | 'directory'
 > {
   readonly fs: FileSystem;
-  /** Whether this node is a witness, which keeps no data. */
-  readonly isWitness?: boolean;
   /** The storage engine; known once the directory is open. */
   readonly engine: () => EngineKind;
   /** See `Replica.run`. */
@@ -235,12 +233,10 @@ export class Handshakes {
       since: this.#since,
       client,
       address: this.#options.addresses?.get(this.#options.id) ?? '',
-      witness: this.#options.isWitness ?? false,
       engine: this.#options.engine(),
       greeted: peer?.isKnown === true && peer.hello !== undefined ? currentLife(peer.hello).run : 0,
       settled: peer?.hasOurs ?? false,
       yours: peer?.since ?? (this.#isCommitted ? this.#configIndex : 0),
-      tellsChanges: true,
     };
   }
 
@@ -378,12 +374,10 @@ export class Handshakes {
       founders.length > 0 && hello.founders.length > 0 && !isEqual(founders, hello.founders);
     if (hasOtherFounders)
       return `n${from} was started as one of ${names(hello.founders)}, but this cluster began with ${names(founders)}`;
-    // Sooner or later one of them would need a snapshot of the other, and could not read it. A witness needs none.
-    const hasOtherEngine = hello.engine !== this.#options.engine() && !hello.witness;
-    if (hasOtherEngine && this.#options.isWitness !== true) return this.#wrongEngine(from, hello);
+    // Sooner or later one of them would need a snapshot of the other, and could not read it.
+    if (hello.engine !== this.#options.engine()) return this.#wrongEngine(from, hello);
     // A non-member, or a member whose new addition has not reached this node: its directory is recorded later.
     if (peer.since === undefined || hello.since > peer.since) return undefined;
-    if (hello.witness !== isWitness(this.#config, from)) return this.#wrongRole(from, hello);
     const { incarnation } = hello;
     const life = currentLife(hello);
     const shown = { since: peer.since, incarnation, ...life };
@@ -422,12 +416,6 @@ export class Handshakes {
     return known?.incarnation === incarnation && !this.#duties.remembers(lives, known);
   }
 
-  /** The refusal of a witness that was added as a full node, or the other way round. */
-  #wrongRole(id: NodeId, { witness }: Hello): string {
-    const [is, counts] = witness ? ['a witness', 'a full node'] : ['a full node', 'a witness'];
-    return `n${id} is ${is}, but was added as ${counts}: ${this.#remedy(id, witness)}`;
-  }
-
   /** The refusal of a member on an old copy of its directory. */
   #outdated(id: NodeId): string {
     return (
@@ -436,11 +424,11 @@ export class Handshakes {
     );
   }
 
-  /** The remedy for a member that has lost its directory, or was added in the wrong role. */
-  #remedy(id: NodeId, witness: boolean = isWitness(this.#config, id)): string {
+  /** The remedy for a member that has lost its directory. */
+  #remedy(id: NodeId): string {
     const known = this.#config.addresses.get(id) ?? '';
     const address = known === '' ? 'ADDR' : known;
-    const add = `oxide-kv member add ${id} ${address}${witness ? ' --witness' : ''}`;
+    const add = `oxide-kv member add ${id} ${address}`;
     return `remove n${id} and add it again, with "oxide-kv member remove ${id}" and "${add}"`;
   }
 

@@ -41,7 +41,7 @@ function formProblem({ options }: AdditionContext, { address }: Addition): strin
 /** Compares an addition with the members, and with the node's own hello if it has connected already. */
 function placeProblem(
   { options, raft, peers, handshakes }: AdditionContext,
-  { kind, node, address }: Addition,
+  { node, address }: Addition,
   additions: readonly Addition[],
 ): string | undefined {
   const members = membersOf(raft.log.config);
@@ -49,11 +49,7 @@ function placeProblem(
   const refusal = handshakes.refusalOf(node);
   if (refusal !== undefined) return refusal;
   const hello = handshakes.isKnown(node) ? handshakes.helloOf(node) : undefined;
-  const isWitness = hello?.witness ?? kind === 'addWitness';
-  const command = (client: string): string =>
-    `run "oxide-kv member add ${node} ${client}${isWitness ? ' --witness' : ''}"`;
-  if (isWitness !== (kind === 'addWitness'))
-    return `it was started ${isWitness ? 'with' : 'without'} --witness; ${command(address)}`;
+  const command = (client: string): string => `run "oxide-kv member add ${node} ${client}"`;
   const own = hello?.address ?? '';
   const remedy = own === '' ? `${command('ADDR')} with the --addr of that node` : command(own);
   const { addresses } = raft.log.config;

@@ -5,7 +5,7 @@
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Envelope, EnvelopeOf, LeaderHint } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';
-import { type Config, holdersIn } from '../raft/membership.ts';
+import { type Config, membersOf } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { Contact, NodeOptions } from './env.ts';
 import type { DiskRoom } from './disk-quota.ts';
@@ -48,7 +48,7 @@ export class Peers {
     this.audit = new StateAudit({
       id: node.options.id,
       machine: node.machine,
-      holders: () => holdersIn(this.config),
+      members: () => membersOf(this.config),
       send: (to, audit) => node.outbox.add(to, audit),
       report: (text) => node.logEvent(1, 'audit', text),
     });

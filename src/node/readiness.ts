@@ -6,8 +6,6 @@ import type { Raft } from '../raft/raft.ts';
 import type { DiskRoom } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
-import type { Peers } from './peers.ts';
-import { notLeader } from './replies.ts';
 import { NEWEST, type Requests } from './requests.ts';
 
 /** Time limit for the leader to answer and for this node to catch up. A health check with a timeout of 600 ms still gets the reason. */
@@ -32,17 +30,9 @@ export interface ReadyCheckContext extends ReadinessContext {
   readonly requests: Pick<Requests, 'submit'>;
 }
 
-/** What decides whether a node, which may be a witness, can serve watches. */
-export interface WatchContext extends ReadinessContext {
-  readonly options: Pick<NodeOptions, 'id' | 'raft'>;
-  readonly handshakes: Pick<Handshakes, 'peerRefusal' | 'rejection' | 'helloOf'>;
-  readonly peers: Pick<Peers, 'hintOf'>;
-}
-
 /**
  * Replies `ok` once this node has applied all entries that were committed at the time of the request; `unavailable` with the reason if
- * that takes too long, or if the node is not a member or is refused by one. A witness, which applies nothing, only needs an
- * answer from the leader.
+ * that takes too long, or if the node is not a member or is refused by one.
  */
 export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void): void {
   const obstacle = obstacleOf(node);
@@ -57,21 +47,9 @@ export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void
 }
 
 /** Why a node cannot serve watches; undefined if it can. */
-export function watchObstacle(node: WatchContext): ErrorReply | undefined {
-  // It has no data.
-  if (node.options.raft?.witness === true) return notLeader(node.peers.hintOf(node.raft.leader));
+export function watchObstacle(node: ReadinessContext): ErrorReply | undefined {
   const why = obstacleOf(node);
   return why === undefined ? undefined : failed('unavailable', why);
-}
-
-/** Why a witness cannot read changes from the leader; undefined if it can. */
-export function relayObstacle(node: WatchContext): ErrorReply | undefined {
-  const why = obstacleOf(node);
-  if (why !== undefined) return failed('unavailable', why);
-  const { leader } = node.raft;
-  return node.handshakes.helloOf(leader)?.tellsChanges === true
-    ? undefined
-    : notLeader(node.peers.hintOf(leader));
 }
 
 /** Why a node cannot serve clients; undefined if it can. */

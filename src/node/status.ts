@@ -11,7 +11,6 @@ import {
   describeConfig,
   isJoint,
   isVoter,
-  isWitness,
   membersOf,
 } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
@@ -138,14 +137,13 @@ function standingOf(config: Config, id: NodeId): MemberStanding {
   const isNew = config.voters.includes(id);
   const isOld = config.outgoing.includes(id);
   if (!isNew && !isOld) return config.promoting.includes(id) ? 'promoting' : 'learner';
-  if (!isJoint(config) || isNew === isOld) return isWitness(config, id) ? 'witness' : 'voter';
+  if (!isJoint(config) || isNew === isOld) return 'voter';
   return isNew ? 'joining' : 'leaving';
 }
 
 /** An entry in a few words: `x=5`, `del x`, `no-op`. */
 export function summaryOf(entry: Entry): string {
   if (entry.kind === 'noop') return 'no-op';
-  if (entry.kind === 'stub') return 'not kept';
   if (entry.kind === 'command') return describeCommand(entry.payload);
   const config = decodeConfig(entry.payload);
   return config === undefined ? 'config' : describeConfig(config);

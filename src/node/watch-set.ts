@@ -1,6 +1,6 @@
 /**
- * The open watches of a node, which read from its own state (watches.ts) or from the leader (relayed-watches.ts). The set finds the watches
- * of a changed key, and ends all when the node cannot serve them.
+ * The open watches of a node (watches.ts). The set finds the watches of a changed key, and ends all when the node cannot serve
+ * them.
  */
 import type { Changes } from '../kv/operation.ts';
 import { RangeIndex } from '../kv/range-index.ts';

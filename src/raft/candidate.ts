@@ -52,7 +52,6 @@ export class Candidate implements RoleState {
       case 'voteReply':
         return this.#count(message);
       case 'append':
-      case 'rebase':
       case 'heartbeat':
       case 'appendReply':
       case 'appendReject':

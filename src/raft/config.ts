@@ -59,11 +59,6 @@ export interface RaftConfig {
   readonly quiesceAfterMs: number;
   /** 0 to {@link PRIORITY_MAX}: the lower, the longer a node waits before it stands for election. It has no other effect. */
   readonly priority: number;
-  /**
-   * This node keeps the log without its commands, and never leads. Fixed for its data directory. It must match the cluster's
-   * configuration: otherwise the node drops every append that has commands or stubs.
-   */
-  readonly witness: boolean;
 }
 
 export const PRIORITY_MAX = 10;
@@ -81,7 +76,6 @@ export const RAFT_CONFIG: RaftConfig = {
   storageStallMs: 500,
   quiesceAfterMs: 0,
   priority: PRIORITY_MAX,
-  witness: false,
 };
 
 /** The chosen settings, completed with defaults. */

@@ -491,7 +491,6 @@ export function withHeader(body: MessageBody, from: NodeId, to: NodeId, term: Te
     case 'vote':
     case 'voteReply':
     case 'appendReject':
-    case 'rebase':
     case 'lossNotice':
     case 'timeoutNow':
     case 'readRequest':

@@ -4,10 +4,10 @@
  *
  *   offset  size  field
  *   0       4     length of payload, u32 little-endian
- *   4       1     kind: 0 no-op, 1 command, 2 configuration, 3 stub
+ *   4       1     kind: 0 no-op, 1 command, 2 configuration
  *   5       8     term, u64
  *   13      8     index, u64
- *   21      n     payload (empty for a no-op and a stub)
+ *   21      n     payload (empty for a no-op)
  */
 import { at } from '../lib/assert.ts';
 import { concatBytes, readUint64, uint32At, uint64At, writeUint64 } from '../lib/bytes.ts';
@@ -19,13 +19,10 @@ export type Term = number;
 /** Position in the log, 1 and up; 0 is before the first entry. */
 export type LogIndex = number;
 
-/**
- * A leader's term begins with a `noop` (§8). A `command` is opaque to Raft, and a `config` lists the members (§6). A witness keeps
- * a `stub` in place of each command: its index and term.
- */
-export type EntryKind = 'noop' | 'command' | 'config' | 'stub';
+/** A leader's term begins with a `noop` (§8). A `command` is opaque to Raft, and a `config` lists the members (§6). */
+export type EntryKind = 'noop' | 'command' | 'config';
 
-const KINDS: readonly EntryKind[] = ['noop', 'command', 'config', 'stub'];
+const KINDS: readonly EntryKind[] = ['noop', 'command', 'config'];
 
 /**
  * An entry. Immutable. Its bytes are `chunk[start..end)`, and neighbouring entries share a chunk: a node keeps a hundred thousand
@@ -58,14 +55,13 @@ export class Entry {
     return this.chunk.subarray(this.start, this.end);
   }
 
-  /** The state machine's command, or a configuration; empty for a no-op and a stub. */
+  /** The state machine's command, or a configuration; empty for a no-op. */
   get payload(): Uint8Array {
     return this.chunk.subarray(this.start + ENTRY_HEADER_BYTES, this.end);
   }
 }
 
 export const ENTRY_HEADER_BYTES = 21;
-const NO_PAYLOAD = new Uint8Array(0);
 
 /** Makes an entry, encoding it. `payload` is copied. */
 export function makeEntry(fields: {
@@ -96,23 +92,6 @@ export function makeCommands(term: Term, first: LogIndex, payloads: readonly Uin
     offset = end;
   }
   return entries;
-}
-
-/**
- * The entries as a witness gets them: with stubs in place of commands. At most `bytesMax` bytes, but always the first entry.
- */
-export function stubsOf(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
-  const taken: Entry[] = [];
-  let bytes = 0;
-  for (const entry of entries) {
-    const { term, index } = entry;
-    const stub =
-      entry.kind === 'command' ? makeEntry({ term, index, kind: 'stub', payload: NO_PAYLOAD }) : entry;
-    bytes += stub.size;
-    if (bytes > bytesMax && taken.length > 0) break;
-    taken.push(stub);
-  }
-  return taken;
 }
 
 function write(
@@ -167,7 +146,7 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
     const index = readUint64(view, offset + 13);
     const kind = KINDS[code];
     if (end > bytes.length || kind === undefined) return undefined;
-    if (length > 0 && (kind === 'noop' || kind === 'stub')) return undefined;
+    if (length > 0 && kind === 'noop') return undefined;
     if (!Number.isSafeInteger(term) || !Number.isSafeInteger(index) || term < 1 || index < 1)
       return undefined;
     if (previous !== undefined && (index !== previous.index + 1 || term < previous.term)) return undefined;

@@ -7,10 +7,6 @@ import { decodeConfig, describeConfig, membersOf } from './membership.ts';
 import type { Round, SnapshotArrival } from './messages.ts';
 
 const NO_ORDER = 'the entries do not follow one another';
-const NO_WITNESS =
-  'it keeps data, and the leader takes it for a witness: remove it and add it without witness';
-const NO_COPY =
-  'it is a witness, and the leader takes it for one that keeps data: remove it and add it as witness';
 
 export class Follower implements RoleState {
   readonly kind = 'follower';
@@ -38,8 +34,6 @@ export class Follower implements RoleState {
       case 'append':
         this.hear(message.from, message.round);
         return this.#append(message);
-      case 'rebase':
-        return this.#rebase(message);
       case 'heartbeat':
         return this.#heartbeat(message);
       case 'lossNotice':
@@ -62,18 +56,6 @@ export class Follower implements RoleState {
   /** Installs a whole snapshot from the leader of the current term (§7). */
   receiveSnapshot(snapshot: SnapshotArrival): void {
     this.hear(snapshot.from, 0);
-    this.#install(snapshot, 0);
-  }
-
-  /** A witness needs no data of a snapshot, only its position. A node that keeps data refuses: it would lose what was committed. */
-  #rebase(message: MessageOf<'rebase'>): void {
-    const core = this.#core;
-    this.hear(message.from, message.round);
-    if (!core.rules.mayHold(core.config.witness, 'stub')) return core.drop(message, NO_WITNESS);
-    this.#install(message, message.round);
-  }
-
-  #install(snapshot: Omit<SnapshotArrival, 'term'>, round: Round): void {
     const core = this.#core;
     const { position } = snapshot;
     core.join(position);
@@ -89,7 +71,7 @@ export class Follower implements RoleState {
           : 'the log was too far behind and starts over',
       });
     }
-    this.#acknowledge(snapshot.from, core.log.commit, round);
+    this.#acknowledge(snapshot.from, core.log.commit, 0);
   }
 
   deadlinePassed(): void {
@@ -156,7 +138,6 @@ export class Follower implements RoleState {
     const core = this.#core;
     const { from, term, round } = message;
     const transfer = { term, round };
-    if (!core.rules.mayStand(core.config.witness)) return core.drop(message, 'a witness never leads');
     if (core.lossObstacle !== undefined) return core.drop(message, core.lossObstacle);
     const obstacle = core.stickiness.obstacle(this.heardMs, term + 1, transfer);
     if (obstacle !== undefined) return core.drop(message, obstacle);
@@ -229,13 +210,11 @@ export class Follower implements RoleState {
 
   /** Why an append is malformed, independently of the log; undefined when it is well-formed. */
   #problemOf({ prev, entries, term }: MessageOf<'append'>): string | undefined {
-    const { rules, config } = this.#core;
     let last = prev;
     for (const entry of entries) {
       if (entry.index !== last.index + 1 || entry.term < last.term) return NO_ORDER;
       if (entry.kind === 'config' && decodeConfig(entry.payload) === undefined)
         return 'it contains a malformed configuration';
-      if (!rules.mayHold(config.witness, entry.kind)) return config.witness ? NO_COPY : NO_WITNESS;
       last = entry;
     }
     return last.term > term ? NO_ORDER : undefined;

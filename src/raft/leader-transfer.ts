@@ -8,7 +8,7 @@ import type { NodeId } from './entry.ts';
 import type { LeaderShortages } from './leader-shortages.ts';
 import type { LeaderRounds } from './leader-rounds.ts';
 import type { Refusal, Role, TransferProblem } from './messages.ts';
-import { isWitness, membersOf, successorsIn } from './membership.ts';
+import { membersOf, successorsIn } from './membership.ts';
 import { type Progress, progressOf } from './progress.ts';
 
 /** After it stepped down, the old leader waits so many election timeouts for a message of the next one. */
@@ -99,7 +99,6 @@ export class LeaderTransfer {
     const { log, id } = this.#core;
     if (target === 0) return 'no_other_voter';
     if (target === id) return 'leads_already';
-    if (isWitness(log.config, target)) return 'witness';
     if (log.config.voters.includes(target)) return undefined;
     return membersOf(log.config).includes(target) ? 'not_voter' : 'not_member';
   }

@@ -18,9 +18,7 @@ import {
 } from '../lib/validate.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 
-/**
- * A configuration. Its lists are sorted. `promoting` is a subset of `learners`; `outgoing` and `witnesses` may overlap any list.
- */
+/** A configuration. Its lists are sorted. `promoting` is a subset of `learners`; `outgoing` may overlap any list. */
 export interface Config {
   readonly voters: readonly NodeId[];
   /** The old voters, in a joint configuration; else empty. */
@@ -29,11 +27,6 @@ export interface Config {
   readonly learners: readonly NodeId[];
   /** Learners that become voters when they have caught up. */
   readonly promoting: readonly NodeId[];
-  /**
-   * Members that vote like others but keep the log without its commands: they have no data and never lead. Each is in another
-   * list too.
-   */
-  readonly witnesses: readonly NodeId[];
   /** Network addresses, opaque to Raft; missing where the host knows them from elsewhere. */
   readonly addresses: ReadonlyMap<NodeId, string>;
   /**
@@ -47,8 +40,6 @@ export interface Config {
 export type MemberChange =
   /** Joins as a learner and is made a voter when it has caught up. */
   | { readonly kind: 'add'; readonly node: NodeId; readonly address: string }
-  /** The same, as a witness. */
-  | { readonly kind: 'addWitness'; readonly node: NodeId; readonly address: string }
   /** Joins as a learner and stays one. */
   | { readonly kind: 'addLearner'; readonly node: NodeId; readonly address: string }
   /** Makes a learner a voter at once. */
@@ -63,8 +54,6 @@ export type ChangeProblem =
   | 'already_member'
   | 'not_member'
   | 'cannot_remove_last_server'
-  /** Witnesses, which keep no data, would be a majority of the new voters. */
-  | 'too_few_copies'
   | 'too_many_members'
   | 'empty_change';
 
@@ -81,7 +70,7 @@ export function bootstrapConfig(
   addresses: ReadonlyMap<NodeId, string> = new Map(),
 ): Config {
   const none: readonly NodeId[] = [];
-  const config = { voters: sorted(voters), outgoing: none, learners: none, promoting: none, witnesses: none };
+  const config = { voters: sorted(voters), outgoing: none, learners: none, promoting: none };
   return ofMembers({ ...config, addresses, since: new Map() });
 }
 
@@ -98,11 +87,6 @@ export function membersOf(config: Config): readonly NodeId[] {
 /** Whether this node may stand for election and vote for itself. */
 export function isVoter(config: Config, id: NodeId): boolean {
   return config.voters.includes(id) || config.outgoing.includes(id);
-}
-
-/** Whether this member keeps no data. */
-export function isWitness(config: Config, id: NodeId): boolean {
-  return config.witnesses.includes(id);
 }
 
 /** Whether a change adds a node. */
@@ -129,7 +113,6 @@ export function configAfter(
   const voters = new Set(config.voters);
   const learners = new Set(config.learners);
   const promoting = new Set(config.promoting);
-  const witnesses = new Set(config.witnesses);
   const addresses = new Map(config.addresses);
   const since = new Map(config.since);
   const named = new Set<NodeId>();
@@ -146,7 +129,6 @@ export function configAfter(
     if (isNew) {
       learners.add(node);
       if (change.kind !== 'addLearner') promoting.add(node);
-      if (change.kind === 'addWitness') witnesses.add(node);
       addresses.set(node, change.address);
       since.set(node, index);
     } else if (change.kind === 'promote') {
@@ -168,7 +150,6 @@ export function configAfter(
     outgoing: isSame ? [] : config.voters,
     learners: sorted(learners),
     promoting: sorted(promoting),
-    witnesses: sorted(witnesses),
     addresses,
     since,
   };
@@ -185,18 +166,16 @@ function ofMembers(config: Config): Config {
   const members = membersOf(config);
   return {
     ...config,
-    witnesses: config.witnesses.filter((id) => members.includes(id)),
     addresses: new Map([...config.addresses].filter(([id]) => members.includes(id))),
     since: new Map([...config.since].filter(([id]) => members.includes(id))),
   };
 }
 
-/** A human-readable form: `n1 n2 n3`, `joint: n1 n2 n3 → n1 n2 n4 learning: n5`, `n1 n2 n3 witness: n3`. */
+/** A human-readable form: `n1 n2 n3`, `joint: n1 n2 n3 → n1 n2 n4 learning: n5`. */
 export function describeConfig(config: Config): string {
   const parts = [names(config.voters)];
   if (isJoint(config)) parts.unshift(`joint: ${names(config.outgoing)} →`);
   if (config.learners.length > 0) parts.push(`learning: ${names(config.learners)}`);
-  if (config.witnesses.length > 0) parts.push(`witness: ${names(config.witnesses)}`);
   return parts.join(' ');
 }
 
@@ -229,44 +208,37 @@ export const CONFIG: Shape<Config> = via(
     outgoing: IDS,
     learners: IDS,
     promoting: IDS,
+    // Ignored. A log may still have the configurations from before its last witness was removed: see cluster/witness-check.ts.
     witnesses: optional(IDS),
     addresses: mapOf(text(ADDRESS)),
     since: mapOf(natural(1)),
   }),
-  ({ witnesses = [], ...config }) => {
+  ({ witnesses: _, ...config }) => {
     const { voters, learners, promoting } = config;
-    const members = membersOf({ ...config, witnesses });
+    const members = membersOf(config);
     const isPossible =
-      witnesses.every((id) => members.includes(id)) &&
       (voters.length > 0 || members.length === 0) &&
       !learners.some((id) => voters.includes(id)) &&
       promoting.every((id) => learners.includes(id));
-    return isPossible ? { ...config, witnesses } : undefined;
+    return isPossible ? config : undefined;
   },
 );
 
-/** Plain data for JSON, which {@link CONFIG} reads. Without a list of witnesses when there are none. */
+/** Plain data for JSON, which {@link CONFIG} reads. */
 export function plainConfig(config: Config): unknown {
-  const { witnesses, ...rest } = config;
-  const some = witnesses.length === 0 ? {} : { witnesses };
-  return { ...rest, ...some, addresses: [...config.addresses], since: [...config.since] };
+  return { ...config, addresses: [...config.addresses], since: [...config.since] };
 }
 
 function sorted(ids: Iterable<NodeId>): readonly NodeId[] {
   return [...new Set(ids)].toSorted((a, b) => a - b);
 }
 
-/** Every member that keeps data. */
-export function holdersIn(config: Config): readonly NodeId[] {
-  return membersOf(config).filter((id) => !isWitness(config, id));
+/** The voters other than this node, which may lead after it. */
+export function successorsIn({ voters }: Config, own: NodeId): readonly NodeId[] {
+  return voters.filter((id) => id !== own);
 }
 
-/** The other voters that keep data, and so may lead. */
-export function successorsIn({ voters, witnesses }: Config, own: NodeId): readonly NodeId[] {
-  return voters.filter((id) => id !== own && !witnesses.includes(id));
-}
-
-/** Whether another voter keeps data, and so has the entries that this node has acknowledged. */
+/** Whether there is another voter, which has the entries that this node has acknowledged. */
 export function hasOtherVoters(config: Config, own: NodeId): boolean {
-  return [...config.voters, ...config.outgoing].some((id) => id !== own && !isWitness(config, id));
+  return [...config.voters, ...config.outgoing].some((id) => id !== own);
 }

@@ -72,13 +72,6 @@ export type Message = Header &
         readonly commit: LogIndex;
         readonly round: Round;
       }
-    /** To a witness whose next entry is compacted: its log starts over after `position`, where `config` is in effect. */
-    | {
-        readonly kind: 'rebase';
-        readonly position: LogPosition;
-        readonly config: Config;
-        readonly round: Round;
-      }
     /**
      * `match`: up to this index the log equals the leader's and is durable. `awaited`: a request at the follower waits for these entries,
      * see the {@link Input} of this name.
@@ -253,7 +246,7 @@ export type RequestOutcome =
   | { readonly id: number; readonly ok: false; readonly reason: Refusal };
 
 /** Why leadership cannot be transferred to a node. */
-export type TransferProblem = 'leads_already' | 'not_voter' | 'witness' | 'not_member' | 'no_other_voter';
+export type TransferProblem = 'leads_already' | 'not_voter' | 'not_member' | 'no_other_voter';
 
 export type Refusal =
   | { readonly kind: 'notLeader'; readonly leader: NodeId }

@@ -45,8 +45,6 @@ export class Progress {
   isAwaited = false;
   /** A shortage keeps it from writing, as it last reported. */
   isShort = false;
-  /** It gets the log as a witness: see {@link LeaderWitnesses}. */
-  isWitness = false;
   #inflight: Inflight[] = [];
   #inflightBytes = 0;
 

@@ -4,10 +4,10 @@
  *
  * Sections are of the paper (Ongaro and Ousterhout, extended version, 2014); "thesis" is Ongaro's, 2014.
  */
-import type { EntryKind, LogIndex, NodeId, Term } from './entry.ts';
+import type { LogIndex, NodeId, Term } from './entry.ts';
 import type { Config, Quorums } from './membership.ts';
 import type { LeaderRound, LogMark, LogPosition, LostLog, Round } from './messages.ts';
-import { isMajority, majority, quorumValue, voteResult } from './quorum.ts';
+import { isMajority, quorumValue, voteResult } from './quorum.ts';
 
 export interface Rules {
   /**
@@ -38,36 +38,7 @@ export interface Rules {
     readonly configIndex: LogIndex;
   }): boolean;
 
-  /** A witness has no data, so it never stands for election (raft-rs, dragonboat: witness). */
-  mayStand(isWitness: boolean): boolean;
-
-  /** A witness keeps stubs and no commands. Other nodes refuse stubs, or they would lose commands. */
-  mayHold(isWitness: boolean, kind: EntryKind): boolean;
-
-  /**
-   * Every majority has a member that keeps data, or a committed command could be lost. Checked for the voters of each new
-   * configuration, so it holds for both groups of a joint one.
-   */
-  keepsData(voters: readonly NodeId[], witnesses: readonly NodeId[]): boolean;
-
-  /**
-   * The last entry that may be sent to witnesses. A witness votes only for candidates whose log is as long as its own, so every
-   * entry it has must also be in a log that can win. A witness gets an entry only when two conditions hold. Every copy (other
-   * voter that keeps data) that does not lag has the entry, so that any of them can be elected if the leader is lost. And at
-   * least one voter of the newest configuration has it on disk.
-   *
-   * @param state `last`: end of the leader's log; `overdue`: its end an election timeout ago (a copy without it lags); `copies`:
-   *   the last entry acknowledged by each other voter that keeps data; `staying`: the same for the voters of the newest
-   *   configuration, with the leader's own disk if it is among them
-   */
-  witnessEnd(state: {
-    readonly last: LogIndex;
-    readonly overdue: LogIndex;
-    readonly copies: readonly LogIndex[];
-    readonly staying: readonly LogIndex[];
-  }): LogIndex;
-
-  /** A candidate wins with votes from a majority, each voter counted once (§5.2). */
+  /** A candidate wins with votes from a each voter counted once (§5.2). */
   electionResult(
     quorums: Quorums,
     votes: readonly { readonly from: NodeId; readonly granted: boolean }[],
@@ -248,12 +219,6 @@ export const RULES: Rules = {
   hasLiveLeader: ({ nowMs, heardMs, electionMs }) => nowMs - heardMs < electionMs,
   quorums: ({ voters, outgoing }) => (outgoing.length === 0 ? [voters] : [outgoing, voters]),
   mayChangeConfig: ({ commit, noop, configIndex }) => commit >= noop && commit >= configIndex,
-  mayStand: (isWitness) => !isWitness,
-  mayHold: (isWitness, kind) => kind !== (isWitness ? 'command' : 'stub'),
-  keepsData: (voters, witnesses) =>
-    voters.filter((id) => witnesses.includes(id)).length < majority(voters.length),
-  witnessEnd: ({ last, overdue, copies, staying }) =>
-    Math.min(last, Math.max(0, ...staying), ...copies.filter((match) => match >= overdue)),
   electionResult: voteResult,
   isCurrentReply: (replyTerm, currentTerm) => replyTerm === currentTerm,
   matchesPrevious: (ownTerm, previousTerm) => ownTerm === previousTerm,

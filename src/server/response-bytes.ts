@@ -53,7 +53,6 @@ function measureResult(result: OperationResult | QueryResult): number {
   if (result.kind === 'range' || result.kind === 'page') return sum(result.rows, measureRow);
   if (result.kind === 'deleteRange') return sum(result.previous, measureRow);
   if (result.kind === 'txn') return sum(result.responses, (step) => ROW_BYTES + measureResult(step));
-  if (result.kind === 'changes') return bytesIn(result.changes);
   if (result.kind === 'leases') return ROW_BYTES * result.ids.length;
   if (result.kind === 'leaseTimeToLive')
     return sum(result.lease?.keys ?? [], (key) => ROW_BYTES + key.length);

@@ -2,7 +2,7 @@
  * The data directory of a node: its identity and its files.
  *
  *   node.json     {"format","cluster","nodeId","incarnation","crc32"}: written once, never changed;
- *                 with "witness":true, the log has no commands; without "engine":"lsm", the engine is `memory`
+ *                 without "engine":"lsm", the engine is `memory`
  *   LOCK.…        the lock of the process that uses the directory, taken before anything here is called:
  *                 cluster/directory-lock.ts
  *   wal/          the write-ahead log: wal.ts
@@ -23,8 +23,6 @@ export interface NodeIdentity {
   readonly nodeId: number;
   /** Random. A node that restarts with an empty directory, and has lost its votes and log, gets another one. */
   readonly incarnation: string;
-  /** Whether it is a witness: its log has no commands, and it has no data. */
-  readonly witness: boolean;
   /** The engine that can read the data. */
   readonly engine: EngineKind;
 }
@@ -35,8 +33,6 @@ export interface DataDirectoryOptions {
   /** Undefined accepts any cluster. */
   readonly cluster: string | undefined;
   readonly nodeId: number;
-  /** Undefined accepts either; a new directory is then not a witness's. */
-  readonly witness?: boolean;
   /** Undefined accepts either engine; a new directory then gets `memory`. */
   readonly engine?: EngineKind | undefined;
   /** Called once, when the directory is new. */
@@ -51,6 +47,7 @@ const IDENTITY = objectOf({
   cluster: optional(text()),
   nodeId: natural(1),
   incarnation: text(),
+  // Only read to refuse the directory.
   witness: optional(flag),
   engine: optional(oneOf('memory', 'lsm')),
 });
@@ -89,30 +86,33 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
 /**
  * The identity of the directory at `path`; undefined without `node.json`. Takes no lock and changes nothing.
  *
- * Throws `CorruptionError` when the file is damaged, {@link StorageError} when it is of a later format.
+ * Throws `CorruptionError` when the file is damaged, {@link StorageError} when it is of a later format or a witness's.
  */
 export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undefined {
   const file = `${path}/${IDENTITY_NAME}`;
   if (!fs.exists(file)) return undefined;
   const found = readSealedJson(fs, file, IDENTITY);
-  const { cluster, nodeId, incarnation, witness = false, engine = 'memory' } = found;
-  return { cluster, nodeId, incarnation, witness, engine };
+  if (found.witness === true)
+    throw new StorageError(
+      `Cannot open data directory "${path}": it belongs to a witness, and witnesses are no longer supported; it has no data, so remove node ${found.nodeId} from the cluster with the version that wrote it, and delete the directory`,
+    );
+  const { cluster, nodeId, incarnation, engine = 'memory' } = found;
+  return { cluster, nodeId, incarnation, engine };
 }
 
 function createIdentity(options: DataDirectoryOptions): NodeIdentity {
-  const { fs, path, cluster, nodeId, witness = false, engine = 'memory' } = options;
+  const { fs, path, cluster, nodeId, engine = 'memory' } = options;
   const identity = { cluster, nodeId, incarnation: options.newIncarnation() };
   syncAncestors(fs, path);
   writeSealedJson(fs, path, IDENTITY_NAME, {
     ...identity,
-    ...(witness ? { witness } : {}),
     ...(engine === 'memory' ? {} : { engine }),
   });
-  return { ...identity, witness, engine };
+  return { ...identity, engine };
 }
 
 function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void {
-  const { path, cluster, nodeId, witness, engine } = options;
+  const { path, cluster, nodeId, engine } = options;
   if (found.nodeId !== nodeId) {
     throw new StorageError(
       `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to node ${found.nodeId}, not node ${nodeId}`,
@@ -121,14 +121,6 @@ function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void
   if (cluster !== undefined && found.cluster !== undefined && found.cluster !== cluster) {
     throw new StorageError(
       `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to cluster "${found.cluster}", not "${cluster}"; start the node with the same addresses or cluster name as at its first start; if it never joined the cluster, use an empty directory`,
-    );
-  }
-  if (witness !== undefined && witness !== found.witness) {
-    const kind = found.witness
-      ? 'a witness, not to a node that keeps data'
-      : 'a node that keeps data, not to a witness';
-    throw new StorageError(
-      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to ${kind}; choose an empty directory`,
     );
   }
   if (engine !== undefined && found.engine !== engine) {

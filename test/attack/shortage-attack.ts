@@ -7,8 +7,7 @@ import { at } from '../../src/lib/assert.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
-import { type Entry, stubsOf } from '../../src/raft/entry.ts';
-import { bootstrapConfig } from '../../src/raft/membership.ts';
+import { type Entry } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/sim/engine/disk.ts';
 import { type MessageBody, Solo, newDisk, setEntries, snapshotPart } from '../node/solo.ts';
@@ -40,7 +39,6 @@ export function attackByShortages(seed: number | string): void {
 class ShortageAttack {
   readonly #random: Random;
   readonly #kind: typeof MEMORY;
-  readonly #isWitness: boolean;
   #fs: CrashFileSystem = newDisk();
   #solo: Solo | undefined;
   /** What the node has promised: its vote in its last term, and the entries that it has. */
@@ -57,7 +55,6 @@ class ShortageAttack {
     this.#random = random;
     for (const path of ['data', '']) this.#fs.syncDirectory(path);
     this.#kind = random.pick([MEMORY, TREE]);
-    this.#isWitness = random.chance(0.3);
   }
 
   liveOften(): void {
@@ -106,7 +103,6 @@ class ShortageAttack {
       new Solo({
         fs: this.#fs,
         openStore: this.#kind.openStore,
-        isWitness: this.#isWitness,
         segmentBytesMax: 100,
         snapshotEntries: 5,
       });
@@ -166,7 +162,7 @@ class ShortageAttack {
   #grow(count: number): void {
     const { length } = this.#log;
     const added = setEntries(this.#term, length + 1, length + count);
-    this.#log = [...this.#log, ...(this.#isWitness ? stubsOf(added, Infinity) : added)];
+    this.#log = [...this.#log, ...added];
   }
 
   /** The leader has compacted its log before the node had all of it. */
@@ -174,9 +170,7 @@ class ShortageAttack {
     this.#grow(3);
     this.#commit = this.#log.length;
     const position = this.#positionAt(this.#commit);
-    const config = { ...bootstrapConfig([1, 2, 3]), witnesses: [1] };
-    if (this.#isWitness) this.#say({ kind: 'rebase', term: this.#term, position, config, round: 1 });
-    else this.#solo?.hear(this.#leader, snapshotPart(this.#term, position));
+    this.#solo?.hear(this.#leader, snapshotPart(this.#term, position));
   }
 
   #positionAt(index: number): LogPosition {

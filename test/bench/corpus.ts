@@ -6,7 +6,7 @@ import { BREAKABLE } from '../../src/sim/mutants/index.ts';
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 import { parseSeeds } from '../../src/sim/fuzz/seeds.ts';
-import { type CorpusEntry, UNSEEN, corpusLine, parseCorpus } from '../support/corpus.ts';
+import { type CorpusEntry, corpusLine, parseCorpus } from '../support/corpus.ts';
 import { profilesOf } from './hunt.ts';
 
 const HELP = `Usage: npm run tool -- corpus [options]
@@ -70,7 +70,7 @@ function find(): void {
   const kept = read().filter((entry) => !isStale(entry));
   writeFileSync(FILE, kept.map((entry) => `${corpusLine(entry)}\n`).join(''));
   for (const { name } of BREAKABLE) {
-    if (UNSEEN.has(name) || kept.some((entry) => entry.broken === name)) continue;
+    if (kept.some((entry) => entry.broken === name)) continue;
     const found = catching(name);
     if (found !== undefined) add(found);
     else {

@@ -1,7 +1,6 @@
 /** `npm run tool -- mutants`: a table of every broken rule and duty, and what it took to catch it. */
 import { parseArgs } from 'node:util';
 import { BREAKABLE } from '../../src/sim/mutants/index.ts';
-import { UNSEEN } from '../support/corpus.ts';
 import { runHunts } from './hunt.ts';
 
 const HELP = `Usage: npm run tool -- mutants [options]
@@ -27,13 +26,10 @@ const { values } = parseArgs({
   },
 });
 const only = values.only?.split(',');
-const names = BREAKABLE.map(({ name }) => name).filter((name) =>
-  only === undefined ? !UNSEEN.has(name) : only.includes(name),
-);
+const names = BREAKABLE.map(({ name }) => name).filter((name) => only === undefined || only.includes(name));
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 if (values.help) print(HELP);
 else {
-  if (!values.json) for (const [name, why] of UNSEEN) print(`Left out: ${name}; ${why}`);
   const result = runHunts(names, Number(values.budget), values.json ? () => undefined : print);
   if (values.json) print(JSON.stringify(result));
   if (result.missed.length > 0) process.exitCode = 1;

@@ -88,7 +88,7 @@ describe('run()', () => {
     ['xyzzy', 'oxide-kv: Unknown command "xyzzy"\nSee: oxide-kv help\n'],
     ['toString', 'oxide-kv: Unknown command "toString"\nSee: oxide-kv help\n'],
     ['member remove 1 2', /Unexpected argument "2" for "member remove"/],
-    ['member promote 1 --witness', /--witness does nothing for "member promote"/],
+    ['member promote 1 --learner', /--learner does nothing for "member promote"/],
     ['snapshot save a --nodes 5', /--nodes does nothing for "snapshot save"/],
     ['serve --port 9001', /Unknown option --port for "serve"\nDid you mean --client-port/],
     ['-x get', /^oxide-kv: Unknown option -x before the command\n/],
@@ -306,7 +306,6 @@ describe('node: readPlan()', () => {
     expect(planOf('--peers b:1').join).toBe(false);
     const refusals: readonly (readonly [string, string])[] = [
       ['--join --peers 1=b:1', 'Peers with ids need --id for this node too'],
-      ['--join --witness --peers b:1', 'Option --witness needs --id'],
       ['--join --id 4', 'Option --join needs --peers'],
       ['--join --id 2 --peers 1=b:1 2=c:1', 'Id 2 is given twice'],
       ['--join --id 4 --peers b:1 b:1', 'Peer b:1 is given twice'],

@@ -27,7 +27,6 @@ export const HELLO: Envelope = {
   since: 0,
   client: '',
   address: '',
-  witness: false,
   engine: 'memory',
   greeted: 0,
   settled: false,

@@ -13,7 +13,6 @@ import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { drawOperation } from '../support/kv-draw.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo } from './solo.ts';
 
 const TINY: StorageChoice = {
   kind: 'lsm',
@@ -126,12 +125,5 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     node.stop();
     for (const backup of [next, ...backups.slice(1), node.backup()])
       expect(backup.next()).toMatchObject({ kind: 'error' });
-  });
-});
-
-test('a witness has no backup, and neither has a node that waits to be added', () => {
-  const solo = new Solo({ isWitness: true });
-  expect(solo.node.backup().next()).toMatchObject({
-    message: 'This node is a witness and has no data: back up another node',
   });
 });

@@ -63,7 +63,6 @@ export class Desk {
       firstId: FIRST_ID,
       secrets: new Random(1),
       readMode: 'lease',
-      hasData: canRead,
       canRead: () => canRead,
       leader: () => node.leader,
       isListening: () => true,

@@ -3,7 +3,6 @@ import { getOf, valueIn } from '../support/requests.ts';
 import { deletionOf, putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
-import { bootstrapConfig } from '../../src/raft/membership.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { Call } from '../../src/sim/engine/disk.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
@@ -296,20 +295,6 @@ describe('Node without room to install a snapshot that has arrived', () => {
       count += 1;
     }
     expect(count).toBeGreaterThan(10);
-  });
-
-  test('a witness that is told twice where the log begins has both places in the end', () => {
-    const solo = new Solo({ isWitness: true }).greet();
-    const config = { ...bootstrapConfig([1, 2, 3]), witnesses: [1] };
-    fill(solo.fs);
-    for (const index of [30, 60])
-      solo.hearRaft(2, { kind: 'rebase', term: 1, position: { index, term: 1 }, config, round: 1 });
-    expect(said(solo.turn())).toEqual([]);
-    solo.hearRaft(2, { kind: 'rebase', term: 1, position: { index: 90, term: 1 }, config, round: 1 });
-    solo.turn();
-    solo.fs.capacityBytes = Infinity;
-    solo.turn(200);
-    expect(solo.node.status()).toMatchObject({ storage: 'ok', snapshotIndex: 90 });
   });
 
   test('installs it once when there was no room for the log after it only', () => {

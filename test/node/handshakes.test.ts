@@ -125,12 +125,10 @@ describe('Handshakes', () => {
       since: 0,
       client: 'here:1',
       address: '',
-      witness: false,
       engine: 'memory',
       greeted: 0,
       settled: false,
       yours: 0,
-      tellsChanges: true,
     });
     const first = { ...helloOf(2), client: 'there:2', greeted: 0 };
     expect(why(handshakes, 2, first)).toBeUndefined();
@@ -198,30 +196,6 @@ describe('Handshakes', () => {
     expect(why(handshakes, 2, { ...helloOf(2), ...odd })).toBe(says);
     expect(handshakes.isKnown(2)).toBe(false);
     expect(fs.calls).toBe(calls);
-  });
-
-  test('refuse a witness that was added as a copy of the data, and a copy that was added as a witness', () => {
-    const witness: MemberChange = { kind: 'addWitness', node: 5, address: 'h5:1' };
-    const config = after([
-      [1, { kind: 'add', node: 4, address: 'h4:1' }],
-      [2, witness],
-    ]);
-    const handshakes = open(durableDisk(), { config, index: 2 });
-    const [four, five] = [
-      { ...helloOf(4), since: 1 },
-      { ...helloOf(5), since: 2 },
-    ];
-    expect(why(handshakes, 4, { ...four, witness: true })).toBe(
-      'n4 is a witness, but was added as a full node: remove n4 and add it again, ' +
-        'with "oxide-kv member remove 4" and "oxide-kv member add 4 h4:1 --witness"',
-    );
-    expect(why(handshakes, 5, five)).toBe(
-      'n5 is a full node, but was added as a witness: remove n5 and add it again, ' +
-        'with "oxide-kv member remove 5" and "oxide-kv member add 5 h5:1"',
-    );
-    expect(why(handshakes, 4, four)).toBeUndefined();
-    // It keeps no data, and so needs the engine of nobody.
-    expect(why(handshakes, 5, { ...five, witness: true, engine: 'lsm' })).toBeUndefined();
   });
 
   test('refuse a peer on a new data directory, also after a restart, and take the old one again', () => {

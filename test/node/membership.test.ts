@@ -161,9 +161,6 @@ describe('a change of members', () => {
           code: 'bad_request',
           message: `Cannot add n5: ${problem}run "oxide-kv member add 5 ADDR" with the --addr of that node`,
         });
-    expect(change(made, 1, { kind: 'addWitness', node: 5, address: 'host-5:1' })).toMatchObject({
-      message: 'Cannot add n5: it was started without --witness; run "oxide-kv member add 5 host-5:1"',
-    });
     expect(change(made, 1, add(5)).kind).toBe('ok');
   });
 

@@ -43,7 +43,6 @@ export class Solo {
       readonly seed?: number;
       /** By default 1, 2 and 3. */
       readonly voters?: readonly number[];
-      readonly isWitness?: boolean;
     } = {},
   ) {
     this.fs = options.fs ?? newDisk();
@@ -79,7 +78,6 @@ export class Solo {
         incarnation: options.incarnation ?? 'one',
         directory: DIRECTORY,
         requestTimeoutMs: 1000,
-        raft: { witness: options.isWitness === true },
         snapshotEntries: options.snapshotEntries ?? 100_000,
         ...(options.segmentBytesMax !== undefined && { segmentBytesMax: options.segmentBytesMax }),
       },
@@ -167,7 +165,6 @@ export function helloOf(
     since: 0,
     client: '',
     address: '',
-    witness: false,
     engine: 'memory',
     greeted: GREETED,
     settled: true,

@@ -62,40 +62,31 @@ describe('a write with a snapshot', () => {
     });
   });
 
-  it.each(['copy', 'witness'])(
-    'lets the disk of a %s keep its log only if the entries there agree with the snapshot',
-    (kind) => {
-      const isWitness = kind === 'witness';
-      const added = (index: number): Entry =>
-        isWitness ? makeEntry({ term: 2, index, kind: 'stub', payload: new Uint8Array() }) : entry(2, index);
-      const written = (position: LogPosition, isOnDisk: boolean): Write | undefined => {
-        const raft = follower({
-          entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)),
-          config: { witness: isWitness },
-        });
-        const header = { from: 2, to: 1, term: 2, round: 1 } as const;
-        const prev = { index: 2, term: 1 };
-        const entries = [3, 4, 5, 6].map(added);
-        raft.step(1, { kind: 'message', message: { ...header, kind: 'append', prev, entries, commit: 0 } });
-        if (isOnDisk) raft.drain();
-        const config = bootstrapConfig([1, 2, 3]);
-        if (isWitness)
-          raft.step(1, { kind: 'message', message: { ...header, kind: 'rebase', position, config } });
-        else raft.step(1, { kind: 'snapshotArrived', snapshot: { from: 2, term: 2, position, config } });
-        return raft.drain()?.write;
-      };
-      const position = { index: 4, term: 2 };
-      // In the same turn: what is on disk at 4 is of the old leader, and what follows it must not go behind that.
-      expect(written(position, false)).toMatchObject({
-        snapshot: { position, keepLog: false },
-        append: { after: 4, entries: [{ index: 5 }, { index: 6 }] },
+  it('lets the disk keep its log only if the entries there agree with the snapshot', () => {
+    const written = (position: LogPosition, isOnDisk: boolean): Write | undefined => {
+      const raft = follower({
+        entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)),
       });
-      expect(written(position, true)).toMatchObject({
-        snapshot: { position, keepLog: true },
-        append: undefined,
-      });
-    },
-  );
+      const header = { from: 2, to: 1, term: 2, round: 1 } as const;
+      const prev = { index: 2, term: 1 };
+      const entries = [3, 4, 5, 6].map((index) => entry(2, index));
+      raft.step(1, { kind: 'message', message: { ...header, kind: 'append', prev, entries, commit: 0 } });
+      if (isOnDisk) raft.drain();
+      const config = bootstrapConfig([1, 2, 3]);
+      raft.step(1, { kind: 'snapshotArrived', snapshot: { from: 2, term: 2, position, config } });
+      return raft.drain()?.write;
+    };
+    const position = { index: 4, term: 2 };
+    // In the same turn: what is on disk at 4 is of the old leader, and what follows it must not go behind that.
+    expect(written(position, false)).toMatchObject({
+      snapshot: { position, keepLog: false },
+      append: { after: 4, entries: [{ index: 5 }, { index: 6 }] },
+    });
+    expect(written(position, true)).toMatchObject({
+      snapshot: { position, keepLog: true },
+      append: undefined,
+    });
+  });
 });
 
 /** Why a node stops when it hears of node 2 as the leader of a term; undefined when it goes on. */

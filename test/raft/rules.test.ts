@@ -90,10 +90,6 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
     'changes-members-too-soon',
     { script: 'membership/changes-wait-their-turn', by: 'I13 configuration safety' },
   ],
-  ['witness-stands', { script: 'witness/witness-never-stands', by: 'I31 data is kept' }],
-  ['takes-stubs', { script: 'witness/is-what-the-members-say', by: 'I31 data is kept' }],
-  ['witnesses-decide-alone', { script: 'witness/not-too-many', by: 'expectation' }],
-  ['tells-witnesses-first', { script: 'witness/copies-come-first', by: 'expectation' }],
   ['drops-an-agreeing-tail', { script: 'snapshots/agreeing-tail-stays', by: 'I3 durable before reply' }],
 ]);
 

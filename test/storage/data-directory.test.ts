@@ -50,23 +50,6 @@ describe('DataDirectory', () => {
     );
   });
 
-  test('open() keeps the directory of a witness apart from that of a node with data', () => {
-    const fs = new CrashFileSystem();
-    open(fs, { witness: true });
-    expect(Buffer.from(fs.peek(`${PATH}/node.json`)).toString()).toContain('"witness":true');
-    const again = open(fs);
-    expect(again).toMatchObject({ witness: true, fresh: false });
-    expect(() => open(fs, { witness: false })).toThrow(
-      `"${PATH}/node.json" belongs to a witness, not to a node that keeps data; choose an empty directory`,
-    );
-    const other = new CrashFileSystem();
-    open(other);
-    expect(() => open(other, { witness: true })).toThrow(
-      `"${PATH}/node.json" belongs to a node that keeps data, not to a witness; choose an empty directory`,
-    );
-    expect(open(other).witness).toBe(false);
-  });
-
   test.each(['memory', 'lsm'] as const)('open() remembers the engine %s, and refuses the other', (engine) => {
     const fs = new CrashFileSystem();
     open(fs, { engine });
@@ -218,7 +201,6 @@ describe('DataDirectory', () => {
       cluster: 'demo',
       nodeId: 1,
       incarnation: 'first',
-      witness: false,
       engine: 'memory',
     });
     expect(fs.list(PATH)).toEqual(calls);

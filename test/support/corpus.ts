@@ -17,14 +17,6 @@ export interface CorpusEntry {
   readonly showed: string;
 }
 
-/** What no simulated run shows yet, and why. Scripts of the core catch it. */
-export const UNSEEN: ReadonlyMap<string, string> = new Map([
-  [
-    'takes-stubs',
-    'no simulated operator adds a node as what it is not: test/raft/scripts/witness catches it',
-  ],
-]);
-
 /** Replays an entry. @returns what it finds; undefined for nothing */
 export function failureOf({ profile, seed, omit, broken }: CorpusEntry): string | undefined {
   const { failure } = simulate(profile, {

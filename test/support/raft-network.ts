@@ -6,14 +6,7 @@
 import { assert, at, defined, unreachable } from '../../src/lib/assert.ts';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
-import {
-  type Entry,
-  type LogIndex,
-  type NodeId,
-  type Term,
-  makeEntry,
-  stubsOf,
-} from '../../src/raft/entry.ts';
+import { type Entry, type LogIndex, type NodeId, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
 import { DUTIES } from '../../src/node/safety-hooks.ts';
@@ -54,8 +47,6 @@ export interface NetworkOptions {
   readonly rules?: Rules;
   /** Number of first voters; all nodes by default. */
   readonly voters?: number;
-  /** Witnesses, among the first voters or not. */
-  readonly witnesses?: readonly NodeId[];
   readonly disks?: ReadonlyMap<NodeId, InitialDisk>;
   readonly tell?: Teller;
 }
@@ -291,9 +282,8 @@ export class RaftNetwork {
       },
       applied: (node, entries) => {
         for (const entry of entries) this.#history[entry.index] = entry;
-        const shown = node.isWitness ? stubsOf(entries, Infinity) : entries;
         this.#tell?.(
-          `n${node.id} applies ${shown.map((entry) => `${entry.index}=${text(entry)}`).join(' ')}`,
+          `n${node.id} applies ${entries.map((entry) => `${entry.index}=${text(entry)}`).join(' ')}`,
           {},
         );
       },
@@ -356,14 +346,7 @@ function prepare({ id, clock, disk }: Replica, { disks, rates }: NetworkOptions)
 }
 
 /** A plan without randomness. */
-function planOf({
-  nodes,
-  seed,
-  config,
-  priorities,
-  voters = nodes,
-  witnesses = [],
-}: NetworkOptions): CorePlan {
+function planOf({ nodes, seed, config, priorities, voters = nodes }: NetworkOptions): CorePlan {
   const own = (id: NodeId): number => priorities?.get(id) ?? config?.priority ?? RAFT_CONFIG.priority;
   return {
     seed: 0,
@@ -371,7 +354,6 @@ function planOf({
     nodes,
     voters,
     raft: { ...RAFT_CONFIG, ...config },
-    witnesses,
     priorities: Array.from({ length: nodes }, (_, i) => own(i + 1)),
     clockSpread: 0,
     snapshotEntries: Infinity,

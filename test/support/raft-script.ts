@@ -2,12 +2,12 @@
  * Scripts for a network of Raft cores: what only they can do, beside the commands in script.ts. Nothing arrives before it is
  * handed over, and no timer fires before time passes.
  *
- *   cluster … [n1=1,1,2] [t1=3] [p2=5] [clock2=0.9] [witnesses=3]   the terms of a log, a node's durable term, its priority, how
- *                              fast its clock runs, which nodes keep no data
+ *   cluster … [n1=1,1,2] [t1=3] [p2=5] [clock2=0.9]   the terms of a log, a node's durable term, its priority, how
+ *                              fast its clock runs
  *   campaign 1                 stands for election now
  *   propose 1 x [y…]           commands, each name once;  read 1 r [s…]  linearizable reads;  lease 1 r [s…]  by lease
  *   transfer 1 t 2|best        hands leadership over
- *   change 1 c add=4 witness=6 learner=5 promote=5 remove=2   changes the members, all of it at once, under the name c
+ *   change 1 c add=4 learner=5 promote=5 remove=2   changes the members, all of it at once, under the name c
  *   deliver [SEL]              hands over what is not held, to each node in one turn;  settle [SEL]  the same until nothing is left
  *   tick 50ms                  lets time pass and timers fire; delivers nothing
  *   wait 300ms                 lets time pass and fires no timer: every thread is stopped
@@ -155,7 +155,6 @@ class Cores implements Cast<Packet> {
       );
     const rules = this.#rules;
     const voters = option(args, 'voters');
-    const witnesses = option(args, 'witnesses');
     this.network = new RaftNetwork({
       nodes,
       seed: option(args, 'seed') ?? 1,
@@ -165,7 +164,6 @@ class Cores implements Cast<Packet> {
       disks,
       ...(rules === undefined ? {} : { rules }),
       ...(voters === undefined ? {} : { voters: voters.split(',').length }),
-      ...(witnesses === undefined ? {} : { witnesses: witnesses.split(',').map(Number) }),
       tell: (line, { packet }) => {
         const { hidden, lines } = this.#script;
         if (packet === undefined || !hidden.has(packetWord(packet))) lines.push(line);

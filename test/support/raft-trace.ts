@@ -82,7 +82,6 @@ export function writeText(write: Write): string {
 /** The command of an entry as text. */
 export function text(entry: Entry): string {
   if (entry.kind === 'noop') return 'no-op';
-  if (entry.kind === 'stub') return 'stub';
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
   return config === undefined ? displayText(entry.payload.subarray(4)) : `[${describeConfig(config)}]`;
 }

@@ -110,8 +110,6 @@ export function change(arg: string): MemberChange {
   switch (kind) {
     case 'add':
       return { kind: 'add', node: id(node), address: '' };
-    case 'witness':
-      return { kind: 'addWitness', node: id(node), address: '' };
     case 'learner':
       return { kind: 'addLearner', node: id(node), address: '' };
     case 'promote':
@@ -136,7 +134,7 @@ export function raftConfigOf(args: readonly string[]): Partial<RaftConfig> {
     const value = option(args, name);
     if (value === undefined) continue;
     if (name === 'leaseReads') config.leaseReads = value === 'on';
-    else if (name !== 'witness') config[name] = Number(value);
+    else config[name] = Number(value);
   }
   return config;
 }
@@ -146,10 +144,10 @@ type Fields = Readonly<Record<string, string | number | boolean | readonly (stri
 /** What conditions may ask about the core of a node, and what else its cluster knows. */
 export function fieldsOf(raft: RaftStatus, more: Fields): ReadonlyMap<string, string> {
   const { role, term, vote, leader, first, commit, applied, durable, config } = raft;
-  const { voters, outgoing, learners, witnesses } = config;
+  const { voters, outgoing, learners } = config;
   const last = `${raft.last.index}@${raft.last.term}`;
   const core = { role, term, vote, leader, first, last, commit, applied, durable };
-  const fields: Fields = { ...core, voters, outgoing, learners, witnesses, ...more };
+  const fields: Fields = { ...core, voters, outgoing, learners, ...more };
   return new Map(Object.entries(fields).map(([name, value]) => [name, String(value)]));
 }
 

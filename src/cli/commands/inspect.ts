@@ -67,11 +67,8 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
   if (path === undefined || others.length > 0)
     throw new UsageError('Option --keys reads one node', 'Name its directory, such as oxide-kv-data/node-1');
   const { identity } = read(path, args, undefined);
-  if (identity === undefined || identity.witness)
-    throw new CommandError(
-      'bad_request',
-      `Cannot read keys of "${path}": it belongs to a witness, or its node.json cannot be read`,
-    );
+  if (identity === undefined)
+    throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
   const prefix = latin1(readKey(args.text('keys') ?? '', args));
   const stored = openRows({ path, engine: identity.engine, prefix });
   try {

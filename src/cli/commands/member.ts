@@ -27,25 +27,22 @@ export const command: CliCommand = {
   description: [
     'Shows or changes the members of the cluster. ACTION is list, add ID ADDR, promote ID or remove ID.',
     'An added node first receives the log as a learner, which does not count towards a majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start it with `oxide-kv node --id ID --addr ADDR --join …`, before or after you add it. ADDR is its peer address.',
-    'With --witness the node votes, but keeps no data: if one of two data nodes fails, the other one and the witness are still a majority. Start it with --witness, too. It never leads, and witnesses alone must not be a majority.',
     'The cluster makes one change at a time; the next one waits, up to --timeout. The leader can be removed, too: it leads until the change is committed, and another node takes over.',
   ],
   options: {
     '--learner': 'With add: the node stays a learner',
-    '--witness': 'With add: the node votes, but keeps no data',
     ...CLIENT_OPTIONS,
   },
   examples: {
     'oxide-kv member list': 'All members and their roles',
     'oxide-kv member add 4 127.0.0.1:8004': 'Add a fourth node',
-    'oxide-kv member add 3 127.0.0.1:8003 --witness': 'Add a witness to two data nodes',
     'oxide-kv member remove 2': 'Remove node 2',
   },
   async run(args, context) {
     const action = args.positional(0);
     const count = COUNTS.get(action);
     if (count === undefined) throw new UsageError(`There is no action "${action}"`, `Use ${ACTIONS}`);
-    checkAction(args, `member ${action}`, count, action === 'add' ? [] : ['learner', 'witness']);
+    checkAction(args, `member ${action}`, count, action === 'add' ? [] : ['learner']);
     switch (action) {
       case 'list':
         return await list(args, context);
@@ -58,21 +55,14 @@ export const command: CliCommand = {
           );
         const addr = addressText(parseAddress(args.positional(2), 'ADDR'));
         const learner = args.has('learner');
-        const witness = args.has('witness');
-        if (learner && witness)
-          throw new UsageError(
-            'A node cannot be both a witness and a learner',
-            'Leave out --learner or --witness',
-          );
         const index = await withCluster(args, context, async (client) => {
           try {
-            return await client.addNode(id, addr, { learner, witness });
+            return await client.addNode(id, addr, { learner });
           } catch (error) {
             throw codeOf(error) === 'already_member' ? alreadyThere(await client.status(), id, addr) : error;
           }
         });
-        const vote = `and becomes a ${witness ? 'witness' : 'voter'} once it has caught up`;
-        const what = learner ? 'as a learner' : vote;
+        const what = learner ? 'as a learner' : 'and becomes a voter once it has caught up';
         return done(args, context, { index }, `Node ${id} is a member ${what}`);
       }
       case 'promote': {

@@ -56,8 +56,6 @@ export const command: CliCommand = {
       'Name of the cluster, the same on all its nodes, as `oxide-kv status` shows it; needs --id and peers as ID=HOST:PORT (default: the set of addresses identifies the cluster)',
     '--join':
       'Wait to be added to a running cluster. A new node needs --id and --peers; a node that has lost its data needs its old options',
-    '--witness':
-      'With --join: only vote, and keep no data; then add it with `oxide-kv member add ID ADDR --witness`',
     '-d, --data DIR': 'The data directory of the node',
     ...SECRET_OPTION,
     ...ENGINE_OPTION,
@@ -87,8 +85,6 @@ export const command: CliCommand = {
       'The same --peers on all nodes, with explicit ids',
     'oxide-kv node --addr 127.0.0.1:8004 --id 4 --join --peers 127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003':
       'A fourth node for the first example; then: oxide-kv member add 4 127.0.0.1:8004',
-    'oxide-kv node --addr 127.0.0.1:8004 --id 4 --join --witness --peers 127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003':
-      'The same as a witness; then: oxide-kv member add 4 127.0.0.1:8004 --witness',
     'oxide-kv node --addr 10.0.0.4:8001 --id 4 --join --cluster blue --peers 1=10.0.0.1:8001 --insecure-listen':
       'Join a named cluster: one peer is enough',
   },
@@ -121,13 +117,6 @@ export function readPlan(args: Args): SingleNodeOptions {
     );
   }
   const join = args.has('join');
-  if (args.has('witness') && !join)
-    throw new UsageError(
-      'A founder of a cluster cannot be a witness',
-      'Use --join too, and add the node to a cluster',
-    );
-  if (args.has('witness') && id === undefined)
-    throw new UsageError('Option --witness needs --id', 'Give an id that no node of the cluster has or had');
   const { self, ...others } = (join ? assignJoinIds : assignIds)(addressText(addr), args.list('peers'), id);
   const clientAddr = addressText(client);
   if (others.peers.some((peer) => peer.addr === clientAddr))
@@ -152,7 +141,6 @@ export function readPlan(args: Args): SingleNodeOptions {
     electionMs,
     heartbeatMs,
     leaseReads: args.has('lease-reads'),
-    witness: args.has('witness'),
     forward: !args.has('no-forward'),
     ...connectionsOf(args),
     ...serverTlsOf(args),
@@ -223,8 +211,8 @@ function readClusterName(args: Args): string | undefined {
 }
 
 /** The commands that add a node which was started with `--join`. */
-function commandsToAdd({ id, addr, witness, wasFounder }: SingleNodeOptions): string {
-  const add = `oxide-kv member add ${id} ${addr}${witness === true ? ' --witness' : ''}`;
+function commandsToAdd({ id, addr, wasFounder }: SingleNodeOptions): string {
+  const add = `oxide-kv member add ${id} ${addr}`;
   return wasFounder === true
     ? `oxide-kv member remove ${id}, then ${add}, if it has lost its data`
     : `${add}, unless it is a member already`;

@@ -258,13 +258,12 @@ function bytesIn(value: unknown): string {
   return typeof value === 'number' ? bytesText(value) : '?';
 }
 
-/** The role of a node; for a witness, a learner or a node that is no member, that instead. */
+/** The role of a node; for a learner or a node that is no member, that instead. */
 function roleOf(row: Row): string {
   const role = textAt(row, 'raft', 'role');
   if (role !== 'follower' || !Array.isArray(row.status?.['members'])) return role;
   const self = membersIn(row.status).find(({ id }) => id === numberAt(row, 'raft', 'id'));
   if (self === undefined) return 'no member';
-  if (self.standing === 'witness') return self.standing;
   return self.standing === 'learner' || self.standing === 'promoting' ? 'learner' : role;
 }
 

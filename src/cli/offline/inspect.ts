@@ -49,6 +49,8 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const { fs = new NodeFileSystem(), path, verify } = options;
   const findings = new Findings();
   const identity = findings.attempt('node.json', () => readIdentity(fs, path));
+  // The log of a witness, or of a later format, has records that this version would mistake for damage.
+  const isForeign = findings.list.some(({ kind }) => kind === 'unreadable');
   const peers = findings.attempt('peers.json', () =>
     fs.exists(`${path}/peers.json`) ? readSealedJson(fs, `${path}/peers.json`, BOOK) : undefined,
   );
@@ -62,7 +64,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
       'damaged',
       `the node refuses to start with this directory: ${contradiction}`,
     );
-  const log = yield* inspectLog(fs, path, findings);
+  const log = yield* inspectLog(fs, path, isForeign ? new Findings() : findings);
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });

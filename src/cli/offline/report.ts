@@ -96,7 +96,6 @@ export interface NodeReport {
         readonly cluster: string | undefined;
         readonly nodeId: number;
         readonly incarnation: string;
-        readonly witness: boolean;
         readonly engine: EngineKind;
       }
     | undefined;

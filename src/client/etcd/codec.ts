@@ -145,7 +145,6 @@ export function readCall({ query }: ReadRequest, rowsMax = Infinity): Call<Answe
         readWith({ kind: 'leases', revision: revisionOf(header), ids: found.map(({ ID }) => ID) }),
       );
     case 'hash':
-    case 'changes':
       return refuse(query.kind);
     default:
       return unreachable(query);

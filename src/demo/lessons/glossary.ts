@@ -46,7 +46,6 @@ export const GLOSSARY: readonly {
       ['frozen', 'Its thread is paused, and does not notice how time passes.'],
       ['crashed', 'Its thread has ended. Its memory is lost, its disk is not.'],
       ['learner', 'It receives the log and does not vote.'],
-      ['witness', 'It votes and keeps no data.'],
       ['joining', 'It becomes a voter as soon as the old and the new majority agree.'],
       ['leaving', 'It stops being a voter as soon as both majorities agree.'],
       ['grp', 'Nodes with the same letter can reach each other.'],

@@ -280,9 +280,7 @@ function whyNotReplace({ id, standing }: NodeView): string | undefined {
   if (standing === 'none') return `n${id} is not a member of the cluster: use remove to delete it`;
   return isLearner(standing)
     ? `n${id} is a learner: remove it and add another`
-    : standing === 'witness'
-      ? `n${id} is a witness and has no data to replace: remove it`
-      : `n${id} is ${standing}: wait until the joint configuration ends`;
+    : `n${id} is ${standing}: wait until the joint configuration ends`;
 }
 
 function whyNotLead(state: State, { id, state: life, standing }: NodeView): string | undefined {
@@ -290,6 +288,5 @@ function whyNotLead(state: State, { id, state: life, standing }: NodeView): stri
   if (state.view?.leader === id) return `n${id} leads already`;
   if (life !== 'running') return `n${id} is ${life} and cannot lead`;
   if (isLearner(standing)) return `n${id} is a learner and cannot lead: promote it first`;
-  if (standing === 'witness') return `n${id} is a witness and cannot lead`;
   return standing === 'none' ? `n${id} is not a member of the cluster and cannot lead` : undefined;
 }

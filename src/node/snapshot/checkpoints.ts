@@ -121,13 +121,6 @@ export class Checkpoints {
     machine.restore(incoming.identity.index, state);
   }
 
-  /** {@link install} for a witness, which has no data, only a position. */
-  skipTo(position: LogPosition, config: Config, machine: Readonly<StateMachine>): void {
-    const state = machine.stateLines();
-    this.save(position, config, state);
-    machine.restore(position.index, state);
-  }
-
   close(): void {
     this.#store.close();
   }

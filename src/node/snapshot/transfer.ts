@@ -81,19 +81,17 @@ export class SnapshotTransfer {
    * Installs the snapshot that the core has accepted. After a shortage it is called again, even if only the log write after the
    * installation failed.
    */
-  install({ position, config }: InstalledSnapshot): void {
+  install({ position }: InstalledSnapshot): void {
     const { index } = position;
-    const { checkpoints, saving, raft, machine, options } = this.#node;
+    const { checkpoints, saving, raft, machine } = this.#node;
     // Installed before the shortage.
     if (checkpoints.position.index >= index) return;
     // An older snapshot in progress would be finished after this one.
     saving.abort();
-    if (options.raft?.witness === true) checkpoints.skipTo(position, config, machine);
-    else
-      checkpoints.install(
-        defined(this.receiver.arrived, 'the snapshot that the core has accepted').file,
-        machine,
-      );
+    checkpoints.install(
+      defined(this.receiver.arrived, 'the snapshot that the core has accepted').file,
+      machine,
+    );
     raft.step(this.#node.nowMs, { kind: 'applied', index });
   }
 

@@ -24,7 +24,6 @@
  *   "Ready" | {"Ready":{}}                                 {"status":"ok","index":14} | unavailable, with the reason
  *
  *   {"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}    {"status":"ok","index":10}, "learner":true: no promotion
- *                                                                     "witness":true in the server: it keeps no data
  *   {"PromoteNode":{"node_id":"4"}}                        {"status":"ok","index":12}
  *   {"RemoveNode":{"node_id":"4"}}                         {"status":"ok","index":14}
  *   "TransferLeader" | {"TransferLeader":{"node_id":"2"}}  {"status":"ok","leader":2}
@@ -263,13 +262,12 @@ function transactionOf(
 
 const addition: Shape<Request> = via(
   objectOf({
-    server: objectOf({ node_id: node, addr: address, witness: optional(flag) }),
+    server: objectOf({ node_id: node, addr: address }),
     learner: optional(flag),
   }),
   ({ server, learner = false }) => {
-    const { node_id: id, addr, witness = false } = server;
-    if (learner && witness) misfit(learner, 'learner', 'false: a witness cannot be a learner');
-    const kind = witness ? 'addWitness' : learner ? 'addLearner' : 'add';
+    const { node_id: id, addr } = server;
+    const kind = learner ? 'addLearner' : 'add';
     return changeOf({ kind, node: id, address: addr });
   },
 );

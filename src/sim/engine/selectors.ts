@@ -36,7 +36,6 @@ const KINDS: Readonly<Record<Kind, true>> = {
   appendReject: true,
   heartbeat: true,
   heartbeatReply: true,
-  rebase: true,
   lossNotice: true,
   timeoutNow: true,
   readRequest: true,

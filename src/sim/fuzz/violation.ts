@@ -25,7 +25,6 @@ export type InvariantName =
   | 'I30 assertion'
   | 'I30 classified errors'
   | 'I30 one answer'
-  | 'I31 data is kept'
   | 'I32 time to live';
 
 /** A violated invariant, which ends the run. */

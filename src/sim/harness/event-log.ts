@@ -175,7 +175,6 @@ function queryText(query: Query): string {
     case 'leaseTimeToLive':
     case 'leases':
     case 'hash':
-    case 'changes':
       return query.kind;
     default:
       return unreachable(query);

@@ -158,24 +158,6 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     quorums: ({ voters, outgoing, learners }) =>
       outgoing.length === 0 ? [[...voters, ...learners]] : [outgoing, [...voters, ...learners]],
   }),
-  broken(
-    'witness-stands',
-    'A witness becomes a candidate when no other node does, and wins without any data.',
-    { mayStand: () => true },
-  ),
-  broken('takes-stubs', 'A node with data acknowledges entries that arrived without their payload.', {
-    mayHold: () => true,
-  }),
-  broken(
-    'witnesses-decide-alone',
-    'Members are changed so that witnesses alone are a majority, and commit entries that no node stores.',
-    { keepsData: () => true },
-  ),
-  broken(
-    'tells-witnesses-first',
-    'A witness gets entries before the nodes with data do, and then refuses to vote for any of those nodes.',
-    { witnessEnd: ({ last }) => last },
-  ),
   // Ongaro, raft-dev, July 2015: the bug in single-server changes; openraft #2051, axon #120.
   broken(
     'changes-members-too-soon',

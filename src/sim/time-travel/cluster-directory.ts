@@ -9,6 +9,7 @@ import { DiskDirectory } from './disk-directory.ts';
 import type { ClusterData, DataOptions } from './platform.ts';
 import { sweepLeftovers } from '../../cluster/leftovers.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/temporary-directory.ts';
+import { refuseWitnesses } from '../../cluster/witness-check.ts';
 
 export class ClusterDirectory implements ClusterData {
   readonly path: string;
@@ -42,12 +43,10 @@ export class ClusterDirectory implements ClusterData {
     const lock = await DirectoryLock.take(path);
     let data: ClusterDirectory | undefined;
     try {
-      data = new ClusterDirectory(
-        path,
-        dataDir === undefined,
-        lock,
-        ClusterIdentity.open(new NodeFileSystem(), path, nodes, engine, name),
-      );
+      const fs = new NodeFileSystem();
+      const identity = ClusterIdentity.open(fs, path, nodes, engine, name);
+      for (const id of identity.ids) refuseWitnesses(fs, identity.directoryOf(id));
+      data = new ClusterDirectory(path, dataDir === undefined, lock, identity);
       for (const id of data.identity.ids) await data.lockNode(id);
       // The copy is locked, too, or another process would remove it as a leftover. No node has the id 0.
       if (data.#beginning !== undefined) data.#nodeLocks.set(0, await DirectoryLock.take(data.#beginning));

@@ -164,12 +164,6 @@ function readingOfRaft(message: Message): Reading {
         name: 'Answer to ReadIndex',
         fields: [['index', String(message.index), 'the follower reads once it has applied this entry']],
       };
-    case 'rebase':
-      return {
-        what: message.kind,
-        name: 'A witness restarts its log at this entry',
-        fields: previous(message.position),
-      };
     case 'lossNotice':
       return {
         what: 'you lost entries',

@@ -360,8 +360,7 @@ export class VirtualCluster implements ShownCluster {
   }
 
   /** Starts a node, which then waits to become a member. */
-  async #startNode(witness: boolean): Promise<VirtualNode> {
-    if (witness) throw new OxideError('bad_request', 'Witnesses need nodes in real time: --clock real');
+  async #startNode(): Promise<VirtualNode> {
     const id = this.#data.identity.takeId(NODES_MAX);
     this.#run.act({ kind: 'add', node: id });
     const node = this.#find(id);
@@ -441,7 +440,7 @@ export class VirtualCluster implements ShownCluster {
       return value;
     };
     const members: Members = new Members({
-      startNode: (witness) => stays(this).#startNode(witness),
+      startNode: () => stays(this).#startNode(),
       forgetNode: (id, keepData) => stays(this).#forgetNode(id, keepData),
       client: (timeoutMs) => stays(this).#clients.open({ timeoutMs }, true),
       shownIndex: () => newestMembers(this.#present().nodes)?.raft.configIndex ?? 0,

@@ -80,7 +80,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     const before = imageOf(fs);
     const report = reportOn(fs, true);
     expect(report.findings).toEqual([]);
-    expect(report.identity).toMatchObject({ nodeId: 1, witness: false });
+    expect(report.identity).toMatchObject({ nodeId: 1 });
     expect(report.engine).toBe(name === 'versions-lsm.json' ? 'lsm' : 'memory');
     expect(report.founders).toEqual([1]);
     expect(report.log?.lastIndex).toBeGreaterThan(10);

@@ -44,7 +44,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       expect(report).toMatchObject({
         path: DIRECTORY,
         format: 3,
-        identity: { cluster: 'test', nodeId: 1, incarnation: 'first-life', witness: false },
+        identity: { cluster: 'test', nodeId: 1, incarnation: 'first-life' },
         engine: kind,
         founders: [1, 2, 3],
         members: { index: 4, text: 'n1 n2 n3' },

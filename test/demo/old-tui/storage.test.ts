@@ -147,16 +147,9 @@ describe('the storage panel', () => {
     expect(styleOf(bench, `${storage}\u001b[0m, wal`)).toBe(style);
   });
 
-  it('says that a status is an old one, and that a witness has no data', () => {
+  it('says that a status is an old one', () => {
     const bench = shown();
     bench.type('4');
     expect(frameOf(bench)).toMatch(/Storage of n4 ─+ memory, frozen ┐/);
-    const witness = new Bench({ columns: 120, rows: 40 }, 3);
-    open.push(witness);
-    const cluster = new FakeCluster(3);
-    cluster.setStanding(1, 'witness');
-    witness.attach(cluster);
-    witness.type('gs');
-    expect(frameOf(witness)).toContain('data       none: it is a witness');
   });
 });

@@ -106,14 +106,6 @@ describe('decodeRequest() refuses', () => {
       'node_id is "9999999999", expected the number of a node, from 1 to 2147483647',
     ],
     ['{"AddNode":{"server":{"node_id":"4","addr":"h:1","x":1}}}', 'field x is unknown'],
-    [
-      '{"AddNode":{"server":{"node_id":"4","addr":"h:1","witness":1}}}',
-      'witness is 1, expected true or false',
-    ],
-    [
-      '{"AddNode":{"server":{"node_id":4,"addr":"h:1","witness":true},"learner":true}}',
-      'learner is true, expected false: a witness cannot be a learner',
-    ],
     ['{"AddNode":{"server":{"node_id":4,"addr":"h:1"},"learner":1}}', 'learner is 1, expected true or false'],
     ['{"RemoveNode":{}}', 'node_id is missing, expected the number of a node, from 1 to 2147483647'],
     [
@@ -286,10 +278,6 @@ describe('decodeRequest() reads changes of the cluster', () => {
     [
       '{"AddNode":{"server":{"node_id":4,"addr":"[::1]:8004"},"learner":true}}',
       { kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 4, address: '[::1]:8004' }] },
-    ],
-    [
-      '{"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004","witness":true}}}',
-      { kind: 'changeMembers', changes: [{ kind: 'addWitness', node: 4, address: '127.0.0.1:8004' }] },
     ],
     ['{"PromoteNode":{"node_id":"4"}}', { kind: 'changeMembers', changes: [{ kind: 'promote', node: 4 }] }],
     ['{"RemoveNode":{"node_id":4}}', { kind: 'changeMembers', changes: [{ kind: 'remove', node: 4 }] }],

@@ -225,7 +225,6 @@ const HELLO = {
   since: 0,
   client: '',
   address: '',
-  witness: false,
   engine: 'memory',
   greeted: 0,
   settled: true,

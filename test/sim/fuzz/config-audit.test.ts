@@ -10,7 +10,6 @@ function config(voters: readonly number[], outgoing: readonly number[] = []): Co
     outgoing,
     learners: [],
     promoting: [],
-    witnesses: [],
     addresses: new Map(),
     since: new Map(),
   };

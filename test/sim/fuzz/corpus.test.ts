@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { BREAKABLE } from '../../../src/sim/mutants/index.ts';
-import { UNSEEN, corpusLine, failureOf, parseCorpus } from '../../support/corpus.ts';
+import { corpusLine, failureOf, parseCorpus } from '../../support/corpus.ts';
 
 const CORPUS = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
 /** A second of a quiet machine at most; a busy one takes longer. */
@@ -41,10 +41,8 @@ describe('the corpus', () => {
   test('has a seed for everything that can be broken', () => {
     const names = new Set(broken.map((entry) => entry.broken));
     const breakable = BREAKABLE.map(({ name }) => name);
-    const missing = breakable.filter((name) => !names.has(name) && !UNSEEN.has(name));
+    const missing = breakable.filter((name) => !names.has(name));
     expect(missing, 'find seeds for them: npm run tool -- corpus --find').toEqual([]);
-    const needless = [...UNSEEN.keys()].filter((name) => names.has(name) || !breakable.includes(name));
-    expect(needless).toEqual([]);
   });
 
   const named = [...seen.values()].map((entry) => [`${entry.profile} ${entry.seed}`, entry] as const);

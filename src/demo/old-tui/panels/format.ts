@@ -106,7 +106,6 @@ const ROLES: Readonly<
   candidate: ['◐ candidate', 'warn'],
   preCandidate: ['◇ pre-vote', 'warn'],
   voter: ['○ follower', 'plain'],
-  witness: ['◌ witness', 'plain'],
   learner: ['☆ learner', 'accent'],
   promoting: ['☆ promoting', 'accent'],
   joining: ['△ joining', 'accent'],
@@ -187,11 +186,8 @@ export interface Majority {
 /** The majority of the voters. In a joint configuration, those of the old and of the new voters (thesis §4.3). */
 export function majoritiesOf(nodes: readonly NodeView[]): readonly Majority[] {
   const isJoint = nodes.some(({ standing }) => standing === 'joining' || standing === 'leaving');
-  if (!isJoint) return [majorityOf(nodes, ['voter', 'witness'])];
-  return [
-    majorityOf(nodes, ['voter', 'witness', 'leaving']),
-    majorityOf(nodes, ['voter', 'witness', 'joining']),
-  ];
+  if (!isJoint) return [majorityOf(nodes, ['voter'])];
+  return [majorityOf(nodes, ['voter', 'leaving']), majorityOf(nodes, ['voter', 'joining'])];
 }
 
 /** Whether enough voters are running for every majority that is needed. */

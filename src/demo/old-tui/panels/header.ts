@@ -104,7 +104,7 @@ function stillText({ isPast, repeated }: TimeView): string {
 }
 
 function votersUp(view: ScreenView): number {
-  const voting = new Set(['voter', 'witness', 'joining', 'leaving']);
+  const voting = new Set(['voter', 'joining', 'leaving']);
   return view.nodes.filter(({ standing, state }) => voting.has(standing) && state === 'running').length;
 }
 

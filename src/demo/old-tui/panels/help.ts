@@ -63,7 +63,7 @@ const TWO_COLUMNS_MIN = 76;
 /** Last, since on the screen they have words beside them. */
 const SYMBOLS = [
   ' ★ leader  ○ follower  ◐ candidate  ◇ pre-vote  ✕ crashed  ‖ frozen',
-  ' ☆ learner  △ joining  ▽ leaving  □ outside: non-member  ◌ witness',
+  ' ☆ learner  △ joining  ▽ leaving  □ outside: non-member',
   ' 1 red: written in term 1   ✓ safe   … not safe yet   ✕ lost',
   " [t] committed entry of term t  (t) not yet  · missing  ! not the leader's",
 ];

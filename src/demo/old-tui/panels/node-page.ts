@@ -1,5 +1,5 @@
 /** One node in the terms of Figure 2 of the Raft paper: persistent and volatile state, and the effect of a crash. */
-import type { NodeStatus, NodeView } from '../../../cluster/view.ts';
+import type { NodeStatus } from '../../../cluster/view.ts';
 import type { Line, Part } from '../look.ts';
 import { fit, wrap } from '../text.ts';
 import { duration, marksOf, nodeIn, nodeName, roleOf, shareBar, type Area, type Panel } from './format.ts';
@@ -30,7 +30,7 @@ export function nodePage({ state, view, cells }: Area): Panel {
     ['on disk', diskFacts(status, isUp).map(factLine)],
     ['in memory', isUp ? memoryFacts(status).map(factLine) : sentences([nothing])],
     ['leader only', isUp && status.raft.role === 'leader' ? followerFacts(status.raft).map(factLine) : []],
-    [isUp ? 'a crash now' : 'a restart', sentences(crashSentences(node, status, isUp))],
+    [isUp ? 'a crash now' : 'a restart', sentences(crashSentences(status, isUp))],
     ['its log', logFacts(status).map(factLine)],
   ];
   // A wide screen has room for blank lines.
@@ -103,7 +103,7 @@ function followerFacts({ peers, last }: Status['raft']): readonly Fact[] {
 }
 
 /** The state that a restart would find, in sentences. */
-function crashSentences(node: NodeView, status: Status, isUp: boolean): readonly string[] {
+function crashSentences(status: Status, isUp: boolean): readonly string[] {
   const { role, term, vote, first, last, durable, applied } = status.raft;
   const kept = status.local.hardState;
   const keptVote = kept.vote === 0 ? 'no vote' : `its vote for n${kept.vote}`;
@@ -115,11 +115,10 @@ function crashSentences(node: NodeView, status: Status, isUp: boolean): readonly
   ];
   const known = Math.min(applied, Math.max(kept.commit, status.snapshotIndex));
   const later = applied > known ? ', and applies the others once it learns the commit index' : '';
-  const keys = node.standing === 'witness' ? [] : [`begins with the keys as of entry ${known}${later}`];
   return [
     `${isUp ? 'leaves' : 'finds'} term ${kept.term}, ${keptVote}, log ${rangeText(first, durable)}`,
     ...(isUp ? [`loses ${lost.length === 0 ? 'nothing else' : lost.join(', ')}`] : []),
-    ...keys,
+    `begins with the keys as of entry ${known}${later}`,
   ];
 }
 

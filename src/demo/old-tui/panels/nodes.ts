@@ -59,7 +59,6 @@ function factLines(node: NodeView, status: Required<NodeStatus>, cells: number):
 function timerLine(node: NodeView, status: Required<NodeStatus>, cells: number): Line {
   if (node.state !== 'running' || status.storage === 'failed') return [['timer stopped', 'dim']];
   if (neverStands(node)) return [['is not a voter', 'dim']];
-  if (node.standing === 'witness') return [['votes, keeps no data', 'dim']];
   const label = status.raft.role === 'leader' ? 'hb ' : 'tmo';
   return [`${label} ${timerText(status.local, Math.max(4, Math.min(20, cells - 11)))}`];
 }

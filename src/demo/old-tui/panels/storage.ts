@@ -59,20 +59,16 @@ function factLines(node: NodeView | undefined, cells: number): readonly Line[] {
   const isFolded = cells >= FOLD_COLUMNS_MIN;
   const each = isFolded ? Math.floor(cells / 2) : cells;
   const barCells = Math.max(4, Math.min(BAR_CELLS_MAX, each - LABEL_CELLS - 20));
-  const facts = factsOf(node, node.status, barCells);
+  const facts = factsOf(node.status, barCells);
   if (!isFolded) return facts;
   const half = Math.ceil(facts.length / 2);
   return facts.slice(0, half).map((fact, i) => [...fitLine(fact, each), ...(facts[half + i] ?? [])]);
 }
 
-function factsOf({ standing }: NodeView, status: NodeStatus, barCells: number): readonly Line[] {
+function factsOf(status: NodeStatus, barCells: number): readonly Line[] {
   const { engine, keys, revision, compactedRevision, snapshotIndex, storage, walBytes } = status;
-  const data: Line =
-    standing === 'witness'
-      ? labelled('data', ['none: it is a witness', 'dim'])
-      : labelled('keys', `${keys} at revision ${revision}`);
   return [
-    data,
+    labelled('keys', `${keys} at revision ${revision}`),
     labelled('history', compactedRevision > 0 ? `from revision ${compactedRevision}` : 'all'),
     ...(engine.kind === 'memory'
       ? [labelled('memory', `${engine.versions} versions, ${bytes(engine.bytes)}`)]

@@ -114,7 +114,6 @@ export class CoreChecker {
    * It may win late, when later terms have begun.
    */
   won(node: Replica, term: Term): void {
-    if (node.isWitness) fail('I31 data is kept', `n${node.id} leads term ${term} and keeps no data`);
     const { hard } = node.disk;
     // Its own vote, which is in no message if it has no peers.
     if (hard.term === term && hard.vote === node.id) this.#voted(node, term, node.id);
@@ -350,9 +349,6 @@ export class CoreChecker {
       const { log, isIncomplete } = at(this.#nodes, id - 1).disk;
       return log.baseIndex > index || log.hashAt(index) === hash || isIncomplete;
     };
-    const isKept = this.#nodes.some(({ id, isWitness }) => !isWitness && holds(id));
-    if (!isKept && this.#nodes.some(({ isWitness }) => isWitness))
-      fail('I31 data is kept', `entry ${index} is committed, but only witnesses have it on disk`);
     if (isQuorum(this.#config, holds)) return;
     const holders = this.#nodes.filter(({ id }) => holds(id)).map(({ id }) => `n${id}`);
     fail(

@@ -4,7 +4,7 @@
  */
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
-import { type LogIndex, type NodeId, stubsOf } from '../../../raft/entry.ts';
+import { type LogIndex, type NodeId } from '../../../raft/entry.ts';
 import { type MemberChange, bootstrapConfig, membersOf } from '../../../raft/membership.ts';
 import type { Event, Input, RequestOutcome, Output, Write } from '../../../raft/messages.ts';
 import { Raft } from '../../../raft/raft.ts';
@@ -18,7 +18,7 @@ import { CoreNetwork } from './links.ts';
 import type { ScriptHooks, Watcher } from './observers.ts';
 import { type Request, Requests } from './requests.ts';
 import { Stability } from './stability.ts';
-import { ModelDisk, Stubs } from './disk.ts';
+import { ModelDisk } from './disk.ts';
 import { RealLog } from './real-log.ts';
 import { compareLogs, adoptLog } from './survivors.ts';
 import { Timeline } from './timeline.ts';
@@ -43,7 +43,6 @@ export class CoreCluster {
   timerLateMs = 0;
   /** Probability that the report of a finished sync is delayed until the next sync. */
   reportLateness = 0;
-  readonly #stubs: Stubs = new Stubs();
   readonly #code: ReturnType<Breaker>;
   readonly #hooks: ScriptHooks | undefined;
   readonly #stability: Stability;
@@ -65,16 +64,12 @@ export class CoreCluster {
     this.#code = code;
     this.#random = new Random(`${plan.name}/world`);
     this.time = new Timeline(this.#random.fork('order'));
-    const { witnesses } = plan;
     const voters = Array.from({ length: plan.voters }, (_, i) => i + 1);
-    const founders = {
-      ...bootstrapConfig(voters),
-      witnesses: witnesses.filter((id) => voters.includes(id)),
-    };
+    const founders = bootstrapConfig(voters);
     const nobody = bootstrapConfig([]);
     this.nodes = Array.from(
       { length: plan.nodes },
-      (_, i) => new Replica(i + 1, i < plan.voters ? founders : nobody, witnesses.includes(i + 1)),
+      (_, i) => new Replica(i + 1, i < plan.voters ? founders : nobody),
     );
     this.checker = new CoreChecker(this.nodes);
     this.network = new CoreNetwork(plan, this.nodes, this.time, (message) => {
@@ -143,15 +138,12 @@ export class CoreCluster {
       abstainBelow: disk.lost,
       base: position,
       baseConfig: config,
-      entries:
-        disk.real?.recovered.entries ??
-        (node.isWitness ? stubsOf(disk.log.entries, Infinity) : disk.log.entries),
+      entries: disk.real?.recovered.entries ?? disk.log.entries,
       random,
       ids: random,
       config: {
         ...this.plan.raft,
         priority: at(this.plan.priorities, node.id - 1),
-        witness: node.isWitness,
       },
       rules: this.#code.rules,
     });
@@ -176,7 +168,7 @@ export class CoreCluster {
       for (let left = Math.min(kept, disk.outstanding); left > 0; left--) this.#writeOldest(node);
     else {
       real.cutPower(disk.givenUpTo(Infinity));
-      this.checker.persisted(node, adoptLog(node, real, this.checker, this.#stubs));
+      this.checker.persisted(node, adoptLog(node, real, this.checker));
     }
     this.traceLine(() => `n${node.id} crashes, ${disk.outstanding} writes are lost`);
     disk.lose();
@@ -424,8 +416,7 @@ export class CoreCluster {
     for (const event of output.events) crashes = this.#noted(node, event, installed) || crashes;
     if (output.apply.length > 0) {
       this.checker.toApply(node, output.apply);
-      const entries = this.#stubs.filled(output.apply);
-      node.waiting.push({ seq: node.disk.givenSeq, entries, snapshot: undefined });
+      node.waiting.push({ seq: node.disk.givenSeq, entries: output.apply, snapshot: undefined });
     }
     for (const message of output.send) {
       this.checker.sent(node, message);
@@ -448,11 +439,10 @@ export class CoreCluster {
   }
 
   /** Gives a write to the disk, and updates the checker's copy of the core's log. */
-  #given(node: Replica, given: Write): void {
-    const write = this.#stubs.write(node, given);
-    const snapshot = this.transfers.installedBy(node, write, this.checker);
-    node.disk.give(write, snapshot, given);
-    if (node.isStuck) this.#hooks?.writing(node, given);
+  #given(node: Replica, write: Write): void {
+    const snapshot = this.transfers.installedBy(write);
+    node.disk.give(write, snapshot);
+    if (node.isStuck) this.#hooks?.writing(node, write);
     this.#stability.wrote(node, write.seq, node.clock.read(this.time.nowMs));
     node.memory.write(write, snapshot);
     if (snapshot !== undefined) node.effective = node.memory.config;

@@ -3,19 +3,15 @@
  * No write is torn, and no durable data are lost.
  */
 import { assert, defined } from '../../../lib/assert.ts';
-import type { Entry, LogIndex } from '../../../raft/entry.ts';
+import type { LogIndex } from '../../../raft/entry.ts';
 import type { Config } from '../../../raft/membership.ts';
 import type { HardState, LostLog, Write } from '../../../raft/messages.ts';
 import type { RealLog } from './real-log.ts';
-import type { Replica } from './replica.ts';
-import { fail } from '../violation.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
 
 /** A write that is not durable yet. */
 interface Given {
   readonly write: Write;
-  /** The write as the core has output it, for the real log. */
-  readonly given: Write;
   /** The snapshot that the write installs; undefined for none. */
   readonly snapshot: ModelSnapshot | undefined;
 }
@@ -57,9 +53,9 @@ export class ModelDisk {
     return this.#given;
   }
 
-  /** The pending writes up to `seq`, as the core has output them. */
+  /** The pending writes up to `seq`. */
   givenUpTo(seq: number): readonly Write[] {
-    return this.#given.filter(({ write }) => write.seq <= seq).map(({ given }) => given);
+    return this.#given.filter(({ write }) => write.seq <= seq).map(({ write }) => write);
   }
 
   /** The oldest write that is not durable. */
@@ -67,11 +63,10 @@ export class ModelDisk {
     return this.#given[0]?.write;
   }
 
-  /** @param given the write as the core has output it, with stubs on a witness */
-  give(write: Write, snapshot: ModelSnapshot | undefined, given: Write = write): void {
+  give(write: Write, snapshot: ModelSnapshot | undefined): void {
     assert(write.seq === this.givenSeq + 1, 'Writes are numbered without gaps');
     this.givenSeq = write.seq;
-    this.#given.push({ write, given, snapshot });
+    this.#given.push({ write, snapshot });
   }
 
   /** Makes the oldest write durable. @returns the last unchanged index of the log */
@@ -117,42 +112,4 @@ export class ModelDisk {
     this.snapshot = snapshot;
     this.log.compact(from);
   }
-}
-
-/**
- * Maps the stubs of witnesses (entries without their payload) to commands. The disk models of witnesses contain the commands, so
- * that logs and states can be compared with those of other nodes; only their cores have stubs.
- */
-export class Stubs {
-  /** All commands that any core has written, by position. */
-  readonly #commands: Map<string, Entry> = new Map();
-
-  /**
-   * Converts a write for the disk model.
-   * @throws InvariantViolation when a witness stores commands, or another node stores stubs
-   */
-  write(node: Replica, write: Write): Write {
-    const { append } = write;
-    if (append === undefined) return write;
-    for (const entry of append.entries) {
-      if (entry.kind === (node.isWitness ? 'command' : 'stub'))
-        fail(
-          'I31 data is kept',
-          `n${node.id}, ${node.isWitness ? 'a witness' : 'not a witness'}, keeps entry ${entry.index} as a ${entry.kind}`,
-        );
-      if (entry.kind === 'command') this.#commands.set(key(entry), entry);
-    }
-    return node.isWitness ? { ...write, append: { ...append, entries: this.filled(append.entries) } } : write;
-  }
-
-  /** The same entries with commands in place of stubs. */
-  filled(entries: readonly Entry[]): readonly Entry[] {
-    return entries.map((entry) =>
-      entry.kind === 'stub' ? defined(this.#commands.get(key(entry)), 'the command of a stub') : entry,
-    );
-  }
-}
-
-function key({ index, term }: Entry): string {
-  return `${index}@${term}`;
 }

@@ -51,7 +51,7 @@ function repair(cluster: CoreCluster, random: Random): void {
 
 /** Draws nodes that stay down: the others are a majority in every configuration that any node has. */
 function drawMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
-  const { nodes, plan } = cluster;
+  const { nodes } = cluster;
   const configs = nodes.flatMap(({ memory, disk }) => [memory.config, disk.log.config]);
   // A learner may become a voter by an acknowledgement that it sent just before it crashed.
   const known = [...configs, ...configs.map(whenPromoted)].filter(({ voters }) => voters.length > 0);
@@ -59,8 +59,6 @@ function drawMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
   for (let tries = nodes.length; tries > 0; tries--) {
     const node = random.pick(nodes);
     if (dead.has(node) || random.chance(0.2)) continue;
-    // If only one copy and witnesses have acknowledged an entry, only that copy can be elected.
-    if (plan.witnesses.length > 0 && !node.isWitness) continue;
     dead.add(node);
     if (!known.every((config) => isQuorum(config, (id) => !dead.has(cluster.node(id))))) dead.delete(node);
   }
@@ -125,9 +123,7 @@ function converge(cluster: CoreCluster): void {
       const leader = followed(cluster);
       if (leader === undefined || cluster.requests.counts.open > 0) return false;
       const { lastHash, lastIndex, config } = leader.memory;
-      // A witness stays a learner if its vote would leave a majority without data.
-      const isPromotionPending = config.promoting.some((id) => !cluster.node(id).isWitness);
-      if (config.outgoing.length > 0 || isPromotionPending) return false;
+      if (config.outgoing.length > 0 || config.promoting.length > 0) return false;
       const members = [...config.voters, ...config.learners].map((id) => cluster.node(id));
       return members.every(
         (node) =>

@@ -1,6 +1,5 @@
 /** Faults for real logs: full disks, and conflicting entries that arrive in the same turn as a snapshot. */
 import { defined } from '../../../lib/assert.ts';
-import { stubsOf } from '../../../raft/entry.ts';
 import type { Input, Message } from '../../../raft/messages.ts';
 import type { Watcher } from './observers.ts';
 import type { Replica } from './replica.ts';
@@ -54,12 +53,12 @@ function replaces({ entries }: Append, { disk }: Replica): boolean {
 
 /**
  * Returns the append as it was before its entries were committed, with all entries up to now, and a snapshot that ends before the last of
- * them. A witness gets only the position of the snapshot.
+ * them.
  *
  * @returns nothing while too few are committed
  */
 function withSnapshot({ random, cluster }: FaultContext, leader: Replica, message: Append): readonly Input[] {
-  const { prev, from, to, term, round } = message;
+  const { prev, from, term } = message;
   const { memory, core, commit } = leader;
   const end = Math.max(commit, prev.index + message.entries.length);
   const last = Math.min(commit, end - 1);
@@ -67,15 +66,11 @@ function withSnapshot({ random, cluster }: FaultContext, leader: Replica, messag
   const index = random.int(prev.index + 1, last);
   const position = { index, term: defined(memory.termAt(index), 'a term in the log') };
   const config = core.log.configAt(index);
-  const { isWitness } = cluster.node(to);
-  const all = memory.entries.slice(prev.index - memory.baseIndex, end - memory.baseIndex);
-  const entries = isWitness ? stubsOf(all, Infinity) : all;
+  const entries = memory.entries.slice(prev.index - memory.baseIndex, end - memory.baseIndex);
   const append = { ...message, entries, commit: Math.min(message.commit, prev.index) };
   cluster.transfers.keep({ position, hash: defined(memory.hashAt(index), 'a hash in the log'), config });
   return [
     { kind: 'message', message: append },
-    isWitness
-      ? { kind: 'message', message: { kind: 'rebase', from, to, term, position, config, round } }
-      : { kind: 'snapshotArrived', snapshot: { from, term, position, config } },
+    { kind: 'snapshotArrived', snapshot: { from, term, position, config } },
   ];
 }

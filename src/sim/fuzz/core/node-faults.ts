@@ -1,6 +1,6 @@
 /** Faults of replicas, their disks and clocks, and disruptive requests of clients and operators. */
 import type { Event, Message } from '../../../raft/messages.ts';
-import { type MemberChange, isAddition } from '../../../raft/membership.ts';
+import { type MemberChange } from '../../../raft/membership.ts';
 import { changesText, drawChanges } from '../member-changes.ts';
 import { drawRate } from '../../engine/clock.ts';
 import type { Replica } from './replica.ts';
@@ -242,11 +242,7 @@ function changeMembers(fault: FaultContext, wanted?: readonly MemberChange[]): s
   const { config } = node.memory;
   if (config.voters.length === 0) return undefined;
   const ids = cluster.nodes.map(({ id }) => id);
-  const changes = (wanted ?? drawChanges(config, ids, random)).map((change) =>
-    isAddition(change) && cluster.node(change.node).isWitness
-      ? ({ ...change, kind: 'addWitness' } as const)
-      : change,
-  );
+  const changes = wanted ?? drawChanges(config, ids, random);
   cluster.change(node, changes);
   return `request at n${node.id}: ${changesText(changes)}`;
 }

@@ -4,9 +4,7 @@
  */
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
-import type { NodeId } from '../../../raft/entry.ts';
 import type { RaftOptions } from '../../../raft/config.ts';
-import { RULES } from '../../../raft/rules.ts';
 import { clockSpread } from '../../engine/clock.ts';
 import type { Planned } from '../fault-schedule.ts';
 import { drawPriorities } from '../generate.ts';
@@ -101,8 +99,6 @@ export interface CorePlan {
   readonly nodes: number;
   readonly voters: number;
   readonly raft: Tuning;
-  /** Empty in most runs. */
-  readonly witnesses: readonly NodeId[];
   /** The election priority of each node. */
   readonly priorities: readonly number[];
   /** Largest deviation of a clock's rate from 1. */
@@ -142,10 +138,10 @@ const DISTURBANCES_MAX = 200;
 /** Interval between two shapes in election timeouts: most have ended by then. */
 const SHAPE_UNITS = 2.5;
 
-/** The plan of a seed with the real log: mostly with witnesses, and with more writes to the disk. */
+/** The plan of a seed with the real log, with more writes to the disk. */
 export function planLog(seed: number): CorePlan {
   const plan = planCore(seed, `log/${seed}`);
-  const { name, nodes, voters, raft, safetyMs } = plan;
+  const { name, raft, safetyMs } = plan;
   const random = new Random(`${name}/disks`);
   const disturbances = [...plan.disturbances];
   const gapMs = raft.electionMs * random.pick([1, 3, 6]);
@@ -154,7 +150,6 @@ export function planLog(seed: number): CorePlan {
   return {
     ...plan,
     segmentBytesMax: random.pick([60, 200, 1000, 4000]),
-    witnesses: random.chance(0.4) ? [] : drawWitnesses(random, nodes, voters),
     snapshotEntries: random.pick([Infinity, 1, 3, 10, 40]),
     turnMs: random.chance(0.3) ? plan.turnMs : random.ratio() * random.pick([5, 50]),
     disturbances,
@@ -186,7 +181,6 @@ export function planCore(seed: number, name = `core/${seed}`): CorePlan {
     nodes,
     voters,
     raft,
-    witnesses: drawFewWitnesses(new Random(`${name}/witnesses`), nodes, voters),
     priorities: drawPriorities(random, nodes, 0.85),
     clockSpread: clockSpread(raft.leaseDrift),
     snapshotEntries: random.pick([Infinity, Infinity, 1, 3, 10, 40, 150]),
@@ -232,20 +226,6 @@ function drawRaft(random: Random, nodes: number, isOrdered: boolean): Tuning {
     quiesceAfterMs: leaseReads || random.chance(0.8) ? 0 : electionMs * (0.2 + 3 * random.ratio()),
     storageStallMs: electionMs * random.pick([0.3, 2, 2, 2, 100]),
   };
-}
-
-/** Draws witnesses for one of five runs. */
-function drawFewWitnesses(random: Random, nodes: number, voters: number): readonly NodeId[] {
-  return random.chance(0.2) ? drawWitnesses(random, nodes, voters) : [];
-}
-
-/** Draws witnesses such that every majority of the first voters includes a node that keeps data. */
-function drawWitnesses(random: Random, nodes: number, voters: number): readonly NodeId[] {
-  const witnesses: NodeId[] = [];
-  const founders = Array.from({ length: voters }, (_, i) => i + 1);
-  for (let id = 1; id <= nodes; id++)
-    if (random.chance(0.4) && RULES.keepsData(founders, [...witnesses, id])) witnesses.push(id);
-  return witnesses;
 }
 
 function drawSync(random: Random, electionMs: number): SyncSpeed {

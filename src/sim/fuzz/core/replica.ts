@@ -24,7 +24,6 @@ interface Waiting {
 
 export class Replica {
   readonly id: NodeId;
-  readonly isWitness: boolean;
   /** Number of starts. */
   life = 0;
   raft: Raft | undefined;
@@ -74,9 +73,8 @@ export class Replica {
   sync: SyncSpeed = { minMs: 0, spanMs: 0 };
 
   /** @param config the initial configuration of the cluster */
-  constructor(id: NodeId, config: Config, isWitness = false) {
+  constructor(id: NodeId, config: Config) {
     this.id = id;
-    this.isWitness = isWitness;
     this.config = config;
     this.effective = config;
     this.memory = new ModelLog(config);

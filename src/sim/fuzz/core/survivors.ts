@@ -7,7 +7,6 @@ import type { Recovered } from '../../../node/log-store.ts';
 import type { Entry, LogIndex } from '../../../raft/entry.ts';
 import type { HardState } from '../../../raft/messages.ts';
 import type { CoreChecker } from './checker.ts';
-import type { Stubs } from './disk.ts';
 import { ModelLog } from './model-log.ts';
 import type { RealLog } from './real-log.ts';
 import type { Replica } from './replica.ts';
@@ -16,7 +15,7 @@ import { fail } from '../violation.ts';
 type Found = Pick<Recovered, 'hard' | 'entries'>;
 
 /** Checks that a restart recovers all durable data. @param found state after a restart on a copy @throws InvariantViolation */
-export function compareLogs({ id, isWitness, disk }: Replica, found: Found): void {
+export function compareLogs({ id, disk }: Replica, found: Found): void {
   const { log, hard, snapshot } = disk;
   const { index } = snapshot.position;
   const entries = log.entries.slice(Math.max(0, index - log.baseIndex));
@@ -24,7 +23,7 @@ export function compareLogs({ id, isWitness, disk }: Replica, found: Found): voi
   const isSame = (entry: Entry, i: number): boolean => {
     const other = found.entries[i];
     if (other === undefined || entry.index !== other.index || entry.term !== other.term) return false;
-    return isWitness || equalBytes(entry.encoded, other.encoded);
+    return equalBytes(entry.encoded, other.encoded);
   };
   const { term, vote, commit } = found.hard;
   const isEqual = term === model.hard.term && vote === model.hard.vote && commit === model.hard.commit;
@@ -38,7 +37,7 @@ export function compareLogs({ id, isWitness, disk }: Replica, found: Found): voi
  * @returns the last index up to which the log is unchanged
  * @throws InvariantViolation when durable data are lost that no pending write replaces, or the log has entries that it should not have
  */
-export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker, stubs: Stubs): LogIndex {
+export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): LogIndex {
   const { id, disk } = node;
   const { hard, entries, lost } = real.recovered;
   const pending = disk.pending;
@@ -48,7 +47,7 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker, stu
   const log = new ModelLog(snapshot.config);
   log.startOver(snapshot);
   const found = `after a power cut n${id} has ${textOf(real.recovered)}`;
-  for (const entry of stubs.filled(entries)) {
+  for (const entry of entries) {
     log.push(entry);
     if (checker.hashOf(entry.index, entry.term) !== log.lastHash)
       fail('I5 log matching', `${found}: its entries up to ${entry.index} match no log that ever existed`);

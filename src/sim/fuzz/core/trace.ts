@@ -57,12 +57,10 @@ function messageText(message: Message): string {
     case 'voteReply':
       return `${message.pre ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'refused'}`;
     case 'append': {
-      const entries = message.entries.map((entry) => `${at(entry)}${entry.kind === 'stub' ? ' stub' : ''}`);
+      const entries = message.entries.map((entry) => at(entry));
       const shown = entries.length > 4 ? `${entries[0]} … ${entries.at(-1)}` : entries.join(' ');
       return `append prev=${at(message.prev)} [${shown}] commit=${message.commit}`;
     }
-    case 'rebase':
-      return `rebase ${at(message.position)}`;
     case 'appendReply':
       return `appendReply match=${message.match}${message.awaited === true ? ' awaited' : ''}`;
     case 'appendReject':

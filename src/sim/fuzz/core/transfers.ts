@@ -2,7 +2,6 @@
 import { defined } from '../../../lib/assert.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
 import type { Input, Write } from '../../../raft/messages.ts';
-import type { CoreChecker } from './checker.ts';
 import type { CoreNetwork } from './links.ts';
 import type { ModelSnapshot } from './model-log.ts';
 import type { CorePlan } from './plan.ts';
@@ -38,13 +37,10 @@ export class Transfers {
   }
 
   /** The snapshot that a write installs; undefined for none. */
-  installedBy(node: Replica, write: Write, checker: CoreChecker): ModelSnapshot | undefined {
+  installedBy(write: Write): ModelSnapshot | undefined {
     if (write.snapshot === undefined) return undefined;
     const { position } = write.snapshot;
-    if (!node.isWitness) return defined(this.#arrived.get(position.index), 'a snapshot that arrived');
-    // A witness has no data: its snapshot is only a position.
-    const hash = defined(checker.hashOf(position.index, position.term), 'hash where a log begins');
-    return { position, hash, config: node.core.log.configAt(position.index) };
+    return defined(this.#arrived.get(position.index), 'a snapshot that arrived');
   }
 
   /** Sends the newest snapshot of a node, and reports the result to its core. */

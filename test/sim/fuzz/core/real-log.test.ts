@@ -1,6 +1,5 @@
 /** The real log on a simulated disk, and its model: the same writes and restarts leave the same. */
 import { describe, expect, it } from 'vitest';
-import { Stubs } from '../../../../src/sim/fuzz/core/disk.ts';
 import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
 import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
 import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
@@ -77,7 +76,7 @@ class Follower {
   restart(): void {
     const { node } = this;
     this.real.cutPower(node.disk.givenUpTo(Infinity));
-    adoptLog(node, this.real, this.checker, new Stubs());
+    adoptLog(node, this.real, this.checker);
     node.disk.lose();
     node.memory = node.disk.log.copy();
     this.#term = Math.max(this.#term, node.disk.hard.term) + 1;
@@ -163,7 +162,7 @@ describe('a wrong log is noticed', () => {
     node.disk.sync();
     real.cutPower([]);
     real.recovered = { ...real.recovered, hard: { term: 1, vote: 0, commit: 1 } };
-    expect(() => adoptLog(node, real, checker, new Stubs())).toThrow(
+    expect(() => adoptLog(node, real, checker)).toThrow(
       'its commit index is 1, but that entry is not committed',
     );
   });

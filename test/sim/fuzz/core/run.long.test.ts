@@ -10,8 +10,6 @@ const FIXED_SEEDS = 5;
 const REPEATED_EVERY = 5;
 /** They have been in so many places that few runs see: a simulator that never gets there proves nothing. */
 const PATHS_MIN = 100;
-/** A change of what seeds draw may put off what the first one shows. */
-const WITNESS_SEEDS = 1000;
 /** Some seconds of one core; a busy machine takes longer. */
 const TIMEOUT_MS = 180_000;
 
@@ -36,24 +34,6 @@ describe('runCore()', () => {
       }
       expect(hashes.size).toBe(FIXED_SEEDS);
       expect(paths.size).toBeGreaterThan(PATHS_MIN);
-    },
-    TIMEOUT_MS,
-  );
-
-  it.each([
-    ['witness-stands', 'I31 data is kept', 12],
-    ['tells-witnesses-first', 'I27 liveness', 25],
-    ['witnesses-decide-alone', 'I27 liveness', 108],
-  ])(
-    'finds what is broken about witnesses: %s',
-    (broken, invariant, first) => {
-      const found: string[] = [];
-      for (let seed = first; seed < first + WITNESS_SEEDS && found.length === 0; seed++) {
-        if (planCore(seed).witnesses.length === 0) continue;
-        const { failure } = runCore({ seed, broken }, breaker);
-        if (failure !== undefined) found.push(failure.invariant);
-      }
-      expect(found).toEqual([invariant]);
     },
     TIMEOUT_MS,
   );

@@ -1,0 +1,78 @@
+/**
+ * Refuses the data directory of a cluster with a witness: a voter without data, which the format on disk can describe
+ * but this program does not support. A node that ran on it would count the witness as a copy of the data.
+ */
+import { latin1 } from '../lib/bytes.ts';
+import { CorruptionError, StorageError } from '../lib/errors.ts';
+import { decodeLogRecord, emptyReplay, replayRecord } from '../node/log-replay.ts';
+import type { Entry } from '../raft/entry.ts';
+import { readIdentity } from '../storage/data-directory.ts';
+import { fileBytes, readFile, withFile } from '../storage/files.ts';
+import type { FileSystem } from '../storage/fs.ts';
+import { SNAPSHOT_SLICE_BYTES } from '../storage/snapshot-file.ts';
+import { segmentNumbers } from '../storage/wal/recovery.ts';
+import { readSegment, segmentName } from '../storage/wal/segment.ts';
+
+/** A configuration is JSON, and has this field only if there is a witness. */
+const WITNESSES = /"witnesses":\[(\d+)/;
+
+/**
+ * Checks the newest configuration in a node's directory, so a cluster whose witness was removed is accepted. Changes nothing, and
+ * leaves damage to recovery.
+ *
+ * @throws StorageError when the directory belongs to a witness, or its cluster has one
+ */
+export function refuseWitnesses(fs: FileSystem, path: string): void {
+  let id: string | undefined;
+  try {
+    if (readIdentity(fs, path) !== undefined) id = findWitness(fs, path);
+  } catch (error) {
+    if (!(error instanceof CorruptionError)) throw error;
+  }
+  if (id === undefined) return;
+  throw new StorageError(
+    `Cannot open data directory "${path}": node ${id} of its cluster is a witness, and witnesses are no longer supported; ` +
+      `start the cluster with the version that wrote it, and run "oxide-kv member remove ${id}" while all other nodes are up`,
+  );
+}
+
+/** The id of a witness in the newest configuration; undefined without one. */
+function findWitness(fs: FileSystem, path: string): string | undefined {
+  const header = readCheckpointHeader(fs, path);
+  const entry = findNewestConfig(fs, `${path}/wal`, WITNESSES.test(header));
+  const isLogNewer = entry !== undefined && entry.index > Number(/"index":(\d+)/.exec(header)?.[1] ?? 0);
+  return WITNESSES.exec(isLogNewer ? latin1(entry.payload) : header)?.[1];
+}
+
+/** The first line of the newest checkpoint of either engine; empty without one. */
+function readCheckpointHeader(fs: FileSystem, path: string): string {
+  const newest = [`${path}/snapshots`, `${path}/lsm`]
+    .flatMap((folder) => (fs.exists(folder) ? fs.list(folder).map((name) => `${folder}/${name}`) : []))
+    .filter((file) => /\/(snapshot-\d+\.jsonl|\d+\.state)$/.test(file))
+    .toSorted()
+    .at(-1);
+  if (newest === undefined) return '';
+  const length = Math.min(fileBytes(fs, newest), SNAPSHOT_SLICE_BYTES);
+  return latin1(withFile(fs, newest, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
+}
+
+/** The last configuration in the log before any damage. Unless `isNeeded`, a log that mentions no witness is not decoded. */
+function findNewestConfig(fs: FileSystem, wal: string, isNeeded: boolean): Entry | undefined {
+  const numbers = fs.exists(wal) ? segmentNumbers(fs, wal) : [];
+  const read = (number: number): Uint8Array => readFile(fs, `${wal}/${segmentName(number)}`);
+  if (!isNeeded && !numbers.some((number) => Buffer.from(read(number)).includes('"witnesses":')))
+    return undefined;
+  const replay = emptyReplay();
+  for (const number of numbers) {
+    const found = readSegment(read(number), number, {
+      previous: undefined,
+      isLast: number === numbers.at(-1),
+    });
+    const isWhole = found.records.every(({ type, payload }) => {
+      const record = decodeLogRecord(type, payload);
+      return typeof record !== 'string' && replayRecord(replay, record) === undefined;
+    });
+    if (!isWhole || found.faults.length > 0) break;
+  }
+  return replay.entries.findLast(({ kind }) => kind === 'config');
+}
