@@ -1,14 +1,11 @@
 /** A browser at the clients' port. It speaks HTTP/2 only inside of TLS. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
-import { CHROMIUM, Chromium } from '../demo/old-web/chromium.ts';
+import { Chromium, NEEDS_CHROMIUM } from '../demo/old-web/chromium.ts';
 import { BROWSABLE } from '../support/certificates.ts';
 import { FakeService } from './fake-service.ts';
 
-if (CHROMIUM === undefined)
-  process.stdout.write('NOT TESTED: HTTP/2 with a browser. There is no chromium on the PATH\n');
-
-describe.skipIf(CHROMIUM === undefined)('Chromium', () => {
+describe('Chromium', NEEDS_CHROMIUM, () => {
   const service = new FakeService();
   let server: NodeServer;
   let browser: Chromium;

@@ -4,14 +4,18 @@ import { delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Browser, type Page, chromium } from 'playwright-core';
 import { assert } from '../../../src/lib/assert.ts';
+import { skipBecause } from '../../support/requirements.ts';
 
 const NAMES = ['chromium', 'chromium-browser', 'google-chrome', 'chrome'];
 
 /** Where Chromium is; undefined on a machine without one. */
-export const CHROMIUM: string | undefined = (process.env['PATH'] ?? '')
+const CHROMIUM: string | undefined = (process.env['PATH'] ?? '')
   .split(delimiter)
   .flatMap((folder) => NAMES.map((name) => join(folder, name)))
   .find((path) => existsSync(path));
+
+/** Options that skip a suite on a machine without Chromium. */
+export const NEEDS_CHROMIUM = skipBecause(CHROMIUM === undefined ? 'not installed: chromium' : undefined);
 
 const FLAGS = ['--disable-gpu', '--disable-quic'];
 const POLL_MS = 15;

@@ -3,14 +3,11 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { CHROMIUM, Chromium } from './chromium.ts';
+import { Chromium, NEEDS_CHROMIUM } from './chromium.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
-if (CHROMIUM === undefined)
-  process.stdout.write('NOT TESTED: the page from a web server. There is no chromium on the PATH\n');
-
-describe.skipIf(CHROMIUM === undefined)('from a web server', () => {
+describe('from a web server', NEEDS_CHROMIUM, () => {
   let browser: Chromium;
   let charset = '';
   const server = createServer(({ url = '' }, response) => {

@@ -8,7 +8,7 @@ import { type SharedRun, runOfText, textOfRun } from '../../../src/sim/time-trav
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { onOneThread } from '../../support/one-thread.ts';
 import { Typist } from '../old-tui/typist.ts';
-import { CHROMIUM, Chromium } from './chromium.ts';
+import { Chromium, NEEDS_CHROMIUM } from './chromium.ts';
 
 const url = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const html = readFileSync(url, 'utf8');
@@ -39,10 +39,7 @@ async function futureRun(): Promise<string> {
   return await textOfRun({ ...run, broken: 'sleeps-on-sundays' });
 }
 
-if (CHROMIUM === undefined)
-  process.stdout.write('NOT TESTED: the page in a browser. There is no chromium on the PATH\n');
-
-describe.skipIf(CHROMIUM === undefined)('oxide-kv.html in Chromium, from a file', () => {
+describe('oxide-kv.html in Chromium, from a file', NEEDS_CHROMIUM, () => {
   let browser: Chromium;
 
   beforeAll(async () => {

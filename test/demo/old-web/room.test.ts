@@ -12,7 +12,7 @@ import { arrivedAt } from '../../../src/demo/old-tui/positions.ts';
 import { initialState, type State } from '../../../src/demo/old-tui/state.ts';
 import { screenView } from '../../../src/demo/old-tui/model.ts';
 import { FakeCluster } from '../old-tui/fake-cluster.ts';
-import { CHROMIUM, Chromium } from './chromium.ts';
+import { Chromium, NEEDS_CHROMIUM } from './chromium.ts';
 import { nextWith, viewsOf } from './watching.ts';
 
 /** A state whose words are these. */
@@ -132,10 +132,7 @@ describe('Room', () => {
   });
 });
 
-if (CHROMIUM === undefined)
-  process.stdout.write('NOT TESTED: the demo for a room in a browser. There is no chromium on the PATH\n');
-
-describe.skipIf(CHROMIUM === undefined)('the page behind a path of a proxy', () => {
+describe('the page behind a path of a proxy', NEEDS_CHROMIUM, () => {
   /** `/raft/` of another site is the room, or an error of the proxy where there is none. */
   const proxy = createServer(({ url = '' }, response) => {
     const away = (): unknown => response.writeHead(502).end('Bad gateway');
