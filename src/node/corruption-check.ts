@@ -18,7 +18,7 @@ type Audit = EnvelopeOf<'audit'>;
 export interface StateAuditOptions {
   readonly id: NodeId;
   readonly machine: Pick<StateMachine, 'applied' | 'stateHash'>;
-  /** All members that keep data, including this node. */
+  /** All members, including this node. */
   readonly members: () => readonly NodeId[];
   readonly send: (to: NodeId, audit: Audit) => void;
   /** Reports different states as an event. */

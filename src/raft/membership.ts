@@ -213,8 +213,8 @@ export const CONFIG: Shape<Config> = via(
     addresses: mapOf(text(ADDRESS)),
     since: mapOf(natural(1)),
   }),
-  ({ witnesses: _, ...config }) => {
-    const { voters, learners, promoting } = config;
+  ({ voters, outgoing, learners, promoting, addresses, since }) => {
+    const config = { voters, outgoing, learners, promoting, addresses, since };
     const members = membersOf(config);
     const isPossible =
       (voters.length > 0 || members.length === 0) &&

@@ -63,26 +63,13 @@ describe('a write with a snapshot', () => {
   });
 
   it('lets the disk keep its log only if the entries there agree with the snapshot', () => {
-    const written = (position: LogPosition, isOnDisk: boolean): Write | undefined => {
-      const raft = follower({
-        entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)),
-      });
-      const header = { from: 2, to: 1, term: 2, round: 1 } as const;
-      const prev = { index: 2, term: 1 };
-      const entries = [3, 4, 5, 6].map((index) => entry(2, index));
-      raft.step(1, { kind: 'message', message: { ...header, kind: 'append', prev, entries, commit: 0 } });
-      if (isOnDisk) raft.drain();
-      const config = bootstrapConfig([1, 2, 3]);
-      raft.step(1, { kind: 'snapshotArrived', snapshot: { from: 2, term: 2, position, config } });
-      return raft.drain()?.write;
-    };
     const position = { index: 4, term: 2 };
     // In the same turn: what is on disk at 4 is of the old leader, and what follows it must not go behind that.
-    expect(written(position, false)).toMatchObject({
+    expect(writeAfterSnapshot(position, false)).toMatchObject({
       snapshot: { position, keepLog: false },
       append: { after: 4, entries: [{ index: 5 }, { index: 6 }] },
     });
-    expect(written(position, true)).toMatchObject({
+    expect(writeAfterSnapshot(position, true)).toMatchObject({
       snapshot: { position, keepLog: true },
       append: undefined,
     });
@@ -219,3 +206,18 @@ describe('a disk that hangs', () => {
     expect(raft.durable).toEqual({ term: 2, vote: 0, commit: 1 });
   });
 });
+
+/** The write of a follower that gets conflicting entries, and then a snapshot that ends among them. */
+function writeAfterSnapshot(position: LogPosition, isOnDisk: boolean): Write | undefined {
+  const raft = follower({
+    entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)),
+  });
+  const header = { from: 2, to: 1, term: 2, round: 1 } as const;
+  const prev = { index: 2, term: 1 };
+  const entries = [3, 4, 5, 6].map((index) => entry(2, index));
+  raft.step(1, { kind: 'message', message: { ...header, kind: 'append', prev, entries, commit: 0 } });
+  if (isOnDisk) raft.drain();
+  const config = bootstrapConfig([1, 2, 3]);
+  raft.step(1, { kind: 'snapshotArrived', snapshot: { from: 2, term: 2, position, config } });
+  return raft.drain()?.write;
+}
