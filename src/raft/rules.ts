@@ -105,7 +105,8 @@ export interface Rules {
    * The match index of a follower that reports lost entries. What is left of its log may end with entries of an earlier leader,
    * which the lost ones had replaced. So it counts only if the leader has the same entry at `hint` (Log Matching, §5.3).
    *
-   * @param ownTerm the term of the leader's entry at `hint.index`; undefined if it has none
+   * @param ownTerm the term of the leader's entry at `hint.index`; undefined if that entry is compacted. A match index below the
+   *   leader's snapshot commits nothing, and that follower is sent the snapshot in any case.
    */
   matchAfterLoss(match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex;
 
@@ -263,7 +264,8 @@ export const RULES: Rules = {
   mayLeave: (neededSeq, persistedSeq) => neededSeq <= persistedSeq,
   ownMatch: (durable) => durable,
   matchAfter: (match, acknowledged) => Math.max(match, acknowledged),
-  matchAfterLoss: (match, hint, ownTerm) => (ownTerm === hint.term ? Math.min(match, hint.index) : 0),
+  matchAfterLoss: (match, hint, ownTerm) =>
+    ownTerm === undefined || ownTerm === hint.term ? Math.min(match, hint.index) : 0,
   replicatedIndex: quorumValue,
   mayCommitByCounting: (entryTerm, currentTerm) => entryTerm === currentTerm,
   heartbeatCommit: (leaderCommit, { accTerm, index }, term) =>
