@@ -21,7 +21,7 @@ Keeps test/sim/fuzz/corpus.jsonl, the seeds that the tests replay.
   --showed TEXT       with --add: what they once showed
 `;
 
-const FILE = join('test', 'fuzz', 'corpus.jsonl');
+const FILE = join('test', 'sim', 'fuzz', 'corpus.jsonl');
 const SEEDS_MAX = 1000;
 /** Rare paths that are kept for a profile. */
 const RARE_MAX = 8;
