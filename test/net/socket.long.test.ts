@@ -37,7 +37,7 @@ function callOf(text: string, path = '/oxide_kv.Peers/Talk'): Uint8Array {
 }
 
 /** The first words of a node; `protocol` is that of this version unless told otherwise. */
-function greeting(id: number | string, run: number = 5, protocol: number = 5): Uint8Array {
+function greeting(id: number | string, run: number = 5, protocol: number = 6): Uint8Array {
   return callOf(`${protocol} ${id} ${run} 0.9.0`);
 }
 
@@ -81,7 +81,7 @@ interface Caller {
   readonly heard: (Greeting | readonly Envelope[] | undefined)[];
 }
 
-async function callAs(port: number, id: number, run: number = 5, protocol: number = 5): Promise<Caller> {
+async function callAs(port: number, id: number, run: number = 5, protocol: number = 6): Promise<Caller> {
   const heard: Caller['heard'] = [];
   const peer = new PeerCall(await call(port), 'client', {
     greeted: (other) => {
@@ -185,7 +185,7 @@ describe('SocketTransport and strangers', () => {
     life.transport.send(7, [numbered(5)]);
     await eventually(() => expect(caller.heard).toHaveLength(2));
     const itself = {
-      protocol: 5,
+      protocol: 6,
       id: 1,
       run: expect.any(Number),
       version: expect.stringMatching(/^\d+\.\d+\.\d+/),
@@ -425,7 +425,7 @@ describe('SocketTransport', () => {
   test.each([
     [
       'a version that does not fit',
-      headOf({ ':status': '200', 'oxide-kv-peer': '6 2 5 0.9.0' }),
+      headOf({ ':status': '200', 'oxide-kv-peer': '7 2 5 0.9.0' }),
       /^it runs version 0\.9\.0, which is incompatible with version [\d.]+ here$/,
     ],
     ['another node', headOf({ ':status': '200', 'oxide-kv-peer': '4 3 5 0.9.0' }), /^n3 answers there$/],
@@ -448,11 +448,11 @@ describe('SocketTransport', () => {
 
   test('tells its version to a caller that does not fit, before it hangs up', async () => {
     const { life, port } = await alone();
-    const caller = await callAs(port, 2, 5, 6);
+    const caller = await callAs(port, 2, 5, 7);
     const closed = once(caller.call.socket, 'close');
     caller.call.send([numbered(7)]);
     await closed;
-    expect(caller.heard).toEqual([expect.objectContaining({ protocol: 5, id: 1 })]);
+    expect(caller.heard).toEqual([expect.objectContaining({ protocol: 6, id: 1 })]);
     expect(life.connected).toEqual([]);
   });
 
