@@ -1,7 +1,6 @@
-/** Reads the remaining time of leases from a running cluster, for exports, backups and scans. */
+/** Reads the remaining time of leases from a running cluster, for exports and scans. */
 import type { StoreScan } from '../client/scan.ts';
 import { refusal } from '../net/rejection.ts';
-import type { PortableLease } from './offline/portable.ts';
 
 /** Every key with a time to live has a lease of its own: there may be 100,000. */
 const LEASES_AT_ONCE = 1000;
@@ -10,8 +9,8 @@ const LEASES_AT_ONCE = 1000;
 export async function leasesOf(
   rows: readonly { readonly lease: bigint }[],
   store: StoreScan['store'],
-): Promise<Map<bigint, PortableLease>> {
-  const leases = new Map<bigint, PortableLease>();
+): Promise<Map<bigint, { readonly ttlMs: number }>> {
+  const leases = new Map<bigint, { readonly ttlMs: number }>();
   const wanted = [...new Set(rows.map(({ lease }) => lease))].filter((id) => id !== 0n);
   for (let i = 0; i < wanted.length; i += LEASES_AT_ONCE) {
     const queries = wanted
@@ -19,9 +18,7 @@ export async function leasesOf(
       .map((id) => store.query({ kind: 'leaseTimeToLive', id, keys: false }));
     for (const result of await Promise.all(queries)) {
       if (result.kind !== 'leaseTimeToLive') throw refusal(result);
-      const { id, lease } = result;
-      const { grantedTtlSeconds = 1, remainingMs = 1 } = lease ?? {};
-      leases.set(id, { id, ttlMs: Math.max(1, remainingMs), grantedTtlSeconds });
+      leases.set(result.id, { ttlMs: Math.max(1, result.lease?.remainingMs ?? 1) });
     }
   }
   return leases;

@@ -83,7 +83,9 @@ function standardOutput({ out, err }: Context): OutputFile {
   const check = (): void => {
     const why = out.isClosed ? 'the reader has closed the pipe' : out.failure && messageOf(out.failure);
     if (why !== undefined)
-      throw new CommandError('storage_failed', `Cannot write to standard output: ${why}`);
+      throw new CommandError('storage_failed', `Cannot write to standard output: ${why}`, {
+        cause: out.failure,
+      });
   };
   return {
     report: err,

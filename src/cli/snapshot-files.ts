@@ -1,9 +1,9 @@
-/** Saves a snapshot of a running cluster to a file, and restores it into the data directories of a new cluster. */
+/** Saves a backup of a running cluster to a file, and restores it into the data directories of a new cluster. */
 import { existsSync, readdirSync, realpathSync, renameSync, rmdirSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { ClusterIdentity } from '../cluster/identity.ts';
+import { shortageOf } from '../lib/errors.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
-import { type PortableLease, PortableWriter } from './offline/portable.ts';
 import type { ReadProgress } from './offline/report.ts';
 import { SnapshotToRestore } from './offline/restore.ts';
 import type { Args } from './args.ts';
@@ -11,12 +11,9 @@ import type { Context, StopSignal } from './command.ts';
 import { clusterNameOf, engineOf } from './engine-option.ts';
 import { CommandError, EXIT, UsageError } from './failure.ts';
 import { readIfStream } from './input-file.ts';
-import { leasesOf } from './leases.ts';
-import { linkTarget, unfinished } from './output-file.ts';
-import { refusal } from '../net/rejection.ts';
+import { linkTarget, openOutput, unfinished } from './output-file.ts';
 import { ProgressLine, progressBar } from './progress.ts';
-import { type Saving, saveKeys } from './save-keys.ts';
-import { clusterOf } from './store.ts';
+import { clusterOf, connectOptionsOf, timeoutOf, withCluster } from './store.ts';
 import { bytesText, counted } from './units.ts';
 
 const NODES_DEFAULT = 3;
@@ -24,45 +21,49 @@ const HAD_USERS =
   'Warning: the backup is from an etcd with authentication, but this store has no users or roles. To require client certificates, use --client-ca';
 const LACKS_CHECKSUM =
   'Warning: the file has no checksum, so damage to its values cannot be detected. The database of an etcd that was killed may also lack its last writes';
+const DISK_FULL =
+  '`oxide-kv export` needs less space, since it writes no history, and its output can be compressed';
 /** The length of a slice of work, between which signals are handled. */
 const SLICE_MS = 50;
 /** The tolerated difference between the clocks of two machines. */
 const CLOCK_ERROR_MS = 3_600_000;
 
-/** `snapshot save FILE`. */
+/** `snapshot save FILE`. An interrupted command leaves no file. */
 export async function save(args: Args, context: Context): Promise<number> {
   const path = args.positional(1);
-  clusterOf(args, context.env);
-  const writer = new PortableWriter();
-  let leases = new Map<bigint, PortableLease>();
-  let hasHeader = false;
-  const saving: Saving = {
-    path,
-    prefix: '',
-    async begin(client) {
-      // Read before the keys: a missing lease was granted later, or has expired before the keys were read.
-      const result = await client.query({ kind: 'leases' });
-      if (result.kind !== 'leases') throw refusal(result);
-      leases = await leasesOf(
-        result.ids.map((lease) => ({ lease })),
-        client,
-      );
-    },
-    async textOf({ revision, rows }, client) {
-      const header = hasHeader ? '' : writer.header(revision);
-      hasHeader = true;
-      const later = rows.filter(({ lease }) => !leases.has(lease));
-      for (const [id, lease] of await leasesOf(later, client)) leases.set(id, lease);
-      return header + writer.rows(rows);
-    },
-    end: () => writer.leases([...leases.values()].toSorted((a, b) => (a.id < b.id ? -1 : 1))) + writer.end(),
-    report({ keys, bytes, revision }, to) {
-      if (args.has('json'))
-        return to.json({ ok: true, file: path, keys, leases: leases.size, bytes, revision });
-      to.line(`Saved ${counted(keys, 'key')} (${bytesText(bytes)}) as of revision ${revision} to ${path}`);
-    },
-  };
-  return await saveKeys(saving, args, context);
+  const endpoints = clusterOf(args, context.env);
+  const { downloadBackup } = await import('./download-backup.ts');
+  const abort = new AbortController();
+  const options = { ...connectOptionsOf(args, context), timeoutMs: timeoutOf(args), signal: abort.signal };
+  const signal = context.watchSignals();
+  void signal.stopped.then(() => abort.abort());
+  const file = openOutput(path, context, signal);
+  const progress = new ProgressLine(context, args);
+  let bytes = 0;
+  try {
+    // The client checks that the endpoints belong to one cluster, and explains why a connection fails or waits.
+    await withCluster(args, context, async () => {
+      for await (const part of downloadBackup(endpoints, options)) {
+        await file.write(part.bytes);
+        bytes += part.bytes.length;
+        progress.show(progressBar(bytes, bytes + part.remainingBytes, bytesText(bytes)));
+      }
+    });
+    if (signal.isStopped) return EXIT.interrupted;
+    await file.commit();
+    progress.clear();
+    if (args.has('json')) file.report.json({ ok: true, file: path, bytes });
+    else file.report.line(`Saved a backup (${bytesText(bytes)})${path === '-' ? '' : ` to ${path}`}`);
+    return EXIT.ok;
+  } catch (error) {
+    if (signal.isStopped) return EXIT.interrupted;
+    if (!(error instanceof CommandError) || shortageOf(error.cause) !== 'space') throw error;
+    throw new CommandError('storage_failed', `${error.message}. ${DISK_FULL}`, { cause: error });
+  } finally {
+    progress.clear();
+    file.abort();
+    signal.release();
+  }
 }
 
 /** `snapshot restore FILE --data DIR`. */

@@ -4,7 +4,7 @@
  */
 import { assert } from '../lib/assert.ts';
 import { utf8 } from '../lib/bytes.ts';
-import { OxideError, StorageError } from '../lib/errors.ts';
+import { OxideError, StorageError, shortageOf } from '../lib/errors.ts';
 import {
   type EtcdLease,
   bigEndian,
@@ -34,6 +34,8 @@ const STEPS_A_SLICE = 2;
 const LEASES_A_SLICE = 1024;
 
 const CLOSED = failed('closed', 'The backup is closed');
+const DISK_FULL =
+  'The disk of this node is too full to sort the data for a backup: use "oxide-kv export", which needs no space on the node';
 const REPLACED = 'This node installed a snapshot from the leader during the backup: try again';
 
 /** What {@link Backups} needs of its node. */
@@ -129,7 +131,7 @@ class OpenBackup implements Backup {
     } catch (error) {
       if (error instanceof OxideError) this.end(failed(error.code, error.message));
       else if (error instanceof StorageError && error.isShortage)
-        this.end(failed('unavailable', error.message));
+        this.end(failed('unavailable', shortageOf(error) === 'space' ? DISK_FULL : error.message));
       else this.#node.failStorage(error);
       return undefined;
     }

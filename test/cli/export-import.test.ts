@@ -163,10 +163,9 @@ describe('oxide-kv export and import', () => {
         'line 10: "ttlMs" is not a time to live in milliseconds\n',
     );
     expect(await rows('bad/')).toEqual([]);
-    const snapshot = await cli(
-      ['import', '-'],
-      '{"oxideKvSnapshot":1,"revision":5}\n{"key":"a","value":"1"}\n',
-    );
+    const backup = join(folder, 'backup.db');
+    await cli(['snapshot', 'save', backup]);
+    const snapshot = await cli(['import', backup]);
     expect(snapshot.err).toBe('oxide-kv: Cannot import a snapshot: use `oxide-kv snapshot restore`\n');
     const long = await cli(['import', '-'], `{"key":"bad/5","value":"1"}\n${'z'.repeat(17_000_000)}\n`);
     expect(long.err).toContain('line 2: it is longer than 16777216 bytes');
@@ -189,9 +188,9 @@ describe('oxide-kv export and import', () => {
       readFile(pipe, 'utf8'),
     ]);
     expect([empty.code, nothing]).toEqual([0, '']);
-    const [saved, snapshot] = await Promise.all([cli(['snapshot', 'save', pipe]), readFile(pipe, 'utf8')]);
+    const [saved, snapshot] = await Promise.all([cli(['snapshot', 'save', pipe]), readFile(pipe)]);
     expect(saved).toMatchObject({ code: 0, err: '' });
-    expect(snapshot).toMatch(/^\{"oxideKvSnapshot":1,[^]*\n\{"end":.*\n$/);
+    expect(snapshot.length % 4096).toBe(32);
     expect(lstatSync(pipe).isFIFO()).toBe(true);
     expect((await cli(['export', folder])).err).toMatch(/^oxide-kv: Cannot write to ".*": EISDIR/);
   });

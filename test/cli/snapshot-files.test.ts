@@ -13,10 +13,12 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { run } from '../../src/cli/main.ts';
+import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/index.ts';
 import { readIdentity } from '../../src/storage/data-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { type Ended, runHere } from './fake-context.ts';
+import { type Ended, fakeContext, runHere } from './fake-context.ts';
 
 let folder = '';
 let file = '';
@@ -27,7 +29,7 @@ async function cli(words: readonly string[], endpoint = ''): Promise<Ended> {
 
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-snapshots-'));
-  file = join(folder, 'backup.snapshot');
+  file = join(folder, 'backup.db');
   const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
   const client = cluster.client();
   for (const [key, value] of [
@@ -40,7 +42,7 @@ beforeAll(async () => {
   await client.set(Uint8Array.of(0xff), Uint8Array.of(0, 0xff));
   const { code, out, err } = await cli(['snapshot', 'save', file], cluster.node(1).client);
   expect({ code, err }).toEqual({ code: 0, err: '' });
-  expect(out).toBe(`Saved 3 keys (17 B) as of revision 5 to ${file}\n`);
+  expect(out).toMatch(/^Saved a backup \(.*B\) to .*backup.db\n$/);
   await cluster.stop();
 });
 
@@ -49,13 +51,73 @@ afterAll(() => {
 });
 
 describe('oxide-kv snapshot', () => {
-  test('save writes readable lines under a checksum', () => {
-    expect(readFileSync(file, 'utf8').split('\n').slice(0, 3)).toEqual([
-      '{"oxideKvSnapshot":1,"revision":5}',
-      '{"key":"color","value":"blue","revision":3,"sub":0,"created":2,"version":2}',
-      '{"key":"size","value":"3","revision":4,"sub":0,"created":4,"version":1}',
-    ]);
-    expect(readdirSync(folder)).toEqual(['backup.snapshot']);
+  test('save leaves nothing but the file', () => {
+    expect(readdirSync(folder)).toEqual(['backup.db']);
+  });
+
+  test.each(['memory', 'lsm'] as const)(
+    'times to live and lock tokens survive two restores of %s',
+    async (engine) => {
+      let cluster = await Cluster.start({ nodes: 1, clientPorts: true, engine });
+      await cluster.client().set('', 'empty key');
+      await cluster.client().set('short', 'x', { ttlMs: 600_001 });
+      let token = 0;
+      for (const round of [1, 2, 3]) {
+        const client = cluster.client();
+        const env = cluster.node(1).client;
+        const next = await client.lock('lock', (_, held) => held);
+        expect(next).toBeGreaterThan(token);
+        token = next;
+        expect(await client.getText('')).toBe('empty key');
+        const { ttlMs }: { readonly ttlMs?: number } = JSON.parse(
+          (await cli(['export', '-', '--prefix', 'short'], env)).out,
+        );
+        expect(ttlMs).toBeGreaterThan(500_000);
+        expect(ttlMs).toBeLessThanOrEqual(601_000);
+        const data = join(folder, `round-${engine}-${round}`);
+        expect(await cli(['snapshot', 'save', `${data}.db`], env)).toMatchObject({ code: 0, err: '' });
+        await cluster.stop();
+        if (round === 3) break;
+        await cli(['snapshot', 'restore', `${data}.db`, '--data', data, '--nodes', '1', '--engine', engine]);
+        cluster = await Cluster.start({ dataDir: data, clientPorts: true });
+      }
+    },
+  );
+
+  test('the clusters of a sharded store are saved and restored one by one', async () => {
+    const keys = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
+    const old = await Promise.all([1, 2].map(() => Cluster.start({ nodes: 1, clientPorts: true })));
+    const writer = await connect(old.map((cluster) => cluster.node(1).client).join('+'));
+    for (const key of keys) await writer.set(key, key);
+    await writer.close();
+    const restored: Cluster[] = [];
+    for (const [i, cluster] of old.entries()) {
+      const data = join(folder, `shard-${i}`);
+      await cli(['snapshot', 'save', `${data}.db`], cluster.node(1).client);
+      await cluster.stop();
+      await cli(['snapshot', 'restore', `${data}.db`, '--data', data, '--nodes', '1']);
+      restored.push(await Cluster.start({ dataDir: data, clientPorts: true }));
+    }
+    const reader = await connect(restored.map((cluster) => cluster.node(1).client).join('+'));
+    expect(await Promise.all(keys.map((key) => reader.getText(key)))).toEqual(keys);
+    await reader.close();
+    await Promise.all(restored.map((cluster) => cluster.stop()));
+  });
+
+  test('save skips a dead endpoint, and keeps the older file when it is interrupted', async () => {
+    const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
+    const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:1,${cluster.node(1).client}` };
+    const path = join(folder, 'kept.db');
+    expect(await runHere(['snapshot', 'save', path], { env })).toMatchObject({ code: 0 });
+    const older = readFileSync(path);
+    await cluster.client().set('newer', '1');
+    const signal = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
+    expect(
+      await run(['snapshot', 'save', path], { ...fakeContext({ env }), watchSignals: () => signal }),
+    ).toBe(130);
+    expect(readFileSync(path).equals(older)).toBe(true);
+    expect(readdirSync(folder).filter((name) => name.startsWith('kept'))).toEqual(['kept.db']);
+    await cluster.stop();
   });
 
   test.each(['memory', 'lsm'] as const)('restore makes a new cluster of engine %s', async (engine) => {
@@ -112,7 +174,7 @@ describe('oxide-kv snapshot', () => {
   test('restore takes a pipe and symbolic links, and prints a command that can be pasted', async () => {
     const [link, target, data] = ['latest', "it's a", 'data'].map((name) => join(folder, name));
     if (link === undefined || target === undefined || data === undefined) throw new Error('three names');
-    symlinkSync('backup.snapshot', link);
+    symlinkSync('backup.db', link);
     symlinkSync(target, data);
     const { code, out } = await cli(['snapshot', 'restore', link, '--data', data, '--nodes', '1']);
     expect(code).toBe(0);
@@ -153,13 +215,11 @@ describe('oxide-kv snapshot', () => {
       err: expect.stringMatching(/it exists, and is not an empty dir/),
     });
     const bad = join(folder, 'bad.snapshot');
-    writeFileSync(bad, readFileSync(file, 'utf8').replace('green', 'grown').replace('blue', 'blew'));
+    writeFileSync(bad, readFileSync(file, 'latin1').replace('blue', 'blew'), 'latin1');
     const nowhere = join(folder, 'nowhere');
     const { code, err } = await cli(['snapshot', 'restore', bad, '--data', nowhere]);
     expect(code).toBe(1);
-    expect(err).toMatch(
-      /^oxide-kv: Cannot restore ".*bad.snapshot": line 5: checksum is \w+, expected \w+\n$/,
-    );
+    expect(err).toMatch(/^oxide-kv: Cannot restore ".*bad.snapshot": its SHA-256 is wrong\n$/);
     expect(readdirSync(folder).filter((name) => name.startsWith('nowhere'))).toEqual([]);
     expect((await cli(['snapshot', 'restore', join(folder, 'no'), '--data', nowhere])).err).toMatch(/ENOENT/);
   });

@@ -74,6 +74,15 @@ function hashOf(file: BoltReader, compacted: number): number {
   return hash;
 }
 
+test('a disk that is too full for a backup points to export, and the node goes on', () => {
+  const { network } = written(TINY);
+  const { fs, running } = network.host(1);
+  fs.capacityBytes = fs.usedBytes + 100;
+  expect(() => fileOf(running.backup())).toThrow(/too full .* use "oxide-kv export"/);
+  fs.capacityBytes = Infinity;
+  expect(fileOf(running.backup()).hasBucket('key')).toBe(true);
+});
+
 describe.each(STORES)('a backup of $kind', (storage) => {
   test('has the history as it was when it was begun, while the node goes on', () => {
     const { network, write } = written(storage);

@@ -1,5 +1,5 @@
 /**
- * Reads a file of `etcdctl snapshot save`, from this store or from an etcd: a bbolt database (storage/bolt-file.ts), followed
+ * Reads a file of `snapshot save`, from this store or from an etcd: a bbolt database (storage/bolt-file.ts), followed
  * by its SHA-256. The file `member/snap/db` of an etcd is the same without the SHA-256. A restore needs only the newest version of each key.
  */
 // oxlint-disable-next-line no-restricted-imports -- SHA-256, which depends on its input alone
@@ -8,9 +8,9 @@ import { bigEndian, leaseIdOf, leaseOfRow, revisionKey, versionOfRow } from '../
 import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
 import { equalBytes, latin1 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError, refuse } from '../../lib/errors.ts';
-import { BoltReader, type PlacedRow } from '../../storage/bolt-reader.ts';
+import { BoltReader, type PlacedRow, isBoltFile } from '../../storage/bolt-reader.ts';
+import type { File } from '../../storage/fs.ts';
 import type { Version } from '../../storage/version-engine.ts';
-import type { KeyPosition, PortableLease, PortableSnapshot, Readable } from './portable.ts';
 import type { ReadProgress } from './report.ts';
 
 const CHUNK_BYTES = 1_048_576;
@@ -33,24 +33,56 @@ const ARCHIVES = [
   ['tar', 257, 'ustar  \0'],
 ] as const;
 
-/** @throws CorruptionError when the file is compressed or an archive */
-export function rejectArchive(file: Readable, path: string): void {
+/** A file, or bytes that were read from a pipe. */
+export type Readable = Pick<File, 'size' | 'read'>;
+
+/** A lease, which continues after the restore. */
+interface SavedLease {
+  readonly id: bigint;
+  /** Its remaining time. */
+  readonly ttlMs: number;
+  /** Its time to live after a renewal. */
+  readonly grantedTtlSeconds: number;
+}
+
+/** The position of a key in the file. */
+export interface KeyPosition {
+  readonly revision: number;
+  readonly offset: number;
+  readonly bytes: number;
+}
+
+/** The contents of a verified file, except for the values, which stay in the file. */
+export interface VerifiedBackup {
+  readonly revision: number;
+  /** In the order of their revisions. */
+  readonly keys: readonly KeyPosition[];
+  readonly leases: ReadonlyMap<bigint, SavedLease>;
+  /** The file is from an etcd with authentication enabled. This store has no users or roles. */
+  readonly hadUsers?: true;
+  /** The file is the database of an etcd, so only its structure could be checked. */
+  readonly lacksChecksum?: true;
+  /** Reads a key. */
+  versionAt(position: KeyPosition): Version;
+}
+
+/** Says what to do with a file that is not a bbolt database. */
+function describeOtherFile(file: Readable): string {
   const head = latin1(file.read(0, SECTOR_BYTES));
   const [name] = ARCHIVES.find(([, offset, magic]) => head.startsWith(magic, offset)) ?? [];
-  if (name !== undefined)
-    throw refused(
-      path,
-      `it is ${name === 'tar' ? 'an archive made' : 'compressed'} with ${name}; unpack it first`,
-    );
+  if (name === undefined)
+    return 'it is not a file of `snapshot save`; for a file from `export`, use `oxide-kv import`';
+  return `it is ${name === 'tar' ? 'an archive made' : 'compressed'} with ${name}; unpack it first`;
 }
 
 /** Reads and checks all of a file. @throws CorruptionError when it is damaged or inconsistent */
-export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadProgress, PortableSnapshot> {
+export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadProgress, VerifiedBackup> {
+  if (!isBoltFile(file)) throw refused(path, describeOtherFile(file));
   const reader = new BoltReader(file, path);
   const lacksChecksum = file.size() % SECTOR_BYTES === 0;
   if (!lacksChecksum) yield* verifyHash(file, path);
   if (!reader.hasBucket('key')) throw refused(path, 'it is a bbolt database, but not one of etcd');
-  const leases = new Map<bigint, PortableLease>();
+  const leases = new Map<bigint, SavedLease>();
   for (const row of reader.rows('lease')) {
     const lease = readRow(parseLease, row, path);
     leases.set(lease.id, lease);
@@ -64,7 +96,7 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
     number += 1;
     // Deleted first, so that the map is in the order of revisions.
     keys.delete(key);
-    if (version > 0) keys.set(key, { revision, offset: row.offset, bytes: row.value.length, number, lease });
+    if (version > 0) keys.set(key, { revision, offset: row.offset, bytes: row.value.length, lease });
     if (number % ROWS_A_STEP === 0) yield { file: path, bytes: 0 };
   }
   // A key without its lease expires at once. Without a checksum, damage is the more likely reason for the missing lease.
@@ -136,7 +168,7 @@ function versionAt(file: Readable, { revision, offset, bytes }: KeyPosition): Ve
 }
 
 /** Parses a row of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
-function parseLease(row: PlacedRow): PortableLease {
+function parseLease(row: PlacedRow): SavedLease {
   const { id, ttlSeconds, remainingSeconds } = leaseOfRow(row);
   if (id === 0n || !equalBytes(row.key, bigEndian(id)))
     refuse(`its lease id ${id} is 0, or differs from its key`);

@@ -1,5 +1,5 @@
 /**
- * Creates data directories from a portable snapshot. Each node of the new cluster gets the same checkpoint at the same position, with no
+ * Creates data directories from a backup. Each node of the new cluster gets the same checkpoint at the same position, with no
  * log before it. So they agree as if a leader had sent it to them, and elect a leader that continues from there.
  */
 import { assert } from '../../lib/assert.ts';
@@ -8,7 +8,6 @@ import { RowSetHash } from '../../kv/row-hash.ts';
 import { countersLine, leaseLines } from '../../kv/state-lines.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { bootstrapConfig, plainConfig } from '../../raft/membership.ts';
-import { isBoltFile } from '../../storage/bolt-reader.ts';
 import type { CheckpointStore } from '../../storage/checkpoint.ts';
 import { openDataDirectory } from '../../storage/data-directory.ts';
 import type { FileSystem } from '../../storage/fs.ts';
@@ -16,8 +15,7 @@ import { NodeFileSystem } from '../../storage/fs.ts';
 import { openStore } from '../../storage/open-store.ts';
 import type { SnapshotFields } from '../../storage/snapshot-file.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
-import { type KeyPosition, type PortableSnapshot, type Readable, verifyPortable } from './portable.ts';
-import { rejectArchive, verifyEtcdBackup } from './etcd-backup.ts';
+import { type KeyPosition, type Readable, type VerifiedBackup, verifyEtcdBackup } from './etcd-backup.ts';
 import type { ReadProgress } from './report.ts';
 
 /** The term of the checkpoint, lower than that of any election. */
@@ -68,7 +66,7 @@ export class SnapshotToRestore {
   readonly #fs: FileSystem;
   readonly #file: Readable & { close(): void };
   readonly #path: string;
-  #snapshot: PortableSnapshot | undefined;
+  #snapshot: VerifiedBackup | undefined;
 
   /**
    * @param bytes its contents, if it can be read only once, such as a pipe
@@ -81,17 +79,15 @@ export class SnapshotToRestore {
     this.totalBytes = this.#file.size();
   }
 
-  /** Must be called first. @throws CorruptionError for a damaged file, StorageError for a later format */
+  /** Must be called first. @throws CorruptionError for a damaged file */
   *verify(): Generator<
     ReadProgress,
-    Pick<PortableSnapshot, 'revision' | 'hadUsers' | 'lacksChecksum'> & {
+    Pick<VerifiedBackup, 'revision' | 'hadUsers' | 'lacksChecksum'> & {
       readonly keys: number;
       readonly leases: number;
     }
   > {
-    rejectArchive(this.#file, this.#path);
-    const verify = isBoltFile(this.#file) ? verifyEtcdBackup : verifyPortable;
-    const snapshot = yield* verify(this.#file, this.#path);
+    const snapshot = yield* verifyEtcdBackup(this.#file, this.#path);
     this.#snapshot = snapshot;
     const { revision, keys, leases, hadUsers, lacksChecksum } = snapshot;
     return { revision, keys: keys.length, leases: leases.size, ...given({ hadUsers, lacksChecksum }) };
@@ -119,7 +115,7 @@ export class SnapshotToRestore {
 
   *#fill(
     store: CheckpointStore,
-    snapshot: PortableSnapshot,
+    snapshot: VerifiedBackup,
     target: RestoreTarget,
   ): Generator<ReadProgress, void> {
     const config = plainConfig(bootstrapConfig(target.founders));
@@ -165,14 +161,14 @@ function write(store: CheckpointStore, meta: SnapshotFields, state: readonly str
 /** Computes the counters and leases that the state machine has for its versions. */
 class Tally {
   readonly hash = new RowSetHash();
-  readonly #snapshot: PortableSnapshot;
+  readonly #snapshot: VerifiedBackup;
   readonly #keysOf = new Map<bigint, Set<string>>();
   #count = 0;
   #bytes = 0;
   #revision = 0;
   #sub = 0;
 
-  constructor(snapshot: PortableSnapshot) {
+  constructor(snapshot: VerifiedBackup) {
     this.#snapshot = snapshot;
     for (const id of snapshot.leases.keys()) this.#keysOf.set(id, new Set());
   }

@@ -18,8 +18,10 @@ const ANSWER_BYTES_MAX = 2 * LIMITS.resultBytesMax;
 /** With this field, a member that has no leader rejects calls and ends watches at once, instead of letting them wait. */
 const WANTS_LEADER: HeaderField = { name: 'hasleader', value: 'true' };
 
+/** The call that streams a backup. */
+export const SNAPSHOT_PATH = '/etcdserverpb.Maintenance/Snapshot';
 /** Calls that a member answers without a leader. */
-const LOCAL: ReadonlySet<string> = new Set([MEMBERS.path, STATUS.path]);
+const LOCAL: ReadonlySet<string> = new Set([MEMBERS.path, STATUS.path, SNAPSHOT_PATH]);
 
 /** Credentials for an etcd with authentication enabled. */
 export interface Login {

@@ -1,5 +1,5 @@
 /**
- * etcd's `Snapshot`: sends the state of this node as a file for `etcdctl snapshot restore`, followed by its SHA-256. While a
+ * etcd's `Snapshot`: sends the state of this node as a file for `snapshot restore`, followed by its SHA-256. While a
  * client leaves too many parts unread, the node produces no more: so a slow client costs little memory.
  */
 import { createHash } from 'node:crypto';
@@ -25,7 +25,7 @@ const STALLED = new EtcdError(
 );
 const IN_VIRTUAL_TIME = new EtcdError(
   'unimplemented',
-  'a store in virtual time cannot stream a snapshot: use "oxide-kv snapshot save"',
+  'a store in virtual time cannot stream a snapshot: use "oxide-kv export"',
 );
 
 /** One call of `Snapshot`. */

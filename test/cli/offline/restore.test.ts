@@ -1,20 +1,19 @@
-/** Portable snapshots: what is saved is restored by either engine, with revisions and leases; what is damaged is refused. */
+/** Backups: what is saved is restored by either engine, with revisions and leases; what is damaged is refused. */
 import { createHash } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, latin1, utf8 } from '../../../src/lib/bytes.ts';
-import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
+import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { keyOnly } from '../../../src/lib/key-range.ts';
 import { rowOfLease, rowOfVersion } from '../../../src/kv/etcd-rows.ts';
 import type { KeyValue } from '../../../src/kv/operation.ts';
 import { type Query, type QueryResult, leaseFor, putOf } from '../../../src/kv/operation.ts';
-import { PortableWriter } from '../../../src/cli/offline/portable.ts';
 import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import type { WatchEvent } from '../../../src/net/protocol.ts';
 import { SnapshotToRestore, revisionOfRestore } from '../../../src/cli/offline/restore.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { boltFile } from '../../../src/storage/bolt-file.ts';
+import { type BoltBucket, boltFile } from '../../../src/storage/bolt-file.ts';
 import { readIdentity } from '../../../src/storage/data-directory.ts';
 import { compareRevisions } from '../../../src/storage/history.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
@@ -47,13 +46,7 @@ const ROWS = [
   row('\xff', '', 2),
 ];
 
-function textOf(rows: readonly KeyValue[]): string {
-  const writer = new PortableWriter();
-  const parts = [writer.header(9), writer.rows(rows.slice(0, 1)), writer.rows(rows.slice(1))];
-  return parts.join('') + writer.leases([{ id: -7n, ttlMs: 41_500, grantedTtlSeconds: 60 }]) + writer.end();
-}
-
-/** The same as `etcdctl snapshot save` would have it, with earlier versions and a deleted key. */
+/** A file of `snapshot save`, with earlier versions and a deleted key. */
 function etcdBackupOf(rows: readonly KeyValue[]): Uint8Array {
   const old = { sub: 0, lease: 0n, value: 'old' };
   const versions: Version[] = [
@@ -71,23 +64,21 @@ function etcdBackupOf(rows: readonly KeyValue[]): Uint8Array {
     })),
   ];
   const lease = { id: -7n, ttlSeconds: 60, remainingSeconds: 42 };
-  const parts = boltFile([
+  return sealed([
     { name: 'auth', rows: () => [{ key: utf8('authEnabled'), value: Uint8Array.of(1) }] },
     { name: 'key', rows: () => versions.toSorted(compareRevisions).map(rowOfVersion) },
     { name: 'lease', rows: () => [rowOfLease(lease)] },
   ]);
-  const pages = concatBytes(Array.from(parts, (part) => part?.bytes.slice() ?? new Uint8Array()));
+}
+
+function sealed(buckets: readonly BoltBucket[]): Uint8Array {
+  const pages = concatBytes(Array.from(boltFile(buckets), (part) => part?.bytes.slice() ?? new Uint8Array()));
   return concatBytes([pages, createHash('sha256').update(pages).digest()]);
 }
 
-const FORMS: readonly (readonly [form: string, of: (rows: readonly KeyValue[]) => string | Uint8Array])[] = [
-  ['a portable snapshot', textOf],
-  ['a backup for etcd', etcdBackupOf],
-];
-
-function diskWith(text: string | Uint8Array): CrashFileSystem {
+function diskWith(bytes: Uint8Array): CrashFileSystem {
   const fs = new CrashFileSystem();
-  fs.poke(FILE, typeof text === 'string' ? utf8(text) : text);
+  fs.poke(FILE, bytes);
   return fs;
 }
 
@@ -157,9 +148,9 @@ function watch(solo: Solo, after: number): WatchEvent | undefined {
   return heard.at(-1);
 }
 
-describe.each(['memory', 'lsm'] as const)('a portable snapshot restored with engine %s', (engine) => {
-  test.each(FORMS)('has all rows of %s, their revisions and leases, and goes on from there', (_, of) => {
-    const fs = diskWith(of(ROWS));
+describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (engine) => {
+  test('has all rows, their revisions and leases, and goes on from there', () => {
+    const fs = diskWith(etcdBackupOf(ROWS));
     restore(fs, engine);
     expect(fs.openFiles).toBe(0);
     expect(readIdentity(fs, 'data')).toMatchObject({ cluster: 'new', nodeId: 1, engine });
@@ -168,7 +159,7 @@ describe.each(['memory', 'lsm'] as const)('a portable snapshot restored with eng
       const revision = RESTORED + life;
       expect(ask(solo, EVERYTHING)).toEqual({ kind: 'page', revision, rows: ROWS, more: false });
       expect(ask(solo, { kind: 'leases' })).toMatchObject({ ids: [-7n, 99n] });
-      const lease = { grantedTtlSeconds: 60, remainingMs: expect.closeTo(41_500, -3), keys: ['pear'] };
+      const lease = { grantedTtlSeconds: 60, remainingMs: expect.closeTo(41_800, -3), keys: ['pear'] };
       expect(ask(solo, { kind: 'leaseTimeToLive', id: -7n, keys: true })).toMatchObject({ lease });
       expect(ask(solo, { ...EVERYTHING, revision: 8 })).toMatchObject({ reason: 'compacted' });
       expect(watch(solo, 1000)).toMatchObject({ reason: 'compacted' });
@@ -182,7 +173,7 @@ describe.each(['memory', 'lsm'] as const)('a portable snapshot restored with eng
   });
 
   test('takes keys with a time to live, which end in the next life of their node', () => {
-    const fs = diskWith(textOf(ROWS));
+    const fs = diskWith(etcdBackupOf(ROWS));
     restore(fs, engine);
     const solo = start(fs, engine);
     const replies = ['soon', 'sooner'].flatMap((key) => {
@@ -205,8 +196,7 @@ describe.each(['memory', 'lsm'] as const)('a portable snapshot restored with eng
   });
 
   test('may be empty', () => {
-    const writer = new PortableWriter();
-    const fs = diskWith(writer.header(1) + writer.rows([]) + writer.leases([]) + writer.end());
+    const fs = diskWith(sealed([{ name: 'key', rows: () => [] }]));
     restore(fs, engine);
     expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ revision: RESTORED, rows: [] });
   });
@@ -214,7 +204,7 @@ describe.each(['memory', 'lsm'] as const)('a portable snapshot restored with eng
 
 test('a snapshot restored twice gives no revision twice, and a watch of one store is refused by the other', () => {
   const [first, second] = [NOON_MS, NOON_MS + 2].map((epochMs) => {
-    const fs = diskWith(textOf(ROWS));
+    const fs = diskWith(etcdBackupOf(ROWS));
     restore(fs, 'memory', epochMs);
     return start(fs, 'memory');
   });
@@ -234,7 +224,7 @@ test('a clock that went back does not bring revisions back', () => {
   expect(revisionOfRestore(saved, 0)).toBeGreaterThan(saved + 1_000_000);
 });
 
-test('a backup for etcd is refused when any byte was changed, or it was cut anywhere', () => {
+test('a backup is refused when any byte was changed, or it was cut anywhere', () => {
   const bytes = etcdBackupOf(ROWS);
   expect(verify(diskWith(bytes))).toEqual({ revision: 9, keys: 4, leases: 1, hadUsers: true });
   for (let i = 0; i < bytes.length; i += 97) {
@@ -282,6 +272,7 @@ describe('the database file of an etcd', () => {
 
   test.each([
     [/compressed with gzip; unpack it first/, gzipSync(database)],
+    [/for a file from `export`, use `oxide-kv import`/, utf8('{"key":"a","value":"1"}\n')],
     [/the file was truncated/, database.subarray(0, -4096)],
     [/a key created at 6/, withRow({ createRevision: 6 })],
     [/a key created at 0/, withRow({ createRevision: 0 })],
@@ -320,41 +311,5 @@ describe('the database file of an etcd', () => {
       outcomes.add(ask(start(fs, engine), EVERYTHING).kind);
     }
     expect(outcomes).toEqual(new Set(['refused', 'page']));
-  });
-});
-
-describe('a portable snapshot', () => {
-  test('is refused when any byte was changed, or it was cut anywhere', () => {
-    const bytes = utf8(textOf(ROWS));
-    expect(verify(diskWith(bytes))).toEqual({ revision: 9, keys: 4, leases: 1 });
-    for (let i = 0; i < bytes.length; i++) {
-      const flipped = new Uint8Array(bytes);
-      flipped[i] = (flipped[i] ?? 0) ^ 1;
-      expect(() => verify(diskWith(flipped)), `flipped at ${i}`).toThrow(
-        /^Cannot restore "backup.snapshot": (?:line \d+: |its format is )/,
-      );
-      expect(() => verify(diskWith(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot restore/);
-    }
-    const longer = new Uint8Array(bytes.length + 1);
-    longer.set(bytes);
-    expect(() => verify(diskWith(longer))).toThrow(/^Cannot restore "backup.snapshot": line 7: /);
-  });
-
-  test('of a later format is refused with what to do', () => {
-    const text = textOf(ROWS).replace('"oxideKvSnapshot":1', '"oxideKvSnapshot":2');
-    expect(() => verify(diskWith(text))).toThrow(
-      new StorageError(
-        'Cannot restore "backup.snapshot": its format is 2, this program reads up to 1; start a later version of it',
-      ),
-    );
-  });
-
-  test('holds keys in order, none twice, none newer than itself', () => {
-    for (const rows of [
-      [row('b', '', 2), row('a', '', 3)],
-      [row('a', '', 2), row('a', '', 3)],
-      [row('a', '', 10)],
-    ])
-      expect(() => verify(diskWith(textOf(rows)))).toThrow(/or not a key of this snapshot$/);
   });
 });

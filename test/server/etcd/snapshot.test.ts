@@ -118,5 +118,5 @@ test('while the client reads nothing, nothing more is made', async () => {
 test('a store in virtual time says what to do instead', async () => {
   await serve();
   const { code, message } = await client.call(PATH, {});
-  expect([code, message]).toEqual([12, expect.stringContaining('oxide-kv snapshot save')]);
+  expect([code, message]).toEqual([12, expect.stringContaining('oxide-kv export')]);
 });

@@ -1,0 +1,158 @@
+/** Downloads a backup from a node, or from an etcd, with etcd's `Maintenance/Snapshot`. */
+import { createHash } from 'node:crypto';
+import type { ConnectOptions } from '../client/connect.ts';
+import { EtcdCalls, SNAPSHOT_PATH } from '../client/etcd/calls.ts';
+import { type Call, STATUS } from '../client/etcd/codec.ts';
+import { GrpcSocket } from '../client/grpc-socket.ts';
+import { defined } from '../lib/assert.ts';
+import { equalBytes } from '../lib/bytes.ts';
+import { protobufOf } from '../lib/codec/protobuf.ts';
+import { OxideError, messageOf } from '../lib/errors.ts';
+import { given } from '../lib/options.ts';
+import { addressOf, connectFailure, splitEndpoint } from '../net/address.ts';
+import { RangeRequest, SnapshotResponse } from '../net/etcd-messages.ts';
+import { type Failure, failureIn, framed } from '../net/grpc-call.ts';
+import { MessageSplitter } from '../net/grpc-frames.ts';
+import { LIMITS } from '../net/protocol.ts';
+
+/** A node without a leader would send its own state, which may be old. After this linearizable read it is up to date. */
+const CATCH_UP: Call<undefined> = {
+  path: '/etcdserverpb.KV/Range',
+  message: (reservedBytes) => protobufOf(RangeRequest).encode({ key: '\0', count_only: true }, reservedBytes),
+  read: () => undefined,
+};
+const PART = protobufOf(SnapshotResponse);
+
+/** A part of a backup file. */
+export interface DownloadedPart {
+  readonly bytes: Uint8Array;
+  /** The number of bytes that follow, without the checksum. */
+  readonly remainingBytes: number;
+}
+
+type Options = ConnectOptions & { readonly timeoutMs: number; readonly signal: AbortSignal };
+
+/**
+ * Downloads a backup from the first of `endpoints` that sends one. It contains every write that was acknowledged before. The parts
+ * are a valid file only if the iteration ends without an error.
+ *
+ * @throws OxideError `unavailable` when no endpoint sends a backup, or when the backup is cut off or damaged
+ */
+export async function* downloadBackup(
+  endpoints: readonly string[],
+  options: Options,
+): AsyncGenerator<DownloadedPart> {
+  const reasons: string[] = [];
+  let hasBegun = false;
+  for (const endpoint of endpoints) {
+    if (hasBegun || options.signal.aborted) break;
+    const connection = new BackupConnection(endpoint, options);
+    try {
+      for await (const part of connection.download()) {
+        hasBegun = true;
+        yield part;
+      }
+      return;
+    } catch (error) {
+      reasons.push(`${endpoint}: ${connectFailure(error) ?? messageOf(error).replace(/^etcdserver: /, '')}`);
+    } finally {
+      connection.close();
+    }
+  }
+  throw new OxideError('unavailable', `Cannot get a backup from ${reasons.join('; nor from ')}`);
+}
+
+class BackupConnection {
+  readonly #socket: GrpcSocket;
+  readonly #signal: AbortSignal;
+  readonly #probe: NodeJS.Timeout;
+  readonly #interrupt = (): void => this.close();
+  #calls: EtcdCalls | undefined;
+  #failure: Error | undefined;
+  #wake: () => void = () => undefined;
+
+  constructor(endpoint: string, { ca, cert, key, user, password = '', timeoutMs, signal }: Options) {
+    const address = defined(addressOf(splitEndpoint(endpoint).place), 'address of an endpoint');
+    const certificates = (ca ?? cert ?? key) === undefined ? undefined : given({ ca, cert, key });
+    this.#socket = new GrpcSocket(
+      { address, certificates, silenceMs: timeoutMs },
+      {
+        ready: (http2) => {
+          this.#calls = new EtcdCalls(
+            http2,
+            user === undefined ? undefined : { user, password },
+            this.#socket,
+          );
+          this.#wake();
+        },
+        foreign: () => undefined,
+        closed: (reason) => {
+          this.#failure = reason;
+          this.#calls?.close();
+          this.#wake();
+        },
+      },
+    );
+    // A node may sort its data for minutes before it sends the first part. It is alive as long as it answers other calls.
+    this.#probe = setInterval(() => void this.#calls?.ask(STATUS), timeoutMs);
+    this.#signal = signal;
+    signal.addEventListener('abort', this.#interrupt);
+  }
+
+  async *download(): AsyncGenerator<DownloadedPart> {
+    while (this.#calls === undefined) await this.#wait();
+    for (const outcome of [await this.#calls.renew(), await this.#calls.ask(CATCH_UP)]) {
+      if (outcome.kind === 'failed') throw new Error(outcome.text);
+      if (outcome.kind !== 'answered') throw this.#failure ?? new Error('the call was cut off');
+    }
+    // The last message is the SHA-256 of all others.
+    const hash = createHash('sha256');
+    let last: Uint8Array = new Uint8Array();
+    for await (const message of this.#receive(this.#calls)) {
+      const { blob, remaining_bytes: remaining } = PART.decode(message);
+      hash.update(last);
+      last = blob;
+      yield { bytes: blob, remainingBytes: Number(remaining) };
+    }
+    if (!equalBytes(hash.digest(), last)) throw new Error('the backup does not end with its SHA-256');
+  }
+
+  close(): void {
+    clearInterval(this.#probe);
+    this.#signal.removeEventListener('abort', this.#interrupt);
+    this.#socket.close(new Error('the connection was closed'));
+  }
+
+  /** Yields the messages of the response. While the reader is busy, the node can send only one flow-control window more. */
+  async *#receive(calls: EtcdCalls): AsyncGenerator<Uint8Array> {
+    const chunks: Uint8Array[] = [];
+    const messages: Uint8Array[] = [];
+    const splitter = new MessageSplitter(LIMITS.resultBytesMax, (message) => messages.push(message));
+    let refusal: Failure | undefined;
+    const stream = calls.open(SNAPSHOT_PATH, {
+      head: (fields) => (refusal ??= failureIn(fields)),
+      data: (chunk) => {
+        chunks.push(chunk);
+        this.#wake();
+      },
+      end: () => undefined,
+      close: () => this.#wake(),
+    });
+    stream.write(framed((reservedBytes) => new Uint8Array(reservedBytes)));
+    stream.end();
+    while (chunks.length > 0 || !stream.isClosed) {
+      if (chunks.length === 0) await this.#wait();
+      stream.pause();
+      for (const chunk of chunks.splice(0)) splitter.push(chunk);
+      yield* messages.splice(0);
+      if (chunks.length === 0) stream.resume();
+    }
+    if (refusal !== undefined) throw new Error(refusal.text);
+  }
+
+  /** Waits for the next event. Throws if the connection is closed. */
+  async #wait(): Promise<void> {
+    if (this.#failure === undefined) await new Promise<void>((resolve) => (this.#wake = resolve));
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+}
