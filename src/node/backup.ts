@@ -147,6 +147,8 @@ function* backupOf(node: BackupContext): Generator<BoltPart | undefined, void> {
   const history = yield* checkpoints.engine.history(compactedRevision);
   try {
     if (history.keys !== count) throw new OxideError('unavailable', REPLACED);
+    // The first step takes the view, and must return no part, even if the store is empty.
+    yield undefined;
     const leases = yield* leasesOf(held, machine.leases);
     yield* boltFile(bucketsOf(history, leases, meta));
   } finally {
