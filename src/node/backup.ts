@@ -21,7 +21,6 @@ import { type BoltBucket, type BoltPart, type BoltRow, boltFile } from '../stora
 import { sorted } from '../storage/history.ts';
 import type { History } from '../storage/version-engine.ts';
 import { type ExclusionContext, exclusionOf } from './readiness.ts';
-import type { NodeOptions } from './env.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 /** Limit of the concurrent backups: each keeps versions in memory that compaction would free. */
@@ -40,7 +39,6 @@ const REPLACED = 'This node installed a snapshot from the leader during the back
 
 /** What {@link Backups} needs of its node. */
 export interface BackupContext extends ExclusionContext {
-  readonly options: Pick<NodeOptions, 'id' | 'raft'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases'>;
   readonly raft: Pick<Raft, 'log' | 'term' | 'lossObstacle'>;

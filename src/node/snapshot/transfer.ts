@@ -27,7 +27,7 @@ export type SnapshotEnvelope = EnvelopeOf<'snapshotPart' | 'snapshotAck' | 'snap
 /** What {@link SnapshotTransfer} needs of its node. */
 export interface TransferContext extends EventSink {
   readonly env: Pick<NodeEnv, 'transport' | 'wake'>;
-  readonly options: Pick<NodeOptions, 'raft' | 'rules'>;
+  readonly options: Pick<NodeOptions, 'rules'>;
   readonly outbox: Pick<Outbox, 'add'>;
   readonly checkpoints: Checkpoints;
   readonly store: Pick<LogStore, 'walBytes'>;
