@@ -358,7 +358,7 @@ export class Core {
     const keepsDisk = keepLog && this.log.isGiven(position.index + 1) && this.#snapshot?.keepLog !== false;
     this.log.reset(position, config, keepLog, this.#term);
     this.applying = position.index;
-    this.#snapshot = { position, config, keepLog: keepsDisk };
+    this.#snapshot = { position, keepLog: keepsDisk };
   }
 
   /** Every write up to `seq` is durable. @returns how long the slowest of them took */

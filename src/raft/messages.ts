@@ -206,8 +206,6 @@ export interface Proposal {
 /** State machine and log are replaced by the snapshot that arrived with this position. */
 export interface InstalledSnapshot {
   readonly position: LogPosition;
-  /** In effect at `position`. */
-  readonly config: Config;
   /** Entries after it stay. */
   readonly keepLog: boolean;
 }

@@ -340,7 +340,7 @@ describe('LogStore', () => {
     append(store, 1, 1, 6);
     const position = { index: 3, term: 1 };
     expect(install(store, position)).toEqual(EMPTY);
-    store.write(write({ snapshot: { position, config: CONFIG, keepLog }, hard: { ...HARD, commit: 3 } }));
+    store.write(write({ snapshot: { position, keepLog }, hard: { ...HARD, commit: 3 } }));
     if (!keepLog) store.write(write({ append: { after: 3, entries: entries(1, 4, 4) } }));
     store.sync();
     const recovered = recover(worst(fs));
@@ -355,7 +355,7 @@ describe('LogStore', () => {
     const position = { index: 100, term: 3 };
     install(store, position);
     const hard = { term: 3, vote: 0, commit: 100 };
-    store.write(write({ snapshot: { position, config: CONFIG, keepLog: false }, hard }));
+    store.write(write({ snapshot: { position, keepLog: false }, hard }));
     for (let i = 101; i <= 130; i++) append(store, 3, i, i, hard);
     store.compact(100);
     expect(log(recover(worst(fs)))).toEqual(names(3, 101, 130));
