@@ -54,6 +54,8 @@ export class Pass {
   readonly bytes: number;
   /** What is left of that reservation. Only the gate changes it. */
   heldBytes = 0;
+  /** Whether the work has begun and has not left yet. Only the gate changes it. */
+  hasBegun = false;
 
   constructor(begin: () => void, bytes = 0) {
     this.begin = begin;
@@ -185,7 +187,7 @@ export class Gate implements PoolMember {
   readonly #budget: MemoryBudget;
   readonly #pool: ResponsePool;
   readonly #waiting: Set<Pass> = new Set();
-  readonly #begun: Set<Pass> = new Set();
+  #begunCount = 0;
   /** Reads whose results did not fit. They are repeated one at a time, which keeps their order. */
   readonly #rereads: Deque<Submission> = new Deque(Infinity);
   #isRereading = false;
@@ -241,13 +243,21 @@ export class Gate implements PoolMember {
   /** Begins the work of a pass now, or once the limits allow it. The pass must {@link leave}. */
   enter(pass: Pass): void {
     if (this.#isClosed) return;
-    this.#waiting.add(pass);
+    // Most passes begin at once, and never enter the set of those that wait.
+    if (this.#isAdmitting || this.#waiting.size > 0) this.#waiting.add(pass);
+    else {
+      this.#isAdmitting = true;
+      if (!this.#beginPass(pass)) this.#waiting.add(pass);
+      this.#isAdmitting = false;
+    }
     this.#admit();
   }
 
   /** The work of a pass is done or canceled: frees what is left of its reservation. */
   leave(pass: Pass): void {
-    if (!this.#begun.delete(pass)) this.#waiting.delete(pass);
+    if (pass.hasBegun) this.#begunCount -= 1;
+    else this.#waiting.delete(pass);
+    pass.hasBegun = false;
     this.#count(0, -pass.heldBytes);
     pass.heldBytes = 0;
     this.#admit();
@@ -282,14 +292,17 @@ export class Gate implements PoolMember {
     done: (reply: Reply) => void,
     operation: Operation | undefined = operationIn(request)?.operation,
   ): void {
-    if (request.kind === 'query')
-      return service.submit(request, { ...options, hasRoom: this.#hasRoomToRead }, (reply) => {
+    if (request.kind === 'query') {
+      // In V8, a spread with a further field costs a tenth of a small read.
+      const { forward, timeoutMs } = options;
+      return service.submit(request, { forward, timeoutMs, hasRoom: this.#hasRoomToRead }, (reply) => {
         const bytes = measureReply(reply);
         const isKept =
           reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_ROOM;
         if (isKept) done(reply);
         else this.#queue(this.#rereads, { service, request, options, done, bytes });
       });
+    }
     const bytes = operation === undefined ? 0 : boundResult(operation);
     if (request.kind === 'write' && (bytes > 0 || this.#writes.length > 0))
       return this.#queue(this.#writes, { service, request, options, done, bytes });
@@ -407,9 +420,9 @@ export class Gate implements PoolMember {
   /** Begins the waiting work that fits: first that of requests that have begun. */
   #admit(): void {
     // Work that is done at once calls this method again, and the loop below goes on.
-    if (this.#isAdmitting) return;
+    if (this.#isAdmitting || !this.isWaiting) return;
     this.#isAdmitting = true;
-    while (this.#sendKeptResult() || this.#beginReread() || this.#beginWrite() || this.#beginPass());
+    while (this.#sendKeptResult() || this.#beginReread() || this.#beginWrite() || this.#beginWaitingPass());
     this.#isAdmitting = false;
     if (this.isWaiting) this.#pool.add(this);
   }
@@ -479,14 +492,19 @@ export class Gate implements PoolMember {
     this.#budget.release(bytes);
   }
 
-  #beginPass(): boolean {
-    if (this.#waiting.size === 0 || this.#begun.size >= this.#limits.inFlightMax) return false;
+  #beginWaitingPass(): boolean {
+    const [pass] = this.#waiting;
+    return pass !== undefined && this.#beginPass(pass);
+  }
+
+  #beginPass(pass: Pass): boolean {
+    if (this.#begunCount >= this.#limits.inFlightMax) return false;
     if (this.#rereads.length > 0 || this.#hasWaitingWrites) return false;
-    const pass = this.#waiting.values().next().value;
-    const heldBytes = pass && this.#hold(pass.bytes);
-    if (pass === undefined || heldBytes === undefined) return false;
-    this.#waiting.delete(pass);
-    this.#begun.add(pass);
+    const heldBytes = this.#hold(pass.bytes);
+    if (heldBytes === undefined) return false;
+    if (this.#waiting.size > 0) this.#waiting.delete(pass);
+    if (!pass.hasBegun) this.#begunCount += 1;
+    pass.hasBegun = true;
     pass.heldBytes = heldBytes;
     pass.begin();
     return true;

@@ -158,7 +158,7 @@ export class Context {
     done: (result: Of<OperationResult, O['kind']>) => void,
   ): void {
     // Clients of etcd cannot number their writes: without `repeat`, their outcome would be unknown after a change of leader.
-    const options = { ...this.optionsFor(caller), repeat: this.forward };
+    const options = { forward: this.forward, timeoutMs: caller.timeoutMs, repeat: this.forward };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'done')
         this.#settle<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);
