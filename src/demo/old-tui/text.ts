@@ -29,7 +29,7 @@ const WIDE_ONE = new RegExp(`[${WIDE}]`, 'v');
 const MARK_ONE = new RegExp(`[${MARK}]`, 'v');
 /** Our own signs, one cell wide each. Every one has an ASCII twin, for fonts and terminals that draw them two cells wide. */
 const SIGNS = '★○◐◇☆△▽□✕‖✓✗·▓░─━│┌┐└┘›▏▶→–…×';
-const TWINS = 'LFCPNW^voXZ+-.#.-=|++++>_>>-~x';
+const TWINS = 'LFCPN^voXZ+-.#.-=|++++>_>>-~x';
 const ASCII = /^[\u0020-\u007e]*$/;
 
 /**
