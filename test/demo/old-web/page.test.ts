@@ -229,7 +229,11 @@ describe('oxide-kv.html in Chromium, from a file', NEEDS_CHROMIUM, () => {
 
   test('who listens hears everything in the picture, and once', async () => {
     await open('#10');
-    await browser.until(`document.querySelectorAll('#offers .main').length === 3`);
+    // The offers of a step may appear before the picture has caught up with the cluster.
+    await browser.until(
+      `document.querySelector('#still [aria-label*="color blue via n3: waiting"]') !== null`,
+    );
+    await browser.until(`document.querySelector('#still [aria-label*="n3: leader, cut off"]') !== null`);
     const said = await browser.ask(
       `[...document.querySelectorAll('#still [aria-label]')].map((each) => each.getAttribute('aria-label')).join('; ')`,
     );
