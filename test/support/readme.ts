@@ -44,7 +44,7 @@ export function programOf(code: string): (given: Readonly<Record<string, unknown
 export function makeProject(): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-readme-'));
   const modules = join(folder, 'node_modules');
-  const shims = ['index', 'client', 'simulate'].map((name) => `src/${name}.cjs`);
+  const shims = ['index', 'client', 'simulate'].flatMap((name) => [`src/${name}.cjs`, `src/${name}.d.cts`]);
   for (const path of ['package.json', 'dist/src', 'dist/threads', ...shims])
     cpSync(join(ROOT, path), join(modules, 'oxide-kv', path), { recursive: true });
   const { dependencies }: { readonly dependencies: object } = JSON.parse(
