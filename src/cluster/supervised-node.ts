@@ -224,6 +224,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
       state: this.#state,
       reason: this.#reason,
       stateMs: nowMs - this.#stateSinceMs,
+      threadId: this.#worker?.threadId,
       client: this.#client,
       status: this.#status,
     };

@@ -32,6 +32,8 @@ export class WorkerHandle {
   #hasExited = false;
   /** Handles the messages on the reports port. */
   #onMessage: (message: Started | Report) => void = () => undefined;
+  /** The id of the thread, which is unique in this process. */
+  readonly threadId: number;
   /** Resolves with the reason, in words, once the thread and its compaction thread have ended. */
   readonly exited: Promise<string>;
   /** Resolves with the address of the node's client port, or rejects with a {@link StartError}. */
@@ -53,6 +55,7 @@ export class WorkerHandle {
       stdout: true,
       stderr: true,
     });
+    this.threadId = this.#worker.threadId;
     this.#worker.on('error', (error) => {
       const trace = isDebug && error instanceof Error ? error.stack : undefined;
       this.#reason = trace?.replaceAll(/\n\s*/g, ' ') ?? messageOf(error);

@@ -21,6 +21,7 @@ import type { Peers } from './peers.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 const CELLS_MAX = 16;
+const TERMS_MAX = 32;
 const KEYS_MAX = 12;
 const VALUE_CHARACTERS_MAX = 24;
 
@@ -78,6 +79,7 @@ export function localStatusOf(
     timerTotalMs,
     leaseMs: Math.max(0, leaseUntilMs - nowMs),
     log: cellsOf(node),
+    terms: node.raft.log.findTermStarts(TERMS_MAX),
     rows,
   };
   return { ...status, local };

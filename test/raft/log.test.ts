@@ -18,6 +18,21 @@ function entries(from: number, ...terms: readonly number[]): readonly Entry[] {
 }
 
 describe('RaftLog', () => {
+  it('findTermStarts() finds the first entry of each term, the newest terms first of all', () => {
+    const log = new RaftLog({ index: 10, term: 2 }, CONFIG, entries(11, 2, 2, 2, 3, 7, 7, 7, 7, 7), 10);
+    const starts = [
+      { index: 11, term: 2 },
+      { index: 14, term: 3 },
+      { index: 15, term: 7 },
+    ];
+    expect(log.findTermStarts(9)).toEqual(starts);
+    expect(log.findTermStarts(2)).toEqual(starts.slice(1));
+    log.truncateAfter(14);
+    expect(log.findTermStarts(9)).toEqual(starts.slice(0, 2));
+    log.truncateAfter(10);
+    expect(log.findTermStarts(9)).toEqual([]);
+  });
+
   it('takeUnsaved() says after which entry a cut log goes on (P24)', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 1);
     log.truncateAfter(1);

@@ -124,8 +124,9 @@ function keepSame(last: NodeView | undefined, node: NodeView): NodeView {
   const members = same(before.members, status.members);
   const engine = same(before.engine, status.engine);
   const log = same(before.local.log, local.log);
+  const terms = same(before.local.terms, local.terms);
   const rows = same(before.local.rows, local.rows);
-  const parts = { raft: { ...raft, peers }, members, engine, local: { ...local, log, rows } };
+  const parts = { raft: { ...raft, peers }, members, engine, local: { ...local, log, terms, rows } };
   return { ...node, status: { ...status, ...parts } };
 }
 

@@ -146,6 +146,7 @@ export class VirtualNode implements ClusterNode {
       state: this.#state,
       reason: this.#reason,
       stateMs: this.#nowMs - this.#sinceMs,
+      threadId: undefined,
       client: this.client,
       status: this.#status,
       hardware: this.#hardware,
