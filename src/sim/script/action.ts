@@ -6,6 +6,7 @@ import { type Groups, LEADER, type Selector, selectorText } from '../engine/sele
 import type { Condition } from './conditions.ts';
 import { type ClientRequest, requestText } from './client-request.ts';
 import type { SafeWrite } from './safe-write.ts';
+import type { DemoLoad } from './workload.ts';
 
 /** A change of members or of the leader, or a snapshot. `node`: its target. */
 export type Change =
@@ -43,7 +44,8 @@ interface ActFields {
   /** `via`: the node that gets the request; 0 for the present leader. */
   readonly request: { readonly request: ClientRequest; readonly via: number };
   readonly change: { readonly change: Change };
-  readonly workload: { readonly isOn: boolean };
+  /** `rate`: writes per second. Without it, the load is that of the lessons. */
+  readonly workload: { readonly isOn: boolean; readonly rate?: number };
   readonly time: { readonly act: TimeAct };
   /** Runs time at full speed for `ms`, or until the condition holds. `isSilent`: clients renew no leases meanwhile. */
   readonly runFor: { readonly ms: number; readonly until?: Condition; readonly isSilent?: true };
@@ -79,7 +81,7 @@ export interface ActContext {
   readonly cluster: ShownCluster;
   /** @throws OxideError if time is real */
   readonly time: TimeControl;
-  readonly workload: { start(): void; stop(): void };
+  readonly workload: Pick<DemoLoad, 'start' | 'setRate'>;
   request(request: ClientRequest, via: number): Promise<StageAnswer>;
   change(change: Change): Promise<StageAnswer>;
   holds(condition: Condition): boolean;
@@ -154,8 +156,8 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     perform: ({ change }, stage) => stage.change(change),
   },
   workload: {
-    text: ({ isOn }) => `load ${isOn ? 'on' : 'off'}`,
-    perform: ({ isOn }, { workload }) => (isOn ? workload.start() : workload.stop()),
+    text: ({ isOn, rate }) => `load ${isOn ? (rate ?? 'on') : 'off'}`,
+    perform: (act, { workload }) => applyLoad(act, workload),
   },
   time: {
     text: ({ act }) => TIME_WORDS[act],
@@ -204,6 +206,13 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     isReadOnly: true,
   },
 };
+
+/** Starts, changes or stops the load. */
+export function applyLoad({ isOn, rate }: Act<'workload'>, workload: ActContext['workload']): void {
+  if (!isOn) workload.setRate(0);
+  else if (rate === undefined) workload.start();
+  else workload.setRate(rate);
+}
 
 /** Whether an act does not change the run. All others can be undone. */
 export function isReadOnly({ kind }: Act): boolean {

@@ -10,6 +10,7 @@ import { LEADER, type Selector, groupsOf, nodeOf, selectorOf } from '../engine/s
 import { type Act, type Change, type NodeAct, RUN_MS_MAX, TIME_WORDS } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
 import { CONDITIONS, parseCondition } from './conditions.ts';
+import { RATE_MAX } from './workload.ts';
 
 /** The headings under which the help lists commands. */
 export type Section = 'node' | 'hardware' | 'members' | 'cluster' | 'clients' | 'time';
@@ -83,6 +84,7 @@ export const COMMANDS: readonly StageCommand[] = [
   onStore('read color', 'e', 'read a key', (text) => oneKey(text, 'get')),
   plain('load on', 'toggle a 20 writes/s load', 'clients', 'W', { kind: 'workload', isOn: true }),
   plain('load off', 'end the load', 'clients', 'W', { kind: 'workload', isOn: false }),
+  { form: `load ${RATE_MAX}`, does: 'this many writes/s, or fewer', section: 'clients', parse: parseLoad },
   plain('add', 'add a voter', 'members', 'ma', change({ kind: 'add' })),
   plain('add learner', 'add a learner', 'members', 'ml', change({ kind: 'addLearner' })),
   onMember('promote', 'mv', 'promote a learner to voter'),
@@ -296,6 +298,12 @@ function onMessages(act: MessageAct, example: string, does: string, messageKey: 
 
 function change(of: Change): Act {
   return { kind: 'change', change: of };
+}
+
+function parseLoad(rest: string): Act | undefined {
+  const rate = Number(rest);
+  if (!/^\d+$/.test(rest) || rate > RATE_MAX) return undefined;
+  return rate === 0 ? { kind: 'workload', isOn: false } : { kind: 'workload', isOn: true, rate };
 }
 
 /** `31m`; or `31m silent`, so that other programs renew no leases meanwhile. */

@@ -13,12 +13,14 @@ import {
   type Act,
   type Change,
   actText,
+  applyLoad,
   atNode,
   isReadOnly,
   performAct,
 } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
 import { ClientHistory } from './client-history.ts';
+import { parseCommand } from './commands.ts';
 import type { Condition, ConditionResult, Situation } from './conditions.ts';
 import { type PromiseCount, Promises } from './promises.ts';
 import { safeWrite } from './safe-write.ts';
@@ -30,8 +32,13 @@ const REQUEST_TIMEOUT_MS = 5000;
 /** The timeout of a change. To remove a half-added node again may take a little longer. */
 const CHANGE_TIMEOUT_MS = 15_000;
 
-const LOAD_ON = actText({ kind: 'workload', isOn: true });
-const LOAD_OFF = actText({ kind: 'workload', isOn: false });
+/** What a header says about the requests of a stage. */
+export interface HistorySummary {
+  /** The writes of the load and of the user that were acknowledged. */
+  readonly acknowledgedCount: number;
+  /** `unchecked`: no violation was found, but some replies cannot be judged, for example because another program deleted a key. */
+  readonly verdict: 'linearizable' | 'violated' | 'unchecked';
+}
 
 interface LastRequest {
   readonly atMs: number;
@@ -80,6 +87,15 @@ export class Stage implements ActContext {
   /** Counts all writes that were acknowledged here. */
   get promiseCount(): PromiseCount {
     return this.#promises.count;
+  }
+
+  /** The count of acknowledged writes and the verdict. It is cheap enough to be read for every frame. */
+  get summary(): HistorySummary {
+    const { keptCount, brokenCount } = this.#promises.count;
+    const { contradiction, unsure } = this.history.verdict;
+    const acknowledgedCount = keptCount + brokenCount;
+    if (contradiction !== undefined || brokenCount > 0) return { acknowledgedCount, verdict: 'violated' };
+    return { acknowledgedCount, verdict: unsure.length > 0 ? 'unchecked' : 'linearizable' };
   }
 
   /** The number of the user's requests that have ended. */
@@ -138,9 +154,9 @@ export class Stage implements ActContext {
     this.#promises.rewind(atMs);
     this.history.rewind(atMs);
     this.workload.rewind(atMs);
-    const load = this.cluster.time?.commands().findLast(({ text }) => text === LOAD_ON || text === LOAD_OFF);
-    if (load?.text === LOAD_ON) this.workload.start();
-    else this.workload.stop();
+    const command = this.cluster.time?.commands().findLast(({ text }) => text.startsWith('load '));
+    const load = parseCommand(command?.text ?? 'load off');
+    if (load.kind === 'ok' && load.act.kind === 'workload') applyLoad(load.act, this.workload);
   }
 
   /** Rewinds the run to just before the last command. */

@@ -1,15 +1,21 @@
 /** A background load of small writes, with a few reads that would reveal a lost write. */
 import type { Clock } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
-import { hadNoEffect } from '../../lib/errors.ts';
+import { at } from '../../lib/assert.ts';
+import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { type ClientHistory, MOMENT_MS } from './client-history.ts';
 import { WriteTally } from './tally.ts';
 
-const INTERVAL_MS = 50;
+/** The highest rate of the load, in writes per second. */
+export const RATE_MAX = 500;
+/** Above one write in this time, the writes are sent in batches. */
+const INTERVAL_MS_MIN = 50;
 /** With this many pending writes, the next one is skipped. */
 const IN_FLIGHT_MAX = 32;
-const KEY_COUNT = 5;
-/** The number of writes for each read. */
+const KEYS = ['cart/ada', 'cart/bob', 'hits', 'job/next', 'seats', 'stock/pen', 'users'];
+/** The load of the lessons, whose pictures have room for short keys only. */
+const LESSON_LOAD = { rate: 20, keys: ['k1', 'k2', 'k3', 'k4', 'k5'] };
+/** The number of writes for each read. It has no factor in common with the number of keys, so that every key is read. */
 const WRITES_PER_READ = 8;
 const SAMPLES_MAX = 101;
 
@@ -32,6 +38,8 @@ export class DemoLoad {
   /** The latest successful writes. */
   #done: { readonly atMs: number; readonly tookMs: number }[] = [];
   #stop: (() => void) | undefined;
+  #rate = 0;
+  #keys: readonly string[] = KEYS;
   #inFlight = 0;
   /** Gives each write its key and value, so that the same run has the same writes. */
   readonly #sent = new WriteTally();
@@ -66,13 +74,44 @@ export class DemoLoad {
     };
   }
 
+  /** The writes per second that the load tries to send; 0 while it is off. */
+  get rate(): number {
+    return this.#rate;
+  }
+
+  /**
+   * Sets the writes per second; 0 switches the load off. A simulated run records only commands, so use the command `load N` there:
+   * rewinding restores the rate of the last one.
+   *
+   * @throws OxideError `bad_request` unless the rate is a whole number from 0 to {@link RATE_MAX}
+   */
+  setRate(writesPerSecond: number): void {
+    if (!Number.isInteger(writesPerSecond) || writesPerSecond < 0 || writesPerSecond > RATE_MAX)
+      throw new OxideError('bad_request', `The load must be 0 to ${RATE_MAX} writes a second`);
+    this.#run(writesPerSecond, KEYS);
+  }
+
+  /** Starts the load of the lessons: 20 writes a second to the keys k1 to k5. */
   start(): void {
-    this.#stop ??= this.#clock.every(INTERVAL_MS, () => void this.#write());
+    this.#run(LESSON_LOAD.rate, LESSON_LOAD.keys);
   }
 
   stop(): void {
+    this.setRate(0);
+  }
+
+  #run(rate: number, keys: readonly string[]): void {
+    this.#keys = keys;
+    if (rate === this.#rate) return;
+    this.#rate = rate;
     this.#stop?.();
     this.#stop = undefined;
+    if (rate === 0) return;
+    const ticksPerSecond = Math.min(rate, 1000 / INTERVAL_MS_MIN);
+    let credit = 0;
+    this.#stop = this.#clock.every(1000 / ticksPerSecond, () => {
+      for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
+    });
   }
 
   /** Resets the counts to what they were at `atMs`. */
@@ -92,7 +131,7 @@ export class DemoLoad {
     const startedMs = this.#clock.nowMs();
     this.#sent.add(startedMs);
     const number = this.#sent.count;
-    const key = `k${1 + (number % KEY_COUNT)}`;
+    const key = at(this.#keys, number % this.#keys.length);
     if (number % WRITES_PER_READ === 0) void this.#read(key);
     const write = { kind: 'set', key, value: String(number) } as const;
     try {

@@ -54,6 +54,8 @@ describe('parseCommand()', () => {
     ['cas color red', /cas color red blue/],
     ['read a b', /read color/],
     ['load', /load on, or load off/],
+    ['load 501', /or load 500/],
+    ['load 1.5', /or load 500/],
     ['constructor', /lists the commands/],
   ])('says of "%s" how it should be typed', (text, why) => {
     expect(parseCommand(text)).toMatchObject({ kind: 'error', why: expect.stringMatching(why) as unknown });
