@@ -13,6 +13,7 @@ export type { ClientOptions, LogClient, Written } from './client/api.ts';
 export type {
   ClusterEvent,
   ClusterView,
+  EventDetail,
   LinkView,
   NodeStanding,
   NodeState,

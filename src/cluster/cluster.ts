@@ -12,6 +12,7 @@ import { OxideError } from '../lib/errors.ts';
 import { checkOptions } from '../lib/options.ts';
 import { Random } from '../lib/random.ts';
 import { LinkTable, NODES_MAX } from '../net/faults.ts';
+import { NOTICE } from '../node/events.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import type {
   AddNodeOptions,
@@ -45,7 +46,7 @@ import {
   settingsOf,
 } from './options.ts';
 import { SupervisedNode } from './supervised-node.ts';
-import type { ClusterEvent, ClusterView, EventLevel, LinkFaults } from './view.ts';
+import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, LinkFaults } from './view.ts';
 import { asStartError } from './start-error.ts';
 import type { WorkerPlan } from './worker-handle.ts';
 
@@ -63,7 +64,7 @@ export class Cluster implements ClusterHandle {
   /** Shared with the threads. */
   readonly #links: LinkTable = new LinkTable();
   readonly #network: NetworkFaults = new NetworkFaults(
-    (node, kind, text) => this.#addEvent(0, node, kind, text),
+    (node, detail, text) => this.#logAct(node, detail, text),
     this.#links,
   );
   readonly #members: Members;
@@ -95,7 +96,7 @@ export class Cluster implements ClusterHandle {
       client: (timeoutMs) => this.#storeClient({ timeoutMs }),
       shownIndex: () => newestMembers(this.#nodes)?.raft.configIndex ?? 0,
       clock: WORLD_CLOCK,
-      logAct: (node, kind, text) => this.#addEvent(0, node, kind, text),
+      logAct: (node, detail, text) => this.#logAct(node, detail, text),
     });
   }
 
@@ -338,7 +339,7 @@ export class Cluster implements ClusterHandle {
     this.#nodes = this.#nodes.filter((each) => each !== node);
     for (const link of this.#clients.values()) link.remove(id);
     this.#network.remove(id);
-    this.#addEvent(0, id, 'removed', removalText(keepData));
+    this.#logAct(id, { kind: 'removed' }, removalText(keepData));
   }
 
   /** Connects a node that came up with all others and all clients. */
@@ -385,9 +386,19 @@ export class Cluster implements ClusterHandle {
     return best;
   }
 
+  #logAct(node: number, detail: ActionDetail, text: string): void {
+    this.#addEvent(0, node, detail.kind, text, detail);
+  }
+
   /** Adds an event of the cluster or the user. */
-  #addEvent(level: EventLevel, node: number, kind: string, text: string): void {
-    this.#events.add(node, { epochMs: performance.timeOrigin + performance.now(), level, kind, text });
+  #addEvent(level: EventLevel, node: number, kind: string, text: string, detail: EventDetail = NOTICE): void {
+    this.#events.add(node, {
+      epochMs: performance.timeOrigin + performance.now(),
+      level,
+      kind,
+      text,
+      detail,
+    });
     this.#refresh();
   }
 

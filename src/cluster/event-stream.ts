@@ -1,7 +1,7 @@
 /** Merges the events of all threads in time order: an event is held until no thread can report an earlier one. */
-import type { NodeEvent } from '../node/events.ts';
+import { NOTICE } from '../node/events.ts';
 import { Listeners } from './listeners.ts';
-import type { ClusterEvent } from './view.ts';
+import type { ClusterEvent, EventDetail } from './view.ts';
 
 /**
  * After this many checks without a report a thread counts as stalled, and no longer delays the events of others. Checks are counted instead
@@ -16,8 +16,10 @@ const REPEATED: ReadonlySet<string> = new Set(['vote', 'unelected']);
 const COUNTED_MAX = 1000;
 
 /** An event for the stream. `epochMs`: when it happened. */
-export interface News extends Omit<NodeEvent, 'atMs'> {
+export interface News extends Pick<ClusterEvent, 'level' | 'kind' | 'text'> {
   readonly epochMs: number;
+  /** Default: a notice. */
+  readonly detail?: EventDetail;
 }
 
 /** A thread that reports events. */
@@ -43,8 +45,8 @@ export class EventStream {
   }
 
   /** Adds an event of a node; 0: of the user or the whole cluster. */
-  add(node: number, { epochMs, level, kind, text }: News): void {
-    this.#waiting.push({ atMs: epochMs - this.#startedMs, node, level, kind, text });
+  add(node: number, { epochMs, level, kind, text, detail = NOTICE }: News): void {
+    this.#waiting.push({ atMs: epochMs - this.#startedMs, node, level, kind, text, detail });
   }
 
   /** Detects stalled threads. To be called at regular intervals if there are several. */

@@ -5,6 +5,7 @@ import { type ErrorCode, OxideError } from '../lib/errors.ts';
 import type { MemberStanding, NodeStatus } from '../net/protocol.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import type { AddNodeOptions, ChangeOptions, ClusterNode, RemoveNodeOptions } from './api.ts';
+import type { LogAct } from './network-faults.ts';
 
 const TIMEOUT_MS = 30_000;
 const POLL_MS = 20;
@@ -25,7 +26,7 @@ export interface MembersHost {
   shownIndex(): number;
   readonly clock: Clock;
   /** Adds an event of the user. */
-  logAct(node: number, kind: string, text: string): void;
+  readonly logAct: LogAct;
 }
 
 export class Members {
@@ -54,7 +55,7 @@ export class Members {
 
   remove(id: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<void> {
     return this.#inTurn(timeoutMs, async (change) => {
-      this.#host.logAct(id, 'remove', 'is taken out of the cluster');
+      this.#host.logAct(id, { kind: 'remove' }, 'is taken out of the cluster');
       await change.handOverFrom(id);
       await change.make([{ kind: 'remove', node: id }], (status) => standing(status, id) === undefined);
       await this.#host.forgetNode(id, keepData);
@@ -65,7 +66,7 @@ export class Members {
   replace(old: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
     return this.#inTurn(timeoutMs, async (change) => {
       const id = await this.#start();
-      this.#host.logAct(id, 'replace', `is to take the place of n${old}`);
+      this.#host.logAct(id, { kind: 'replace', old }, `is to take the place of n${old}`);
       try {
         await change.make(
           [{ kind: 'addLearner', node: id, address: '' }],
@@ -100,7 +101,7 @@ export class Members {
 
   async #start(): Promise<number> {
     const { id } = await this.#host.startNode();
-    this.#host.logAct(id, 'add', 'starts, and waits to be added');
+    this.#host.logAct(id, { kind: 'add' }, 'starts, and waits to be added');
     return id;
   }
 
@@ -111,7 +112,11 @@ export class Members {
       const isGone = (status: NodeStatus): boolean => standing(status, id) === undefined;
       await new Change(client, UNDO_MS, this.#host.clock).make([{ kind: 'remove', node: id }], isGone);
     } catch {
-      return this.#host.logAct(id, 'add', 'could not be removed again: the cluster does not answer');
+      return this.#host.logAct(
+        id,
+        { kind: 'removeFailed' },
+        'could not be removed again: the cluster does not answer',
+      );
     } finally {
       await client.close();
     }

@@ -3,10 +3,10 @@ import { checkOptions } from '../lib/options.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { LinkTable } from '../net/faults.ts';
 import { LINK_RULES, noNode } from './options.ts';
-import type { LinkView, LinkFaults } from './view.ts';
+import type { ActionDetail, LinkView, LinkFaults } from './view.ts';
 
 /** Adds an event; node 0 is the whole cluster. */
-export type LogAct = (node: number, kind: string, text: string) => void;
+export type LogAct = (node: number, detail: ActionDetail, text: string) => void;
 
 export class NetworkFaults {
   readonly #logAct: LogAct;
@@ -63,19 +63,23 @@ export class NetworkFaults {
     this.#groupCount = groups.length;
     this.#write();
     const names = groups.map((group) => group.map((id) => `n${id}`).join(' '));
-    this.#logAct(0, 'partition', `partition ${names.join(' | ')}`);
+    this.#logAct(
+      0,
+      { kind: 'partition', groups: groups.map((group) => [...group]) },
+      `partition ${names.join(' | ')}`,
+    );
   }
 
   isolate(id: number): void {
     this.#isolated.add(id);
     this.#write();
-    this.#logAct(id, 'cut', 'is cut off from every other node');
+    this.#logAct(id, { kind: 'cut' }, 'is cut off from every other node');
   }
 
   rejoin(id: number): void {
     this.#isolated.delete(id);
     this.#write();
-    this.#logAct(id, 'rejoin', 'is connected again');
+    this.#logAct(id, { kind: 'rejoin' }, 'is connected again');
   }
 
   link(from: number, to: number, faults: LinkFaults): void {
@@ -83,7 +87,7 @@ export class NetworkFaults {
     if (from === to) throw new OxideError('bad_request', `Node ${from} has no link to itself`);
     this.#links.set(`${from}>${to}`, given);
     this.#write();
-    this.#logAct(from, 'link', linkText(to, given));
+    this.#logAct(from, { kind: 'link', to, faults: given }, linkText(to, given));
   }
 
   heal(): void {
@@ -92,7 +96,7 @@ export class NetworkFaults {
     this.#isolated.clear();
     this.#links.clear();
     this.#write();
-    this.#logAct(0, 'heal', 'every link is healthy again');
+    this.#logAct(0, { kind: 'heal' }, 'every link is healthy again');
   }
 
   isIsolated(id: number): boolean {

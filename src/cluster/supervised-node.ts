@@ -3,12 +3,13 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
 import { OxideError, StorageError, messageOf } from '../lib/errors.ts';
+import { NOTICE } from '../node/events.ts';
 import type { ClusterNode } from './api.ts';
 import { DirectoryLock, emptyDirectory } from './directory-lock.ts';
 import type { Report } from './driver.ts';
 import type { EventReporter, News } from './event-stream.ts';
 import { NODE_NEWS, type NodeNewsKind } from './node-news.ts';
-import type { EventLevel, NodeState, NodeView } from './view.ts';
+import type { EventDetail, EventLevel, NodeState, NodeView } from './view.ts';
 import { WorkerHandle, type WorkerPlan } from './worker-handle.ts';
 
 const RESTART_MS_MIN = 200;
@@ -146,8 +147,13 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (this.#state === 'starting') return void (await this.#worker?.started);
     this.#checkOurs();
     if (this.isUp) await this.#worker?.stop(2000);
-    this.#logAct('restart');
-    await this.start();
+    // The event needs the id of the new thread, and must precede everything that this thread will report.
+    const epochMs = performance.timeOrigin + performance.now();
+    const started = this.start();
+    const detail = { kind: 'restart', threadId: this.#worker?.threadId } as const;
+    this.#options.onEvent({ epochMs, level: 0, kind: detail.kind, text: NODE_NEWS.restart, detail });
+    this.#options.onChange();
+    await started;
   }
 
   freeze(): void {
@@ -232,8 +238,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
 
   #take(worker: WorkerHandle, report: Report): void {
     if (worker !== this.#worker) return;
-    for (const { atMs, level, kind, text } of report.events) {
-      this.#options.onEvent({ epochMs: report.clockOriginMs + atMs, level, kind, text });
+    for (const { atMs, level, kind, text, detail } of report.events) {
+      this.#options.onEvent({ epochMs: report.clockOriginMs + atMs, level, kind, text, detail });
     }
     const [before, { raft }] = [this.#status?.raft, report.status];
     const isNewRole = raft.role !== before?.role || raft.leader !== before.leader;
@@ -275,7 +281,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (this.#state === 'stopped') return;
     const wasUp = this.isUp;
     this.#enter('crashed', reason);
-    this.#news(1, 'down', `is down: ${reason}`);
+    this.#news(1, 'down', `is down: ${reason}`, { kind: 'down', reason, isRequested: worker.isTerminated });
     if (wasUp) this.#options.onDown(false);
     this.#options.onChange();
     if (!this.#isWanted || !this.#options.autoRestart || !wasUp) return;
@@ -297,12 +303,12 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#stateSinceMs = performance.now();
   }
 
-  #logAct(kind: NodeNewsKind): void {
-    this.#news(0, kind, NODE_NEWS[kind]);
+  #logAct(kind: Exclude<NodeNewsKind, 'restart'>): void {
+    this.#news(0, kind, NODE_NEWS[kind], { kind });
   }
 
-  #news(level: EventLevel, kind: string, text: string): void {
-    this.#options.onEvent({ epochMs: performance.timeOrigin + performance.now(), level, kind, text });
+  #news(level: EventLevel, kind: string, text: string, detail: EventDetail = NOTICE): void {
+    this.#options.onEvent({ epochMs: performance.timeOrigin + performance.now(), level, kind, text, detail });
     this.#options.onChange();
   }
 }

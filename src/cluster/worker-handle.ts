@@ -30,6 +30,7 @@ export class WorkerHandle {
   readonly #ports: readonly MessagePort[];
   #reason = '';
   #hasExited = false;
+  #isTerminated = false;
   /** Handles the messages on the reports port. */
   #onMessage: (message: Started | Report) => void = () => undefined;
   /** The id of the thread, which is unique in this process. */
@@ -77,6 +78,11 @@ export class WorkerHandle {
     this.started = this.#listen(reports.port1, listener);
     // The caller may await `started` later.
     this.started.catch(() => undefined);
+  }
+
+  /** Whether the supervisor ended the thread, as opposed to the thread failing. */
+  get isTerminated(): boolean {
+    return this.#isTerminated;
   }
 
   /** Lets the process end while the thread runs, except during calls. */
@@ -131,6 +137,7 @@ export class WorkerHandle {
   async terminate(reason: string): Promise<void> {
     if (this.#hasExited) return void (await this.exited);
     this.#reason = reason;
+    this.#isTerminated = true;
     await this.#worker.terminate();
     await this.exited;
   }

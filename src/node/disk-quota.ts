@@ -19,7 +19,7 @@ import type { Raft } from '../raft/raft.ts';
 import { freeBytesOf } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
-import type { EventSink } from './events.ts';
+import type { EventSink, NodeEventDetail } from './events.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { LogStore } from './log-store.ts';
 import type { Figures } from './metrics.ts';
@@ -174,8 +174,9 @@ export class DiskRoom {
     if (isLow)
       this.#logEvent(
         `refuses writes, ${this.describe('space')}: the rest is kept for its next snapshot and for elections; make room`,
+        { kind: 'diskSpace', isShort: true },
       );
-    else this.#logEvent('has room on its disk again');
+    else this.#logEvent('has room on its disk again', { kind: 'diskSpace', isShort: false });
   }
 
   /**
@@ -241,6 +242,7 @@ export class DiskRoom {
       const { what, remedy } = SHORTAGES[this.#obstacle];
       this.#logEvent(
         `cannot write, ${what}: it acknowledges nothing until it can, and serves reads; ${remedy}`,
+        this.#obstacle === 'space' ? { kind: 'diskSpace', isShort: true } : undefined,
       );
     }
     // A later hard state replaces an earlier one.
@@ -287,7 +289,10 @@ export class DiskRoom {
     if (last === undefined || !this.#attempt(this.#waiting, nowMs)) return undefined;
     this.#waiting = [];
     this.#retryAtMs = Infinity;
-    this.#logEvent('can write again: the waiting writes are on disk');
+    this.#logEvent(
+      'can write again: the waiting writes are on disk',
+      this.#obstacle === 'space' ? { kind: 'diskSpace', isShort: false } : undefined,
+    );
     return last.seq;
   }
 
@@ -335,8 +340,8 @@ export class DiskRoom {
     this.#pausedFor = undefined;
   }
 
-  #logEvent(text: string): void {
-    this.#node.logEvent(1, 'disk', text);
+  #logEvent(text: string, detail?: NodeEventDetail): void {
+    this.#node.logEvent(1, 'disk', text, detail);
   }
 
   #attempt(writes: readonly Write[], nowMs: number): boolean {

@@ -1,23 +1,83 @@
-/** The events of a node as sentences, for people and for the simulator. */
+/** The events of a node as data for programs, and as sentences for people. */
 import { unreachable } from '../lib/assert.ts';
-import type { Event, Role } from '../raft/messages.ts';
+import type { Event, Role, VoteRefusal } from '../raft/messages.ts';
+import type { RoleCause } from '../raft/role-cause.ts';
 
 /** 0: user actions. 1: roles, terms and crashes. 2: commits and truncations. 3: pre-votes, rejections and dropped messages. */
 export type EventLevel = 0 | 1 | 2 | 3;
 
-/** An event in one sentence. Not sanitized. */
+/** What happened on a node, as plain data. */
+export type NodeEventDetail =
+  | {
+      readonly kind: 'role';
+      readonly from: Role;
+      readonly to: Role;
+      readonly term: number;
+      readonly cause: RoleCause;
+    }
+  /** A follower has moved to a higher term. */
+  | { readonly kind: 'term'; readonly term: number; readonly cause: RoleCause }
+  /** The node has answered a RequestVote. `refusal` is undefined if it granted its vote. */
+  | {
+      readonly kind: 'vote';
+      readonly candidate: number;
+      readonly term: number;
+      readonly isPreVote: boolean;
+      readonly refusal: VoteRefusal | undefined;
+    }
+  /** A pre-vote timed out with only these `votes`. `needed`: the size of a majority; in a joint configuration, of each half. */
+  | { readonly kind: 'noQuorum'; readonly votes: readonly number[]; readonly needed: readonly number[] }
+  /** The leader has advanced its commit index. */
+  | { readonly kind: 'commit'; readonly index: number }
+  /** A follower has deleted the entries after `after`, which conflict with those of its leader. */
+  | { readonly kind: 'truncate'; readonly after: number }
+  /** `outgoing`: the old voters of a joint configuration; otherwise empty. */
+  | {
+      readonly kind: 'config';
+      readonly index: number;
+      readonly phase: 'appended' | 'committed' | 'rolledBack';
+      readonly voters: readonly number[];
+      readonly outgoing: readonly number[];
+      readonly learners: readonly number[];
+    }
+  | { readonly kind: 'transfer'; readonly to: number; readonly phase: 'started' | 'aborted' }
+  | { readonly kind: 'snapshotSaved'; readonly index: number }
+  /** The leader has begun to send its snapshot. */
+  | { readonly kind: 'snapshotSent'; readonly to: number; readonly index: number }
+  | { readonly kind: 'snapshotInstalled'; readonly from: number; readonly index: number }
+  /** The node has started from its directory. `hasLostData`: it had to set damaged data aside. */
+  | {
+      readonly kind: 'recover';
+      readonly term: number;
+      readonly lastIndex: number;
+      readonly hasLostData: boolean;
+    }
+  /** The node no longer votes or acknowledges, because a write failed or its data are damaged. */
+  | { readonly kind: 'storageFailed'; readonly reason: string }
+  /** The node's disk has run out of space, or has space again. */
+  | { readonly kind: 'diskSpace'; readonly isShort: boolean }
+  /** A diagnostic for people, such as a refused connection. Its text is all there is. */
+  | { readonly kind: 'notice' };
+
+export const NOTICE = { kind: 'notice' } as const;
+
+/** An event as data and in one sentence. Not sanitized. */
 export interface NodeEvent {
   /** On the node's monotonic clock. */
   readonly atMs: number;
   readonly level: EventLevel;
   readonly kind: string;
   readonly text: string;
+  readonly detail: NodeEventDetail;
 }
 
 /** Where the parts of a node log their events. */
 export interface EventSink {
-  /** @param text a sentence without its subject, which is the node */
-  logEvent(level: EventLevel, kind: string, text: string): void;
+  /**
+   * @param text a sentence without its subject, which is the node
+   * @param detail default: {@link NOTICE}
+   */
+  logEvent(level: EventLevel, kind: string, text: string, detail?: NodeEventDetail): void;
 }
 
 /** Events kept until they are read; further ones are only counted. */
@@ -78,6 +138,46 @@ export function levelOf(event: Event, isLeader: boolean): EventLevel {
   if (event.kind === 'config' && isLeader) return 1;
   // A pre-vote is not binding, and the candidate reports its result.
   return event.kind === 'vote' && event.pre ? 3 : LEVELS[event.kind];
+}
+
+/** The facts of an event of the core, without its sentence and without the messages and maps that it refers to. */
+export function toDetail(event: Event): NodeEventDetail {
+  switch (event.kind) {
+    case 'role':
+      return { kind: 'role', from: event.from, to: event.to, term: event.term, cause: event.cause };
+    case 'term':
+      return { kind: 'term', term: event.term, cause: event.cause };
+    case 'vote': {
+      const { candidate, term, pre, refusal } = event;
+      return { kind: 'vote', candidate, term, isPreVote: pre, refusal };
+    }
+    case 'unelected':
+      return { kind: 'noQuorum', votes: event.by, needed: event.needed };
+    case 'commit':
+      return { kind: 'commit', index: event.index };
+    case 'truncate':
+      return { kind: 'truncate', after: event.after };
+    case 'config': {
+      const { voters, outgoing, learners } = event.config;
+      return { kind: 'config', index: event.index, phase: event.phase, voters, outgoing, learners };
+    }
+    case 'transfer':
+      return { kind: 'transfer', to: event.to, phase: event.phase };
+    case 'snapshot':
+      return event.phase === 'installed'
+        ? { kind: 'snapshotInstalled', from: event.peer, index: event.index }
+        : NOTICE;
+    case 'quiesce':
+    case 'stall':
+    case 'contradiction':
+    case 'loss':
+    case 'whole':
+    case 'reject':
+    case 'drop':
+      return NOTICE;
+    default:
+      return unreachable(event);
+  }
 }
 
 /** An event of the core in words. @param isLeader whether it happened on a leader */

@@ -25,6 +25,8 @@ export interface Opened {
   readonly machine: Readonly<StateMachine>;
   /** The result of the recovery, in words. */
   readonly summary: string;
+  /** Whether damaged data were set aside, or acknowledged entries are missing. */
+  readonly hasLostData: boolean;
 }
 
 /**
@@ -47,7 +49,7 @@ export function openDirectory(options: OpeningOptions): Opened {
   } else setDataAside(options, damage);
   const opened = open(options);
   const summary = `${opened.summary}; its data were damaged and are set aside in "damaged-data": ${damage}`;
-  return { ...opened, summary };
+  return { ...opened, summary, hasLostData: true };
 }
 
 function open(options: OpeningOptions): Opened {
@@ -68,7 +70,15 @@ function open(options: OpeningOptions): Opened {
     store = log.store;
     const { recovered } = log;
     data.tidy();
-    return { checkpoints, store, recovered, machine, summary: describeRecovery(recovered, base) };
+    const hasLostData = recovered.damage !== undefined || recovered.lost !== undefined;
+    return {
+      checkpoints,
+      store,
+      recovered,
+      machine,
+      summary: describeRecovery(recovered, base),
+      hasLostData,
+    };
   } catch (error) {
     store?.close();
     data.close();

@@ -68,7 +68,7 @@ export class Candidate implements RoleState {
 
   deadlinePassed(): void {
     if (this.kind === 'preCandidate') this.#reportVotes();
-    this.#transitions.becomeCandidate(true, `no majority in term ${this.#term}: split or unanswered vote`);
+    this.#transitions.becomeCandidate(true, { kind: 'splitVote', term: this.#term });
   }
 
   wake(): void {}
@@ -80,7 +80,8 @@ export class Candidate implements RoleState {
       const count = voters.filter((id) => by.includes(id)).length;
       return `${count} ${count === 1 ? 'vote' : 'votes'}, ${majority(voters.length)} needed`;
     });
-    this.#core.event({ kind: 'unelected', by, why: counts.join(' and ') });
+    const needed = quorums.map((voters) => majority(voters.length));
+    this.#core.event({ kind: 'unelected', by, needed, why: counts.join(' and ') });
   }
 
   #count(message: MessageOf<'voteReply'>): void {
@@ -92,11 +93,11 @@ export class Candidate implements RoleState {
     }
     this.#votes.push({ from: message.from, granted: message.granted });
     const result = core.rules.electionResult(core.quorums, this.#votes);
-    const tally = `votes of ${this.granted.map((id) => `n${id}`).join(' ')} of ${core.quorums.map((voters) => voters.length).join(' and of ')}`;
+    const term = this.#term;
+    const tally = { term, votes: this.granted, voterCounts: core.quorums.map((voters) => voters.length) };
     if (result === 'won' && isPre)
-      return this.#transitions.becomeCandidate(false, `would win term ${this.#term}: ${tally}`);
-    if (result === 'won') return this.#transitions.becomeLeader(`won term ${this.#term}: ${tally}`);
-    if (result === 'lost')
-      this.#transitions.becomeFollower(core.term, 0, `a majority refused term ${this.#term}`);
+      return this.#transitions.becomeCandidate(false, { kind: 'preVoteWon', ...tally });
+    if (result === 'won') return this.#transitions.becomeLeader({ kind: 'electionWon', ...tally });
+    if (result === 'lost') this.#transitions.becomeFollower(core.term, 0, { kind: 'electionLost', term });
   }
 }

@@ -25,6 +25,7 @@ import type {
   Role,
   Write,
 } from './messages.ts';
+import type { RoleCause } from './role-cause.ts';
 import { RULES, type Rules } from './rules.ts';
 
 /** Election timeouts for which a node with a slow disk lets others stand for election first. */
@@ -51,12 +52,12 @@ export type RoleMessage = Exclude<Message, { readonly kind: 'vote' }>;
 
 /** The transitions between roles (Figure 4). The calling role must return at once afterwards: it has been replaced. */
 export interface Transitions {
-  becomeFollower(term: Term, leader: NodeId, why: string): void;
+  becomeFollower(term: Term, leader: NodeId, cause: RoleCause): void;
   /**
    * May be refused: then the role does not change. `transfer`: the round in which the leader chose this node as its successor.
    */
-  becomeCandidate(pre: boolean, why: string, transfer?: LeaderRound): void;
-  becomeLeader(why: string): void;
+  becomeCandidate(pre: boolean, cause: RoleCause, transfer?: LeaderRound): void;
+  becomeLeader(cause: RoleCause): void;
 }
 
 /** One role of a replica, with the state that only this role needs. */

@@ -64,6 +64,7 @@ export class Follower implements RoleState {
       core.installSnapshot(position, snapshot.config, keepLog);
       core.event({
         kind: 'snapshot',
+        phase: 'installed',
         peer: snapshot.from,
         index: position.index,
         why: keepLog
@@ -76,10 +77,8 @@ export class Follower implements RoleState {
 
   deadlinePassed(): void {
     const since = Math.round(this.#core.nowMs - this.#heardMs);
-    const why = Number.isFinite(since)
-      ? `nothing from a leader for ${since} ms`
-      : 'no leader since the timer started';
-    this.#transitions.becomeCandidate(true, why);
+    const silentMs = Number.isFinite(since) ? since : undefined;
+    this.#transitions.becomeCandidate(true, { kind: 'electionTimeout', silentMs });
   }
 
   wake(why: string): void {
@@ -141,7 +140,7 @@ export class Follower implements RoleState {
     if (core.lossObstacle !== undefined) return core.drop(message, core.lossObstacle);
     const obstacle = core.stickiness.obstacle(this.heardMs, term + 1, transfer);
     if (obstacle !== undefined) return core.drop(message, obstacle);
-    this.#transitions.becomeCandidate(false, `n${from} hands over`, transfer);
+    this.#transitions.becomeCandidate(false, { kind: 'transfer', from }, transfer);
   }
 
   /** Figure 2, AppendEntries, receiver steps 2 to 5. */

@@ -54,7 +54,7 @@ export class LeaderTransfer {
     this.#core.handover = { id, to: target, leftMs: undefined };
     const match = this.#progress.get(target)?.match ?? 0;
     const why = `requested; it holds ${match} of ${log.last.index} entries`;
-    this.#core.event({ kind: 'transfer', to: target, why });
+    this.#core.event({ kind: 'transfer', to: target, phase: 'started', why });
   }
 
   /** Called during a transfer, before output is taken: sends `timeoutNow` once the target has the whole log. */
@@ -88,7 +88,7 @@ export class LeaderTransfer {
   }
 
   #giveUp(why: string): void {
-    this.#core.event({ kind: 'transfer', to: this.to, why: `given up: ${why}` });
+    this.#core.event({ kind: 'transfer', to: this.to, phase: 'aborted', why: `given up: ${why}` });
     this.to = 0;
     this.deadlineMs = Infinity;
     if (this.#rounds.isFrozen) this.#rounds.thaw();

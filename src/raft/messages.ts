@@ -4,6 +4,7 @@
  */
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 import type { ChangeProblem, Config, MemberChange } from './membership.ts';
+import type { RoleCause } from './role-cause.ts';
 
 /** A position in a log with the term of the entry there. `{ index: 0, term: 0 }` is the empty log. */
 export interface LogPosition {
@@ -268,6 +269,12 @@ export type Refusal =
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
+/**
+ * Why a vote is refused. `logBehind`: the candidate's log is not up-to-date (§5.4.1). `leaderAlive`: the voter has heard from a
+ * leader within the election timeout (thesis §4.2.3). `lostEntries`: the voter's disk has lost a part of its log.
+ */
+export type VoteRefusal = 'alreadyVoted' | 'logBehind' | 'leaderAlive' | 'staleTerm' | 'lostEntries';
+
 /** A decision of the core with its reason, for traces, the screen and lessons. `why` is shown to users unchanged. */
 export type Event =
   | {
@@ -275,19 +282,26 @@ export type Event =
       readonly from: Role;
       readonly to: Role;
       readonly term: Term;
+      readonly cause: RoleCause;
       readonly why: string;
     }
-  | { readonly kind: 'term'; readonly term: Term; readonly why: string }
+  | { readonly kind: 'term'; readonly term: Term; readonly cause: RoleCause; readonly why: string }
   | {
       readonly kind: 'vote';
       readonly candidate: NodeId;
       readonly pre: boolean;
       readonly granted: boolean;
+      readonly refusal: VoteRefusal | undefined;
       readonly term: Term;
       readonly why: string;
     }
-  /** A pre-vote found no majority. `by`: the voters that would vote for this node, itself included. */
-  | { readonly kind: 'unelected'; readonly by: readonly NodeId[]; readonly why: string }
+  /** A pre-vote found no majority. `by`: the voters that would vote for this node, itself included. `needed`: the size of each majority. */
+  | {
+      readonly kind: 'unelected';
+      readonly by: readonly NodeId[];
+      readonly needed: readonly number[];
+      readonly why: string;
+    }
   | {
       readonly kind: 'commit';
       readonly index: LogIndex;
@@ -303,7 +317,12 @@ export type Event =
       readonly why: string;
     }
   /** A transfer of leadership to `to` has begun or was given up. */
-  | { readonly kind: 'transfer'; readonly to: NodeId; readonly why: string }
+  | {
+      readonly kind: 'transfer';
+      readonly to: NodeId;
+      readonly phase: 'started' | 'aborted';
+      readonly why: string;
+    }
   /** Heartbeats and election timers stop because the cluster is idle, or start again. */
   | { readonly kind: 'quiesce'; readonly isQuiesced: boolean; readonly why: string }
   /** The disk of `node` has lost entries up to `index` that it had acknowledged. */
@@ -319,7 +338,14 @@ export type Event =
   | { readonly kind: 'stall'; readonly why: string }
   | { readonly kind: 'truncate'; readonly after: LogIndex; readonly why: string }
   | { readonly kind: 'reject'; readonly peer: NodeId; readonly why: string }
-  | { readonly kind: 'snapshot'; readonly peer: NodeId; readonly index: LogIndex; readonly why: string }
+  /** A leader finds that `peer` needs a snapshot, or a follower has installed the snapshot of `peer`. */
+  | {
+      readonly kind: 'snapshot';
+      readonly phase: 'needed' | 'installed';
+      readonly peer: NodeId;
+      readonly index: LogIndex;
+      readonly why: string;
+    }
   | { readonly kind: 'drop'; readonly message: Message; readonly why: string };
 
 /** The work for the host. Messages in `send` may be sent at once: the core holds back those that depend on a write. */

@@ -1,5 +1,6 @@
 /** Answers to RequestVote and pre-vote (§5.2, §5.4.1; thesis §9.6). The same in every role. */
 import type { Core, MessageOf } from './core.ts';
+import type { VoteRefusal } from './messages.ts';
 
 /**
  * Answers a vote request of the current term, or a pre-vote for a later one. A pre-vote changes no state here: it only finds out
@@ -8,16 +9,17 @@ import type { Core, MessageOf } from './core.ts';
  * @param heardMs when this replica last had proof of a live leader
  */
 export function answerVote(core: Core, message: MessageOf<'vote'>, heardMs: number): void {
-  const why = refusal(core, message, heardMs);
-  const granted = why === undefined;
+  const refusal = findRefusal(core, message, heardMs);
+  const granted = refusal === undefined;
   core.event({
     kind: 'vote',
     candidate: message.from,
     pre: message.pre,
     granted,
+    refusal: refusal?.kind,
     term: message.term,
     why:
-      why ??
+      refusal?.why ??
       (message.pre ? 'no leader heard, and its log is no older' : `first to ask in term ${message.term}`),
   });
   if (message.pre) {
@@ -32,20 +34,26 @@ export function answerVote(core: Core, message: MessageOf<'vote'>, heardMs: numb
   core.sendWhenDurable(message.from, { kind: 'voteReply', pre: false, granted });
 }
 
-function refusal(core: Core, message: MessageOf<'vote'>, heardMs: number): string | undefined {
+function findRefusal(
+  core: Core,
+  message: MessageOf<'vote'>,
+  heardMs: number,
+): { readonly kind: VoteRefusal; readonly why: string } | undefined {
   const { rules, config, log, lossObstacle } = core;
-  if (lossObstacle !== undefined) return lossObstacle;
+  if (lossObstacle !== undefined) return { kind: 'lostEntries', why: lossObstacle };
   if (message.pre && message.term <= core.term)
-    return `pre-vote for term ${message.term}, already in ${core.term}`;
+    return { kind: 'staleTerm', why: `pre-vote for term ${message.term}, already in ${core.term}` };
   // A real vote was checked against this when its term arrived here. With leases another message may have brought the term,
   // and the promise to the old leader still holds.
   if (message.pre || config.leaseReads) {
     const obstacle = core.stickiness.obstacle(heardMs, message.term, message.transfer);
-    if (obstacle !== undefined) return obstacle;
+    if (obstacle !== undefined) return { kind: 'leaderAlive', why: obstacle };
   }
-  if (!message.pre && !rules.mayVoteFor(core.vote, message.from)) return `already voted for n${core.vote}`;
+  if (!message.pre && !rules.mayVoteFor(core.vote, message.from))
+    return { kind: 'alreadyVoted', why: `already voted for n${core.vote}` };
   if (!rules.isUpToDate(message.last, log.last)) {
-    return `log older: ${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term}`;
+    const why = `log older: ${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term}`;
+    return { kind: 'logBehind', why };
   }
   return undefined;
 }

@@ -70,14 +70,16 @@ function isOlder({ verdict, askedAtMs, tookMs }: ClientResult, forkMs: number): 
 
 /** `state` with the outcome of an act of the user, as an event. */
 export function withLine(state: State, kind: string, text: string): State {
-  return addEvents(state, [{ atMs: state.view?.atMs ?? 0, node: 0, level: 0, kind, text }]);
+  return addEvents(state, [
+    { atMs: state.view?.atMs ?? 0, node: 0, detail: { kind: 'notice' }, level: 0, kind, text },
+  ]);
 }
 
 /** `state` with an act of the user, as an event. */
 export function withUserEvent(state: State, text: string): State {
   const atMs = state.view?.atMs ?? 0;
   return addEvents({ ...state, userAtMs: atMs, isAnswerNew: false }, [
-    { atMs, node: 0, level: 0, kind: 'user', text },
+    { atMs, node: 0, detail: { kind: 'notice' }, level: 0, kind: 'user', text },
   ]);
 }
 

@@ -218,7 +218,7 @@ export class ScreenSession {
   stray(text: string): void {
     const atMs = this.#state.view?.atMs ?? 0;
     const line = `printed: ${text.trim().slice(0, OUTPUT_LINE_MAX)}`;
-    this.#enqueue({ atMs, node: 0, level: 3, kind: 'output', text: line });
+    this.#enqueue({ atMs, node: 0, detail: { kind: 'notice' }, level: 3, kind: 'output', text: line });
   }
 
   /** Takes a view before the user acts: the last one may be old, and the event of the act gets the time of the view. */

@@ -164,7 +164,7 @@ export class SnapshotSaving {
     while (!isDone && this.#isBehind && env.nowMs() < untilMs) isDone = writer.advance();
     if (!isDone) return;
     this.#saving = undefined;
-    this.#node.logEvent(2, 'snapshot', `saves a snapshot at ${index}`);
+    this.#node.logEvent(2, 'snapshot', `saves a snapshot at ${index}`, { kind: 'snapshotSaved', index });
     this.#saved(index, waiting, nowMs);
   }
 

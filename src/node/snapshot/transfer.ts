@@ -113,7 +113,11 @@ export class SnapshotTransfer {
     const snapshot = { position, logBase: first - 1, open: () => checkpoints.openSource() };
     this.#sending(() => {
       if (this.sender.start(peer, term, snapshot, nowMs))
-        this.#node.logEvent(2, 'snapshot', `sends n${peer} its snapshot at ${position.index}`);
+        this.#node.logEvent(2, 'snapshot', `sends n${peer} its snapshot at ${position.index}`, {
+          kind: 'snapshotSent',
+          to: peer,
+          index: position.index,
+        });
     });
   }
 

@@ -109,7 +109,7 @@ async function reportAnswer(
   report: (event: ClusterEvent) => void,
 ): Promise<void> {
   const text = `${actText(act)}: ${await endOf(answered)}`;
-  report({ atMs: clock.nowMs(), node: 0, level: 0, kind: 'answer', text });
+  report({ atMs: clock.nowMs(), node: 0, level: 0, kind: 'answer', text, detail: { kind: 'notice' } });
 }
 
 /** The end of a request, in words. Never rejects. */

@@ -21,7 +21,7 @@ import type {
 import type { ClientOptions } from '../../client/api.ts';
 import type { Beginning, MessageAct, ShownCluster, TimeControl, VisitListener, VirtualAct } from './api.ts';
 import { resetCluster } from '../../cluster/calls.ts';
-import { EventStream } from '../../cluster/event-stream.ts';
+import { EventStream, type News } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
 import { noNode } from '../../cluster/options.ts';
 import { Members } from '../../cluster/members.ts';
@@ -35,7 +35,7 @@ import { newestMembers, viewOf } from '../../cluster/cluster-view.ts';
 import type { SharedRun } from './run-text.ts';
 import { timeControls } from './time-controls.ts';
 import { TimeTravel } from './time-travel.ts';
-import type { ClusterEvent, NodeStatus, LinkFaults } from '../../cluster/view.ts';
+import type { ActionDetail, ClusterEvent, NodeStatus, LinkFaults } from '../../cluster/view.ts';
 import type { ShownView } from './view.ts';
 import { VirtualClients } from './virtual-clients.ts';
 import type { VirtualServers } from './virtual-servers.ts';
@@ -132,13 +132,13 @@ export class VirtualCluster implements ShownCluster {
       observer: {
         started: () => undefined,
         observed: (id, result) => this.#observed(id, result),
-        wentDown: (id, { reason }) => this.#wentDown(id, reason),
+        wentDown: (id, result) => this.#wentDown(id, result),
         submitted: () => undefined,
         replied: () => undefined,
         lost: () => undefined,
       },
       answered: (id, answer) => this.#clients.answered(id, answer),
-      logAct: (node, kind, text) => this.#logAct(node, kind, text),
+      logAct: (node, detail, text) => this.#logAct(node, detail, text),
       beforeAct: (act) => this.#beforeAct(act),
     });
     this.#run = run;
@@ -345,7 +345,7 @@ export class VirtualCluster implements ShownCluster {
       run: this.#run,
       statusOf: (id) => this.#statusOf(id),
       clientPortOf: (id) => this.#servers?.of(id) ?? '',
-      logAct: (id, kind, text) => this.#logAct(id, kind, text),
+      logAct: (id, detail, text) => this.#logAct(id, detail, text),
       changed: () => this.#show(),
       compact: (id) => {
         const client = this.#clients.open({ timeoutMs: COMPACT_TIMEOUT_MS, node: id }, true);
@@ -388,9 +388,9 @@ export class VirtualCluster implements ShownCluster {
     }
     try {
       const note = await this.#servers?.add(id);
-      if (note !== undefined) this.#logAct(id, 'ports', note);
+      if (note !== undefined) this.#logPorts(id, note);
     } catch (error) {
-      this.#logAct(id, 'ports', messageOf(error));
+      this.#logPorts(id, messageOf(error));
     }
     return undefined;
   }
@@ -405,7 +405,7 @@ export class VirtualCluster implements ShownCluster {
     this.#clients.nodeIsDown(id, true);
     void this.#servers?.remove(id);
     this.#data.forget(id, keepData);
-    this.#logAct(id, 'removed', removalText(keepData));
+    this.#logAct(id, { kind: 'removed' }, removalText(keepData));
   }
 
   async #openServers(clientPorts: boolean | ClientPortOptions): Promise<void> {
@@ -445,7 +445,7 @@ export class VirtualCluster implements ShownCluster {
       client: (timeoutMs) => stays(this).#clients.open({ timeoutMs }, true),
       shownIndex: () => newestMembers(this.#present().nodes)?.raft.configIndex ?? 0,
       clock: this.#clock,
-      logAct: (node, kind, text) => this.#logAct(node, kind, text),
+      logAct: (node, detail, text) => this.#logAct(node, detail, text),
     });
     return members;
   }
@@ -462,7 +462,14 @@ export class VirtualCluster implements ShownCluster {
   /** Logs the input of a shared run, which is new to this user. */
   #tellPlayed(act: VirtualAct): void {
     if (act.kind === 'command')
-      this.#log({ atMs: this.time.nowMs(), node: 0, level: 0, kind: 'user', text: act.text });
+      this.#log({
+        atMs: this.time.nowMs(),
+        node: 0,
+        level: 0,
+        kind: 'user',
+        text: act.text,
+        detail: { kind: 'user' },
+      });
     if (act.kind === 'request') this.#clients.onReply(act.id, this.#visited(act.request));
   }
 
@@ -478,10 +485,10 @@ export class VirtualCluster implements ShownCluster {
     return this.#host;
   }
 
-  async #arrived(kind: string, text: string): Promise<void> {
+  async #arrived(kind: 'fork' | 'undo' | 'begin', text: string): Promise<void> {
     await this.#match();
     this.#events.forgetAfter(this.time.nowMs());
-    this.#logAct(0, kind, text);
+    this.#logAct(0, { kind }, text);
   }
 
   /** Adapts directories and ports to the present nodes. */
@@ -509,12 +516,20 @@ export class VirtualCluster implements ShownCluster {
     this.#clients.afterTurn(id);
   }
 
-  #wentDown(id: number, reason: string): void {
+  #wentDown(id: number, { reason, cause }: Extract<HostResult, { readonly kind: 'down' }>): void {
     this.#news.forget(id);
     const node = this.#nodes.find((each) => each.id === id);
     if (node === undefined) return;
     if (node.state !== 'crashed') this.#clock.runClientCode(() => node.wentDown(reason));
-    this.#log({ atMs: this.time.nowMs(), node: id, level: 1, kind: 'down', text: `is down: ${reason}` });
+    const detail = { kind: 'down', reason, isRequested: cause === 'requested' } as const;
+    this.#log({
+      atMs: this.time.nowMs(),
+      node: id,
+      level: 1,
+      kind: 'down',
+      text: `is down: ${reason}`,
+      detail,
+    });
     this.#clock.notice('event');
     this.#clients.nodeIsDown(id);
     this.#servers?.hangUp(id);
@@ -529,12 +544,17 @@ export class VirtualCluster implements ShownCluster {
     return answer.status;
   }
 
-  #logAct(node: number, kind: string, text: string): void {
-    this.#log({ atMs: this.time.nowMs(), node, level: 0, kind, text });
+  #logPorts(node: number, text: string): void {
+    this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
     this.#show();
   }
 
-  #log(event: ClusterEvent): void {
+  #logAct(node: number, detail: ActionDetail, text: string): void {
+    this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: detail.kind, text, detail });
+    this.#show();
+  }
+
+  #log(event: Omit<News, 'epochMs'> & Pick<ClusterEvent, 'atMs' | 'node'>): void {
     if (this.#travel.isAlreadyShown) return;
     this.#events.add(event.node, { ...event, epochMs: event.atMs });
     // The events come in order here.

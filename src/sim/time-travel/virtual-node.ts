@@ -1,6 +1,7 @@
 /** The user's handle on a node in virtual time. */
 import { OxideError } from '../../lib/errors.ts';
 import type { ClusterNode } from '../../cluster/api.ts';
+import type { LogAct } from '../../cluster/network-faults.ts';
 import { NODE_NEWS, type NodeNewsKind } from '../../cluster/node-news.ts';
 import type { Hardware, NodeState, NodeStatus, NodeView } from '../../cluster/view.ts';
 import type { VirtualRun } from './virtual-run.ts';
@@ -16,7 +17,7 @@ export interface NodeContext {
   /** The address for its clients; empty without a client port. */
   clientPortOf(node: number): string;
   /** Logs an event, and refreshes the view. */
-  logAct(node: number, kind: string, text: string): void;
+  readonly logAct: LogAct;
   changed(): void;
   compact(node: number): Promise<number>;
 }
@@ -179,6 +180,10 @@ export class VirtualNode implements ClusterNode {
   }
 
   #log(kind: NodeNewsKind): void {
-    this.#context.logAct(this.id, kind, NODE_NEWS[kind]);
+    this.#context.logAct(
+      this.id,
+      kind === 'restart' ? { kind, threadId: undefined } : { kind },
+      NODE_NEWS[kind],
+    );
   }
 }

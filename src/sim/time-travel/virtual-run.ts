@@ -274,13 +274,17 @@ export class VirtualRun {
       case 'disk':
         if (act.disk === 'healthy') scheduler.mendDisk(act.node);
         else scheduler.setDisk(act.node, DISKS[act.disk]);
-        return this.#options.logAct(act.node, 'disk', HARDWARE_NEWS.disk[act.disk]);
+        return this.#options.logAct(act.node, { kind: 'disk', disk: act.disk }, HARDWARE_NEWS.disk[act.disk]);
       case 'clock': {
         const node = scheduler.node(act.node);
         node.setClockRate(CLOCK_RATES[act.clock], scheduler.nowMs);
         // With a faster clock its next turn is due earlier.
         if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(act.node);
-        return this.#options.logAct(act.node, 'clock', HARDWARE_NEWS.clock[act.clock]);
+        return this.#options.logAct(
+          act.node,
+          { kind: 'clock', clock: act.clock },
+          HARDWARE_NEWS.clock[act.clock],
+        );
       }
       case 'command':
         return;

@@ -1,0 +1,69 @@
+/** The causes of the transitions between roles (Figure 4), as data and in words. */
+import { unreachable } from '../lib/assert.ts';
+import type { NodeId, Term } from './entry.ts';
+
+/** Why a replica changed its role or its term. */
+export type RoleCause =
+  /** `silentMs`: the time since the leader was last heard; undefined if this follower has heard none. */
+  | { readonly kind: 'electionTimeout'; readonly silentMs: number | undefined }
+  /** The host asked for an election, as the first member of a new cluster does. */
+  | { readonly kind: 'requested' }
+  /** The leader `from` chose this node as its successor (thesis §3.10). */
+  | { readonly kind: 'transfer'; readonly from: NodeId }
+  /** `voterCounts`: the number of voters; in a joint configuration, that of each half. */
+  | {
+      readonly kind: 'preVoteWon' | 'electionWon';
+      readonly term: Term;
+      readonly votes: readonly NodeId[];
+      readonly voterCounts: readonly number[];
+    }
+  /** `splitVote`: the election timed out without a result. `electionLost`: a majority refused its vote or pre-vote. */
+  | { readonly kind: 'splitVote' | 'electionLost'; readonly term: Term }
+  /** A message of `from` had a higher term (§5.1), or showed that `from` is the leader of the term (§5.2). */
+  | { readonly kind: 'higherTerm' | 'leaderFound'; readonly from: NodeId; readonly term: Term }
+  /** Check-quorum: the leader has not heard from a majority for `silentMs` (thesis §6.2). */
+  | { readonly kind: 'lostQuorum'; readonly silentMs: number }
+  /** The leader has committed its own removal (§6). */
+  | { readonly kind: 'removed' }
+  | { readonly kind: 'diskFailed' }
+  /** The leader cannot write in time, or other members refuse it. */
+  | { readonly kind: 'slowDisk' | 'refused'; readonly why: string };
+
+/** Puts a cause into words, for traces and logs. */
+export function explainCause(cause: RoleCause): string {
+  switch (cause.kind) {
+    case 'electionTimeout':
+      return cause.silentMs === undefined
+        ? 'no leader since the timer started'
+        : `nothing from a leader for ${cause.silentMs} ms`;
+    case 'requested':
+      return 'election requested';
+    case 'transfer':
+      return `n${cause.from} hands over`;
+    case 'preVoteWon':
+    case 'electionWon': {
+      const verb = cause.kind === 'preVoteWon' ? 'would win' : 'won';
+      const names = cause.votes.map((id) => `n${id}`).join(' ');
+      return `${verb} term ${cause.term}: votes of ${names} of ${cause.voterCounts.join(' and of ')}`;
+    }
+    case 'splitVote':
+      return `no majority in term ${cause.term}: split or unanswered vote`;
+    case 'electionLost':
+      return `a majority refused term ${cause.term}`;
+    case 'higherTerm':
+      return `n${cause.from} is in term ${cause.term}`;
+    case 'leaderFound':
+      return `n${cause.from} leads term ${cause.term}`;
+    case 'lostQuorum':
+      return `no answer from a majority for ${cause.silentMs} ms`;
+    case 'removed':
+      return 'it is no longer a member';
+    case 'diskFailed':
+      return 'the disk failed: this node no longer votes or acknowledges';
+    case 'slowDisk':
+    case 'refused':
+      return cause.why;
+    default:
+      return unreachable(cause);
+  }
+}
