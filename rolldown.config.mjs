@@ -14,11 +14,7 @@ function bundle(dir, input, external) {
 }
 
 // The programs of worker threads, which the sources find as `#workers/*`.
-await bundle(
-  'dist/threads',
-  ['workers/node.ts', 'workers/sim-node.ts', 'workers/seeds.ts', 'workers/compaction.ts'],
-  ['piscina'],
-);
+await bundle('dist/threads', ['workers/node.ts', 'workers/seeds.ts', 'workers/compaction.ts'], ['piscina']);
 
 // The entry points that package.json exports.
 await bundle('dist/src/public', ['src/index.ts', 'src/client.ts', 'src/simulate.ts'], ['piscina', 'comlink']);

@@ -4,9 +4,6 @@
  */
 import { at } from './assert.ts';
 
-/** The state of a stream, as plain data. */
-export type RandomPlace = readonly [number, number, number, number];
-
 /** Randomness for delays and timeouts. Users can choose its seed, and runs can repeat it, so no ids are drawn from it. */
 export type Delays = Pick<Random, 'ratio'>;
 
@@ -37,18 +34,6 @@ export class Random {
     this.#b = next();
     this.#c = next();
     this.#d = next() | 1; // the all-zero state is a fixed point
-  }
-
-  /** The state of the stream. A stream with the state of another one continues like it. */
-  get place(): RandomPlace {
-    return [this.#a, this.#b, this.#c, this.#d];
-  }
-
-  set place([a, b, c, d]: RandomPlace) {
-    this.#a = a;
-    this.#b = b;
-    this.#c = c;
-    this.#d = d;
   }
 
   /** The next result of {@link uint32}, without advancing the stream. */

@@ -2,13 +2,12 @@
 import { beforeAll, expect, test } from 'vitest';
 import { runOfText, textOfRun } from '../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
-import { onOneThread } from '../support/one-thread.ts';
 import { type Ended, runHere } from './fake-context.ts';
 
 let text = '';
 
 beforeAll(async () => {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5 });
   await cluster.time.runFor(400, () => false);
   text = await cluster.time.share();
   await cluster.stop();

@@ -6,7 +6,6 @@ import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../s
 import { at } from '../../src/lib/assert.ts';
 import { warningsOf } from '../sim/harness/failure.ts';
 import { linksTo } from '../support/links.ts';
-import { onOneThread } from '../support/one-thread.ts';
 import { codeOf, say, sleep } from './support.ts';
 
 /** Far longer than any test waits. */
@@ -153,7 +152,7 @@ describe('lock()', () => {
 });
 
 test('a compare-and-set through a lock leaves a key its time to live, like any other', async () => {
-  const virtual = await VirtualCluster.start({ nodes: 1, seed: 7, makeHost: onOneThread });
+  const virtual = await VirtualCluster.start({ nodes: 1, seed: 7 });
   onTestFinished(() => virtual.stop());
   const client = virtual.client();
   const values: unknown[] = [];
@@ -172,7 +171,7 @@ test('a compare-and-set through a lock leaves a key its time to live, like any o
 });
 
 test('servers that take turns to lead go on after a long time without a store', async () => {
-  const virtual = await VirtualCluster.start({ nodes: 3, seed: 7, makeHost: onOneThread });
+  const virtual = await VirtualCluster.start({ nodes: 3, seed: 7 });
   onTestFinished(() => virtual.stop());
   const { time } = virtual;
   const leads: string[] = [];

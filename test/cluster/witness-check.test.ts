@@ -46,8 +46,7 @@ describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', (name
     const dataDir = unpack(name);
     const before = readTree(dataDir);
     await expect(Cluster.start({ dataDir })).rejects.toThrow('witnesses are no longer supported');
-    const inVirtualTime = ClusterDirectory.open({
-      dataDir,
+    const inVirtualTime = ClusterDirectory.open(dataDir, {
       nodes: undefined,
       engine: undefined,
       name: 'test',

@@ -66,9 +66,8 @@ async function link(source: string, json: boolean, { out }: Context): Promise<nu
 /** Starts a cluster as the page does: without threads, directories and ports. */
 async function start({ nodes, seed, eager }: Level): Promise<ShownCluster> {
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
-  const { MEMORY_PLATFORM } = await import('../../sim/time-travel/memory-platform.ts');
   const { breaker } = await import('../../sim/mutants/index.ts');
-  return await VirtualCluster.start({ nodes, seed, eager, platform: MEMORY_PLATFORM, breaker });
+  return await VirtualCluster.start({ nodes, seed, eager, breaker });
 }
 
 async function check(level: Level, json: boolean, context: Context): Promise<number> {

@@ -8,8 +8,8 @@ import { PAPERS, PICTURE_STYLE } from './picture-style.ts';
 
 const FOLDER = resolve('src/demo/old-web/browser');
 const NODE = `${FOLDER}/node.ts`;
-/** Modules that node.ts replaces: those of Node.js, the real platform of nodes, and the connection to a real etcd. */
-const REPLACED = /^node:|\/(?:local-platform|etcd\/connection)\.ts$/;
+/** Modules that node.ts replaces: those of Node.js, directories and ports, and the connection to a real etcd. */
+const REPLACED = /^node:|\/(?:cluster-directory|virtual-servers|etcd\/connection)\.ts$/;
 
 /** Overrides a wrong charset in the headers of a web server, with which the script would not match its hash. */
 const BYTE_ORDER_MARK = '\u{feff}';

@@ -1,7 +1,4 @@
-/**
- * A file on the simulated disk: its present bytes, and the changes that a power cut may undo. Plain data, which can be sent to
- * another thread.
- */
+/** A file on the simulated disk: its present bytes, and the changes that a power cut may undo. */
 
 export type DataChange =
   | { readonly kind: 'write'; readonly offset: number; readonly bytes: Uint8Array }

@@ -126,7 +126,7 @@ export interface Directory {
   readonly durable: Map<string, DiskFile | Directory>;
 }
 
-/** The contents of a disk with all pending operations, as plain data, which can be sent to another thread. */
+/** The contents of a disk with all pending operations, as plain data. */
 export interface DiskImage {
   readonly root: Directory;
   /** Pending changes of names, oldest first. The changes of one rename are atomic. */

@@ -1,7 +1,5 @@
 /**
- * The interface between the scheduler and the nodes: one synchronous call for each event. The in-process host calls a node directly.
- * With the worker host, the node's own thread repeats the calls a little later, so that the nodes of a demo are real threads in virtual
- * time. All arguments and results are plain data, for a structured clone.
+ * The interface between the scheduler and the nodes: one synchronous call for each event, with plain data as its argument and result.
  */
 import type { NodeStatus, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import type { Duties } from '../../node/safety-hooks.ts';
@@ -179,8 +177,4 @@ export interface Observation extends ReturnType<Node['observe']> {
 export interface NodeHost {
   /** The first call creates the node, with an empty disk. */
   call(node: NodeId, call: HostCall): HostResult;
-  /** Whether the threads of the nodes lag so far behind that virtual time should wait for them. */
-  readonly isAhead: boolean;
-  /** Releases all resources. Idempotent. */
-  close(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** The host for tests and fuzzing: all nodes run on this thread, and are called directly. */
+/** The host of simulated nodes: all of them run on this thread, and are called directly. */
 import { assert } from '../../lib/assert.ts';
 import { DUTIES } from '../../node/safety-hooks.ts';
 import type { NodeId } from '../../raft/entry.ts';
@@ -22,7 +22,6 @@ const soundOnly: Breaker = (name) => {
 
 /** Nodes as plain objects. */
 export class InProcessHost implements NodeHost {
-  readonly isAhead = false;
   readonly #nodes: Map<NodeId, SimNode> = new Map();
   readonly #options: InProcessOptions;
 
@@ -42,9 +41,5 @@ export class InProcessHost implements NodeHost {
       new SimNode(new SimDisk({ seed: `${seed}/disk/${id}`, home: homeOf?.(id) }), breaker);
     this.#nodes.set(id, node);
     return node;
-  }
-
-  async close(): Promise<void> {
-    // The garbage collector frees everything.
   }
 }

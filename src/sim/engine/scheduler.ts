@@ -231,11 +231,6 @@ export class Scheduler {
     return true;
   }
 
-  /** See {@link NodeHost.isAhead}. */
-  get isAhead(): boolean {
-    return this.#host.isAhead;
-  }
-
   /** Messages in flight, the next to arrive first. */
   get inFlight(): readonly InFlightMessage[] {
     return this.#frames.flatMap(messagesOf);

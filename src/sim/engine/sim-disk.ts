@@ -1,6 +1,6 @@
-/** The disk of a simulated node. It survives crashes, and can be sent to another thread while the node is stopped. */
+/** The disk of a simulated node. It survives crashes. */
 import { defined, unreachable } from '../../lib/assert.ts';
-import { Random, type RandomPlace } from '../../lib/random.ts';
+import { Random } from '../../lib/random.ts';
 import { cutLog, flipBit, flipRecentBit } from './damage.ts';
 import {
   type CallKind,
@@ -27,16 +27,6 @@ export interface DiskHome extends DurableListener {
   adopt(root: Directory): void;
 }
 
-/** A disk as plain data. */
-export interface PackedDisk {
-  readonly image: DiskImage;
-  readonly copy: DiskImage | undefined;
-  readonly state: DiskState;
-  readonly capacityBytes: number;
-  readonly calls: number;
-  readonly random: RandomPlace;
-}
-
 /** The calls that concern a disk. */
 type DiskCall = Extract<
   HostCall,
@@ -60,39 +50,15 @@ export class SimDisk {
   /**
    * @param options.seed used for this disk only
    * @param options.home a real directory for it. Default: an empty disk in memory
-   * @param options.packed its state from another thread; `home` must already mirror that state
    */
-  constructor(options: {
-    readonly seed: string;
-    readonly home?: DiskHome | undefined;
-    readonly packed?: PackedDisk | undefined;
-  }) {
-    const { seed, home, packed } = options;
+  constructor(options: { readonly seed: string; readonly home?: DiskHome | undefined }) {
+    const { seed, home } = options;
     this.#random = new Random(seed);
     this.#home = home;
-    const image = packed?.image ?? home?.load();
+    const image = home?.load();
     this.fs = new CrashFileSystem(image === undefined ? {} : { image });
     home?.adopt(this.fs.image.root);
-    if (packed !== undefined) {
-      this.#copy = packed.copy && new CrashFileSystem({ image: packed.copy });
-      this.#state = packed.state;
-      this.#capacityBytes = packed.capacityBytes;
-      this.#calls = packed.calls;
-      this.#random.place = packed.random;
-    }
     this.#attach();
-  }
-
-  /** The disk as plain data for another thread. The data are shared: clone them before the disk changes again. */
-  pack(): PackedDisk {
-    return {
-      image: this.fs.image,
-      copy: this.#copy?.image,
-      state: this.#state,
-      capacityBytes: this.#capacityBytes,
-      calls: this.#calls,
-      random: this.#random.place,
-    };
   }
 
   /** @returns a description of what was done */

@@ -1,6 +1,6 @@
 /**
  * A simulated node: the real `Node` on a simulated disk, which survives its crashes. Executes the calls of the scheduler, and returns
- * all output of the node. Runs on any thread.
+ * all output of the node.
  */
 import { AssertionError, assert, defined, unreachable } from '../../lib/assert.ts';
 import { ContradictionError, CorruptionError, StorageError, messageOf } from '../../lib/errors.ts';

@@ -10,7 +10,7 @@ import { membersOf } from '../../raft/membership.ts';
 import { Answers } from './answers.ts';
 import { type RunPlan, drawRun } from './generate.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
-import type { Breaker, HostResult, NodeHost } from '../engine/host.ts';
+import type { HostResult, NodeHost } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import { Invariants } from './invariants.ts';
 import { Leadership } from './leadership.ts';
@@ -46,26 +46,12 @@ const PROOFS: ReadonlyMap<string, InvariantName> = new Map([
 type Up = Extract<HostResult, { readonly kind: 'up' }>;
 type Down = Extract<HostResult, { readonly kind: 'down' }>;
 
-/** Creates the host of a run. */
-export type HostMaker = (options: {
-  readonly nodes: readonly NodeId[];
-  readonly seed: string;
-  readonly breaker: Breaker;
-}) => NodeHost;
-
-/** Returns the function that runs a seed of this profile. @param makeHost by default, all nodes run on this thread */
-export function runNodes(
-  profile: NodeProfile,
-  makeHost: HostMaker = (options) => new InProcessHost(options),
-): RunSeed {
+/** Returns the function that runs a seed of this profile. */
+export function runNodes(profile: NodeProfile): RunSeed {
   return (options, breaker) => {
     const plan = drawRun(profile, options.seed, options.broken);
-    const host = makeHost({ nodes: plan.nodes, seed: plan.node.seed, breaker });
-    try {
-      return new Simulation(profile, options, plan, host).run();
-    } finally {
-      void host.close();
-    }
+    const host = new InProcessHost({ seed: plan.node.seed, breaker });
+    return new Simulation(profile, options, plan, host).run();
   };
 }
 

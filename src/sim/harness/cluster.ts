@@ -4,7 +4,6 @@ import type { ChangeOptions, ClusterHandle, ClusterOptions } from '../../cluster
 import { awaitLeader } from '../../cluster/calls.ts';
 import { checkArgument, checkOptions } from '../../lib/options.ts';
 import { natural, number, oneOf } from '../../lib/validate.ts';
-import { MEMORY_PLATFORM } from '../time-travel/memory-platform.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 
 /** The same `seed` gives the same run. Default seed: 1. */
@@ -28,7 +27,6 @@ export const Cluster: { start(options?: StillClusterOptions): Promise<Cluster> }
       clientPorts: false,
       sleepAfterMs: 1,
       answersAtOnce: true,
-      platform: MEMORY_PLATFORM,
     });
     return Object.assign(cluster, {
       // It is in memory.

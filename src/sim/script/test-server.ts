@@ -5,9 +5,7 @@
 import { messageOf } from '../../lib/errors.ts';
 import type { ClientPortOptions } from '../../cluster/api.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
-import { MEMORY_PLATFORM } from '../time-travel/memory-platform.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
-import { VirtualServers } from '../time-travel/virtual-servers.ts';
 import { readScript, ScriptFailure, type ScriptLine } from './script.ts';
 import { Stage } from './executor.ts';
 
@@ -35,7 +33,6 @@ export class TestStore {
       clientPorts,
       sleepAfterMs: 1,
       answersAtOnce: true,
-      platform: { ...MEMORY_PLATFORM, openServers: (options) => VirtualServers.open(options) },
       script: (script, done) => void opened.store?.answer(script, done),
     });
     const store = new TestStore(cluster);

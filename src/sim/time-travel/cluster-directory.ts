@@ -1,4 +1,4 @@
-/** The data directory of a cluster in virtual time, locked while in use. A temporary one is removed at the end. */
+/** The data directory of a simulated cluster that was asked to keep its data. It is locked while in use. */
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { resolve as absolute, basename, join } from 'node:path';
 import { LOCK_PREFIX } from '../../storage/data-directory.ts';
@@ -6,27 +6,23 @@ import { NodeFileSystem } from '../../storage/fs.ts';
 import { DirectoryLock, emptyDirectory } from '../../cluster/directory-lock.ts';
 import { ClusterIdentity } from '../../cluster/identity.ts';
 import { DiskDirectory } from './disk-directory.ts';
-import type { ClusterData, DataOptions } from './platform.ts';
+import type { ClusterData, DataOptions } from './cluster-data.ts';
 import { sweepLeftovers } from '../../cluster/leftovers.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/temporary-directory.ts';
 import { refuseWitnesses } from '../../cluster/witness-check.ts';
 
 export class ClusterDirectory implements ClusterData {
-  readonly path: string;
   readonly identity: ClusterIdentity;
   readonly run: number;
-  readonly #isTemporary: boolean;
   readonly #lock: DirectoryLock;
   readonly #nodeLocks: Map<number, DirectoryLock> = new Map();
   /** A copy of the data at the beginning of the run; undefined for an empty directory. */
   readonly #beginning: string | undefined;
   readonly #firstIds: readonly number[];
 
-  private constructor(path: string, isTemporary: boolean, lock: DirectoryLock, identity: ClusterIdentity) {
-    this.path = path;
+  private constructor(lock: DirectoryLock, identity: ClusterIdentity) {
     this.identity = identity;
     this.run = identity.countRun();
-    this.#isTemporary = isTemporary;
     this.#lock = lock;
     this.#firstIds = identity.ids;
     const kept = this.#firstIds.filter((id) => existsSync(identity.directoryOf(id)));
@@ -36,17 +32,17 @@ export class ClusterDirectory implements ClusterData {
   }
 
   /** @throws StorageError when it is in use, or contains other files; CorruptionError when it cannot be read */
-  static async open(options: DataOptions): Promise<ClusterDirectory> {
-    const { dataDir, nodes, engine, name } = options;
+  static async open(dataDir: string, options: DataOptions): Promise<ClusterDirectory> {
+    const { nodes, engine, name } = options;
     void sweepLeftovers();
-    const path = dataDir === undefined ? makeTemporaryDirectory() : absolute(dataDir);
+    const path = absolute(dataDir);
     const lock = await DirectoryLock.take(path);
     let data: ClusterDirectory | undefined;
     try {
       const fs = new NodeFileSystem();
       const identity = ClusterIdentity.open(fs, path, nodes, engine, name);
       for (const id of identity.ids) refuseWitnesses(fs, identity.directoryOf(id));
-      data = new ClusterDirectory(path, dataDir === undefined, lock, identity);
+      data = new ClusterDirectory(lock, identity);
       for (const id of data.identity.ids) await data.lockNode(id);
       // The copy is locked, too, or another process would remove it as a leftover. No node has the id 0.
       if (data.#beginning !== undefined) data.#nodeLocks.set(0, await DirectoryLock.take(data.#beginning));
@@ -92,7 +88,6 @@ export class ClusterDirectory implements ClusterData {
   close(): void {
     for (const lock of this.#nodeLocks.values()) lock.release();
     this.#lock.release();
-    if (this.#isTemporary) removeTemporaryDirectory(this.path);
     if (this.#beginning !== undefined) removeTemporaryDirectory(this.#beginning);
   }
 }

@@ -54,7 +54,7 @@ export class KeptLeases {
   async leap({ ms, isDone, clock, client }: Leap): Promise<boolean> {
     const untilMs = clock.nowMs() + ms;
     // A client may have closed its stream just before the command, on another connection.
-    await betweenSlices({ isAhead: false });
+    await betweenSlices();
     try {
       for (;;) {
         const nextMs = Math.min(untilMs, clock.nowMs() + this.#renewEveryMs);

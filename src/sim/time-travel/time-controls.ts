@@ -6,7 +6,7 @@ import { VERSION } from '../../lib/version.ts';
 import type { Breaker } from '../engine/host.ts';
 import type { Beginning, TimeControl } from './api.ts';
 import type { KeptLeases } from './kept-leases.ts';
-import type { ClusterData } from './platform.ts';
+import type { ClusterData } from './cluster-data.ts';
 import type { PastViews } from './past-views.ts';
 import { textOfRun } from './run-text.ts';
 import type { TimeTravel } from './time-travel.ts';

@@ -19,7 +19,7 @@ interface Parts {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
   /** Replaces all nodes by new ones, for the start of the run. */
-  readonly startOver: (why: string) => Promise<NodeHost>;
+  readonly startOver: (why: string) => NodeHost;
   /** Called with an event when the run has reached its new position. */
   readonly arrived: (kind: 'fork' | 'undo' | 'begin', text: string) => Promise<void>;
   readonly changed: () => void;
@@ -176,7 +176,7 @@ export class TimeTravel {
     try {
       await clients.endRequests(why);
       if (settings !== undefined) run.settings = settings;
-      await run.replay(await startOver(why), to);
+      await run.replay(startOver(why), to);
     } finally {
       clock.adopt();
       if (settings === undefined) past.forget();

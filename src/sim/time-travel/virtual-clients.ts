@@ -145,7 +145,7 @@ export class VirtualClients {
     this.#waiting.clear();
     for (const onAnswer of waiting) onAnswer({ kind: 'error', code: 'unknown', message: why });
     // Their callbacks run before the clock changes to that of the new run.
-    await betweenSlices(this.#run.scheduler);
+    await betweenSlices();
   }
 
   /** Sends a request to a node, and slows time down so that users can watch it. */

@@ -1,5 +1,5 @@
 /**
- * An interactive cluster in virtual time: the simulator's scheduler runs nodes that have their own threads and directories. The
+ * An interactive cluster in virtual time: the simulator's scheduler runs the code of all nodes on this thread. The
  * same seed, data and input at the same moments give the same run.
  */
 import { clearInterval, setInterval } from 'node:timers';
@@ -8,7 +8,8 @@ import { assert } from '../../lib/assert.ts';
 import { OxideError, messageOf } from '../../lib/errors.ts';
 import { NODES_MAX } from '../../net/faults.ts';
 import type { Request, TestControls } from '../../net/protocol.ts';
-import type { Breaker, HostResult, NodeHost } from '../engine/host.ts';
+import type { Breaker, HostResult } from '../engine/host.ts';
+import { InProcessHost } from '../engine/in-process-host.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type {
   AddNodeOptions,
@@ -26,7 +27,7 @@ import { Listeners } from '../../cluster/listeners.ts';
 import { noNode } from '../../cluster/options.ts';
 import { Members } from '../../cluster/members.ts';
 import { KeptLeases } from './kept-leases.ts';
-import type { ClusterData, HostOptions, Platform, VisibleHost } from './platform.ts';
+import { type ClusterData, createMemoryData } from './cluster-data.ts';
 import { groupMessages, trafficOf } from './message-views.ts';
 import { PastViews } from './past-views.ts';
 import { removalText } from '../../cluster/node-news.ts';
@@ -59,10 +60,6 @@ export interface VirtualClusterOptions
   readonly sleepAfterMs?: number | undefined;
   /** See {@link Beginning}. Default: none. */
   readonly eager?: readonly number[];
-  /** Default: data directories, threads and ports. */
-  readonly platform?: Platform;
-  /** Default: the host of the platform. */
-  readonly makeHost?: (options: HostOptions) => VisibleHost;
   /** Required when nodes break a rule or a duty. */
   readonly breaker?: Breaker;
   /** Leaves the start of the nodes to {@link VirtualCluster.play}. Default false. */
@@ -73,15 +70,22 @@ export interface VirtualClusterOptions
   readonly script?: TestControls['run'];
 }
 
+/** Keeps the data in memory, unless a directory is given. The code for directories and ports is loaded on demand: a web page has neither. */
+async function openData({ dataDir, nodes, engine }: VirtualClusterOptions): Promise<ClusterData> {
+  const options = { nodes, engine, name: 'demo' };
+  if (dataDir === undefined) return createMemoryData(options);
+  const { ClusterDirectory } = await import('./cluster-directory.ts');
+  return await ClusterDirectory.open(dataDir, options);
+}
+
 export class VirtualCluster implements ShownCluster {
   readonly time: TimeControl;
   readonly #options: VirtualClusterOptions;
   readonly #clock: VirtualTime;
   readonly #past: PastViews = new PastViews();
-  readonly #platform: Platform;
   readonly #data: ClusterData;
   readonly #travel: TimeTravel;
-  #host: VisibleHost;
+  #host: InProcessHost;
   readonly #run: VirtualRun;
   #members: Members;
   #nodes: readonly VirtualNode[];
@@ -97,14 +101,13 @@ export class VirtualCluster implements ShownCluster {
 
   /** Starts the nodes, with time stopped at 0. Rejects when a directory is in use or damaged: then nothing keeps running. */
   static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
-    const { nodes, dataDir, engine, broken, breaker } = options;
+    const { broken, breaker } = options;
     // A shared run may name a rule that this version does not know.
     breaker?.(broken);
-    const platform = options.platform ?? (await import('./local-platform.ts')).LOCAL_PLATFORM;
-    const data = await platform.openData({ dataDir, nodes, engine, name: 'demo' }).catch((error: unknown) => {
+    const data = await openData(options).catch((error: unknown) => {
       throw asStartError(error);
     });
-    const cluster = new VirtualCluster(options, platform, data);
+    const cluster = new VirtualCluster(options, data);
     try {
       if (options.isToPlay !== true) await cluster.#startNodes();
       await cluster.#openServers(options.clientPorts ?? false);
@@ -118,12 +121,11 @@ export class VirtualCluster implements ShownCluster {
     return cluster;
   }
 
-  private constructor(options: VirtualClusterOptions, platform: Platform, data: ClusterData) {
+  private constructor(options: VirtualClusterOptions, data: ClusterData) {
     const { ids, founders, cluster, engine } = data.identity;
     const { seed, eager = [], broken, singleEntries, sleepAfterMs } = options;
     const chosen = { seed, eager, broken, singleEntries, sleepAfterMs };
     this.#options = options;
-    this.#platform = platform;
     this.#data = data;
     this.#host = this.#newHost(seed);
     const run = new VirtualRun({
@@ -188,13 +190,11 @@ export class VirtualCluster implements ShownCluster {
     if (options.answersAtOnce === true) this.#refresher.unref();
   }
 
-  #newHost(seed: number): VisibleHost {
-    const { breaker, makeHost = (host) => this.#platform.makeHost(host) } = this.#options;
-    return makeHost({
+  #newHost(seed: number): InProcessHost {
+    return new InProcessHost({
       seed: runSeed(seed),
       homeOf: (id) => this.#data.diskOf(id),
-      breaker,
-      isHurried: () => this.#run.isReplaying,
+      breaker: this.#options.breaker,
     });
   }
 
@@ -336,7 +336,6 @@ export class VirtualCluster implements ShownCluster {
     this.#clock.close();
     await this.#travel.close();
     await Promise.all([this.#clients.close(), this.#servers?.close()]);
-    await this.#host.close();
     this.#data.close();
   }
 
@@ -410,7 +409,8 @@ export class VirtualCluster implements ShownCluster {
 
   async #openServers(clientPorts: boolean | ClientPortOptions): Promise<void> {
     if (clientPorts === false) return;
-    this.#servers = await this.#platform.openServers({
+    const servers = await import('./virtual-servers.ts');
+    this.#servers = await servers.VirtualServers.open({
       nodes: this.#nodes.map(({ id }) => id),
       clientPorts,
       time: this.#clock,
@@ -474,12 +474,11 @@ export class VirtualCluster implements ShownCluster {
   }
 
   /** Makes new nodes for a replay. */
-  async #startOver(why: string): Promise<NodeHost> {
+  #startOver(why: string): InProcessHost {
     for (const node of this.#nodes) node.wentDown(why);
     this.#members = this.#newMembers();
     this.#news = new TurnNews();
     this.#nodes = this.#run.settings.nodes.map((id) => new VirtualNode(id, this.#nodeContext));
-    await this.#host.close();
     this.#data.restore();
     this.#host = this.#newHost(this.#run.settings.seed);
     return this.#host;

@@ -193,7 +193,7 @@ export class VirtualRun {
   async #goTo(position: Position): Promise<void> {
     const scheduler = this.#scheduler;
     while (!scheduler.runTo(position, () => performance.now() > this.#sliceEndMs)) {
-      await betweenSlices(scheduler);
+      await betweenSlices();
       if (this.#isClosed) throw new OxideError('closed', 'The cluster was stopped');
       this.#sliceEndMs = performance.now() + SLICE_MS;
     }

@@ -3,7 +3,7 @@
  * otherwise the first election would take half a minute.
  */
 import { performance } from 'node:perf_hooks';
-import { clearInterval, setImmediate, setInterval, setTimeout } from 'node:timers';
+import { clearInterval, setImmediate, setInterval } from 'node:timers';
 import { at, unreachable } from '../../lib/assert.ts';
 import type { HostResult, Observation } from '../engine/host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
@@ -45,10 +45,9 @@ interface Call {
 
 type Motion = 'stopped' | 'running' | 'toTurn' | 'toEvent' | 'toGoal';
 
-/** Lets the event loop run between two slices: for keys, clients and the screen. Waits for threads that lag. */
-export async function betweenSlices(scheduler: Pick<Scheduler, 'isAhead'>): Promise<void> {
+/** Lets the event loop run between two slices: for keys, clients and the screen. */
+export async function betweenSlices(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
-  while (scheduler.isAhead) await new Promise((resolve) => setTimeout(resolve, TICK_MS));
 }
 
 /** Drives the scheduler of a run. Starts stopped; owns a timer until {@link close}. */
@@ -210,7 +209,7 @@ export class VirtualTime implements Clock {
     let hasReached = isDone();
     while (!hasReached && this.#motion === 'toGoal' && this.nowMs() < untilMs) {
       this.#advanceTo(Math.min(untilMs, this.#holdMs), performance.now() + SLICE_MS, () => false);
-      await betweenSlices(this.#scheduler);
+      await betweenSlices();
       hasReached = isDone();
     }
     if (this.#motion === 'toGoal') this.steer('stop');
@@ -222,7 +221,7 @@ export class VirtualTime implements Clock {
   async arrived(): Promise<void> {
     const step = this.#motion;
     if (step !== 'toTurn' && step !== 'toEvent') return;
-    while (this.#motion === step) await betweenSlices(this.#scheduler);
+    while (this.#motion === step) await betweenSlices();
   }
 
   /** See `TimeControl.runUntil`. */
@@ -316,8 +315,6 @@ export class VirtualTime implements Clock {
 
   #advance(): void {
     if (this.#motion === 'stopped' || this.#motion === 'toGoal' || this.nowMs() >= this.#holdMs) return;
-    // Threads lag: the timer tries again.
-    if (this.#scheduler.isAhead) return;
     const sliceEndMs = performance.now() + SLICE_MS;
     if (this.#motion === 'running') this.#run(sliceEndMs);
     else this.#goOn(sliceEndMs);

@@ -12,13 +12,12 @@ import { standingOf } from '../../../src/sim/script/write-fate.ts';
 import { wrap } from '../../../src/demo/old-tui/text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 let cluster: VirtualCluster;
 let stage: Stage;
 
 beforeAll(async () => {
-  cluster = await VirtualCluster.start({ nodes: 3, seed: 1, makeHost: onOneThread });
+  cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   stage = new Stage(cluster);
 });
 

@@ -7,13 +7,12 @@ import { goalsOf, type Position, takePosition } from '../../../src/demo/lessons/
 import { OPENING } from '../../../src/demo/lessons/opening.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 let cluster: VirtualCluster;
 let stage: Stage;
 
 beforeAll(async () => {
-  cluster = await VirtualCluster.start({ nodes: 5, seed: 1, makeHost: onOneThread });
+  cluster = await VirtualCluster.start({ nodes: 5, seed: 1 });
   stage = new Stage(cluster);
 });
 

@@ -1,7 +1,7 @@
 /** The page of the clients, over a real store in virtual time whose promise breaks, and over one that keeps it. */
 import { afterEach, describe, expect, it } from 'vitest';
+import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 import type { FrameSize } from '../../../src/demo/old-tui/frame-sink.ts';
 import { KeyDecoder } from '../../../src/demo/old-tui/keys.ts';
 import { ScreenSession } from '../../../src/demo/old-tui/session.ts';
@@ -16,7 +16,7 @@ afterEach(async () => {
 /** A screen at which somebody types these commands, each when time has stopped again. */
 async function play(commands: readonly string[], broken?: string): Promise<ScreenSession> {
   const rule = broken === undefined ? {} : { broken };
-  const cluster = await VirtualCluster.start({ nodes: 5, seed: 3, makeHost: onOneThread, ...rule });
+  const cluster = await VirtualCluster.start({ breaker, nodes: 5, seed: 3, ...rule });
   const session = new ScreenSession({
     cluster: Promise.resolve(cluster),
     nodes: 5,

@@ -1,10 +1,10 @@
 /** The tour and the levels, played by keys over a real cluster in virtual time. */
 import { readFile } from 'node:fs/promises';
 import { afterEach, describe, expect, it } from 'vitest';
+import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { LESSONS } from '../../../src/demo/lessons/lessons.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 import type { FrameSize } from '../../../src/demo/old-tui/frame-sink.ts';
 import { KeyDecoder } from '../../../src/demo/old-tui/keys.ts';
 import { shownLesson } from '../../../src/demo/old-tui/positions.ts';
@@ -94,7 +94,7 @@ class Learner {
 /** As `demo` starts it, beside the first page. */
 function startCluster(options: Partial<VirtualClusterOptions> = {}): Promise<VirtualCluster> {
   const { nodes, seed, eager } = at(PAGES, 0);
-  return VirtualCluster.start({ nodes, seed, eager, makeHost: onOneThread, ...options });
+  return VirtualCluster.start({ breaker, nodes, seed, eager, ...options });
 }
 
 function ignore(): void {

@@ -6,7 +6,6 @@ import type { Key } from '../../../src/demo/old-tui/keys.ts';
 import { shownLesson, type ShownLesson } from '../../../src/demo/old-tui/positions.ts';
 import { ScreenSession } from '../../../src/demo/old-tui/session.ts';
 import type { LessonPlace, State } from '../../../src/demo/old-tui/state.ts';
-import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { immediate } from './typist.ts';
 
@@ -31,7 +30,7 @@ export class Player {
 
   /** The caller lets them {@link leave}. */
   static async sitDown(): Promise<Player> {
-    const cluster = await VirtualCluster.start({ nodes: 5, seed: 1, platform: MEMORY_PLATFORM, breaker });
+    const cluster = await VirtualCluster.start({ nodes: 5, seed: 1, breaker });
     // Nobody watches.
     for (let i = 0; i < 5; i++) cluster.time.steer('faster');
     return new Player(cluster);

@@ -1,10 +1,10 @@
 /** The tour for people who listen: whoever types what it says comes to its end. */
 import { EventEmitter } from 'node:events';
 import { expect, test } from 'vitest';
+import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { LESSONS } from '../../../src/demo/lessons/lessons.ts';
 import { converse } from '../../../src/demo/old-tui/conversation.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 /** What the last sentence says to type. */
 function answerTo(sentence: string): string {
@@ -12,7 +12,7 @@ function answerTo(sentence: string): string {
 }
 
 test('is heard from the first page to the last', async () => {
-  const cluster = await VirtualCluster.start({ nodes: 5, seed: 27, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ breaker, nodes: 5, seed: 27 });
   for (let i = 0; i < 5; i++) cluster.time.steer('faster');
   const said: string[] = [];
   const input = new EventEmitter();

@@ -1,8 +1,8 @@
 /** Somebody at the screen of a cluster in virtual time, who types commands and waits until time stops again. */
+import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { ScreenSession } from '../../../src/demo/old-tui/session.ts';
 import type { State } from '../../../src/demo/old-tui/state.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 export function immediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
@@ -31,7 +31,7 @@ export class Typist {
     options: VirtualClusterOptions,
     prelude?: (cluster: VirtualCluster) => Promise<void>,
   ): Promise<Typist> {
-    const cluster = await VirtualCluster.start({ makeHost: onOneThread, ...options });
+    const cluster = await VirtualCluster.start({ breaker, ...options });
     const typist = new Typist(cluster, prelude && ((): Promise<void> => prelude(cluster)));
     await immediate();
     return typist;

@@ -2,7 +2,6 @@
 import { afterEach, describe, expect, it } from 'vitest';
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 import type { FrameSize } from '../../../src/demo/old-tui/frame-sink.ts';
 import { newsOf } from '../../../src/demo/old-tui/spoken.ts';
 import { Bench } from './harness.ts';
@@ -16,7 +15,7 @@ afterEach(async () => {
 });
 
 async function sitDown(size: FrameSize, ascii = false): Promise<{ bench: Bench; cluster: VirtualCluster }> {
-  const cluster = await VirtualCluster.start({ nodes: 5, seed: 3, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });
   const bench = new Bench(size, 5, { ascii });
   undo.push(
     () => bench.close(),

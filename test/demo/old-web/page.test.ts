@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { levelAddress } from '../../../src/demo/old-web/level-link.ts';
 import { type SharedRun, runOfText, textOfRun } from '../../../src/sim/time-travel/run-text.ts';
+import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 import { Typist } from '../old-tui/typist.ts';
 import { Chromium, NEEDS_CHROMIUM } from './chromium.ts';
 
@@ -33,7 +33,7 @@ describe('oxide-kv.html', () => {
 
 /** A run that breaks a rule of which only later versions know. */
 async function futureRun(): Promise<string> {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ breaker, nodes: 3, seed: 1 });
   const run = await runOfText(await cluster.time.share());
   await cluster.stop();
   return await textOfRun({ ...run, broken: 'sleeps-on-sundays' });
@@ -93,7 +93,7 @@ describe('oxide-kv.html in Chromium, from a file', NEEDS_CHROMIUM, () => {
     await browser.until(`document.querySelector('#clock').textContent.startsWith('time stopped')`);
     const there = await shared();
     expect(there.acts.length).toBeGreaterThan(here.acts.length);
-    const cluster = await VirtualCluster.start({ ...there, isToPlay: true, makeHost: onOneThread });
+    const cluster = await VirtualCluster.start({ breaker, ...there, isToPlay: true });
     // Rejects when the hash of the page is another one.
     await cluster.play(there);
     expect(cluster.hash).toBe(there.position.hash);

@@ -9,7 +9,6 @@ import type { StageAnswer } from '../../../src/sim/script/action.ts';
 import { FORMS } from '../../../src/demo/old-web/picture-shape.ts';
 import { movesOf, pictureOf } from '../../../src/demo/old-web/picture.ts';
 import { type ClientResult, screenView } from '../../../src/demo/old-tui/model.ts';
-import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 const NODES = 5;
@@ -33,7 +32,6 @@ export async function newStage(broken?: string): Promise<Stage> {
   const cluster = await VirtualCluster.start({
     nodes: NODES,
     seed: 1,
-    platform: MEMORY_PLATFORM,
     breaker,
     ...(broken === undefined ? {} : { broken }),
   });

@@ -50,12 +50,6 @@ class SlowHost implements NodeHost {
     }));
     return { ...up, diskMs: afterMs, sent: [{ to: 2, bytes: FRAME, afterMs }], replies };
   }
-
-  readonly isAhead = false;
-
-  async close(): Promise<void> {
-    // Holds nothing.
-  }
 }
 
 function cluster(afterMs: number): {

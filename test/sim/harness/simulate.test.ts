@@ -4,7 +4,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { failureOf } from './failure.ts';
@@ -50,7 +49,7 @@ test('the store does the same again when the file of a failure is replayed', asy
   });
   const [path = ''] = /node_modules\S+\.okv/.exec(error.message) ?? [];
   const shared = await runOfText(readFileSync(path, 'utf8'));
-  const cluster = await VirtualCluster.start({ ...shared, isToPlay: true, platform: MEMORY_PLATFORM });
+  const cluster = await VirtualCluster.start({ ...shared, isToPlay: true });
   // Rejects when anything differs.
   await cluster.play(shared);
   expect(cluster.hash.startsWith(shared.position.hash)).toBe(true);

@@ -1,10 +1,10 @@
 /** A store with a broken rule breaks its promise to clients, and the history of their answers shows it. */
 import { afterEach, expect, test } from 'vitest';
+import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import type { StageAnswer } from '../../../src/sim/script/action.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 const undo: (() => Promise<unknown>)[] = [];
 
@@ -14,9 +14,9 @@ afterEach(async () => {
 
 async function start(broken?: string): Promise<Stage> {
   const cluster = await VirtualCluster.start({
+    breaker,
     nodes: 5,
     seed: 3,
-    makeHost: onOneThread,
     ...(broken === undefined ? {} : { broken }),
   });
   const stage = new Stage(cluster);

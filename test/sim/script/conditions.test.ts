@@ -7,7 +7,6 @@ import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.t
 import { Promises } from '../../../src/sim/script/promises.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import type { StageAnswer } from '../../../src/sim/script/action.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 function found(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): string | undefined {
   const condition = parseCondition(text);
@@ -52,7 +51,7 @@ describe('a condition', () => {
   }
 
   beforeAll(async () => {
-    cluster = await VirtualCluster.start({ nodes: 3, seed: 1, makeHost: onOneThread });
+    cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
     stage = new Stage(cluster);
   });
 

@@ -3,11 +3,10 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { readScript, runScript } from '../../../src/sim/script/script.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 /** Three nodes, of which n1 is elected first. @returns what was told, a line each */
 async function play(source: string): Promise<readonly string[]> {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   const told: string[] = [];
   try {
     await runScript(readScript(source), cluster, (what) =>

@@ -5,7 +5,6 @@ import type { ClientRequest } from '../../../src/sim/script/client-request.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { type FollowedWrite, fateText, followWrite, seenIn } from '../../../src/sim/script/write-fate.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 const undo: (() => Promise<unknown>)[] = [];
 
@@ -15,7 +14,7 @@ afterEach(async () => {
 
 /** A write to a leader that is cut off, with what is known of it after each command. */
 async function fates(request: ClientRequest, ...commands: readonly string[]): Promise<readonly string[]> {
-  const cluster = await VirtualCluster.start({ nodes: 5, seed: 3, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });
   const stage = new Stage(cluster);
   undo.push(
     () => stage.close(),

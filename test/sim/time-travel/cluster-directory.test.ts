@@ -1,13 +1,11 @@
 /** The data of a cluster in virtual time: beside it for others to read, and for later clusters in either kind of time. */
-import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../../src/cluster/cluster.ts';
-import { TEMPORARY_PREFIX } from '../../../src/cluster/temporary-directory.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { runHere } from '../../cli/fake-context.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 import { until } from '../../cluster/support.ts';
 
 const folders: string[] = [];
@@ -22,14 +20,8 @@ function newFolder(): string {
 }
 
 /** Time runs at full speed. */
-async function started(
-  options: Partial<VirtualClusterOptions>,
-  where: 'threads' | 'one thread' = 'one thread',
-): Promise<VirtualCluster> {
-  const chosen = { seed: 3, ...options };
-  const cluster = await VirtualCluster.start(
-    where === 'threads' ? chosen : { ...chosen, makeHost: onOneThread },
-  );
+async function started(options: Partial<VirtualClusterOptions>): Promise<VirtualCluster> {
+  const cluster = await VirtualCluster.start({ seed: 3, ...options });
   onTestFinished(() => cluster.stop());
   for (let i = 0; i < 3; i++) cluster.time.steer('faster');
   cluster.time.steer('run');
@@ -46,7 +38,7 @@ describe('the data directory of a VirtualCluster', () => {
     'is read beside it, and others go on from it: engine %s',
     async (engine) => {
       const dataDir = newFolder();
-      const first = await started({ dataDir, engine, nodes: 3 }, 'threads');
+      const first = await started({ dataDir, engine, nodes: 3 });
       await first.client().set('color', 'red');
       const { leader } = first.view();
       const told = await inspect(join(dataDir, `node-${leader}`));
@@ -79,19 +71,6 @@ describe('the data directory of a VirtualCluster', () => {
       expect(third.nodes.map(({ id }) => id)).toEqual(nodes.map(({ id }) => id));
     },
   );
-
-  test('is gone afterwards when nobody chose it', async () => {
-    const before = new Set(readdirSync(tmpdir()));
-    const cluster = await started({ nodes: 1 });
-    await until('it leads', () => cluster.view().leader === 1);
-    const own = readdirSync(tmpdir()).filter(
-      (name) => name.startsWith(TEMPORARY_PREFIX) && !before.has(name),
-    );
-    const ours = own.filter((name) => existsSync(join(tmpdir(), name, 'node-1', 'node.json')));
-    expect(ours).not.toEqual([]);
-    await cluster.stop();
-    expect(ours.some((name) => !existsSync(join(tmpdir(), name)))).toBe(true);
-  });
 
   test('is not trusted where a node has lost its own between two runs', async () => {
     const dataDir = newFolder();

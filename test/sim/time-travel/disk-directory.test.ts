@@ -6,7 +6,7 @@ import { afterEach, expect, test } from 'vitest';
 import { DiskDirectory } from '../../../src/sim/time-travel/disk-directory.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { SimDisk } from '../../../src/sim/engine/sim-disk.ts';
 import { StorageError } from '../../../src/lib/errors.ts';
 import type { File } from '../../../src/storage/fs.ts';
@@ -36,27 +36,22 @@ function realFiles(path: string): ReadonlyMap<string, string> {
 
 /** Files that a power cut would certainly leave, by path. */
 function durableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
-  const after = new SimDisk({ seed: 'unused', packed: structuredClone(packed(fs)) });
-  after.losePower('worst');
+  const after = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(new Random('unused'), 'worst');
   const files: (readonly [string, string])[] = [];
   const walk = (path: string): void => {
-    for (const name of after.fs.list(path)) {
+    for (const name of after.list(path)) {
       try {
         files.push([
           `${path}/${name}`.slice('data/'.length),
-          Buffer.from(after.fs.peek(`${path}/${name}`)).toString('hex'),
+          Buffer.from(after.peek(`${path}/${name}`)).toString('hex'),
         ]);
       } catch {
         walk(`${path}/${name}`);
       }
     }
   };
-  if (after.fs.exists('data')) walk('data');
+  if (after.exists('data')) walk('data');
   return new Map(files.toSorted(([a], [b]) => (a < b ? -1 : 1)));
-}
-
-function packed(fs: CrashFileSystem): ReturnType<SimDisk['pack']> {
-  return { ...new SimDisk({ seed: 'unused' }).pack(), image: fs.image };
 }
 
 const NAMES = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
@@ -100,11 +95,7 @@ test.each([1, 2, 3, 4])('DiskDirectory follows whatever is done to the disk: see
       disk.obey({ kind: 'cutPower', mode: 'any' });
       open = new Map();
     } else if (next < 4) {
-      disk = new SimDisk({
-        seed: 'test',
-        packed: structuredClone(disk.pack()),
-        home: new DiskDirectory(path),
-      });
+      disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
       open = new Map();
     }
     expect(realFiles(path), `after step ${step}`).toEqual(durableFiles(disk.fs));

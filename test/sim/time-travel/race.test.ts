@@ -1,7 +1,6 @@
 /** How fast virtual time goes by itself. */
 import { afterEach, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 let cluster: VirtualCluster | undefined;
 
@@ -10,7 +9,7 @@ afterEach(async () => {
 });
 
 test('time goes slowly while nodes wait for a leader, and not for ever', async () => {
-  cluster = await VirtualCluster.start({ nodes: 3, seed: 1, makeHost: onOneThread });
+  cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   const { time } = cluster;
   const speeds: (number | undefined)[] = [];
   const look = (): void => {

@@ -11,13 +11,9 @@ import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import type { VirtualAct } from '../../../src/sim/time-travel/api.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { breaker } from '../../../src/sim/mutants/index.ts';
-import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
-import { WorkerHost, type WorkerOptions } from '../../../src/sim/time-travel/worker-host.ts';
-import { defined } from '../../../src/lib/assert.ts';
 import { textOf, utf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 import { writeOf } from '../../../src/net/request-kinds.ts';
 
 /** Somebody who types commands. */
@@ -40,7 +36,7 @@ async function perform(cluster: VirtualCluster, commands: readonly string[]): Pr
 
 /** The cluster and those who watch it while it plays. */
 async function replay(run: SharedRun): Promise<{ readonly cluster: VirtualCluster; readonly stage: Stage }> {
-  const cluster = await VirtualCluster.start({ ...run, makeHost: onOneThread, isToPlay: true });
+  const cluster = await VirtualCluster.start({ ...run, breaker, isToPlay: true });
   const stage = await perform(cluster, []);
   await cluster.play(run);
   return { cluster, stage };
@@ -96,7 +92,7 @@ const STORY = [
 
 describe('a run as text', () => {
   test('is the same run elsewhere, told from its beginning, and goes on', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm', makeHost: onOneThread });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm' });
     const { history } = await perform(first, STORY);
     const text = await first.time.share();
     expect(text.length).toBeLessThan(1000);
@@ -117,7 +113,7 @@ describe('a run as text', () => {
   });
 
   test('keeps the rule that its nodes break, single entries and power cuts', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, makeHost: onOneThread });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker });
     const beginning = {
       nodes: 3,
       seed: 1,
@@ -146,14 +142,12 @@ describe('a run as text', () => {
 
   test('is refused where it breaks a rule that is not known here', async () => {
     const run = await runOfText(await textOfRun({ ...runOf(), broken: 'no-such-rule' }));
-    const options = { ...run, platform: MEMORY_PLATFORM, breaker, isToPlay: true };
+    const options = { ...run, breaker, isToPlay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });
 
-  test('does not grow with the time that a watch is open, and is the same on threads that know of no watch', async () => {
-    let host: WorkerHost | undefined;
-    const makeHost = (options: WorkerOptions): WorkerHost => (host = new WorkerHost(options));
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm', makeHost });
+  test('does not grow with the time that a watch is open, and is the same in a replay without the watch', async () => {
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm' });
     const stage = await perform(first, ['run until leader']);
     const client = first.client();
     const [written, changes] = [client.set('w/a', '1'), client.watch('w/', { after: 0 })];
@@ -170,14 +164,13 @@ describe('a run as text', () => {
     await stage.perform({ kind: 'runFor', ms: 5000 });
     const run = await runOfText(await first.time.share());
     expect(run.acts).toHaveLength(before);
-    await defined(host, 'host').catchUp();
     expect((await replay(run)).cluster.hash).toBe(first.hash);
     await client.close();
     await reading;
   });
 
   test('can be taken from what people look at in the past', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, makeHost: onOneThread });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker });
     await perform(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
     const { atMs } = first.view();
     while (first.view().atMs > atMs / 2) first.time.steer('turnBack');
@@ -189,7 +182,7 @@ describe('a run as text', () => {
   test('is refused where the run began with data of this machine', async () => {
     const dataDir = mkdtempSync(join(tmpdir(), 'shared-run-'));
     onTestFinished(() => rmSync(dataDir, { recursive: true }));
-    const options = { nodes: 3, seed: 5, dataDir, makeHost: onOneThread } as const;
+    const options = { nodes: 3, seed: 5, dataDir } as const;
     const first = await VirtualCluster.start(options);
     expect((await runOfText(await first.time.share())).nodes).toBe(3);
     await first.stop();

@@ -8,7 +8,6 @@ import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import type { StageAnswer } from '../../../src/sim/script/action.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 const stages: Stage[] = [];
 
@@ -33,7 +32,7 @@ class Teacher {
   }
 
   /** The first leader is there. */
-  static async enter(options: Partial<VirtualClusterOptions> = { makeHost: onOneThread }): Promise<Teacher> {
+  static async enter(options: Partial<VirtualClusterOptions> = {}): Promise<Teacher> {
     const teacher = new Teacher(await VirtualCluster.start({ nodes: 3, seed: 5, ...options }));
     await teacher.say('run until leader');
     return teacher;
@@ -52,7 +51,7 @@ class Teacher {
 
 describe('TimeTravel', () => {
   test('another run begins, and is the same as in a cluster that begins with it', async () => {
-    const teacher = await Teacher.enter({ makeHost: onOneThread, clientPorts: true });
+    const teacher = await Teacher.enter({ clientPorts: true });
     const written = teacher.say('write color red').catch((error: unknown) => error);
     await teacher.sayAll('run 2ms', 'crash n1');
     const beginning = { nodes: 4, seed: 7, eager: [2] };
@@ -67,7 +66,7 @@ describe('TimeTravel', () => {
     ).toHaveLength(4);
     expect(await written).toMatchObject({ code: 'unknown' });
     await teacher.say('run until leader n2');
-    const { cluster } = await Teacher.enter({ makeHost: onOneThread, ...beginning });
+    const { cluster } = await Teacher.enter({ ...beginning });
     expect(cluster.hash).toBe(teacher.cluster.hash);
     // So is what is shared.
     const { text } = await teacher.say('share');
@@ -89,11 +88,8 @@ describe('TimeTravel', () => {
     await teacher.say('run until color = red within 3s');
   });
 
-  test.each([
-    ['threads', {}],
-    ['one thread', { makeHost: onOneThread }],
-  ])('undo goes back to just before the last act, on %s', async (_, options) => {
-    const teacher = await Teacher.enter(options);
+  test('undo goes back to just before the last act', async () => {
+    const teacher = await Teacher.enter();
     const { cluster } = teacher;
     const { atMs, leader } = cluster.view();
     const { hash } = cluster;
@@ -180,7 +176,7 @@ describe('TimeTravel', () => {
   });
 
   test('clients that wait are told why, and their ports stay open', async () => {
-    const teacher = await Teacher.enter({ makeHost: onOneThread, clientPorts: true });
+    const teacher = await Teacher.enter({ clientPorts: true });
     const { cluster } = teacher;
     const address = cluster.node(1).client;
     const socket = connect(Number(address.split(':')[1]), '127.0.0.1');

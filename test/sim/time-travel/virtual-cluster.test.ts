@@ -1,9 +1,8 @@
-/** A cluster in virtual time, steered by the keys of the real screen: with nodes on threads, and on this one. */
+/** A cluster in virtual time, steered by the keys of the real screen. */
 import { execFileSync } from 'node:child_process';
 import { afterEach, describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 import { KeyDecoder } from '../../../src/demo/old-tui/keys.ts';
 import { ScreenSession } from '../../../src/demo/old-tui/session.ts';
 import { sleep, until } from '../../cluster/support.ts';
@@ -38,11 +37,8 @@ class Student {
     this.#session.line('stop');
   }
 
-  static async sitDown(where: 'threads' | 'one thread', seed = 7): Promise<Student> {
-    const options = { nodes: NODES.length, seed };
-    const cluster = await VirtualCluster.start(
-      where === 'threads' ? options : { ...options, makeHost: onOneThread },
-    );
+  static async sitDown(seed = 7): Promise<Student> {
+    const cluster = await VirtualCluster.start({ nodes: NODES.length, seed });
     const student = new Student(cluster);
     open.push(student);
     await immediate();
@@ -147,11 +143,11 @@ async function changes(student: Student): Promise<void> {
 
 describe('VirtualCluster', () => {
   test('changes its members', async () => {
-    await changes(await Student.sitDown('one thread'));
+    await changes(await Student.sitDown());
   });
 
   test('refuses a wiped node that comes back as if nothing had happened', async () => {
-    const student = await Student.sitDown('one thread');
+    const student = await Student.sitDown();
     const { cluster, events } = student;
     await student.goOnUntil(() => cluster.view().leader !== 0);
     await student.type('wcolor red\r');
@@ -164,21 +160,21 @@ describe('VirtualCluster', () => {
     expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
   });
 
-  test('is the same run for the same seed and keys, on threads and on one thread', async () => {
-    const threads = await Student.sitDown('threads');
-    const single = await Student.sitDown('one thread');
-    const other = await Student.sitDown('one thread', 8);
-    await lesson(threads);
-    await lesson(single);
+  test('is the same run for the same seed and keys', async () => {
+    const first = await Student.sitDown();
+    const second = await Student.sitDown();
+    const other = await Student.sitDown(8);
+    await lesson(first);
+    await lesson(second);
     await lesson(other);
-    expect(threads.cluster.view().atMs).toBe(single.cluster.view().atMs);
-    expect(threads.events).toEqual(single.events);
-    expect(threads.cluster.hash).toBe(single.cluster.hash);
-    expect(other.cluster.hash).not.toBe(single.cluster.hash);
+    expect(first.cluster.view().atMs).toBe(second.cluster.view().atMs);
+    expect(first.events).toEqual(second.events);
+    expect(first.cluster.hash).toBe(second.cluster.hash);
+    expect(other.cluster.hash).not.toBe(second.cluster.hash);
   });
 
   test('elects another leader while the first is frozen or cut off, and both come back', async () => {
-    const student = await Student.sitDown('one thread');
+    const student = await Student.sitDown();
     const { cluster } = student;
     const leader = (): number => cluster.view().leader;
     const stateOf = (id: number): string | undefined => cluster.view().nodes[id - 1]?.state;
@@ -214,7 +210,7 @@ describe('VirtualCluster', () => {
   });
 
   test('is stopped until a command runs it, and stops by itself', async () => {
-    const { cluster } = await Student.sitDown('one thread');
+    const { cluster } = await Student.sitDown();
     await new Promise((resolve) => setTimeout(resolve, 50));
     expect(cluster.view()).toMatchObject({ atMs: 0, leader: 0, time: { isRunning: false } });
     cluster.time.steer('run');
@@ -227,7 +223,7 @@ describe('VirtualCluster', () => {
 });
 
 test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and healed', async (word) => {
-  const student = await Student.sitDown('one thread');
+  const student = await Student.sitDown();
   const { cluster } = student;
   await student.goOnUntil(() => cluster.view().leader !== 0);
   const { leader } = cluster.view();
@@ -247,7 +243,7 @@ test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and heal
 });
 
 async function sitDownWithLeader(): Promise<{ student: Student; leader: number }> {
-  const student = await Student.sitDown('one thread');
+  const student = await Student.sitDown();
   await student.goOnUntil(() => student.cluster.view().leader !== 0);
   return { student, leader: student.cluster.view().leader };
 }
@@ -334,7 +330,7 @@ describe('by keys,', () => {
 });
 
 test('time goes on at its own pace under a load, and is slow for the first request alone', async () => {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 7, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
   const { time } = cluster;
   await time.runFor(5000, () => cluster.view().leader !== 0);
   const client = cluster.client();

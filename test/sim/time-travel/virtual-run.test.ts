@@ -1,11 +1,10 @@
-/** A run in virtual time is replayed from its seed and its acts: with nodes on threads, and on this one. */
+/** A run in virtual time is replayed from its seed and its acts. */
 import { putOf } from '../../../src/kv/operation.ts';
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
-import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { Position } from '../../../src/sim/time-travel/recording.ts';
 import { VirtualRun } from '../../../src/sim/time-travel/virtual-run.ts';
-import { WorkerHost } from '../../../src/sim/time-travel/worker-host.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { NodeHost } from '../../../src/sim/engine/host.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
@@ -13,19 +12,12 @@ import { writeOf } from '../../../src/net/request-kinds.ts';
 
 const NODES = [1, 2, 3];
 const SEED = 'again';
-const hosts: NodeHost[] = [];
 
-afterEach(() => {
-  for (const host of hosts.splice(0)) void host.close();
-});
-
-function newHost(where: 'threads' | 'one thread'): NodeHost {
-  const host = where === 'threads' ? new WorkerHost({ seed: SEED }) : new InProcessHost({ seed: SEED });
-  hosts.push(host);
-  return host;
+function newHost(): NodeHost {
+  return new InProcessHost({ seed: SEED });
 }
 
-function begin(where: 'threads' | 'one thread'): VirtualRun {
+function begin(): VirtualRun {
   const run = new VirtualRun({
     settings: {
       nodes: NODES,
@@ -37,7 +29,7 @@ function begin(where: 'threads' | 'one thread'): VirtualRun {
       eager: [],
       broken: undefined,
     },
-    host: newHost(where),
+    host: newHost(),
     observer: {
       started: () => undefined,
       observed: () => undefined,
@@ -80,32 +72,32 @@ function play(run: VirtualRun, from = 0): readonly Position[] {
 }
 
 describe('VirtualRun', () => {
-  test.each(['threads', 'one thread'] as const)('repeat() makes the same run again, on %s', async (where) => {
-    const run = begin(where);
+  test('replay() makes the same run again', async () => {
+    const run = begin();
     const positions = play(run);
     const last = run.position;
-    await run.replay(newHost('one thread'), last);
+    await run.replay(newHost(), last);
     expect(run.position).toEqual(last);
-    await run.replay(newHost(where), last);
+    await run.replay(newHost(), last);
     expect(run.position).toEqual(last);
     const cutOff = at(positions, 12);
-    await run.replay(newHost(where), cutOff);
+    await run.replay(newHost(), cutOff);
     expect(run.position).toEqual(cutOff);
     expect(NODES.filter((id) => run.network.isIsolated(id))).toHaveLength(1);
   });
 
   test('repeat() ends in the same state after a hundred times back and forward again', async () => {
-    const run = begin('one thread');
+    const run = begin();
     const positions = play(run);
     for (let i = 0; i < 100; i++) {
       const from = (i * 7) % 20;
-      await run.replay(newHost('one thread'), at(positions, from));
+      await run.replay(newHost(), at(positions, from));
       expect(play(run, from)).toEqual(positions.slice(from));
     }
   });
 
   test('repeat() lets keys and the screen act now and then, however close to each other the acts are', async () => {
-    const run = begin('one thread');
+    const run = begin();
     for (let i = 1; i <= 200; i++) {
       run.act({ kind: 'command', text: `${i}` });
       run.scheduler.run(i * 2);
@@ -119,15 +111,15 @@ describe('VirtualRun', () => {
       vi.restoreAllMocks();
       syncBuiltinESMExports();
     });
-    await run.replay(newHost('one thread'), run.position);
+    await run.replay(newHost(), run.position);
     expect(immediate.mock.calls.length).toBeGreaterThan(run.scheduler.steps / 20);
   });
 
   test('replay() refuses a position behind the recording, and says where a run has diverged', async () => {
-    const run = begin('one thread');
+    const run = begin();
     play(run);
     const position = run.position;
-    const host = newHost('one thread');
+    const host = newHost();
     await expect(run.replay(host, { ...position, actCount: 1000 })).rejects.toThrow('the recording is full');
     expect(run.position).toEqual(position);
     await expect(run.replay(host, { ...position, hash: '0' })).rejects.toThrow(

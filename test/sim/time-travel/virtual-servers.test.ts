@@ -5,11 +5,10 @@ import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 import { say, until } from '../../cluster/support.ts';
 
 async function started(): Promise<VirtualCluster> {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 3, clientPorts: true, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 3, clientPorts: true });
   onTestFinished(() => cluster.stop());
   for (let i = 0; i < 3; i++) cluster.time.steer('faster');
   return cluster;

@@ -14,7 +14,6 @@ import { positionOf } from '../../old-tui/positions.ts';
 import { typedParts } from '../../old-tui/panels/bottom.ts';
 import { ScreenSession } from '../../old-tui/session.ts';
 import type { State } from '../../old-tui/state.ts';
-import { MEMORY_PLATFORM } from '../../../sim/time-travel/memory-platform.ts';
 import { type SharedRun, runOfText } from '../../../sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../sim/time-travel/virtual-cluster.ts';
 import { isLevelAddress, levelIn } from '../level-link.ts';
@@ -148,7 +147,6 @@ class OwnRun {
       engine: 'memory',
       ...beginning,
       isToPlay: shared !== undefined,
-      platform: MEMORY_PLATFORM,
       breaker,
     });
     this.#onPlace = onPlace;

@@ -1,9 +1,11 @@
-/** A cluster without directories, threads and ports, as a web page has it, does what one with them does. */
+/** A cluster in memory runs exactly like one that keeps its data in a directory. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { breaker } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
-import { MEMORY_PLATFORM } from '../../../src/sim/time-travel/memory-platform.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 const STORY = [
@@ -43,10 +45,7 @@ async function hashOf(options: Partial<VirtualClusterOptions>): Promise<string> 
 }
 
 test.each(['memory', 'lsm'] as const)('the same run to the last bit: engine %s', async (engine) => {
-  expect(await hashOf({ engine, platform: MEMORY_PLATFORM })).toBe(await hashOf({ engine }));
-});
-
-test('it has no ports', async () => {
-  const start = VirtualCluster.start({ nodes: 3, seed: 5, clientPorts: true, platform: MEMORY_PLATFORM });
-  await expect(start).rejects.toThrow('There are no ports here');
+  const dataDir = mkdtempSync(join(tmpdir(), 'oxide-kv-home-'));
+  onTestFinished(() => rmSync(dataDir, { recursive: true }));
+  expect(await hashOf({ engine, dataDir })).toBe(await hashOf({ engine }));
 });

@@ -1,0 +1,45 @@
+/** Where a simulated cluster keeps its data. The place does not influence the run. */
+import { ClusterIdentity } from '../../cluster/identity.ts';
+import type { EngineKind } from '../../storage/version-engine.ts';
+import { CrashFileSystem } from '../engine/disk.ts';
+import type { DiskHome } from '../engine/sim-disk.ts';
+
+export interface DataOptions {
+  readonly nodes: number | undefined;
+  readonly engine: EngineKind | undefined;
+  readonly name: string;
+}
+
+/** The data of a cluster. */
+export interface ClusterData {
+  readonly identity: ClusterIdentity;
+  /** Counts the runs on this data, from 1. */
+  readonly run: number;
+  /** The real directory that mirrors a node's disk; undefined: it is in memory only. */
+  diskOf(id: number): DiskHome | undefined;
+  /** Locks the directory of a node. */
+  lockNode(id: number): Promise<void>;
+  /** Removes the data of a node that is down. */
+  forget(id: number, keepData: boolean): void;
+  /** Restores the data of the beginning of the run. No node may be running. */
+  restore(): void;
+  /** Keeps only these nodes, and locks their directories. */
+  match(ids: readonly number[]): Promise<void>;
+  /** Releases the data. No node may write afterwards. */
+  close(): void;
+}
+
+/** Creates the data of a new cluster whose disks exist only in memory. */
+export function createMemoryData({ nodes, engine, name }: DataOptions): ClusterData {
+  const identity = ClusterIdentity.open(new CrashFileSystem(), 'cluster', nodes, engine, name);
+  return {
+    identity,
+    run: identity.countRun(),
+    diskOf: () => undefined,
+    lockNode: async () => undefined,
+    forget: (id) => identity.markRemoved(id),
+    restore: () => undefined,
+    match: async (ids) => identity.keepOnly(ids),
+    close: () => undefined,
+  };
+}
