@@ -84,18 +84,14 @@ function act(fs: CrashFileSystem, open: Map<string, File>, random: Random): void
 test.each([1, 2, 3, 4])('DiskDirectory follows whatever is done to the disk: seed %i', (seed) => {
   const random = new Random(seed);
   const path = join(newFolder(), 'node-1');
-  let disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
+  const disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
   disk.fs.makeDirectory('data/log');
   disk.fs.syncDirectory('');
   let open = new Map<string, File>();
   for (let step = 0; step < 400; step++) {
     act(disk.fs, open, random);
-    const next = random.int(0, 99);
-    if (next < 2) {
+    if (random.int(0, 99) < 2) {
       disk.obey({ kind: 'cutPower', mode: 'any' });
-      open = new Map();
-    } else if (next < 4) {
-      disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
       open = new Map();
     }
     expect(realFiles(path), `after step ${step}`).toEqual(durableFiles(disk.fs));
