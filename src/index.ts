@@ -20,6 +20,7 @@ export type {
   NodeStatus,
   NodeView,
   LinkFaults,
+  TransportKind,
 } from './cluster/view.ts';
 export { StartError } from './cluster/start-error.ts';
 export * from './client.ts';

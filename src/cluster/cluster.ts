@@ -67,6 +67,8 @@ export class Cluster implements ClusterHandle {
     (node, detail, text) => this.#logAct(node, detail, text),
     this.#links,
   );
+  /** Any local program can connect to a peer port, so the nodes prove to each other that they know this secret. */
+  readonly #secret: Uint8Array = crypto.getRandomValues(new Uint8Array(32));
   readonly #members: Members;
   /** By id, lowest first. */
   #nodes: SupervisedNode[] = [];
@@ -214,11 +216,12 @@ export class Cluster implements ClusterHandle {
       cut: this.#network.isIsolated(node.id),
       group: this.#network.groupOf(node.id),
     }));
-    return viewOf(nodes, {
+    const view = viewOf(nodes, {
       atMs: performance.now() - this.#startedMs,
       leader: this.#leader,
       links: this.#network.harmed,
     });
+    return { ...view, transport: this.#options.transport ?? 'channel' };
   }
 
   onEvent(listener: (event: ClusterEvent) => void): () => void {
@@ -274,6 +277,7 @@ export class Cluster implements ClusterHandle {
 
   #planOf(id: number, founders: readonly number[]): WorkerPlan {
     const { cluster, engine } = defined(this.#identity, 'identity of a started cluster');
+    const links = this.#links.buffer;
     return {
       id,
       voters: founders.includes(id) ? founders : [],
@@ -283,7 +287,10 @@ export class Cluster implements ClusterHandle {
       seed: `${this.#random.uint32()}/${id}`,
       ...settingsOf(this.#options),
       server: this.#clientPorts?.of(id),
-      network: { kind: 'channels', links: this.#links.buffer },
+      network:
+        this.#options.transport === 'tcp'
+          ? { kind: 'loopback', links, secret: this.#secret }
+          : { kind: 'channels', links },
     };
   }
 
@@ -300,6 +307,7 @@ export class Cluster implements ClusterHandle {
       onOpening: () => this.#clientPorts?.release(id),
       onUp: () => this.#connect(node),
       onDown: () => {
+        if (this.#options.transport === 'tcp') this.#announcePeers();
         for (const link of this.#clients.values()) link.detach(id);
       },
       compact: () => {
@@ -344,13 +352,25 @@ export class Cluster implements ClusterHandle {
 
   /** Connects a node that came up with all others and all clients. */
   #connect(node: SupervisedNode): void {
+    if (this.#options.transport === 'tcp') this.#announcePeers();
+    else this.#openChannels(node);
+    for (const link of this.#clients.values()) this.#attach(link, node);
+  }
+
+  #openChannels(node: SupervisedNode): void {
     for (const other of this.#nodes) {
       if (other === node || !other.isUp) continue;
       const { port1, port2 } = new MessageChannel();
       node.connect(other.id, port1);
       other.connect(node.id, port2);
     }
-    for (const link of this.#clients.values()) this.#attach(link, node);
+  }
+
+  /** Tells the running nodes each other's ports. A node that is down is left out, since another program may get its port. */
+  #announcePeers(): void {
+    const running = this.#nodes.filter((node) => node.isUp);
+    const peers = running.map(({ id, peerAddress }) => ({ id, address: peerAddress }));
+    for (const node of running) node.setPeers(peers.filter(({ id }) => id !== node.id));
   }
 
   #attach(link: PortLink, node: SupervisedNode): void {

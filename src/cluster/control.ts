@@ -1,6 +1,7 @@
 /** The control plane between the supervisor and a node's thread: a few rare calls over comlink. All other data use other ports. */
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
+import type { SocketPeer } from '../net/socket.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { NodeOptions } from '../node/env.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
@@ -32,9 +33,10 @@ export interface WorkerStart {
         readonly probes?: Address;
       })
     | undefined;
-  /** Between threads, with the shared table of link faults, or between processes. */
+  /** Threads use `channels` or `loopback` sockets, and share the table of link faults. Processes use `sockets`. */
   readonly network:
     | { readonly kind: 'channels'; readonly links: SharedArrayBuffer }
+    | { readonly kind: 'loopback'; readonly links: SharedArrayBuffer; readonly secret: Uint8Array }
     | {
         readonly kind: 'sockets';
         readonly listen: Address;
@@ -51,15 +53,25 @@ export interface WorkerStart {
   readonly reports: MessagePort;
 }
 
+/** The addresses at which a running thread listens. */
+export interface NodeAddresses {
+  /** `host:port` of the client port; empty without one. */
+  readonly client: string;
+  /** The peer port in a `loopback` network. The system chooses a new one at each start. */
+  readonly peer: Address | undefined;
+}
+
 /** The first messages on the reports port: the client port is about to open, and the result of the start. */
 export type Started =
   | { readonly kind: 'opening' }
-  | { readonly kind: 'started'; readonly client: string }
+  | ({ readonly kind: 'started' } & NodeAddresses)
   | { readonly kind: 'failed'; readonly message: string; readonly code: string };
 
 export interface Control {
   /** Connects this node to a peer. The port is transferred. */
   connect(peer: number, port: MessagePort): void;
+  /** Tells a node in a `loopback` network where its running peers listen. It stops dialling all others. */
+  setPeers(peers: readonly SocketPeer[]): void;
   /** Serves a client of this process on a port, which is transferred. */
   attachClient(port: MessagePort): void;
   /** Wakes the thread, so that it sees the freeze flag. */

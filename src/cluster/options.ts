@@ -38,6 +38,7 @@ const CLUSTER: OptionShapes<ClusterOptions> = {
   dataDir: filled,
   seed: natural(0),
   engine: oneOf('memory', 'lsm'),
+  transport: oneOf('channel', 'tcp'),
   clientPorts: portsShape,
   electionMs: number(1, TIMER_MS_MAX),
   heartbeatMs: number(1, TIMER_MS_MAX),

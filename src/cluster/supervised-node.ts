@@ -4,7 +4,9 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
 import { OxideError, StorageError, messageOf } from '../lib/errors.ts';
 import { NOTICE } from '../node/events.ts';
+import type { SocketPeer } from '../net/socket.ts';
 import type { ClusterNode } from './api.ts';
+import type { NodeAddresses } from './control.ts';
 import { DirectoryLock, emptyDirectory } from './directory-lock.ts';
 import type { Report } from './driver.ts';
 import type { EventReporter, News } from './event-stream.ts';
@@ -52,7 +54,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   #state: NodeState = 'stopped';
   #stateSinceMs: number = performance.now();
   #reason = '';
-  #client = '';
+  #addresses: NodeAddresses = { client: '', peer: undefined };
   #reportedUntilMs = Infinity;
   #status: NodeView['status'];
   #earlyCrashes = 0;
@@ -86,7 +88,12 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   get client(): string {
-    return this.#client;
+    return this.#addresses.client;
+  }
+
+  /** The address of its peer port, if the threads are connected by sockets. It is only valid while the node is up. */
+  get peerAddress(): NodeAddresses['peer'] {
+    return this.#addresses.peer;
   }
 
   /** The last reported status. */
@@ -128,7 +135,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     });
     this.#worker = worker;
     void worker.exited.then((reason) => this.#exited(worker, reason, performance.now() - startedMs));
-    this.#client = await worker.started;
+    this.#addresses = await worker.started;
     if (this.#worker !== worker) return;
     if (!this.#options.isServer) worker.unref();
     this.#enter('running', '');
@@ -219,6 +226,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#worker?.transfer(port, (control, moved) => control.connect(peer, moved)).catch(() => undefined);
   }
 
+  /** Tells the thread which peers to dial. If the thread dies meanwhile, it is told again after its restart. */
+  setPeers(peers: readonly SocketPeer[]): void {
+    this.#worker?.call((control) => control.setPeers(peers)).catch(() => undefined);
+  }
+
   attachClient(port: MessagePort): void {
     this.#worker?.transfer(port, (control, moved) => control.attachClient(moved)).catch(() => undefined);
   }
@@ -231,7 +243,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
       reason: this.#reason,
       stateMs: nowMs - this.#stateSinceMs,
       threadId: this.#worker?.threadId,
-      client: this.#client,
+      client: this.client,
       status: this.#status,
     };
   }

@@ -3,7 +3,7 @@ import * as comlink from 'comlink';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from 'node:worker_threads';
 import { OxideError, messageOf } from '../lib/errors.ts';
-import type { Control, Started, WorkerStart } from './control.ts';
+import type { Control, NodeAddresses, Started, WorkerStart } from './control.ts';
 import type { Report } from './driver.ts';
 import { packageFile } from './package-files.ts';
 import { StartError } from './start-error.ts';
@@ -37,8 +37,8 @@ export class WorkerHandle {
   readonly threadId: number;
   /** Resolves with the reason, in words, once the thread and its compaction thread have ended. */
   readonly exited: Promise<string>;
-  /** Resolves with the address of the node's client port, or rejects with a {@link StartError}. */
-  readonly started: Promise<string>;
+  /** Resolves with the addresses of the node, or rejects with a {@link StartError}. */
+  readonly started: Promise<NodeAddresses>;
 
   constructor(plan: WorkerPlan, listener: WorkerListener) {
     const control = new MessageChannel();
@@ -153,12 +153,12 @@ export class WorkerHandle {
     await this.terminate('stopped');
   }
 
-  async #listen(port: MessagePort, listener: WorkerListener): Promise<string> {
-    const first = new Promise<string>((resolve, reject) => {
+  async #listen(port: MessagePort, listener: WorkerListener): Promise<NodeAddresses> {
+    const first = new Promise<NodeAddresses>((resolve, reject) => {
       this.#onMessage = (message) => {
         if (message.kind === 'report') return listener.reported(message);
         if (message.kind === 'opening') return listener.opening();
-        if (message.kind === 'started') return resolve(message.client);
+        if (message.kind === 'started') return resolve(message);
         this.#reason = message.message;
         reject(new StartError(message.code, message.message));
       };

@@ -12,6 +12,7 @@ test.each([
   ['{"nodes":2.5}', 'Cluster.start(): nodes is 2.5, expected a whole number from 1 to 9'],
   ['{"nodes":null}', 'Cluster.start(): nodes is null, expected a whole number from 1 to 9'],
   ['{"engine":"lms"}', 'Cluster.start(): engine is "lms", expected "memory" or "lsm"'],
+  ['{"transport":"udp"}', 'Cluster.start(): transport is "udp", expected "channel" or "tcp"'],
   ['{"node":5}', 'Cluster.start() has no option node: did you mean nodes?'],
   ['{"dataDir":""}', 'Cluster.start(): dataDir is "", expected text'],
   ['{"seed":-1}', 'Cluster.start(): seed is -1, expected a whole number, 0 or more'],

@@ -1,26 +1,18 @@
 import { MessageChannel } from 'node:worker_threads';
 import { describe, expect, test } from 'vitest';
-import { Random } from '../../src/lib/random.ts';
 import { ChannelTransport } from '../../src/net/channel.ts';
 import type { FramePort } from '../../src/net/frame-port.ts';
 import { ENVELOPES } from '../../src/net/codec.ts';
-import { LinkTable } from '../../src/net/faults.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { type TransportRig, describeTransport, numberOf, numbered } from '../conformance/transport.ts';
-
-const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
 /** A life of a node. */
 class Life {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
   readonly transport: ChannelTransport;
 
-  constructor(self: number) {
+  constructor() {
     this.transport = new ChannelTransport({
-      self,
-      links: new LinkTable(),
-      random: new Random(self),
-      later: (delayMs, run) => void setTimeout(run, delayMs),
       receive: (from, envelopes) => {
         for (const envelope of envelopes) this.received.push({ from, envelope });
       },
@@ -29,7 +21,7 @@ class Life {
 }
 
 async function openRig(): Promise<TransportRig> {
-  const lives = { 1: new Life(1), 2: new Life(2) };
+  const lives = { 1: new Life(), 2: new Life() };
   const connect = (): void => {
     const { port1, port2 } = new MessageChannel();
     lives[1].transport.connect(2, port1);
@@ -41,7 +33,7 @@ async function openRig(): Promise<TransportRig> {
     received: (id) => lives[id].received,
     restart: async (id) => {
       lives[id].transport.close();
-      lives[id] = new Life(id);
+      lives[id] = new Life();
       connect();
     },
     stop: async (id) => lives[id].transport.close(),
@@ -83,31 +75,23 @@ class FakePort implements FramePort {
   }
 }
 
-/** Node 1 with a fake port to node 2, and timers that fire when told. */
+/** Node 1 with a fake port to node 2. */
 function fake(): {
-  readonly links: LinkTable;
   readonly port: FakePort;
   readonly transport: ChannelTransport;
-  readonly timers: { readonly delayMs: number; readonly run: () => void }[];
   readonly received: number[];
   /** Peers that are gone. */
   readonly lost: number[];
 } {
-  const links = new LinkTable();
-  const timers: { readonly delayMs: number; readonly run: () => void }[] = [];
   const received: number[] = [];
   const lost: number[] = [];
   const port = new FakePort();
   const transport = new ChannelTransport({
-    self: 1,
-    links,
-    random: new Random(1),
-    later: (delayMs, run) => void timers.push({ delayMs, run }),
     receive: (_from, envelopes) => void received.push(...envelopes.map(numberOf)),
     disconnected: (peer) => void lost.push(peer),
   });
   transport.connect(2, port);
-  return { links, port, transport, timers, received, lost };
+  return { port, transport, received, lost };
 }
 
 describe('ChannelTransport', () => {
@@ -127,82 +111,6 @@ describe('ChannelTransport', () => {
     transport.close();
     last.end();
     expect(lost).toEqual([2]);
-  });
-});
-
-describe('ChannelTransport with link faults', () => {
-  test('sends nothing over a cut link, and everything again after the repair', () => {
-    const { links, port, transport } = fake();
-    links.set(1, 2, { ...HEALTHY, blocked: true });
-    transport.send(2, [numbered(1)]);
-    links.set(1, 2, HEALTHY);
-    transport.send(2, [numbered(2)]);
-    expect(port.posted).toEqual([ENVELOPES.encode([numbered(2)])]);
-  });
-
-  test('a cut stops what was on its way, in its own direction only', () => {
-    const { links, port, transport, received } = fake();
-    links.set(2, 1, { ...HEALTHY, blocked: true });
-    port.hear(ENVELOPES.encode([numbered(1)]));
-    transport.send(2, [numbered(2)]);
-    expect([received, port.posted.length]).toEqual([[], 1]);
-    links.set(2, 1, HEALTHY);
-    port.hear(ENVELOPES.encode([numbered(3)]));
-    expect(received).toEqual([3]);
-  });
-
-  test('loses the share that it is told to', () => {
-    const { links, port, transport } = fake();
-    links.set(1, 2, { ...HEALTHY, loss: 0.3 });
-    for (let i = 0; i < 2000; i++) transport.send(2, [numbered(i)]);
-    expect(port.posted.length).toBeGreaterThan(1300);
-    expect(port.posted.length).toBeLessThan(1500);
-  });
-
-  test('holds frames back for the time of the link', () => {
-    const { links, port, transport, timers } = fake();
-    links.set(1, 2, { ...HEALTHY, delayMs: 40 });
-    transport.send(2, [numbered(1)]);
-    expect(port.posted).toEqual([]);
-    expect(timers.map(({ delayMs }) => delayMs)).toEqual([40]);
-    timers[0]?.run();
-    expect(port.posted).toEqual([ENVELOPES.encode([numbered(1)])]);
-  });
-
-  test('a frame that was held back is lost when the link is cut or the peer restarts meanwhile', () => {
-    const { links, port, transport, timers } = fake();
-    links.set(1, 2, { ...HEALTHY, delayMs: 40 });
-    transport.send(2, [numbered(1)]);
-    transport.send(2, [numbered(2)]);
-    links.set(1, 2, { ...HEALTHY, blocked: true });
-    timers[0]?.run();
-    links.set(1, 2, HEALTHY);
-    const fresh = new FakePort();
-    transport.connect(2, fresh);
-    timers[1]?.run();
-    expect([port.posted, fresh.posted, port.isClosed]).toEqual([[], [], true]);
-  });
-
-  test('holds a bounded number of frames back', () => {
-    const { links, port, transport, timers } = fake();
-    links.set(1, 2, { ...HEALTHY, delayMs: 1000 });
-    for (let i = 0; i < 5000; i++) transport.send(2, [numbered(i)]);
-    expect(timers).toHaveLength(4096);
-    for (const { run } of timers.splice(0)) run();
-    expect(port.posted).toHaveLength(4096);
-    // There is room again.
-    transport.send(2, [numbered(1)]);
-    expect(timers).toHaveLength(1);
-  });
-
-  test('nothing that was held back leaves after close', () => {
-    const { links, port, transport, timers } = fake();
-    links.set(1, 2, { ...HEALTHY, delayMs: 40 });
-    transport.send(2, [numbered(1)]);
-    transport.close();
-    timers[0]?.run();
-    port.hear(ENVELOPES.encode([numbered(1)]));
-    expect([port.posted, port.isClosed]).toEqual([[], true]);
   });
 });
 

@@ -21,6 +21,7 @@ import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../ev
 import { ENGINE_OPTION, HISTORY_OPTION, engineOf, historyOf } from '../engine-option.ts';
 import { CommandError, EXIT, orStartFailure, UsageError } from '../failure.ts';
 import { SERVER_TLS_OPTIONS, serverTlsOf, tlsWords, warnOfExpiry } from '../certificates.ts';
+import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
 import { counted } from '../units.ts';
 
 const DATA_DIR = 'oxide-kv-data';
@@ -38,6 +39,7 @@ export const command: CliCommand = {
     '-n, --nodes N': 'Number of nodes of a new cluster, 1 to 9 (default 3)',
     '-d, --data DIR': `The data directory of the nodes (default ./${DATA_DIR})`,
     ...ENGINE_OPTION,
+    ...TRANSPORT_OPTION,
     ...HISTORY_OPTION,
     ...CLIENT_PORT_OPTION,
     ...CONNECTIONS_OPTION,
@@ -91,6 +93,7 @@ function readOptions(args: Args, host: string): ClusterOptions {
       seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, undefined),
     }),
     ...engineOf(args),
+    ...parseTransport(args),
     ...historyOf(args),
     dataDir: resolve(args.text('data') ?? DATA_DIR),
     autoRestart: true,
@@ -162,6 +165,7 @@ function readyLine(leader: number, { nodes }: Pick<ClusterHandle, 'nodes'>): unk
 const NOT_IN_TESTS = [
   'data',
   'engine',
+  'transport',
   'history-revisions',
   'cert',
   'key',

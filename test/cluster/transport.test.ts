@@ -1,0 +1,224 @@
+/** A cluster behaves the same whether its threads are connected by MessageChannel or by sockets. */
+import { once } from 'node:events';
+import { type Server, type Socket, connect, createServer } from 'node:net';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import type { Cluster } from '../../src/cluster/cluster.ts';
+import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
+import { defined } from '../../src/lib/assert.ts';
+import type { Address } from '../../src/net/address.ts';
+import { listenOn } from '../../src/net/listen.ts';
+import {
+  codeOf,
+  converged,
+  eventsOf,
+  followersOf,
+  runProgram,
+  sharedCluster,
+  started,
+  statusOf,
+  temporaryDirectory,
+  until,
+  voters,
+} from './support.ts';
+
+const HOST = '127.0.0.1';
+
+function getPeerAddress(cluster: Cluster, id: number): Address {
+  const node = cluster.node(id);
+  return defined(node instanceof SupervisedNode ? node.peerAddress : undefined, 'peer address');
+}
+
+/** Listens until the test ends. Port 0 is any free port. */
+async function listen(server: Server, port: number): Promise<number> {
+  onTestFinished(() => void server.close());
+  return await listenOn(server, { host: HOST, port });
+}
+
+async function awaitOtherLeader(cluster: Cluster, old: number): Promise<void> {
+  await until('another node leads', () => ![0, old].includes(cluster.view().leader));
+}
+
+/** Writes a value, and expects that every node can read it. */
+async function expectReplication(cluster: Cluster, value: string): Promise<void> {
+  await cluster.client().set('a', value);
+  for (const { id } of cluster.nodes) expect(await cluster.client({ node: id }).getText('a')).toBe(value);
+}
+
+describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
+  const healthy = sharedCluster({ transport });
+
+  test('the view names the transport', async () => {
+    expect((await healthy()).view().transport).toBe(transport);
+  });
+
+  test.each<readonly [string, (cluster: Cluster, id: number, other: number) => void]>([
+    ['a partition', (cluster, id) => cluster.partition([[id]])],
+    ['isolation', (cluster, id) => cluster.isolate(id)],
+    ['blocked links from it', (cluster, id, other) => cluster.link(id, other, { blocked: true })],
+    ['blocked links to it', (cluster, id, other) => cluster.link(other, id, { blocked: true })],
+    ['total loss', (cluster, id, other) => cluster.link(id, other, { loss: 1 })],
+    ['a long delay', (cluster, id, other) => cluster.link(id, other, { delayMs: 60_000 })],
+  ])('the leader is deposed by %s, and catches up after heal()', async (name, inject) => {
+    const cluster = await healthy();
+    const { id } = await cluster.leader();
+    for (const other of cluster.nodes) if (other.id !== id) inject(cluster, id, other.id);
+    await awaitOtherLeader(cluster, id);
+    await cluster.client().set('b', name);
+    cluster.heal();
+    expect(await cluster.client({ node: id }).getText('b')).toBe(name);
+  });
+
+  test('large values cross slow and lossy links, also to a node that restarts', async () => {
+    const cluster = await healthy();
+    for (const from of [1, 2, 3])
+      for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 5, loss: 0.1 });
+    await cluster.node(1).restart();
+    await expectReplication(cluster, 'x'.repeat(1_000_000));
+  });
+
+  test('a node that restarts while another is frozen reaches it after the thaw', async () => {
+    const cluster = await healthy();
+    cluster.node(1).freeze();
+    await cluster.node(2).crash();
+    await cluster.node(2).restart();
+    await cluster.node(3).crash();
+    cluster.node(1).thaw();
+    await cluster.client().set('a', '1');
+    expect(await cluster.client({ node: 1 }).getText('a')).toBe('1');
+  });
+});
+
+describe('over tcp', () => {
+  const transport = 'tcp';
+
+  test('peer messages cross the sockets, encrypted, and have no other path', async () => {
+    // Every node is told to dial a proxy in place of its peer.
+    const targets = new Map<number, Address>();
+    const proxyPorts = new Map<number, number>();
+    const sockets: Socket[] = [];
+    const chunks: Buffer[] = [];
+    let isOpen = true;
+    for (const id of [1, 2, 3]) {
+      const proxy = createServer((near) => {
+        const far = connect(defined(targets.get(id), 'target'));
+        for (const [from, to] of [
+          [near, far],
+          [far, near],
+        ] as const) {
+          sockets.push(from.setNoDelay(true));
+          from.on('data', (chunk: Buffer) => void (isOpen && chunks.push(chunk) && to.write(chunk)));
+          from.on('error', () => undefined).on('close', () => to.destroy());
+        }
+      });
+      proxyPorts.set(id, await listen(proxy, 0));
+    }
+    // oxlint-disable-next-line typescript/unbound-method -- It is called with its receiver below.
+    const { setPeers } = SupervisedNode.prototype;
+    const connectPort = vi.spyOn(SupervisedNode.prototype, 'connect');
+    const redirect = vi.spyOn(SupervisedNode.prototype, 'setPeers');
+    redirect.mockImplementation(function (this: SupervisedNode, peers) {
+      for (const { id, address } of peers) targets.set(id, defined(address, 'address'));
+      const proxied = peers.map(({ id }) => ({ id, address: { host: HOST, port: proxyPorts.get(id) ?? 0 } }));
+      setPeers.call(this, proxied);
+    });
+    onTestFinished(() => {
+      connectPort.mockRestore();
+      redirect.mockRestore();
+      for (const socket of sockets) socket.destroy();
+    });
+
+    const cluster = await started({ transport });
+    const value = 'readable'.repeat(20_000);
+    await cluster.client().set('a', value);
+    await until('both followers were sent the value', () => Buffer.concat(chunks).length > 2 * value.length);
+    expect(Buffer.concat(chunks).includes('readable')).toBe(false);
+    expect(connectPort).not.toHaveBeenCalled();
+    isOpen = false;
+    await until('the leader steps down', () => cluster.view().leader === 0);
+    expect(await codeOf(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
+  });
+
+  test('a program without the secret is refused', async () => {
+    const cluster = await started({ transport, nodes: 1 });
+    const events = eventsOf(cluster);
+    const socket = connect(getPeerAddress(cluster, 1)).on('error', () => undefined);
+    socket.resume().write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
+    await until(
+      'it is refused',
+      () => socket.destroyed && events.some(({ text }) => text.includes('no secret')),
+    );
+  });
+
+  test('a node restarts although its old port is taken, and stop() closes all ports', async () => {
+    const [cluster, neighbor] = await Promise.all([started({ transport }), started({ transport })]);
+    const leader = await cluster.leader();
+    const { port } = getPeerAddress(cluster, leader.id);
+    await leader.crash();
+    await listen(
+      createServer((socket) => socket.destroy()),
+      port,
+    );
+    await leader.restart();
+    await expectReplication(cluster, 'ours');
+    expect(await neighbor.client().getText('a')).toBeUndefined();
+    const addresses = cluster.nodes.map(({ id }) => getPeerAddress(cluster, id));
+    await cluster.stop();
+    for (const address of addresses)
+      await expect(once(connect(address), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+  });
+
+  test.each(['memory', 'lsm'] as const)(
+    'lagging and new members get a snapshot of the %s engine',
+    async (engine) => {
+      const cluster = await started({ transport, engine });
+      const events = eventsOf(cluster);
+      const lagging = defined(followersOf(cluster)[0], 'follower');
+      await lagging.crash();
+      for (const key of ['x', 'y', 'z']) await cluster.client().set(key, key.repeat(700_000));
+      await until(
+        'the others have applied the writes',
+        () =>
+          new Set(
+            cluster.nodes
+              .filter((node) => node !== lagging)
+              .map(({ id }) => statusOf(cluster, id)?.raft.applied),
+          ).size === 1,
+      );
+      for (const node of cluster.nodes) if (node !== lagging) await node.compact();
+      await lagging.restart();
+      await cluster.addNode();
+      await cluster.node(1).wipe();
+      await cluster.replaceNode(1);
+      await cluster.removeNode(2);
+      await voters(cluster, [3, 4, 5]);
+      await expectReplication(cluster, '1');
+      for (const id of [lagging.id, 4, 5])
+        await until(`n${id} is sent a snapshot`, () =>
+          events.some(({ text }) => text.includes(`sends n${id} its snapshot`)),
+        );
+    },
+  );
+
+  test('a data directory is reopened on other ports, and with the other transport', async () => {
+    const dataDir = temporaryDirectory();
+    let written: string | undefined;
+    for (const [run, kind] of (['tcp', 'tcp', 'channel', 'tcp'] as const).entries()) {
+      const cluster = await started({ transport: kind, dataDir, ...(run === 0 ? { nodes: 1 } : {}) });
+      expect(await cluster.client().getText('a')).toBe(written);
+      if (run % 2 === 0) await cluster.addNode();
+      written = String(run);
+      await expectReplication(cluster, written);
+      await converged(cluster);
+      await cluster.stop();
+    }
+  });
+
+  test('a cluster without client ports does not keep the process alive', async () => {
+    const ended = await runProgram(`
+      const cluster = await Cluster.start({ transport: 'tcp' });
+      await cluster.node(1).restart();
+      await cluster.client().set('a', '1');
+      console.log('done');`);
+    expect(ended).toEqual({ code: 0, out: 'done\n' });
+  });
+});
