@@ -3,8 +3,8 @@
  */
 import { isBytes } from '../lib/bytes.ts';
 import type { NodeId } from '../raft/entry.ts';
-import { ENVELOPES } from './codec.ts';
 import { type FramePort, postFrame } from './frame-port.ts';
+import { packFrame, unpackFrame } from './msgpack.ts';
 import { type Exchanged, PeerTraffic } from './peer-traffic.ts';
 import type { Envelope, Transport } from './protocol.ts';
 
@@ -34,7 +34,7 @@ export class ChannelTransport implements Transport {
     const { receive, disconnected } = this.#options;
     port.on('message', (frame) => {
       if (this.#ports.get(peer) !== port) return;
-      const envelopes = ENVELOPES.decodeIfValid(frame);
+      const envelopes = unpackFrame(frame);
       if (envelopes === undefined) return;
       this.#traffic.received(peer, isBytes(frame) ? frame.length : 0);
       receive(peer, envelopes);
@@ -49,7 +49,7 @@ export class ChannelTransport implements Transport {
   send(to: NodeId, envelopes: readonly Envelope[]): void {
     const port = this.#ports.get(to);
     if (port === undefined) return this.#traffic.sent(to, 0);
-    const frame = ENVELOPES.encode(envelopes);
+    const frame = packFrame(envelopes);
     this.#traffic.sent(to, frame.length);
     postFrame(port, frame);
   }

@@ -2,7 +2,7 @@ import { MessageChannel } from 'node:worker_threads';
 import { describe, expect, test } from 'vitest';
 import { ChannelTransport } from '../../src/net/channel.ts';
 import type { FramePort } from '../../src/net/frame-port.ts';
-import { ENVELOPES } from '../../src/net/codec.ts';
+import { packFrame } from '../../src/net/msgpack.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { type TransportRig, describeTransport, numberOf, numbered } from '../conformance/transport.ts';
 
@@ -124,13 +124,13 @@ describe('ChannelTransport and frames that are none', () => {
   ])('ignores %s', (_name, frame) => {
     const { port, received } = fake();
     port.hear(frame);
-    port.hear(ENVELOPES.encode([numbered(5)]));
+    port.hear(packFrame([numbered(5)]));
     expect(received).toEqual([5]);
   });
 
   test('ignores a frame cut anywhere, whole', () => {
     const { port, received } = fake();
-    const frame = ENVELOPES.encode([numbered(1), numbered(2)]);
+    const frame = packFrame([numbered(1), numbered(2)]);
     for (let end = 0; end < frame.length; end++) port.hear(frame.subarray(0, end));
     expect(received).toEqual([]);
   });
@@ -138,7 +138,7 @@ describe('ChannelTransport and frames that are none', () => {
   test('hears nothing more from a port that was replaced', () => {
     const { port, transport, received } = fake();
     transport.connect(2, new FakePort());
-    port.hear(ENVELOPES.encode([numbered(1)]));
+    port.hear(packFrame([numbered(1)]));
     expect(received).toEqual([]);
   });
 });

@@ -1,7 +1,7 @@
 /** Frames through real MessagePorts: large ones are handed over, and what arrives is what was sent. */
 import { MessageChannel } from 'node:worker_threads';
 import { expect, test } from 'vitest';
-import { ENVELOPES } from '../../src/net/codec.ts';
+import { packFrame } from '../../src/net/msgpack.ts';
 import { postFrame } from '../../src/net/frame-port.ts';
 
 test.each([
@@ -22,7 +22,7 @@ test.each([
 
 test('what is laid out as a frame can be handed over: it has memory of its own', () => {
   const value = new Uint8Array(50_000).fill(7);
-  const frame = ENVELOPES.encode([
+  const frame = packFrame([
     {
       kind: 'snapshotPart',
       term: 1,

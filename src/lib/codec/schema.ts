@@ -1,6 +1,6 @@
 /**
- * Declares messages and records, each once. A declaration is data, and three compilers make encoders and decoders from it:
- * binary.ts for the log ({@link codecOf}), protobuf.ts and json.ts. Limits are checked when a message is decoded:
+ * Declares messages and records, each once. A declaration is data, and four compilers make encoders and decoders from it:
+ * binary.ts for the log ({@link codecOf}), protobuf.ts, json.ts and tuples.ts. Limits are checked when a message is decoded:
  * its sender has checked them before.
  *
  * A field's number is its position in its record, from 1. A variant's number is its code, plus one in Protobuf, which has no

@@ -1,0 +1,88 @@
+/**
+ * The wire format between the threads of a cluster: the envelopes of one turn, as a MessagePack array. Log entries are opaque bytes
+ * inside it. Frames may be lost, so none depends on another: msgpackr's shared record structures are not used.
+ */
+// Unlike the package's main entry point, this one does not look for a native add-on.
+import { Packr, RESET_BUFFER_MODE } from 'msgpackr/pack';
+import { type OwnBytes, isBytes } from '../lib/bytes.ts';
+import { listOf } from '../lib/codec/schema.ts';
+import { compileTupleForm } from '../lib/codec/tuples.ts';
+import { OxideError } from '../lib/errors.ts';
+import { envelope } from './codec.ts';
+import type { Envelope } from './protocol.ts';
+
+/** msgpackr never shrinks its buffer, so the buffer is replaced after a frame that is larger than this. */
+const KEPT_FRAME_BYTES_MAX = 1024 * 1024;
+const BUFFER_BYTES = 8192;
+
+const FRAME = compileTupleForm(listOf(envelope));
+const packr = new Packr({ useRecords: false });
+
+/** Encodes a frame into an ArrayBuffer of its own. Posting a view of msgpackr's reused buffer would copy that whole buffer. */
+export function packFrame(envelopes: readonly Envelope[]): OwnBytes {
+  const frame = new Uint8Array(packr.pack(FRAME.write(envelopes), RESET_BUFFER_MODE));
+  if (frame.length > KEPT_FRAME_BYTES_MAX) packr.useBuffer(Buffer.allocUnsafeSlow(BUFFER_BYTES));
+  return frame;
+}
+
+/**
+ * Decodes a frame and checks every field. Byte strings in the result are views of the frame, and keep only that frame alive.
+ *
+ * @returns undefined if any part of the frame is malformed
+ */
+export function unpackFrame(frame: unknown): readonly Envelope[] | undefined {
+  if (!isBytes(frame) || !isPlainMessagePack(frame)) return undefined;
+  try {
+    return FRAME.read(packr.unpack(frame), 0);
+  } catch (error) {
+    // Arrays that are nested thousands deep overflow the stack of msgpackr.
+    if (error instanceof OxideError || error instanceof RangeError) return undefined;
+    throw error;
+  }
+}
+
+/** The size of the number that follows each type byte: the value itself, or the length of an array or a byte string. */
+const NUMBER_BYTES: Readonly<Record<number, number>> = {
+  0xc0: 0, // nil
+  0xc2: 0, // false
+  0xc3: 0, // true
+  0xc4: 1, // bin 8
+  0xc5: 2, // bin 16
+  0xc6: 4, // bin 32
+  0xcb: 8, // float 64
+  0xcc: 1, // uint 8
+  0xcd: 2, // uint 16
+  0xce: 4, // uint 32
+  0xcf: 8, // uint 64
+  0xd0: 1, // int 8
+  0xd1: 2, // int 16
+  0xd2: 4, // int 32
+  0xd3: 8, // int 64
+  0xdc: 2, // array 16
+  0xdd: 4, // array 32
+};
+
+/**
+ * Returns whether the bytes are exactly one complete value, made only of the types that tuples use. msgpackr has no option to turn its
+ * extensions off, and they compile record definitions to code and let a short frame refer to one large value many times.
+ */
+function isPlainMessagePack(bytes: Uint8Array): boolean {
+  let offset = 0;
+  for (let valuesLeft = 1; valuesLeft > 0; valuesLeft--) {
+    const type = bytes[offset++];
+    if (type === undefined) return false;
+    const isFixInt = type < 0x80 || type >= 0xe0;
+    if (isFixInt) continue;
+    if (type >= 0x90 && type <= 0x9f) {
+      valuesLeft += type - 0x90;
+      continue;
+    }
+    const size = NUMBER_BYTES[type];
+    if (size === undefined) return false;
+    let length = 0;
+    for (const end = offset + size; offset < end; offset++) length = length * 256 + (bytes[offset] ?? 0);
+    if (type === 0xdc || type === 0xdd) valuesLeft += length;
+    else if (type >= 0xc4 && type <= 0xc6) offset += length;
+  }
+  return offset === bytes.length;
+}

@@ -1,0 +1,148 @@
+/** The MessagePack frames between threads: every kind of message comes back as it was, and nothing malformed is accepted. */
+import { Packr } from 'msgpackr/pack';
+import { describe, expect, test } from 'vitest';
+import { assert, defined } from '../../src/lib/assert.ts';
+import { latin1, utf8 } from '../../src/lib/bytes.ts';
+import { Random } from '../../src/lib/random.ts';
+import { ENVELOPES, envelope } from '../../src/net/codec.ts';
+import { packFrame, unpackFrame } from '../../src/net/msgpack.ts';
+import { type Envelope, LIMITS } from '../../src/net/protocol.ts';
+import { encodeEntries, makeEntry } from '../../src/raft/entry.ts';
+import { anyValueOf } from '../support/any-value.ts';
+
+const plain = new Packr({ useRecords: false });
+const pack = (value: unknown): Uint8Array => new Uint8Array(plain.pack(value));
+const parseHex = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex.replaceAll(' ', ''), 'hex'));
+const ENTRIES = [8, 9].map((index) => makeEntry({ index, term: 3, kind: 'command', payload: utf8('x') }));
+const ACK: Envelope = { kind: 'snapshotAck', term: 1, transfer: 2, offset: 3 };
+
+function nameKind(sent: Envelope): string {
+  if (sent.kind === 'raft') return `raft ${sent.message.kind}`;
+  if (sent.kind === 'forward') return `forward ${sent.request.kind}`;
+  return sent.kind === 'forwarded' ? `forwarded ${sent.reply.kind}` : sent.kind;
+}
+
+const random = new Random('msgpack');
+const SAMPLES = Array.from({ length: 2000 }, () => anyValueOf(envelope, random));
+const BY_KIND = new Map(SAMPLES.map((sample) => [nameKind(sample), sample]));
+
+/** Yields each tuple that results from replacing one item, at any depth, or from making one array shorter or longer. */
+function* mutate(tuple: unknown): Generator {
+  yield* [null, true, -1, 0, 0.5, 200, 2 ** 32, 2 ** 53, NaN, 1n, 2n ** 63n, [], Uint8Array.of(0xff)];
+  if (!Array.isArray(tuple)) return;
+  const items: readonly unknown[] = tuple;
+  yield items.slice(0, -1);
+  yield [...items, 0];
+  for (const [index, item] of items.entries())
+    for (const other of mutate(item)) yield items.with(index, other);
+}
+
+describe('a frame', () => {
+  test('brings back every kind of message', () => {
+    // 11 Raft messages, 7 requests, 7 replies, and 7 other envelopes.
+    expect(BY_KIND.size).toBe(32);
+    for (const sent of SAMPLES) {
+      const arrived = defined(unpackFrame(packFrame([sent])), nameKind(sent));
+      expect(latin1(ENVELOPES.encode(arrived))).toBe(latin1(ENVELOPES.encode([sent])));
+    }
+    for (const sent of BY_KIND.values())
+      if (nameKind(sent) !== 'raft append') expect(unpackFrame(packFrame([sent]))).toStrictEqual([sent]);
+  });
+
+  test('is standard MessagePack, with the entries as the bytes that the log holds', () => {
+    expect(packFrame([ACK])).toEqual(parseHex('91 94 07 01 02 03'));
+    const header = { from: 1, to: 2, term: 3, prev: { index: 7, term: 2 } };
+    const message = { kind: 'append', ...header, entries: ENTRIES, commit: 6, round: 5 } as const;
+    expect(plain.unpack(packFrame([{ kind: 'raft', message }]))).toEqual([
+      [1, [3, 1, 2, 3, [7, 2], encodeEntries(ENTRIES), 6, 5]],
+    ]);
+  });
+
+  test('does not depend on the frames before it', () => {
+    const frames = SAMPLES.slice(0, 200).map((sent) => packFrame([sent]));
+    const again = SAMPLES.slice(0, 200)
+      .toReversed()
+      .map((sent) => packFrame([sent]));
+    expect(again.toReversed().map(latin1)).toEqual(frames.map(latin1));
+  });
+
+  test.each([10, 100_000, 1_100_000])('of %i bytes has its own memory, and is not overwritten', (size) => {
+    const command = new Uint8Array(size).fill(7);
+    const frame = packFrame([{ kind: 'forward', id: 1, request: { kind: 'write', command } }]);
+    expect(packFrame([ACK]).buffer.byteLength).toBe(6);
+    expect(frame.buffer.byteLength).toBe(frame.length);
+    const [arrived] = unpackFrame(frame) ?? [];
+    assert(arrived?.kind === 'forward' && arrived.request.kind === 'write', 'The write arrives');
+    expect(Buffer.compare(arrived.request.command, command)).toBe(0);
+    expect(arrived.request.command.buffer).toBe(frame.buffer);
+  });
+});
+
+describe.each([...BY_KIND])('a hostile frame of the kind %s', (_, sent) => {
+  const frame = packFrame([sent]);
+
+  test('is refused when it is cut short or has trailing bytes', () => {
+    for (let length = 0; length < frame.length; length++)
+      expect(unpackFrame(frame.subarray(0, length))).toBeUndefined();
+    expect(unpackFrame(Uint8Array.of(...frame, 0))).toBeUndefined();
+  });
+
+  test('is accepted only if the binary form accepts its message, and nothing in it is ignored', () => {
+    for (const tuple of mutate(plain.unpack(frame))) {
+      const hostile = pack(tuple);
+      const arrived = unpackFrame(hostile);
+      if (arrived === undefined) continue;
+      const checked = ENVELOPES.decode(ENVELOPES.encode(arrived));
+      expect(latin1(packFrame(checked))).toBe(latin1(hostile));
+    }
+  });
+
+  test('never throws, whichever bytes are damaged', () => {
+    for (let round = 0; round < 300; round++) {
+      const damaged = frame.slice();
+      for (let left = random.int(1, 3); left > 0; left--)
+        damaged[random.int(0, Math.min(frame.length - 1, 100))] = random.int(0, 255);
+      expect(() => unpackFrame(damaged)).not.toThrow();
+    }
+  });
+});
+
+/** A forwarded read-only transaction that contains others, `depth` levels deep. */
+function packNestedTransaction(depth: number): Uint8Array {
+  let txn: unknown[] = [0x13, [], [], []];
+  for (let level = 0; level < depth; level++) txn = [0x13, [], [txn], []];
+  return pack([[9, 1, [3, txn, null]]]);
+}
+
+test('transactions may be nested only as deep as their declaration allows', () => {
+  expect(unpackFrame(packNestedTransaction(100))).toHaveLength(1);
+  expect(unpackFrame(packNestedTransaction(200))).toBeUndefined();
+});
+
+test.each<[string, unknown]>([
+  ['a value that is not bytes', [[7, 1, 2, 3]]],
+  ['the binary form', ENVELOPES.encode([ACK])],
+  ['an unknown kind', pack([[11, 1, 2, 3]])],
+  ['one bad message among good ones', pack([[7, 1, 2, 3], [7]])],
+  ['a map', pack([{ 0: 7, 1: 1, 2: 2, 3: 3, length: 4 }])],
+  ['a string', pack([[4, 'why']])],
+  ['malformed UTF-8', pack([[4, Uint8Array.of(0xc3)]])],
+  ['text beyond its limit', pack([[4, new Uint8Array(1_000_000)]])],
+  ['entries that do not follow prev', pack([[1, [3, 1, 2, 3, [6, 2], encodeEntries(ENTRIES), 6, 5]]])],
+  ['a part beyond the end of its snapshot', pack([[6, 1, 1, [1, 1], 2, 0, 0, 0, new Uint8Array(3)]])],
+  [
+    'a snapshot part beyond its limit',
+    pack([[6, 1, 1, [1, 1], 2 ** 31, 0, 0, 0, new Uint8Array(LIMITS.snapshotPartBytesMax + 1)]]),
+  ],
+  ['an array of four billion items', parseHex('dd ffffffff 00')],
+  ['four gigabytes of bytes', parseHex('91 92 04 c6 ffffffff 00')],
+  ['arrays nested a million deep', new Uint8Array(1_000_000).fill(0x91).fill(0, -1)],
+  ['a record definition', new Uint8Array(new Packr({ useRecords: true }).pack([{ kind: 'alarm' }]))],
+  // msgpackr would decode this frame to two valid messages.
+  ['a reference to an earlier value', parseHex('92 d6 69 00000001 94 07 01 02 03 d6 70 00000001')],
+  ['a timestamp', pack([[7, 1, 2, new Date(0)]])],
+  ['an unknown extension', parseHex('91 d4 10 00')],
+])('a frame is refused for %s', (_, frame) => {
+  expect(unpackFrame(frame)).toBeUndefined();
+  expect(unpackFrame(packFrame([ACK]))).toEqual([ACK]);
+});
