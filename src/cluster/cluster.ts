@@ -97,6 +97,7 @@ export class Cluster implements ClusterHandle {
       forgetNode: (id, keepData) => this.#forgetNode(id, keepData),
       client: (timeoutMs) => this.#storeClient({ timeoutMs }),
       shownIndex: () => newestMembers(this.#nodes)?.raft.configIndex ?? 0,
+      baseDelayMs: () => this.baseDelayMs,
       clock: WORLD_CLOCK,
       logAct: (node, detail, text) => this.#logAct(node, detail, text),
     });
@@ -181,6 +182,15 @@ export class Cluster implements ClusterHandle {
 
   heal(): void {
     this.#network.heal();
+  }
+
+  /** @internal The delay of a healthy link between two nodes, which `demo --slow` sets. It is not part of the public API. */
+  get baseDelayMs(): number {
+    return this.#network.baseDelayMs;
+  }
+
+  set baseDelayMs(delayMs: number) {
+    this.#network.baseDelayMs = delayMs;
   }
 
   client(options?: ClientOptions): LogClient {

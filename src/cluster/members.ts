@@ -15,6 +15,8 @@ const MAY_BE_MADE: readonly ErrorCode[] = ['unknown', 'change_pending', 'already
 const SHOWN_MS = 500;
 /** Time limit for removing a node that could not catch up. */
 const UNDO_MS = 2000;
+/** On slow links, that removal gets the time of this many messages more. */
+const UNDO_MESSAGES = 12;
 
 export interface MembersHost {
   /** Starts a new node on an empty directory and connects it. Cleans up and rejects when it cannot start. */
@@ -24,6 +26,8 @@ export interface MembersHost {
   client(timeoutMs: number): StoreClient;
   /** The index of the newest configuration that the view shows. */
   shownIndex(): number;
+  /** The delay of a healthy link. Default: none. */
+  baseDelayMs?(): number;
   readonly clock: Clock;
   /** Adds an event of the user. */
   readonly logAct: LogAct;
@@ -107,10 +111,11 @@ export class Members {
 
   /** Removes a new node again. If the cluster cannot do that now, the node stays, since it may be a voter already. */
   async #undo(id: number): Promise<void> {
-    const client = this.#host.client(UNDO_MS);
+    const timeoutMs = UNDO_MS + UNDO_MESSAGES * (this.#host.baseDelayMs?.() ?? 0);
+    const client = this.#host.client(timeoutMs);
     try {
       const isGone = (status: NodeStatus): boolean => standing(status, id) === undefined;
-      await new Change(client, UNDO_MS, this.#host.clock).make([{ kind: 'remove', node: id }], isGone);
+      await new Change(client, timeoutMs, this.#host.clock).make([{ kind: 'remove', node: id }], isGone);
     } catch {
       return this.#host.logAct(
         id,

@@ -18,6 +18,7 @@ export class NetworkFaults {
   readonly #isolated: Set<number> = new Set();
   readonly #links: Map<string, LinkFaults> = new Map();
   #harmed: readonly LinkView[] = [];
+  #baseDelayMs = 0;
 
   /** @param table the shared table from which the threads of nodes read the faults. Default: none */
   constructor(logAct: LogAct, table?: LinkTable) {
@@ -28,6 +29,16 @@ export class NetworkFaults {
   /** All links with a fault. The list object changes only when a fault does. */
   get harmed(): readonly LinkView[] {
     return this.#harmed;
+  }
+
+  /** The delay of a healthy link. It is not a fault: the delay of a fault is added to it, and healing leaves it in place. */
+  get baseDelayMs(): number {
+    return this.#baseDelayMs;
+  }
+
+  set baseDelayMs(delayMs: number) {
+    this.#baseDelayMs = delayMs;
+    this.#write();
   }
 
   /** Adds a node. In a partition it joins the nodes without a group. */
@@ -123,7 +134,7 @@ export class NetworkFaults {
         const isApart =
           this.#group(from) !== this.#group(to) || this.#isolated.has(from) || this.#isolated.has(to);
         const faults = { blocked: isApart || blocked, loss, delayMs };
-        this.#table?.set(from, to, faults);
+        this.#table?.set(from, to, { ...faults, delayMs: this.#baseDelayMs + delayMs });
         if (faults.blocked || loss > 0 || delayMs > 0) harmed.push({ from, to, ...faults });
       }
     }

@@ -1,6 +1,9 @@
 /** Threads that stand still and links that fail: no lost write, no stale read, no election that nobody needs. */
 import { describe, expect, test } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
+import { NetworkFaults } from '../../src/cluster/network-faults.ts';
+import { Random } from '../../src/lib/random.ts';
+import { LinkTable } from '../../src/net/faults.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, audit } from '../live/writers.ts';
 import {
@@ -282,4 +285,20 @@ describe('Cluster.onEvent()', () => {
     expect(events.map(({ atMs }) => atMs)).toEqual(events.map(({ atMs }) => atMs).toSorted((a, b) => a - b));
     expect(events.filter(({ kind }) => kind === 'recover').length).toBeGreaterThanOrEqual(3);
   });
+});
+
+test('the base delay is added to faults, outlasts them, reaches new nodes, and is no fault', () => {
+  const table = new LinkTable();
+  const network = new NetworkFaults(() => undefined, table);
+  const readDelay = (from: number, to: number): number => table.delayMs(from, to, new Random(1));
+  network.add(1);
+  network.add(2);
+  network.baseDelayMs = 500;
+  network.link(1, 2, { delayMs: 40 });
+  expect([readDelay(1, 2), readDelay(2, 1)]).toEqual([540, 500]);
+  expect(network.harmed).toMatchObject([{ from: 1, to: 2, delayMs: 40 }]);
+  network.heal();
+  network.add(3);
+  expect([readDelay(1, 2), readDelay(3, 1), readDelay(2, 3)]).toEqual([500, 500, 500]);
+  expect(network.harmed).toEqual([]);
 });

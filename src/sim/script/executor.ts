@@ -31,6 +31,8 @@ import { DemoLoad } from './workload.ts';
 const REQUEST_TIMEOUT_MS = 5000;
 /** The timeout of a change. To remove a half-added node again may take a little longer. */
 const CHANGE_TIMEOUT_MS = 15_000;
+/** In a cluster that was slowed down, a request must outlast an election or two, and both timeouts are this many times as long. */
+const SLOW_TIMEOUT_FACTOR = 4;
 
 /** What a header says about the requests of a stage. */
 export interface HistorySummary {
@@ -67,7 +69,7 @@ export class Stage implements ActContext {
   constructor(cluster: ShownCluster) {
     this.cluster = cluster;
     this.clock = cluster.time ?? WORLD_CLOCK;
-    this.#loadClient = cluster.client({ timeoutMs: REQUEST_TIMEOUT_MS });
+    this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
     const isOpenToOthers = cluster.nodes.some(({ client }) => client !== '');
     const seesAll = !isOpenToOthers || cluster.onVisit !== undefined;
     this.history = new ClientHistory({ clock: this.clock, seesAll });
@@ -237,10 +239,17 @@ export class Stage implements ActContext {
   #clientOf(node: number): LogClient {
     const client =
       this.#clients.get(node) ??
-      this.cluster.client({ timeoutMs: REQUEST_TIMEOUT_MS, ...(node === 0 ? {} : { node, once: true }) });
+      this.cluster.client({
+        timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, this.cluster),
+        ...(node === 0 ? {} : { node, once: true }),
+      });
     this.#clients.set(node, client);
     return client;
   }
+}
+
+function scaleTimeout(timeoutMs: number, { baseDelayMs = 0 }: ShownCluster): number {
+  return baseDelayMs > 0 ? SLOW_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
 }
 
 /** `refused` if a failed request certainly had no effect, otherwise `unknown`. */
@@ -298,7 +307,7 @@ export function answerOf(step: Step, cluster: Pick<ShownCluster, 'view'>, index 
 }
 
 async function makeChange(change: Change, cluster: ShownCluster): Promise<string> {
-  const options = { timeoutMs: CHANGE_TIMEOUT_MS };
+  const options = { timeoutMs: scaleTimeout(CHANGE_TIMEOUT_MS, cluster) };
   switch (change.kind) {
     case 'add':
       return `n${(await cluster.addNode(options)).id} votes`;

@@ -113,6 +113,8 @@ export interface ShownCluster extends Omit<
   view(): ShownView;
   onView(listener: (view: ShownView) => void): () => void;
   readonly time?: TimeControl;
+  /** The delay of a healthy link, if the cluster was slowed down for an audience. */
+  readonly baseDelayMs?: number;
   /** Reports every request at the client ports. Only in virtual time. @returns a function that stops it */
   onVisit?(listener: VisitListener): () => void;
   /** Acts on single messages between nodes. Only in virtual time. */

@@ -14,7 +14,6 @@ import { Random } from '../../../src/lib/random.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { onOneThread } from '../../support/one-thread.ts';
 
 const TURNS_MAX = 600;
 
@@ -92,7 +91,7 @@ function countLines(text: string, width: number): number {
 }
 
 async function sitDown(nodes: number, seed: number, ...commands: readonly string[]): Promise<Learner> {
-  const cluster = await VirtualCluster.start({ nodes, seed, makeHost: onOneThread });
+  const cluster = await VirtualCluster.start({ nodes, seed });
   const learner = new Learner(new Stage(cluster));
   onTestFinished(async () => {
     await learner.stage.close();

@@ -1,0 +1,17 @@
+/** The cluster of `demo --slow`: real threads in real time, with timeouts and link delays that people can follow. */
+import type { ClusterOptions } from '../../cluster/api.ts';
+import { Cluster } from '../../cluster/cluster.ts';
+
+/** A pre-vote, a vote and the commit of an entry each take one round trip: a second, or four frames of the dashboard. */
+const DELAY_MS = 500;
+/**
+ * A transfer of leadership must end within one election timeout, and takes up to four delays. A range that is wide compared with
+ * the delay also keeps split votes rare (Raft §5.6).
+ */
+const ELECTION_MS = 6 * DELAY_MS;
+
+export async function startSlowCluster(options: ClusterOptions): Promise<Cluster> {
+  const cluster = await Cluster.start({ ...options, electionMs: ELECTION_MS, heartbeatMs: DELAY_MS });
+  cluster.baseDelayMs = DELAY_MS;
+  return cluster;
+}

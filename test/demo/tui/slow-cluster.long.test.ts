@@ -1,0 +1,44 @@
+/** The cluster of `demo --slow`: its phases last long enough to be in a view, and everything still succeeds. */
+import { test } from 'vitest';
+import { startSlowCluster } from '../../../src/demo/tui/slow-cluster.ts';
+import { parseCommand } from '../../../src/sim/script/commands.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+
+test.concurrent.for(['channel', 'tcp'] as const)(
+  'shows each phase of an election after a reset, a new member and a crash, over %s',
+  { timeout: 180_000 },
+  async (transport, { expect, onTestFinished }) => {
+    const cluster = await startSlowCluster({ nodes: 3, transport });
+    const stage = new Stage(cluster);
+    onTestFinished(async () => {
+      await stage.close();
+      await cluster.stop();
+    });
+    const type = async (command: string): Promise<string> => {
+      const parsed = parseCommand(command);
+      if (parsed.kind === 'error') throw new Error(parsed.why);
+      return (await stage.perform(parsed.act)).text;
+    };
+    for (const command of ['set x 1', 'slow n1>n2 40ms', 'heal', 'reset', 'add', 'transfer n4'])
+      await type(command);
+    expect(cluster.view().links).toEqual([]);
+
+    // A node reports ten times a second. Without the delay, these phases would last for a millisecond.
+    const phases = new Set<string>();
+    cluster.onView(({ nodes }) => {
+      for (const { state, status } of nodes) {
+        if (state !== 'running' || status === undefined) continue;
+        const { role, commit, last } = status.raft;
+        phases.add(role === 'leader' && commit < last.index ? 'uncommitted' : role);
+      }
+    });
+    await cluster.node(4).crash();
+    phases.clear();
+    await cluster.leader({ timeoutMs: 120_000 });
+    await type('set x 2');
+    expect(await type('get x')).toBe('2');
+    expect([...phases]).toEqual(
+      expect.arrayContaining(['preCandidate', 'candidate', 'uncommitted', 'leader']),
+    );
+  },
+);
