@@ -5,7 +5,7 @@ import type { Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
-import { NodeClock } from './clock.ts';
+import { NodeClock } from '../../lib/node-clock.ts';
 import type { NodeOutput, Observation } from './host.ts';
 
 /** A request for a node. */

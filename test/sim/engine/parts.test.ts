@@ -3,7 +3,7 @@ import { getOf } from '../../support/requests.ts';
 import { latin1 } from '../../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
-import { NodeClock } from '../../../src/sim/engine/clock.ts';
+import { NodeClock } from '../../../src/lib/node-clock.ts';
 import { flipBit } from '../../../src/sim/engine/damage.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { EventQueue } from '../../../src/sim/engine/event-queue.ts';

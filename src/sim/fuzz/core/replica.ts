@@ -4,7 +4,7 @@ import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
 import { type Config, membersOf } from '../../../raft/membership.ts';
 import type { Event, Input, RaftStatus, Role } from '../../../raft/messages.ts';
 import type { Raft } from '../../../raft/raft.ts';
-import { NodeClock } from '../../engine/clock.ts';
+import { NodeClock } from '../../../lib/node-clock.ts';
 import { ModelDisk } from './disk.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
 
