@@ -14,6 +14,7 @@ export type {
   ClusterEvent,
   ClusterView,
   EventDetail,
+  Hardware,
   LinkView,
   NodeStanding,
   NodeState,

@@ -1,7 +1,10 @@
 /** Entry of a thread that merges tables. All logic is in src/storage/lsm/compaction.ts. */
-import { NodeFileSystem } from '../src/storage/fs.ts';
+import { FaultyFileSystem } from '../src/cluster/faulty-disk.ts';
+import { SharedHardware } from '../src/cluster/hardware.ts';
+import type { CompactionTask } from '../src/cluster/thread-compactor.ts';
 import { compactNow } from '../src/storage/lsm/compaction.ts';
-import type { CompactionJob, CompactionResult } from '../src/storage/lsm/table-format.ts';
+import type { CompactionResult } from '../src/storage/lsm/table-format.ts';
 
 /** Merges tables into a lower level. */
-export default (job: CompactionJob): CompactionResult => compactNow(new NodeFileSystem(), job);
+export default ({ job, hardware }: CompactionTask): CompactionResult =>
+  compactNow(new FaultyFileSystem(new SharedHardware(hardware)), job);

@@ -29,15 +29,25 @@ export async function awaitLeader(
 
 /** See `ClusterHandle.reset`. @param cleaner a client of the cluster */
 export async function resetCluster(
-  cluster: Pick<ClusterHandle, 'heal' | 'nodes' | 'view' | 'removeNode' | 'addNode'>,
+  cluster: Pick<ClusterHandle, 'heal' | 'node' | 'nodes' | 'view' | 'removeNode' | 'addNode'>,
   cleaner: StoreClient,
 ): Promise<void> {
   if (cluster.view().links.length > 0) cluster.heal();
   for (const node of cluster.nodes) if (node.state === 'frozen') node.thaw();
+  const stalled = new Set<number>();
+  for (const { id, hardware, status } of cluster.view().nodes) {
+    if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
+    if (hardware.clock !== 'right') cluster.node(id).setClock('right');
+    // The status may be too old to show that the disk has failed, or that the node refuses writes.
+    if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed')
+      stalled.add(id);
+  }
   // If all nodes were wiped, they form a new cluster.
   const wiped = cluster.nodes.filter(({ isWiped }) => isWiped);
   const lost = wiped.length < cluster.nodes.length ? wiped : [];
-  const down = cluster.nodes.filter((node) => node.state === 'crashed' && !lost.includes(node));
+  const down = cluster.nodes.filter(
+    (node) => (node.state === 'crashed' || stalled.has(node.id)) && !lost.includes(node),
+  );
   await Promise.all(down.map((node) => node.restart()));
   for (const { id } of lost) {
     const standing = cluster.view().nodes.find((node) => node.id === id)?.standing;

@@ -49,6 +49,8 @@ export interface WorkerStart {
       };
   /** One Int32: not 0 freezes the thread. */
   readonly freeze: SharedArrayBuffer;
+  /** The memory of the node's `SharedHardware`. */
+  readonly hardware: SharedArrayBuffer;
   readonly control: MessagePort;
   readonly reports: MessagePort;
 }
@@ -74,7 +76,7 @@ export interface Control {
   setPeers(peers: readonly SocketPeer[]): void;
   /** Serves a client of this process on a port, which is transferred. */
   attachClient(port: MessagePort): void;
-  /** Wakes the thread, so that it sees the freeze flag. */
+  /** Wakes the thread, so that it sees the freeze flag and the rate of its clock. */
   poke(): void;
   /** Stops cleanly: ends pending requests, closes ports and files. */
   stop(): Promise<void>;

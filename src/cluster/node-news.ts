@@ -16,3 +16,20 @@ export type NodeNewsKind = keyof typeof NODE_NEWS;
 export function removalText(keepData: boolean): string {
   return keepData ? 'is gone; its data are kept' : 'is gone, and its data with it';
 }
+
+/** For acts on the disk or the clock of a node. */
+export const HARDWARE_NEWS = {
+  disk: {
+    healthy: 'has a sound disk again',
+    slow: 'has a slow disk: it delays each write',
+    full: 'has a full disk',
+    failing: 'has a disk that will fail at the next write',
+  },
+  clock: {
+    right: 'has a clock that is right again',
+    fast: 'has a clock that goes ten times too fast',
+    slow: 'has a clock that goes ten times too slowly',
+    gaining: 'has a clock that gains three minutes an hour',
+    losing: 'has a clock that loses three minutes an hour',
+  },
+} as const;

@@ -10,8 +10,9 @@ import type { NodeAddresses } from './control.ts';
 import { DirectoryLock, emptyDirectory } from './directory-lock.ts';
 import type { Report } from './driver.ts';
 import type { EventReporter, News } from './event-stream.ts';
-import { NODE_NEWS, type NodeNewsKind } from './node-news.ts';
-import type { EventDetail, EventLevel, NodeState, NodeView } from './view.ts';
+import { SharedHardware, checkClockState, checkDiskState } from './hardware.ts';
+import { HARDWARE_NEWS, NODE_NEWS, type NodeNewsKind } from './node-news.ts';
+import type { EventDetail, EventLevel, Hardware, NodeState, NodeView } from './view.ts';
 import { WorkerHandle, type WorkerPlan } from './worker-handle.ts';
 
 const RESTART_MS_MIN = 200;
@@ -50,6 +51,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   readonly #options: SupervisedNodeOptions;
   /** The lock of the data directory, held across all starts of the thread. */
   #lock: DirectoryLock | undefined;
+  readonly #hardware: SharedHardware = new SharedHardware();
   #worker: WorkerHandle | undefined;
   #state: NodeState = 'stopped';
   #stateSinceMs: number = performance.now();
@@ -129,7 +131,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#enter('starting', '');
     const startedMs = performance.now();
     this.#reportedUntilMs = performance.timeOrigin + startedMs;
-    const worker = new WorkerHandle(this.#options.plan, {
+    const plan = { ...this.#options.plan, hardware: this.#hardware.buffer };
+    const worker = new WorkerHandle(plan, {
       opening: () => this.#options.onOpening?.(),
       reported: (report) => this.#take(worker, report),
     });
@@ -191,9 +194,23 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     // This keeps the lock.
     emptyDirectory(this.directory);
     this.#isWiped = true;
+    this.#hardware.disk = 'healthy';
     this.#status = undefined;
     this.#logAct('wipe');
     this.#enter('crashed', 'its data directory was wiped');
+  }
+
+  setDisk(state: Hardware['disk']): void {
+    this.#checkOurs();
+    this.#hardware.disk = checkDiskState(state);
+    this.#news(0, 'disk', HARDWARE_NEWS.disk[state], { kind: 'disk', disk: state });
+  }
+
+  setClock(state: Hardware['clock']): void {
+    this.#checkOurs();
+    this.#hardware.clock = checkClockState(state);
+    this.#worker?.poke();
+    this.#news(0, 'clock', HARDWARE_NEWS.clock[state], { kind: 'clock', clock: state });
   }
 
   async compact(): Promise<number> {
@@ -245,6 +262,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
       threadId: this.#worker?.threadId,
       client: this.client,
       status: this.#status,
+      hardware: { disk: this.#hardware.disk, clock: this.#hardware.clock },
     };
   }
 
@@ -256,6 +274,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     const [before, { raft }] = [this.#status?.raft, report.status];
     const isNewRole = raft.role !== before?.role || raft.leader !== before.leader;
     this.#status = report.status;
+    if (report.status.storage === 'failed') this.#hardware.endFailure();
     // A frozen node reports nothing more.
     const untilMs = report.clockOriginMs + report.untilMs;
     const isPaused = this.#state === 'frozen' && untilMs >= performance.timeOrigin + this.#stateSinceMs;
@@ -290,6 +309,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   #exited(worker: WorkerHandle, reason: string, livedMs: number): void {
     if (worker !== this.#worker) return;
     this.#worker = undefined;
+    this.#hardware.endFailure();
     if (this.#state === 'stopped') return;
     const wasUp = this.isUp;
     this.#enter('crashed', reason);

@@ -10,12 +10,20 @@ import { openPool } from './thread-pool.ts';
 /** An idle thread ends after this long. */
 const IDLE_MS = 30_000;
 
+/** The input of the compaction thread. `hardware`: the memory of the node's `SharedHardware`; undefined for a disk without faults. */
+export interface CompactionTask {
+  readonly job: CompactionJob;
+  readonly hardware: SharedArrayBuffer | undefined;
+}
+
 export class ThreadCompactor implements Compactor {
   readonly #answered: () => void;
-  #pool: Promise<Piscina<CompactionJob, CompactionResult>> | undefined;
+  readonly #hardware: SharedArrayBuffer | undefined;
+  #pool: Promise<Piscina<CompactionTask, CompactionResult>> | undefined;
 
   /** @param answered called after each result: wakes the node */
-  constructor(answered: () => void) {
+  constructor(answered: () => void, hardware?: SharedArrayBuffer) {
+    this.#hardware = hardware;
     this.#answered = answered;
   }
 
@@ -36,7 +44,7 @@ export class ThreadCompactor implements Compactor {
   async #merge(job: CompactionJob): Promise<CompactionResult> {
     try {
       this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_MS });
-      return await (await this.#pool).run(job);
+      return await (await this.#pool).run({ job, hardware: this.#hardware });
     } catch (error) {
       const message = `Cannot merge tables: ${messageOf(error)}`;
       return { kind: 'failed', shortage: shortageOf(error), message };

@@ -14,7 +14,7 @@ const CALL_TIMEOUT_MS = 10_000;
 const STDERR_CHARACTERS_MAX = 4000;
 
 /** The configuration of a thread, without the parts that the handle adds. */
-export type WorkerPlan = Omit<WorkerStart, 'freeze' | 'control' | 'reports'>;
+export type WorkerPlan = Omit<WorkerStart, 'freeze' | 'hardware' | 'control' | 'reports'>;
 
 interface WorkerListener {
   /** See {@link Started}. */
@@ -40,7 +40,7 @@ export class WorkerHandle {
   /** Resolves with the addresses of the node, or rejects with a {@link StartError}. */
   readonly started: Promise<NodeAddresses>;
 
-  constructor(plan: WorkerPlan, listener: WorkerListener) {
+  constructor(plan: WorkerPlan & Pick<WorkerStart, 'hardware'>, listener: WorkerListener) {
     const control = new MessageChannel();
     const reports = new MessageChannel();
     const freeze = this.#freeze.buffer;
@@ -94,6 +94,12 @@ export class WorkerHandle {
   /** Pauses the thread until it is thawed or terminated. */
   freeze(): void {
     Atomics.store(this.#freeze, 0, 1);
+    this.poke();
+  }
+
+  /** Makes the thread look at the shared memory, even if it is frozen. */
+  poke(): void {
+    Atomics.notify(this.#freeze, 0);
     this.call((control) => control.poke()).catch(() => undefined);
   }
 

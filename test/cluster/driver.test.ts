@@ -3,6 +3,8 @@ import { setImmediate as nextRound } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, onTestFinished, test } from 'vitest';
 import { Driver } from '../../src/cluster/driver.ts';
+import { SharedHardware } from '../../src/cluster/hardware.ts';
+import { NodeClock } from '../../src/lib/node-clock.ts';
 import type { Node } from '../../src/node/node.ts';
 
 test('a node that always has work gets one turn a round of the event loop, also after silence', async () => {
@@ -22,7 +24,14 @@ test('a node that always has work gets one turn a round of the event loop, also 
   const { port1: reports } = new MessageChannel();
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- a node has far more than a driver asks for here
   const given = node as unknown as Node;
-  const options = { node: given, sockets: undefined, freeze: new Int32Array(1), reports };
+  const options = {
+    node: given,
+    sockets: undefined,
+    freeze: new Int32Array(1),
+    clock: new NodeClock(),
+    hardware: new SharedHardware(),
+    reports,
+  };
   const driver: Driver = new Driver(options);
   onTestFinished(() => {
     driver.stop();

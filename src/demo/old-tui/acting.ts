@@ -176,7 +176,7 @@ function whyNotHardware(
 ): string | undefined {
   const node = nodes.find((each) => each.id === id);
   if (node === undefined) return `There is no n${id}`;
-  return node.hardware?.[part] === wanted ? `The ${part} of n${id} is ${wanted} already` : undefined;
+  return node.hardware[part] === wanted ? `The ${part} of n${id} is ${wanted} already` : undefined;
 }
 
 function whyNotLink({ from, to, faults }: Act<'link'>, { nodes, links }: ScreenView): string | undefined {

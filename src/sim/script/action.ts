@@ -16,6 +16,9 @@ export type Change =
 /** The timeout of a `run until` without `within`. */
 export const RUN_MS_MAX = 10_000;
 
+/** Why a real cluster refuses the acts that control time, single messages or power. */
+export const NEEDS_SIMULATION = 'This needs a simulated cluster: run "oxide-kv demo --simulated"';
+
 /** `node`: {@link LEADER} stands for the present leader. */
 interface OnNode {
   readonly node: number;
@@ -125,11 +128,11 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
   },
   disk: {
     text: ({ node, disk }) => `disk ${nodeText(node)} ${disk}`,
-    perform: (act, { time }) => time.act(act),
+    perform: ({ node, disk }, { cluster }) => cluster.node(node).setDisk(disk),
   },
   clock: {
     text: ({ node, clock }) => `clock ${nodeText(node)} ${clock}`,
-    perform: (act, { time }) => time.act(act),
+    perform: ({ node, clock }, { cluster }) => cluster.node(node).setClock(clock),
   },
   restartAll: {
     text: () => 'restart all',
@@ -188,7 +191,8 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
   message: {
     text: ({ act, which }) => `${act} ${selectorText(which)}`.trim(),
     perform({ act, which }, { cluster }) {
-      cluster.handle?.(act, which);
+      if (cluster.handle === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION);
+      cluster.handle(act, which);
       return act === 'duplicate' ? { text: 'One copy arrives now, the other at its usual time' } : undefined;
     },
   },

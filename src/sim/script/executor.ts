@@ -12,6 +12,7 @@ import {
   type StageAnswer,
   type Act,
   type Change,
+  NEEDS_SIMULATION,
   actText,
   applyLoad,
   atNode,
@@ -145,7 +146,7 @@ export class Stage implements ActContext {
   /** @throws OxideError if time is real */
   get time(): TimeControl {
     const { time } = this.cluster;
-    if (time === undefined) throw new OxideError('bad_request', 'this cluster runs in real time');
+    if (time === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION);
     return time;
   }
 

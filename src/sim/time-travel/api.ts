@@ -67,7 +67,7 @@ export interface TimedCommand {
 
 /** The clock of a cluster in virtual time, with its controls. */
 export interface TimeControl extends Clock {
-  /** Carries out an act that only virtual time allows, such as filling a disk. @throws OxideError if there is no such node */
+  /** Carries out an act that only virtual time allows, such as a power cut. @throws OxideError if there is no such node */
   act(act: VirtualAct): void;
   steer(act: TimeAct): void;
   /** The times at which something changed, on the cluster's clock, oldest first. The list is bounded. */

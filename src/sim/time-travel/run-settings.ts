@@ -4,6 +4,7 @@ import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
 import type { LinkQuality } from '../engine/network.ts';
 import type { Pace, Scheduler } from '../engine/scheduler.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
+import { SLOW_SYNC_MS } from '../../cluster/hardware.ts';
 import type { Hardware, LinkView } from '../../cluster/view.ts';
 import type { Beginning } from './api.ts';
 
@@ -49,24 +50,15 @@ export function linkQuality({ loss, delayMs }: Pick<LinkView, 'loss' | 'delayMs'
   return { ...QUALITY, loss, latencyMsMin: QUALITY.latencyMsMin + delayMs };
 }
 
-/** A slow disk delays each write for more than two heartbeats. */
+/** The simulated disk for each state. */
 export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
   healthy: HEALTHY_DISK,
-  slow: { ...HEALTHY_DISK, syncMs: 120 },
+  slow: { ...HEALTHY_DISK, syncMs: SLOW_SYNC_MS },
   full: { ...HEALTHY_DISK, freeBytes: 0 },
   failing: {
     ...HEALTHY_DISK,
     faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'error', errno: 'EIO' } }],
   },
-};
-
-/** The rates of clocks, relative to true time. Leases and locks tolerate the last two. */
-export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
-  right: 1,
-  fast: 10,
-  slow: 0.1,
-  gaining: 1.05,
-  losing: 0.95,
 };
 
 /** Some minutes of load: all nodes keep them in the memory of one process. */

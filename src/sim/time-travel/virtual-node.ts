@@ -2,6 +2,7 @@
 import { OxideError } from '../../lib/errors.ts';
 import type { ClusterNode } from '../../cluster/api.ts';
 import type { LogAct } from '../../cluster/network-faults.ts';
+import { checkClockState, checkDiskState } from '../../cluster/hardware.ts';
 import { NODE_NEWS, type NodeNewsKind } from '../../cluster/node-news.ts';
 import type { Hardware, NodeState, NodeStatus, NodeView } from '../../cluster/view.ts';
 import type { VirtualRun } from './virtual-run.ts';
@@ -99,6 +100,21 @@ export class VirtualNode implements ClusterNode {
   async wipe(): Promise<void> {
     this.#context.run.act({ kind: 'wipe', node: this.id });
     this.#log('wipe');
+  }
+
+  setDisk(state: Hardware['disk']): void {
+    this.#checkPresent();
+    this.#context.run.act({ kind: 'disk', node: this.id, disk: checkDiskState(state) });
+  }
+
+  setClock(state: Hardware['clock']): void {
+    this.#checkPresent();
+    this.#context.run.act({ kind: 'clock', node: this.id, clock: checkClockState(state) });
+  }
+
+  #checkPresent(): void {
+    if (!this.#context.run.scheduler.nodes.some(({ id }) => id === this.id))
+      throw new OxideError('closed', `Node ${this.id} was removed`);
   }
 
   compact(): Promise<number> {

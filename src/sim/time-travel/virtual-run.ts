@@ -10,12 +10,12 @@ import { type Answer, type SchedulerObserver, Scheduler } from '../engine/schedu
 import { choiceOf, type Selector } from '../engine/selectors.ts';
 import type { MessageAct, VirtualAct } from './api.ts';
 import { NetworkFaults, type LogAct } from '../../cluster/network-faults.ts';
-import { HARDWARE_NEWS } from './time-news.ts';
+import { CLOCK_RATES } from '../../cluster/hardware.ts';
+import { HARDWARE_NEWS } from '../../cluster/node-news.ts';
 import { type RecordedCommand, type Position, type RecordedAct, Recording } from './recording.ts';
 import type { LinkView } from '../../cluster/view.ts';
 import { betweenSlices } from './virtual-time.ts';
 import {
-  CLOCK_RATES,
   DISKS,
   PRIORITY,
   type RunSettings,

@@ -405,6 +405,8 @@ export class FakeCluster implements ClusterHandle {
       freeze: () => void call('freeze', 'frozen'),
       thaw: () => void call('thaw', 'running'),
       wipe: () => call('wipe', 'crashed'),
+      setDisk: (state) => void this.calls.push(`disk ${node.id} ${state}`),
+      setClock: (state) => void this.calls.push(`clock ${node.id} ${state}`),
       compact: async () => {
         this.calls.push(`compact ${node.id}`);
         await this.#change();
@@ -429,6 +431,7 @@ export class FakeCluster implements ClusterHandle {
       state: node.state,
       reason: node.state === 'crashed' ? 'crashed by the user: memory gone, disk stays' : '',
       stateMs: this.#atMs - node.sinceMs,
+      hardware: { disk: 'healthy', clock: 'right' },
       threadId: undefined,
       client: `127.0.0.1:${9000 + node.id}`,
       cut: node.cut,

@@ -275,7 +275,7 @@ describe('by keys,', () => {
     await student.type(`${leader}c`);
     await student.type('r');
     await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
-    expect(student.cluster.view().nodes[leader - 1]?.hardware?.disk).toBe('healthy');
+    expect(student.cluster.view().nodes[leader - 1]?.hardware.disk).toBe('healthy');
   });
 
   test('a disk is full, the node waits, and goes on when there is room again', async () => {

@@ -134,7 +134,7 @@ const STORAGE_MARKS: Readonly<Record<NodeStatus['storage'], Styled>> = {
  */
 export function marksOf(node: NodeView, leader: NodeView | undefined): readonly Styled[] {
   const { status, hardware, cut } = node;
-  const { disk = 'healthy', clock = 'right' } = hardware ?? {};
+  const { disk, clock } = hardware;
   const storage = STORAGE_MARKS[status?.storage ?? 'ok'];
   const marks: readonly Styled[] = [
     [standingMark(node), 'warn'],

@@ -1,0 +1,84 @@
+/** The faults of a node's disk and clock: what they mean on real and simulated nodes, and how threads share them. */
+import { at } from '../lib/assert.ts';
+import { checkArgument } from '../lib/options.ts';
+import { oneOf } from '../lib/validate.ts';
+import type { Hardware } from './view.ts';
+
+/** A slow disk delays each sync for more than two heartbeats. */
+export const SLOW_SYNC_MS = 120;
+
+/** The rates of clocks, relative to true time. Leases and locks tolerate the last two. */
+export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
+  right: 1,
+  fast: 10,
+  slow: 0.1,
+  gaining: 1.05,
+  losing: 0.95,
+};
+
+const DISK_STATES = ['healthy', 'slow', 'full', 'failing'] as const;
+const CLOCK_STATES = ['right', 'fast', 'slow', 'gaining', 'losing'] as const;
+
+/** @throws OxideError `bad_request` unless the value is a state of a disk */
+export function checkDiskState(value: unknown): Hardware['disk'] {
+  return checkArgument('setDisk()', 'state', value, oneOf(...DISK_STATES));
+}
+
+/** @throws OxideError `bad_request` unless the value is a state of a clock */
+export function checkClockState(value: unknown): Hardware['clock'] {
+  return checkArgument('setClock()', 'state', value, oneOf(...CLOCK_STATES));
+}
+
+/** The positions of the two states in shared memory. */
+const DISK = 0;
+const CLOCK = 1;
+const HEALTHY = DISK_STATES.indexOf('healthy');
+const SLOW = DISK_STATES.indexOf('slow');
+const FAILING = DISK_STATES.indexOf('failing');
+/** A failing disk has failed its one sync, but the supervisor has not yet seen the effect. */
+const FAILED = DISK_STATES.length;
+
+/** The hardware of a real node in shared memory. The supervisor sets it, and the node's threads read it. It outlives the threads. */
+export class SharedHardware implements Hardware {
+  readonly buffer: SharedArrayBuffer;
+  readonly #cells: Int32Array;
+
+  /** @param buffer that of another thread's instance. Default: a new one, without faults */
+  constructor(buffer: SharedArrayBuffer = new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT)) {
+    this.buffer = buffer;
+    this.#cells = new Int32Array(buffer);
+  }
+
+  get disk(): Hardware['disk'] {
+    const state = Atomics.load(this.#cells, DISK);
+    return state === FAILED ? 'failing' : at(DISK_STATES, state);
+  }
+
+  set disk(state: Hardware['disk']) {
+    Atomics.store(this.#cells, DISK, DISK_STATES.indexOf(state));
+    Atomics.notify(this.#cells, DISK);
+  }
+
+  get clock(): Hardware['clock'] {
+    return at(CLOCK_STATES, Atomics.load(this.#cells, CLOCK));
+  }
+
+  set clock(state: Hardware['clock']) {
+    Atomics.store(this.#cells, CLOCK, CLOCK_STATES.indexOf(state));
+  }
+
+  /** Blocks for the duration of a slow sync, or until the disk changes. Returns at once unless the disk is slow. */
+  waitIfSlow(): void {
+    if (this.disk === 'slow') Atomics.wait(this.#cells, DISK, SLOW, SLOW_SYNC_MS);
+  }
+
+  /** Whether this sync must fail. A failing disk fails exactly one, whichever thread calls it. */
+  takeFailure(): boolean {
+    return Atomics.compareExchange(this.#cells, DISK, FAILING, FAILED) === FAILING;
+  }
+
+  /** Makes a failing disk healthy again if it has failed its sync. */
+  endFailure(): void {
+    Atomics.compareExchange(this.#cells, DISK, FAILED, HEALTHY);
+  }
+}

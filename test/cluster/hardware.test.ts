@@ -1,0 +1,126 @@
+/** Disk and clock faults on real nodes. */
+import { describe, expect, test } from 'vitest';
+import type { Cluster } from '../../src/cluster/cluster.ts';
+import { at } from '../../src/lib/assert.ts';
+import {
+  codeOf,
+  converged,
+  eventsOf,
+  followersOf,
+  sharedCluster,
+  started,
+  statusOf,
+  until,
+} from './support.ts';
+
+const SOUND = { disk: 'healthy', clock: 'right' };
+
+function hardware(cluster: Cluster): readonly unknown[] {
+  return cluster.view().nodes.map((node) => node.hardware);
+}
+
+describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
+  const healthy = sharedCluster({ engine });
+
+  test('a follower with a full disk stores nothing, and catches up after the repair', async () => {
+    const cluster = await healthy();
+    const node = at(followersOf(cluster), 0);
+    node.setDisk('full');
+    const { index } = await cluster.client().write('color', 'red');
+    await until('the disk is full', () => statusOf(cluster, node.id)?.storage === 'full');
+    node.setDisk('healthy');
+    await until('it has the write', () => (statusOf(cluster, node.id)?.raft.applied ?? 0) >= index);
+    await until('it has room', () => statusOf(cluster, node.id)?.storage === 'ok');
+  });
+
+  test('full disks acknowledge no write, and serve reads', async () => {
+    const cluster = await healthy();
+    const client = cluster.client();
+    await client.set('color', 'red');
+    for (const node of cluster.nodes) node.setDisk('full');
+    expect(await codeOf(cluster.client({ timeoutMs: 300 }).set('size', 'big'))).not.toBe('none');
+    expect(await client.getText('color')).toBe('red');
+    for (const node of cluster.nodes) node.setDisk('healthy');
+    await until('writes work', async () => (await codeOf(client.set('color', 'blue'))) === 'none');
+  });
+
+  test('failing disks stop their nodes, which restart with every acknowledged write', async () => {
+    const cluster = await healthy();
+    const client = cluster.client();
+    await client.set('color', 'red');
+    const leader = await cluster.leader();
+    leader.setDisk('failing');
+    await client.set('size', 'big');
+    await until('it has stopped', () => statusOf(cluster, leader.id)?.storage === 'failed');
+    expect(hardware(cluster)).toEqual([SOUND, SOUND, SOUND]);
+    await leader.restart();
+    await converged(cluster);
+    await cluster.transferLeader(leader.id);
+    expect([await client.getText('color'), await client.getText('size')]).toEqual(['red', 'big']);
+  });
+
+  test('faults survive a crash, and reset() ends them', async () => {
+    const cluster = await healthy();
+    const node = cluster.node(1);
+    node.setDisk('full');
+    node.setClock('losing');
+    await node.crash();
+    await expect(node.restart()).rejects.toThrow('ENOSPC');
+    expect(hardware(cluster)[0]).toEqual({ disk: 'full', clock: 'losing' });
+    cluster.node(2).setDisk('failing');
+    cluster.node(3).setDisk('slow');
+    await cluster.reset();
+    expect(hardware(cluster)).toEqual([SOUND, SOUND, SOUND]);
+    await cluster.client().set('color', 'red');
+    await converged(cluster);
+  });
+});
+
+test('a slow disk delays the acknowledgement', async () => {
+  const cluster = await started({ nodes: 1 });
+  const client = cluster.client();
+  await client.set('color', 'red');
+  cluster.node(1).setDisk('slow');
+  const startMs = performance.now();
+  await client.set('color', 'blue');
+  // A lower bound holds on any machine.
+  expect(performance.now() - startMs).toBeGreaterThan(100);
+});
+
+describe('clocks', () => {
+  const healthy = sharedCluster();
+
+  test('a leader with a slow clock is replaced, and its events keep their true times', async () => {
+    const cluster = await healthy();
+    const leader = await cluster.leader();
+    const events = eventsOf(cluster);
+    leader.setClock('slow');
+    const since = (): typeof events => events.slice(events.findLastIndex(({ kind }) => kind === 'clock'));
+    await until('another node leads', () => ![0, leader.id].includes(cluster.view().leader));
+    await until('it steps down', () =>
+      since().some(({ node, kind }) => node === leader.id && kind === 'role'),
+    );
+    const own = since().find(({ node, kind }) => node === leader.id && kind === 'role');
+    const first = since().find(({ node, kind }) => node !== leader.id && kind === 'role');
+    expect(own?.atMs).toBeGreaterThan(first?.atMs ?? Infinity);
+    expect(at(since(), 0)).toMatchObject({ node: leader.id, kind: 'clock' });
+  });
+
+  test('a fast clock shortens timers that are already set', async () => {
+    // At the true rate this key would outlive the test.
+    const cluster = await started({ nodes: 1 });
+    const client = cluster.client();
+    await client.set('color', 'red', { ttlMs: 21_000 });
+    cluster.node(1).setClock('fast');
+    await until('the key expires', async () => (await client.getText('color')) === undefined);
+  });
+
+  test('invalid states are rejected, and change nothing', async () => {
+    const cluster = await healthy();
+    // @ts-expect-error -- JavaScript can pass anything
+    expect(() => cluster.node(1).setDisk('fast')).toThrow('"healthy", "slow", "full" or "failing"');
+    // @ts-expect-error -- JavaScript can pass anything
+    expect(() => cluster.node(1).setClock(10)).toThrow('"right"');
+    expect(hardware(cluster)).toEqual([SOUND, SOUND, SOUND]);
+  });
+});
