@@ -160,10 +160,17 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     // The event needs the id of the new thread, and must precede everything that this thread will report.
     const epochMs = performance.timeOrigin + performance.now();
     const started = this.start();
-    const detail = { kind: 'restart', threadId: this.#worker?.threadId } as const;
+    const worker = this.#worker;
+    const detail = { kind: 'restart', threadId: worker?.threadId } as const;
     this.#options.onEvent({ epochMs, level: 0, kind: detail.kind, text: NODE_NEWS.restart, detail });
     this.#options.onChange();
-    await started;
+    try {
+      await started;
+    } catch (error) {
+      // Otherwise an immediate second attempt would find the failed thread, and repeat its error.
+      if (this.#worker === worker) await worker?.exited;
+      throw error;
+    }
   }
 
   freeze(): void {

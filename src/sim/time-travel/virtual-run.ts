@@ -15,13 +15,7 @@ import { HARDWARE_NEWS } from '../../cluster/node-news.ts';
 import { type RecordedCommand, type Position, type RecordedAct, Recording } from './recording.ts';
 import type { LinkView } from '../../cluster/view.ts';
 import { betweenSlices } from './virtual-time.ts';
-import {
-  DISKS,
-  PRIORITY,
-  type RunSettings,
-  linkQuality,
-  schedulerOptions,
-} from './run-settings.ts';
+import { DISKS, PRIORITY, type RunSettings, linkQuality, schedulerOptions } from './run-settings.ts';
 
 /** A node that lags for longer is not waited for. */
 const CATCH_UP_MS = 1000;
