@@ -26,7 +26,7 @@ test('a node that always has work gets one turn a round of the event loop, also 
   const given = node as unknown as Node;
   const options = {
     node: given,
-    sockets: undefined,
+    network: { reach: [] },
     freeze: new Int32Array(1),
     clock: new NodeClock(),
     hardware: new SharedHardware(),

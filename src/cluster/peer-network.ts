@@ -1,0 +1,132 @@
+/** Connects the node of a thread to its peers: by MessagePorts or loopback sockets within a process, by sockets between processes. */
+import { setTimeout } from 'node:timers';
+import type { MessagePort } from 'node:worker_threads';
+import { Random } from '../lib/random.ts';
+import { type Address, addressOf } from '../net/address.ts';
+import { ChannelTransport } from '../net/channel.ts';
+import { LinkTable } from '../net/faults.ts';
+import { FaultyTransport } from '../net/faulty-transport.ts';
+import type { Envelope, Transport } from '../net/protocol.ts';
+import type { PeerReach, SocketPeer, SocketTransport } from '../net/socket.ts';
+import type { Contact } from '../node/env.ts';
+import type { Node } from '../node/node.ts';
+import type { WorkerStart } from './control.ts';
+
+const LOOPBACK = '127.0.0.1';
+
+export class PeerNetwork {
+  /** The transport for the node. It drops everything until {@link open} has resolved. */
+  readonly transport: Transport;
+  readonly #start: WorkerStart;
+  readonly #faulty: FaultyTransport | undefined;
+  #node: Node | undefined;
+  #channels: ChannelTransport | undefined;
+  #sockets: SocketTransport | undefined;
+
+  constructor(start: WorkerStart) {
+    const getOpened = (): Transport | undefined => this.#channels ?? this.#sockets;
+    const inner: Transport = {
+      send: (to, envelopes) => getOpened()?.send(to, envelopes),
+      get traffic() {
+        return getOpened()?.traffic;
+      },
+    };
+    this.#start = start;
+    this.#faulty = addLinkFaults(start, inner);
+    this.transport = this.#faulty ?? inner;
+  }
+
+  /** The state of the connections to other processes. It is empty for threads, whose state the supervisor knows. */
+  get reach(): readonly PeerReach[] {
+    return this.#start.network.kind === 'sockets' ? (this.#sockets?.reach ?? []) : [];
+  }
+
+  /**
+   * Begins to deliver messages to the node.
+   *
+   * @returns the address in a `loopback` network. The system chooses the port as it binds it, so no other program can take it first.
+   */
+  async open(node: Node): Promise<Address | undefined> {
+    const { id, network } = this.#start;
+    this.#node = node;
+    const receive = (from: number, envelopes: readonly Envelope[]): void => {
+      if (this.#faulty?.canReceive(from) !== false) node.receive(from, envelopes);
+    };
+    const disconnected = (peer: number): void => node.disconnected(peer);
+    if (network.kind === 'channels') {
+      this.#channels = new ChannelTransport({ receive, disconnected });
+      return undefined;
+    }
+    const { SocketTransport: Sockets } = await import('../net/socket.ts');
+    this.#sockets = await Sockets.listen({
+      self: id,
+      run: node.run,
+      ...(network.kind === 'sockets' ? network.listen : { host: LOOPBACK, port: 0 }),
+      secret: network.secret,
+      peers: listPeers(this.#start, node.contacts),
+      receive,
+      connected: (peer) => this.#connected(peer),
+      disconnected,
+      isKnown: (peer) => node.isKnown(peer),
+      refused: (peer, run) => node.refuseDuplicate(peer, run),
+      unauthenticated: (host, what) => node.refuseConnection(host, what),
+    });
+    return network.kind === 'loopback' ? { host: LOOPBACK, port: this.#sockets.port } : undefined;
+  }
+
+  /** See `Control.connect`. */
+  connect(peer: number, port: MessagePort): void {
+    this.#channels?.connect(peer, port);
+    this.#connected(peer);
+  }
+
+  /** See `Control.setPeers`. */
+  setPeers(peers: readonly SocketPeer[]): void {
+    this.#sockets?.setPeers(peers);
+  }
+
+  /** Dials the members of a new configuration, if they are other processes. Threads learn their peers from the supervisor. */
+  followContacts(contacts: readonly Contact[] | undefined): void {
+    if (this.#start.network.kind === 'sockets') this.setPeers(listPeers(this.#start, contacts));
+  }
+
+  async close(): Promise<void> {
+    this.#channels?.close();
+    await this.#sockets?.close();
+  }
+
+  #connected(peer: number): void {
+    this.#faulty?.connected(peer);
+    this.#node?.connected(peer);
+  }
+}
+
+/** Wraps the transport in the link faults that the supervisor sets. Returns undefined for a node in a process of its own. */
+function addLinkFaults({ id, seed, network }: WorkerStart, inner: Transport): FaultyTransport | undefined {
+  if (network.kind === 'sockets') return undefined;
+  return new FaultyTransport({
+    self: id,
+    inner,
+    links: new LinkTable(network.links),
+    random: new Random(`${seed}/links`),
+    later: (delayMs, run) => void setTimeout(run, delayMs),
+  });
+}
+
+/**
+ * The addresses to dial. For founders those of the command line come first, for later members those in the log; since members may
+ * have moved, the other is tried too. A node that waits to be added dials the nodes of its command line.
+ */
+function listPeers(
+  { network }: WorkerStart,
+  contacts: readonly Contact[] | undefined,
+): readonly SocketPeer[] {
+  if (network.kind !== 'sockets') return [];
+  if (contacts === undefined) return network.peers;
+  const configured = new Map(network.peers.map(({ id, address }) => [id, address]));
+  return contacts.map(({ id, address, since }) => {
+    const known = [configured.get(id), addressOf(address)].filter((each) => each !== undefined);
+    const [best, other] = since > 0 ? known.toReversed() : known;
+    return { id, address: best, other };
+  });
+}
