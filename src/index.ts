@@ -9,7 +9,7 @@ export type {
   ClientPortOptions,
   RemoveNodeOptions,
 } from './cluster/api.ts';
-export type { ClientOptions, LogClient, Written } from './client/api.ts';
+export type { ClientOptions, LogClient, Read, Written } from './client/api.ts';
 export type {
   ClusterEvent,
   ClusterView,

@@ -144,10 +144,19 @@ export interface Written {
   readonly index: number;
 }
 
-/** A client that also reports the position of a write in the Raft log. */
+/** The result of a read: the `revision` of the store, and the `modRevision` that set the value, which is 0 for an absent key. */
+export interface Read {
+  readonly value: string | undefined;
+  readonly revision: number;
+  readonly modRevision: number;
+}
+
+/** A client that also reports the position of a write in the Raft log, and the revision of a read. */
 export interface LogClient extends ClusterClient {
   /** {@link ClusterClient.set}, which also returns the index of the write in the log. */
   write(key: Data, value: Data): Promise<Written>;
+  /** {@link ClusterClient.getText}, which also returns revisions. */
+  read(key: Data): Promise<Read>;
 }
 
 /**

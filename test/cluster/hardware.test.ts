@@ -28,6 +28,7 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
     node.setDisk('full');
     const { index } = await cluster.client().write('color', 'red');
     await until('the disk is full', () => statusOf(cluster, node.id)?.storage === 'full');
+    expect(statusOf(cluster, node.id)?.raft.durable).toBeLessThan(index);
     node.setDisk('healthy');
     await until('it has the write', () => (statusOf(cluster, node.id)?.raft.applied ?? 0) >= index);
     await until('it has room', () => statusOf(cluster, node.id)?.storage === 'ok');

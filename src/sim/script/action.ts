@@ -90,6 +90,7 @@ export interface ActContext {
   holds(condition: Condition): boolean;
   expect(condition: Condition): StageAnswer;
   undo(): Promise<StageAnswer>;
+  reset(): Promise<void>;
 }
 
 interface ActRow<K extends ActKind> {
@@ -182,7 +183,7 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     },
     isReadOnly: true,
   },
-  reset: { text: () => 'reset', perform: (_, { cluster }) => cluster.reset() },
+  reset: { text: () => 'reset', perform: (_, stage) => stage.reset() },
   expect: {
     text: ({ condition }) => `expect ${condition.text}`,
     perform: ({ condition }, stage) => stage.expect(condition),

@@ -26,7 +26,8 @@ import { WriteTally } from './tally.ts';
 const KEPT_MIN = 32;
 /** Writes with unknown outcome may take effect at any time, so they are kept much longer. */
 const KEPT_MAX = 500;
-const KEYS_MAX = 1000;
+/** The keys that were used longest ago are forgotten beyond this number. */
+export const KEYS_MAX = 1000;
 /** Longer keys and values are cut, and get a checksum. */
 const CHARACTERS_MAX = 200;
 /** Operations recorded within this time belong to one moment. */
@@ -47,7 +48,23 @@ export interface HistoryVerdict {
 /** The source of a request. Each source is one process in the history. */
 export type Source = 'screen' | 'load' | 'others';
 
-const PROCESSES: Readonly<Record<Source, number>> = { screen: 1, load: 2, others: 3 };
+/** The process of each source. */
+export const PROCESSES: Readonly<Record<Source, number>> = { screen: 1, load: 2, others: 3 };
+
+/** A step with its reply. `revision`: that of the store after a put or at a read; `modRevision`: that of the value that was read. */
+export type Observed = Step & { readonly revision?: number; readonly modRevision?: number };
+
+/** Records requests, and judges their replies. */
+export interface History {
+  readonly verdict: HistoryVerdict;
+  /** Sends a request and records it. `answered` adds the reply to the step. */
+  record<T>(
+    source: Source,
+    step: Step,
+    ask: () => Promise<T>,
+    answered?: (answer: T) => Observed,
+  ): Promise<T>;
+}
 
 /** A pending request. */
 export interface RecordedRequest {
@@ -67,20 +84,19 @@ interface KeyHistory {
 }
 
 /** The history of all clients that report to it. */
-export class ClientHistory {
+export class ClientHistory implements History {
   readonly #clock: Clock;
   #stamps = new HistoryClock();
   /** In the order of the last use. */
   readonly #keys = new Map<string, KeyHistory>();
   readonly #unsure = new Set<string>();
-  #seesAll: boolean;
+  /** Whether every write was recorded. Otherwise a contradiction may just be a write that is missing. */
+  #seesAll = true;
   readonly #answers = new WriteTally();
   #contradiction: Explanation | undefined;
 
-  /** @param options.seesAll every write is recorded; otherwise a contradiction may just be another program's write */
-  constructor(options: { readonly clock: Clock; readonly seesAll: boolean }) {
-    this.#clock = options.clock;
-    this.#seesAll = options.seesAll;
+  constructor(clock: Clock) {
+    this.#clock = clock;
   }
 
   /** Checks the new operations first. */
@@ -139,7 +155,6 @@ export class ClientHistory {
     };
   }
 
-  /** Sends a request and records it. `answered` adds the reply to the step. */
   async record<T>(
     source: Source,
     step: Step,
@@ -188,7 +203,7 @@ export class ClientHistory {
     if (verdict.kind === 'linearizable') return;
     if (verdict.kind === 'violation' && this.#seesAll && !history.hasGaps)
       this.#contradiction = verdict.explanation;
-    else this.#unsure.add(key);
+    else if (this.#unsure.size < KEYS_MAX) this.#unsure.add(key);
   }
 
   /** Drops all operations before the last reply that alone determines the value of the key. */
@@ -237,7 +252,8 @@ function fixes(action: Action): boolean {
   return action.kind !== 'txn' && (action.kind !== 'cas' || action.swapped === true);
 }
 
-function shortened(step: Step): Step {
+/** Cuts the long keys and values of a step. Its other fields stay. */
+export function shortened(step: Step): Step {
   const key = shortText(step.key);
   switch (step.kind) {
     case 'get':

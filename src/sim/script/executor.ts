@@ -1,7 +1,7 @@
 /** Carries out the user's acts on a cluster, and reports the result of each. */
 import type { Step } from '../linearizability/history.ts';
 import { type Clock, WORLD_CLOCK } from '../../client/clock.ts';
-import type { LogClient } from '../../client/api.ts';
+import type { LogClient, Read } from '../../client/api.ts';
 import type { ShownCluster, TimeControl } from '../time-travel/api.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -20,11 +20,12 @@ import {
   performAct,
 } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
-import { ClientHistory } from './client-history.ts';
+import { ClientHistory, type History, type Observed } from './client-history.ts';
 import { parseCommand } from './commands.ts';
 import type { Condition, ConditionResult, Situation } from './conditions.ts';
 import { type PromiseCount, Promises } from './promises.ts';
-import { safeWrite } from './safe-write.ts';
+import { RevisionHistory } from './revision-history.ts';
+import { type SafeWrite, safeWrite } from './safe-write.ts';
 import { visitRecorder } from './visits.ts';
 import { type FollowedWrite, followWrite, seenIn } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
@@ -37,9 +38,12 @@ const SLOW_TIMEOUT_FACTOR = 4;
 
 /** What a header says about the requests of a stage. */
 export interface HistorySummary {
-  /** The writes of the load and of the user that were acknowledged. */
+  /** The puts of the load and of the user that were acknowledged. */
   readonly acknowledgedCount: number;
-  /** `unchecked`: no violation was found, but some replies cannot be judged, for example because another program deleted a key. */
+  /**
+   * `unchecked`: no violation was found, but a reply cannot be judged, for example because another program may have
+   * deleted a key. On a real cluster this lasts until the stage writes that key again.
+   */
   readonly verdict: 'linearizable' | 'violated' | 'unchecked';
 }
 
@@ -57,7 +61,9 @@ export class Stage implements ActContext {
   readonly clock: Clock;
   readonly workload: DemoLoad;
   /** The requests of this stage, and those of other programs if the cluster reports them. */
-  readonly history: ClientHistory;
+  readonly history: History;
+  /** {@link history}, if the cluster reports all requests, as a simulated one does. */
+  readonly #fullHistory: ClientHistory | undefined;
   readonly #promises: Promises = new Promises();
   readonly #loadClient: LogClient;
   /** By the node that gets their requests; 0 for the leader. */
@@ -71,19 +77,17 @@ export class Stage implements ActContext {
     this.cluster = cluster;
     this.clock = cluster.time ?? WORLD_CLOCK;
     this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
-    const isOpenToOthers = cluster.nodes.some(({ client }) => client !== '');
-    const seesAll = !isOpenToOthers || cluster.onVisit !== undefined;
-    this.history = new ClientHistory({ clock: this.clock, seesAll });
+    this.#fullHistory = cluster.onVisit && new ClientHistory(this.clock);
+    this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
     this.#stopListening = [
-      cluster.onVisit?.(visitRecorder(this.history)),
+      this.#fullHistory && cluster.onVisit?.(visitRecorder(this.#fullHistory)),
       cluster.onView((view) => this.#see(view)),
     ];
     this.workload = new DemoLoad({
       client: this.#loadClient,
       clock: this.clock,
       history: this.history,
-      onOk: (what, index) =>
-        this.#promises.acknowledge(safeWrite(what, index, cluster.view()), this.clock.nowMs()),
+      onOk: (what, index) => this.#acknowledge(() => safeWrite(what, index, cluster.view())),
     });
   }
 
@@ -155,7 +159,7 @@ export class Stage implements ActContext {
     const atMs = this.clock.nowMs();
     if ((this.#lastRequest?.atMs ?? 0) >= atMs) this.#lastRequest = undefined;
     this.#promises.rewind(atMs);
-    this.history.rewind(atMs);
+    this.#fullHistory?.rewind(atMs);
     this.workload.rewind(atMs);
     const command = this.cluster.time?.commands().findLast(({ text }) => text.startsWith('load '));
     const load = parseCommand(command?.text ?? 'load off');
@@ -167,6 +171,11 @@ export class Stage implements ActContext {
     const undone = await this.time.undo();
     this.resume();
     return { text: `Undone: ${undone}` };
+  }
+
+  async reset(): Promise<void> {
+    this.#fullHistory?.missedWrite();
+    await this.cluster.reset();
   }
 
   async change(change: Change): Promise<StageAnswer> {
@@ -182,7 +191,8 @@ export class Stage implements ActContext {
     try {
       const answer = await ask(request, this.#clientOf(via), this);
       own.verdict = 'ok';
-      if (answer.written !== undefined) this.#promises.acknowledge(answer.written, this.clock.nowMs());
+      const { written } = answer;
+      if (written !== undefined) this.#acknowledge(() => written);
       return answer;
     } catch (error) {
       own.verdict = verdictOf(error);
@@ -216,6 +226,14 @@ export class Stage implements ActContext {
     return facts.length === conditions.length ? facts : undefined;
   }
 
+  /**
+   * Counts an acknowledged write. Only a simulated cluster's logs are searched for it: real nodes report at different moments, so a
+   * leader may seem to lack an entry that it has. There the history finds lost writes.
+   */
+  #acknowledge(findWrite: () => SafeWrite): void {
+    this.#promises.acknowledge(this.cluster.time && findWrite(), this.clock.nowMs());
+  }
+
   #situation(): Situation {
     const view = this.cluster.view();
     this.#see(view);
@@ -231,7 +249,7 @@ export class Stage implements ActContext {
   /** Follows the last write and all promises in a new view. Views of the past are ignored. */
   #see(view: ShownView): void {
     if (view.time?.isPast === true) return;
-    this.#promises.see(view);
+    if (view.time !== undefined) this.#promises.see(view);
     const last = this.#lastRequest;
     if (last?.write !== undefined) last.write = seenIn(last.write, view);
   }
@@ -264,11 +282,14 @@ async function ask(
   { history, cluster }: Pick<Stage, 'history' | 'cluster'>,
 ): Promise<StageAnswer> {
   const { kind, key } = request;
-  const record = async <T>(send: () => Promise<T>, answered?: (answer: T) => Step): Promise<T> =>
+  const record = async <T>(send: () => Promise<T>, answered?: (answer: T) => Observed): Promise<T> =>
     await history.record('screen', request, send, answered);
   switch (kind) {
     case 'set': {
-      const { index } = await record(() => client.write(key, request.value));
+      const { index } = await record(
+        () => client.write(key, request.value),
+        ({ revision }) => ({ ...request, revision }),
+      );
       return answerOf(request, cluster, index);
     }
     case 'delete': {
@@ -281,8 +302,8 @@ async function ask(
       return answerOf(answered(await record(() => client.cas(key, expected, value), answered)), cluster);
     }
     case 'get': {
-      const answered = (value: string | undefined): Step => ({ ...request, value });
-      return answerOf(answered(await record(() => client.getText(key), answered)), cluster);
+      const answered = (found: Read): Observed => ({ ...request, ...found });
+      return answerOf(answered(await record(() => client.read(key), answered)), cluster);
     }
     default:
       return unreachable(kind);

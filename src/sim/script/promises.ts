@@ -28,9 +28,9 @@ export class Promises {
   /** {@link #entries} has all entries up to here. */
   #committedIndex = 0;
 
-  /** A client got the `ok` of a write. */
-  acknowledge(write: SafeWrite, atMs: number): void {
-    this.#writes = [...this.#writes, { atMs, write }].slice(-KEPT_MAX);
+  /** A client got the `ok` of a write. @param write undefined if it is only to be counted */
+  acknowledge(write: SafeWrite | undefined, atMs: number): void {
+    if (write !== undefined) this.#writes = [...this.#writes, { atMs, write }].slice(-KEPT_MAX);
     this.#acknowledged.add(atMs);
   }
 

@@ -3,7 +3,7 @@ import type { Clock } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
 import { at } from '../../lib/assert.ts';
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
-import { type ClientHistory, MOMENT_MS } from './client-history.ts';
+import { type History, MOMENT_MS } from './client-history.ts';
 import { WriteTally } from './tally.ts';
 
 /** The highest rate of the load, in writes per second. */
@@ -33,7 +33,7 @@ export interface WorkloadStats {
 export class DemoLoad {
   readonly #client: LogClient;
   readonly #clock: Clock;
-  readonly #history: ClientHistory;
+  readonly #history: History;
   readonly #onOk: (what: string, index: number) => void;
   /** The latest successful writes. */
   #done: { readonly atMs: number; readonly tookMs: number }[] = [];
@@ -54,7 +54,7 @@ export class DemoLoad {
   constructor(options: {
     readonly client: LogClient;
     readonly clock: Clock;
-    readonly history: ClientHistory;
+    readonly history: History;
     readonly onOk: (what: string, index: number) => void;
   }) {
     this.#client = options.client;
@@ -135,10 +135,12 @@ export class DemoLoad {
     if (number % WRITES_PER_READ === 0) void this.#read(key);
     const write = { kind: 'set', key, value: String(number) } as const;
     try {
-      await this.#history.record('load', write, async () => {
-        const { index } = await this.#client.write(key, write.value);
+      const send = async (): Promise<number> => {
+        const { index, revision } = await this.#client.write(key, write.value);
         this.#onOk(`${key} = ${write.value}`, index);
-      });
+        return revision;
+      };
+      await this.#history.record('load', write, send, (revision) => ({ ...write, revision }));
       const atMs = this.#clock.nowMs();
       this.#ok.add(atMs);
       this.#done.push({ atMs, tookMs: atMs - startedMs });
@@ -157,8 +159,8 @@ export class DemoLoad {
       .record(
         'load',
         read,
-        () => this.#client.getText(key),
-        (value) => ({ ...read, value }),
+        () => this.#client.read(key),
+        (found) => ({ ...read, ...found }),
       )
       .catch(() => undefined);
   }

@@ -286,6 +286,10 @@ export class FakeCluster implements ClusterHandle {
       write,
       set: async (key, value) => (await write(key, value)).revision,
       get: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
+      read: (key) => {
+        const revision = this.#find(this.#leader).log.length + 1;
+        return answer(`get ${String(key)}`, { value: read(key), revision, modRevision: revision });
+      },
       getText: (key) => answer(`get ${String(key)}`, read(key)),
       delete: (key) => answer(`delete ${String(key)}`, read(key) !== undefined),
       clear: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),

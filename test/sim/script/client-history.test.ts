@@ -16,8 +16,8 @@ import { writeOf } from '../../../src/net/request-kinds.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
 
-function newHistory(seesAll = true): ClientHistory {
-  return new ClientHistory({ clock: CLOCK, seesAll });
+function newHistory(): ClientHistory {
+  return new ClientHistory(CLOCK);
 }
 
 /** Tells a history of operations, in the order in which they began and ended. */
@@ -57,7 +57,8 @@ describe('the verdict', () => {
   });
 
   test('accuses nobody where others may write unseen', () => {
-    const history = newHistory(false);
+    const history = newHistory();
+    history.missedWrite();
     play(history, script('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'));
     expect(history.verdict).toEqual({ answerCount: 4, contradiction: undefined, unsure: ['k'] });
   });

@@ -1,6 +1,7 @@
 /** Acts on a cluster in real time. */
 import { expect, onTestFinished, test } from 'vitest';
 import type { Cluster } from '../../../src/cluster/cluster.ts';
+import { connect } from '../../../src/client.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { sharedCluster, started, until } from '../../cluster/support.ts';
@@ -51,4 +52,35 @@ test('all other acts work on a real cluster, under load', async () => {
   expect(stage.summary.verdict).toBe('linearizable');
   await run('load 0');
   expect(stage.workload.stats.isOn).toBe(false);
+});
+
+test('another program that writes and deletes the same keys causes no alarm', async () => {
+  const cluster = await healthy();
+  const { stage, run } = openStage(cluster);
+  const other = await connect(cluster.node(1).client);
+  onTestFinished(() => other.close());
+  await run('load 200');
+  await until('the load has written', async () => {
+    await other.set('hits', '2');
+    await other.clear('cart/');
+    expect(stage.summary.verdict).not.toBe('violated');
+    return stage.summary.acknowledgedCount > 150;
+  });
+  await run('set color red');
+  await other.delete('color');
+  await run('get color');
+  expect(stage.summary.verdict).toBe('unchecked');
+  await run('set color blue');
+  await until('every key is checked again', () => stage.summary.verdict === 'linearizable');
+});
+
+test('a cluster that loses an acknowledged write is caught', async () => {
+  const cluster = await started({ nodes: 1, clientPorts: true });
+  const { stage, run } = openStage(cluster);
+  await run('set color red');
+  expect(stage.summary).toEqual({ acknowledgedCount: 1, verdict: 'linearizable' });
+  await run('wipe n1');
+  await run('restart n1');
+  expect(await run('get color')).toBe('no such key');
+  expect(stage.summary.verdict).toBe('violated');
 });

@@ -1,0 +1,236 @@
+/**
+ * Checks the replies of a real cluster, whose other clients are invisible. Values prove nothing there: another program may have
+ * written any of them. Revisions do. They order all writes of all clients, so a linearizable store never answers a request with
+ * a revision older than one that it showed before the request was sent. (Jepsen's tests of etcd check the same.)
+ *
+ * Each reply is checked once, in bounded time and memory.
+ */
+import { unreachable } from '../../lib/assert.ts';
+import { equalBytes, utf8 } from '../../lib/bytes.ts';
+import { hadNoEffect } from '../../lib/errors.ts';
+import type { Clock } from '../../client/clock.ts';
+import type { Explanation, ExplanationLine } from '../linearizability/explanation.ts';
+import { HistoryClock, type Step } from '../linearizability/history.ts';
+import {
+  type History,
+  type HistoryVerdict,
+  KEYS_MAX,
+  type Observed,
+  PROCESSES,
+  type Source,
+  shortened,
+} from './client-history.ts';
+
+/** The revisions of this many of the latest puts are kept. */
+const PUTS_MAX = 1000;
+
+/** A reply, and the revision that it proves. */
+interface Proof {
+  readonly revision: number;
+  readonly line: ExplanationLine;
+}
+
+interface KeyState {
+  /** No later read may find a value that is older than this revision. */
+  oldest: Proof | undefined;
+  /** The key has this value at the revision `oldest`. Undefined if it may be absent, or after a compare-and-set. */
+  value: string | undefined;
+  /** The numbers of deletions and compare-and-sets that were sent, and that certainly ended. Their replies have no revision. */
+  blindSent: number;
+  blindEnded: number;
+  /** A reply that only another program's write could explain came after the last acknowledged put. */
+  isUnsure: boolean;
+}
+
+/** What was known when a request was sent. */
+interface Before extends Readonly<KeyState> {
+  readonly newest: Proof | undefined;
+}
+
+/** The history of some of the clients of a cluster. */
+export class RevisionHistory implements History {
+  readonly #clock: Clock;
+  readonly #stamps = new HistoryClock();
+  /** In the order of the last use. */
+  readonly #keys = new Map<string, KeyState>();
+  /** The latest acknowledged puts, by revision. */
+  readonly #puts = new Map<number, Proof>();
+  /** The highest revision in any reply. */
+  #newest: Proof | undefined;
+  #answerCount = 0;
+  #contradiction: Explanation | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get verdict(): HistoryVerdict {
+    const unsure: string[] = [];
+    for (const [key, { isUnsure }] of this.#keys) if (isUnsure) unsure.push(key);
+    return { answerCount: this.#answerCount, contradiction: this.#contradiction, unsure };
+  }
+
+  async record<T>(
+    source: Source,
+    step: Step,
+    ask: () => Promise<T>,
+    answered: (answer: T) => Observed = () => step,
+  ): Promise<T> {
+    const state = this.#useKey(shortened(step).key);
+    const before: Before = { ...state, newest: this.#newest };
+    const start = this.#stamps.stamp(this.#clock.nowMs());
+    const blindCount = step.kind === 'delete' || step.kind === 'cas' ? 1 : 0;
+    state.blindSent += blindCount;
+    let answer: T;
+    try {
+      answer = await ask();
+    } catch (error) {
+      if (hadNoEffect(error)) {
+        this.#answerCount += 1;
+        state.blindEnded += blindCount;
+      }
+      throw error;
+    }
+    this.#answerCount += 1;
+    state.blindEnded += blindCount;
+    const action = shortened(answered(answer));
+    const end = this.#stamps.stamp(this.#clock.nowMs());
+    const operation = { process: PROCESSES[source], action, start, end, outcome: 'ok' } as const;
+    this.#check(action, { operation, text: describe(action) }, before, state);
+    return answer;
+  }
+
+  #check(reply: Observed, line: ExplanationLine, before: Before, state: KeyState): void {
+    const { revision = 0, modRevision = 0 } = reply;
+    const { newest } = before;
+    switch (reply.kind) {
+      case 'set':
+        if (newest !== undefined && revision <= newest.revision)
+          this.#refute(
+            newest,
+            line,
+            'The store gave #2 a revision that it had used before, so it lost a write',
+          );
+        this.#addPut({ revision, line });
+        state.isUnsure = false;
+        learn(state, { revision, line }, reply.value);
+        break;
+      case 'get':
+        if (newest !== undefined && revision < newest.revision)
+          this.#refute(newest, line, '#2 was read from an older state of the store than #1 had seen');
+        this.#checkValue(reply, line, before, state);
+        if (reply.value !== undefined) learn(state, { revision: modRevision, line }, reply.value);
+        else learn(state, { revision: revision + 1, line }, undefined);
+        break;
+      case 'delete':
+      case 'cas': {
+        const isAsExpected =
+          reply.kind === 'delete'
+            ? reply.existed === true
+            : reply.swapped === (reply.expected === before.value);
+        if (isValueKnown(before, state, 1) && !isAsExpected) state.isUnsure = true;
+        // Whatever the key holds from now on was written after this request was sent.
+        if (reply.kind === 'delete' || reply.swapped === true) {
+          learn(state, { revision: (newest?.revision ?? 0) + 1, line }, undefined);
+          state.value = undefined;
+        }
+        break;
+      }
+      default:
+        unreachable(reply);
+    }
+    if (revision > (this.#newest?.revision ?? 0)) this.#newest = { revision, line };
+  }
+
+  #checkValue(
+    read: Observed & { kind: 'get' },
+    line: ExplanationLine,
+    before: Before,
+    state: KeyState,
+  ): void {
+    const { revision = 0, modRevision = 0, value } = read;
+    const { oldest } = before;
+    if (oldest === undefined) return;
+    if (value !== undefined) {
+      if (modRevision < oldest.revision) this.#refute(oldest, line, '#2 saw a value from before #1');
+      else if (
+        modRevision === oldest.revision &&
+        before.value !== undefined &&
+        !isSameText(before.value, value)
+      )
+        this.#refute(oldest, line, '#1 and #2 show different values at the same revision');
+    } else if (before.value !== undefined && this.#areAllPuts(oldest.revision, revision))
+      this.#refute(oldest, line, 'Nothing deleted the key between #1 and #2, so the store lost a write');
+    else if (isValueKnown(before, state, 0)) state.isUnsure = true;
+  }
+
+  /** Whether every revision after `after`, up to `last`, is one of the recorded puts. */
+  #areAllPuts(after: number, last: number): boolean {
+    for (let revision = after + 1; revision <= last; revision++) if (!this.#puts.has(revision)) return false;
+    return true;
+  }
+
+  #addPut(put: Proof): void {
+    const twin = this.#puts.get(put.revision);
+    if (twin !== undefined)
+      this.#refute(twin, put.line, '#1 and #2 have the same revision, so one of them is lost');
+    this.#puts.set(put.revision, put);
+    dropOldest(this.#puts, PUTS_MAX);
+  }
+
+  #refute(earlier: Proof, line: ExplanationLine, reason: string): void {
+    this.#contradiction ??= { lines: [earlier.line, line], reason };
+  }
+
+  #useKey(key: string): KeyState {
+    const state = this.#keys.get(key) ?? {
+      oldest: undefined,
+      value: undefined,
+      blindSent: 0,
+      blindEnded: 0,
+      isUnsure: false,
+    };
+    this.#keys.delete(key);
+    this.#keys.set(key, state);
+    dropOldest(this.#keys, KEYS_MAX);
+    return state;
+  }
+}
+
+function learn(state: KeyState, proof: Proof, value: string | undefined): void {
+  if (proof.revision < (state.oldest?.revision ?? 0)) return;
+  state.oldest = proof;
+  state.value = value;
+}
+
+/** Whether a request must find a value, unless another program interferes. @param ownCount 1 if it is a deletion or a compare-and-set */
+function isValueKnown(before: Before, state: KeyState, ownCount: number): boolean {
+  return before.value !== undefined && state.blindSent === before.blindEnded + ownCount;
+}
+
+/** Compares texts as the store holds them: UTF-8 has no lone surrogates. */
+function isSameText(a: string, b: string): boolean {
+  return equalBytes(utf8(a), utf8(b));
+}
+
+function dropOldest<K>(map: Map<K, unknown>, sizeMax: number): void {
+  for (const key of map.keys()) {
+    if (map.size <= sizeMax) return;
+    map.delete(key);
+  }
+}
+
+function describe(reply: Observed): string {
+  const at = reply.revision === undefined ? '' : ` at revision ${reply.revision}`;
+  switch (reply.kind) {
+    case 'set':
+    case 'cas':
+      return `set "${reply.key}" to "${reply.value}"${at}`;
+    case 'get':
+      return `get "${reply.key}" saw ${reply.value === undefined ? 'nothing' : `"${reply.value}"`}${at}`;
+    case 'delete':
+      return `delete "${reply.key}"`;
+    default:
+      return unreachable(reply);
+  }
+}
