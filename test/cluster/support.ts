@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, onTestFinished } from 'vitest';
+import { afterAll, expect, onTestFinished } from 'vitest';
 import { StoreClient } from '../../src/client/store-client.ts';
 import type { ClusterOptions, ClusterNode } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
@@ -81,6 +81,12 @@ export async function converged(cluster: Cluster): Promise<void> {
     const isLed = cluster.view().leader !== 0;
     return isLed && applied.size === 1 && cores.every((raft) => raft?.applied === raft?.commit);
   });
+}
+
+/** Writes a value, and expects that every node can read it. */
+export async function expectReplication(cluster: Cluster, value: string): Promise<void> {
+  await cluster.client().set('a', value);
+  for (const { id } of cluster.nodes) expect(await cluster.client({ node: id }).getText('a')).toBe(value);
 }
 
 /** The last status of a node. */

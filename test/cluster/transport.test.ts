@@ -7,19 +7,7 @@ import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
 import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
-import {
-  codeOf,
-  converged,
-  eventsOf,
-  followersOf,
-  runProgram,
-  sharedCluster,
-  started,
-  statusOf,
-  temporaryDirectory,
-  until,
-  voters,
-} from './support.ts';
+import { codeOf, eventsOf, expectReplication, runProgram, sharedCluster, started, until } from './support.ts';
 
 const HOST = '127.0.0.1';
 
@@ -36,12 +24,6 @@ async function listen(server: Server, port: number): Promise<number> {
 
 async function awaitOtherLeader(cluster: Cluster, old: number): Promise<void> {
   await until('another node leads', () => ![0, old].includes(cluster.view().leader));
-}
-
-/** Writes a value, and expects that every node can read it. */
-async function expectReplication(cluster: Cluster, value: string): Promise<void> {
-  await cluster.client().set('a', value);
-  for (const { id } of cluster.nodes) expect(await cluster.client({ node: id }).getText('a')).toBe(value);
 }
 
 describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
@@ -165,52 +147,6 @@ describe('over tcp', () => {
     await cluster.stop();
     for (const address of addresses)
       await expect(once(connect(address), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
-  });
-
-  test.each(['memory', 'lsm'] as const)(
-    'lagging and new members get a snapshot of the %s engine',
-    async (engine) => {
-      const cluster = await started({ transport, engine });
-      const events = eventsOf(cluster);
-      const lagging = defined(followersOf(cluster)[0], 'follower');
-      await lagging.crash();
-      for (const key of ['x', 'y', 'z']) await cluster.client().set(key, key.repeat(700_000));
-      await until(
-        'the others have applied the writes',
-        () =>
-          new Set(
-            cluster.nodes
-              .filter((node) => node !== lagging)
-              .map(({ id }) => statusOf(cluster, id)?.raft.applied),
-          ).size === 1,
-      );
-      for (const node of cluster.nodes) if (node !== lagging) await node.compact();
-      await lagging.restart();
-      await cluster.addNode();
-      await cluster.node(1).wipe();
-      await cluster.replaceNode(1);
-      await cluster.removeNode(2);
-      await voters(cluster, [3, 4, 5]);
-      await expectReplication(cluster, '1');
-      for (const id of [lagging.id, 4, 5])
-        await until(`n${id} is sent a snapshot`, () =>
-          events.some(({ text }) => text.includes(`sends n${id} its snapshot`)),
-        );
-    },
-  );
-
-  test('a data directory is reopened on other ports, and with the other transport', async () => {
-    const dataDir = temporaryDirectory();
-    let written: string | undefined;
-    for (const [run, kind] of (['tcp', 'tcp', 'channel', 'tcp'] as const).entries()) {
-      const cluster = await started({ transport: kind, dataDir, ...(run === 0 ? { nodes: 1 } : {}) });
-      expect(await cluster.client().getText('a')).toBe(written);
-      if (run % 2 === 0) await cluster.addNode();
-      written = String(run);
-      await expectReplication(cluster, written);
-      await converged(cluster);
-      await cluster.stop();
-    }
   });
 
   test('a cluster without client ports does not keep the process alive', async () => {
