@@ -3,7 +3,7 @@ import { displayText, fromLatin1 } from '../lib/bytes.ts';
 import { jsonOfBytes } from '../lib/codec/json-bytes.ts';
 import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from './offline/report.ts';
 import { type Holder, holderText } from '../cluster/directory-lock.ts';
-import { bytesText, counted } from './units.ts';
+import { bytesText, counted } from '../lib/units.ts';
 
 const KEY_CHARACTERS_MAX = 24;
 

@@ -1,7 +1,7 @@
 /** The progress of long work: one line on standard error, which is overwritten, and removed at the end. */
 import type { Args } from './args.ts';
 import type { Context } from './command.ts';
-import { bytesText } from './units.ts';
+import { bytesText } from '../lib/units.ts';
 
 const PROGRESS_MS = 200;
 const BAR_CELLS = 20;

@@ -14,7 +14,7 @@ import { readIfStream } from './input-file.ts';
 import { linkTarget, openOutput, unfinished } from './output-file.ts';
 import { ProgressLine, progressBar } from './progress.ts';
 import { clusterOf, connectOptionsOf, timeoutOf, withCluster } from './store.ts';
-import { bytesText, counted } from './units.ts';
+import { bytesText, counted } from '../lib/units.ts';
 
 const NODES_DEFAULT = 3;
 const HAD_USERS =

@@ -13,7 +13,7 @@ import { judgeHistory, STEPS_MAX, type Verdict } from '../../sim/linearizability
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
-import { tableLines } from '../units.ts';
+import { tableLines } from '../../lib/units.ts';
 
 /** The file cannot be read, or is not a history. */
 const EXIT_MALFORMED = 2;

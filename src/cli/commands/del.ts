@@ -4,7 +4,7 @@ import { type CliCommand, CLIENT_OPTIONS, KEY_OPTION } from '../command.ts';
 import { readKey } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { withStore } from '../store.ts';
-import { counted } from '../units.ts';
+import { counted } from '../../lib/units.ts';
 
 /** Exit code 1 if no key existed. */
 export const command: CliCommand = {

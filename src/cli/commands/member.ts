@@ -9,7 +9,7 @@ import { type Args, checkAction } from '../args.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS, done } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { withCluster } from '../store.ts';
-import { tableLines } from '../units.ts';
+import { tableLines } from '../../lib/units.ts';
 
 const ACTIONS = 'list, add, promote or remove';
 /** The number of arguments of each action, including itself. */

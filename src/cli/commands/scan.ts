@@ -9,7 +9,7 @@ import { jsonField, readKey, shown } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { leasesOf } from '../leases.ts';
 import { withStore } from '../store.ts';
-import { counted } from '../units.ts';
+import { counted } from '../../lib/units.ts';
 
 /** A key, or with `--watch` a change of one. Without a value, it was deleted. */
 interface Found extends RowFacts {

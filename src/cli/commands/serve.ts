@@ -22,7 +22,7 @@ import { ENGINE_OPTION, HISTORY_OPTION, engineOf, historyOf } from '../engine-op
 import { CommandError, EXIT, orStartFailure, UsageError } from '../failure.ts';
 import { SERVER_TLS_OPTIONS, serverTlsOf, tlsWords, warnOfExpiry } from '../certificates.ts';
 import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
-import { counted } from '../units.ts';
+import { counted } from '../../lib/units.ts';
 
 const DATA_DIR = 'oxide-kv-data';
 

@@ -17,7 +17,7 @@ import type { Args } from '../args.ts';
 import { EXIT } from '../failure.ts';
 import { clustersOf, connectOptionsOf, timeoutOf, unreadyAmong, withNode } from '../store.ts';
 import { reportWait } from '../waiting.ts';
-import { bytesText, tableLines } from '../units.ts';
+import { bytesText, tableLines } from '../../lib/units.ts';
 
 /** The limit of queried endpoints, including the members that others name. */
 const ENDPOINTS_MAX = 64;
