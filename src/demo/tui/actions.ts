@@ -1,0 +1,100 @@
+/** What the hotkeys and the menu do. Each action is spelled as the commands that a user could type at the prompt. */
+import type { NodeSummary } from './snapshot.ts';
+
+/** What an action may depend on. */
+export interface Target {
+  /** The selected node. */
+  readonly node: NodeSummary;
+  readonly nodes: readonly NodeSummary[];
+  readonly loadRate: number;
+}
+
+export interface Action {
+  readonly key: string;
+  readonly label: string;
+  readonly help: string;
+  readonly toCommands: (target: Target) => readonly string[];
+}
+
+/** The load starts with the first of these rates, in writes per second. Its key cycles through them. */
+export const LOAD_RATES = [2, 20, 0] as const;
+
+/** The faults that are always listed on the screen. */
+export const HOTKEYS: readonly Action[] = [
+  defineAction('c', 'crash', 'end the node; its disk survives', 'crash $node'),
+  defineAction('r', 'restart', 'recover it from its disk', ({ node, nodes }) => {
+    const down = [node, ...nodes].find(({ role }) => role === 'down');
+    return [`restart n${(down ?? node).id}`];
+  }),
+  defineAction('z', 'freeze', 'pause it, or thaw it', ({ node }) => [
+    `${node.state === 'frozen' ? 'thaw' : 'freeze'} n${node.id}`,
+  ]),
+  defineAction('x', 'isolate', 'cut its links, or rejoin it', ({ node }) => [
+    `${node.faults.includes('isolated') ? 'rejoin' : 'isolate'} n${node.id}`,
+  ]),
+  defineAction('p', 'partition', 'put it into a minority', splitOffMinority),
+  defineAction('h', 'heal', 'repair all links', 'heal'),
+  defineAction('w', 'load', 'write faster, stop, start', ({ loadRate }) => {
+    const next = LOAD_RATES[LOAD_RATES.findIndex((rate) => rate === loadRate) + 1] ?? LOAD_RATES[0];
+    return [next === 0 ? 'load off' : `load ${next}`];
+  }),
+];
+
+/** The keys of a simulated cluster. */
+export const TIME_KEYS: readonly Action[] = [
+  defineAction(' ', 'pause', 'stop or start time', 'run'),
+  defineAction('.', 'step', 'go to the next event', 'next'),
+  defineAction(',', 'rewind', 'go back one event', 'back'),
+  defineAction('[', 'slower', 'slow time down', 'slower'),
+  defineAction(']', 'faster', 'speed time up', 'faster'),
+  defineAction('u', 'undo', 'take back the last action', 'undo'),
+  defineAction('y', 'share', 'keep this run for a replay', 'share'),
+];
+
+/** The items of the menu. */
+export const MENU: readonly Action[] = [
+  defineAction('s', 'Slow links', 'its messages take 200 ms', onLinks('slow', '200ms')),
+  defineAction('l', 'Lossy links', 'half of its messages are lost', onLinks('lossy', '50%')),
+  defineAction('f', 'Full disk', 'it cannot append to its log', 'disk $node full'),
+  defineAction('x', 'Failing disk', 'its next write fails, and it stops', 'disk $node failing'),
+  defineAction('d', 'Repair the disk', 'writes succeed again', 'disk $node healthy'),
+  defineAction('+', 'Fast clock', 'its timeouts fire ten times too soon', 'clock $node fast'),
+  defineAction('-', 'Slow clock', 'its timeouts fire ten times too late', 'clock $node slow'),
+  defineAction('=', 'Repair the clock', 'it runs at the right rate again', 'clock $node right'),
+  defineAction('t', 'Transfer leadership', 'it becomes the leader', 'transfer $node'),
+  defineAction('n', 'Snapshot', 'it compacts its log', 'snapshot $node'),
+  defineAction('a', 'Add a member', 'a new node catches up, then votes', 'add'),
+  defineAction('r', 'Remove the member', 'it leaves the cluster', 'remove $node'),
+];
+
+/** @param commands a function, or one command in which `$node` stands for the selected node */
+function defineAction(
+  key: string,
+  label: string,
+  help: string,
+  commands: string | Action['toCommands'],
+): Action {
+  if (typeof commands !== 'string') return { key, label, help, toCommands: commands };
+  return { key, label, help, toCommands: ({ node }) => [commands.replace('$node', `n${node.id}`)] };
+}
+
+/** Applies a fault to all links from the selected node. */
+function onLinks(fault: string, amount: string): Action['toCommands'] {
+  return ({ node, nodes }) =>
+    nodes.filter(({ id }) => id !== node.id).map(({ id }) => `${fault} n${node.id}>n${id} ${amount}`);
+}
+
+/** Separates the largest minority that contains the selected node from the rest. */
+function splitOffMinority({ node, nodes }: Target): readonly string[] {
+  const others = nodes.filter(({ id }) => id !== node.id);
+  if (others.length === 0) return [];
+  const voterCount = nodes.filter(({ role }) => role !== 'learner').length;
+  // The leader stays with the majority, unless it is the selected node.
+  const companions = others
+    .filter(({ role }) => role !== 'leader')
+    .slice(0, Math.max(0, Math.ceil(voterCount / 2) - 2));
+  const majority = others.filter((other) => !companions.includes(other));
+  const minority = nodes.filter((each) => !majority.includes(each));
+  const sides = [minority, majority].map((side) => side.map(({ id }) => `n${id}`).join(' '));
+  return [`partition ${sides.join(' | ')}`];
+}

@@ -1,0 +1,146 @@
+/** The details of one node: its state in the terms of Figure 2 of the Raft paper, and its storage. */
+import { Box } from 'ink';
+import type { ReactNode } from 'react';
+import type { EngineStats, NodeStatus, NodeView } from '../../../cluster/view.ts';
+import { bytesText } from '../../../lib/units.ts';
+import type { Size } from '../layout.ts';
+import { alignLeft, clip, formatNode, makePrintable, wrap } from '../text.ts';
+import { Muted, Panel, Span } from './theme.tsx';
+
+const NAME_COLUMNS = 13;
+const BAR_COLUMNS = 6;
+
+type Status = Required<NodeStatus>;
+/** A heading, or a name with its value. */
+type Row = string | readonly [name: string, value: string | number];
+
+/** The page of a node. For a node that does not run, it shows the last report. */
+export function Details({ node, ...size }: Size & { readonly node: NodeView }): ReactNode {
+  const { id, state, reason, threadId, client, status } = node;
+  const facts = [
+    state,
+    threadId === undefined ? '' : `thread ${threadId}`,
+    client === '' ? '' : `client ${client}`,
+  ];
+  const title = [`n${id}`, ...facts.filter((fact) => fact !== '')].join(' · ');
+  const trouble = makePrintable([reason, ...(status?.problems ?? [])].join(' ').trim());
+  const warnings = trouble === '' ? [] : wrap(trouble, size.width - 4, 2);
+  const lists = status === undefined ? [] : arrangeLists(status, size.width);
+  const height = size.height - 2 - warnings.length;
+  return (
+    <Panel title={title} note={<Muted>Esc close</Muted>} tone="action" {...size}>
+      {warnings.map((line, row) => (
+        <Span key={row} tone="warning">
+          {line}
+        </Span>
+      ))}
+      <Box>
+        {lists.map((rows, column) => (
+          <List
+            key={column}
+            rows={rows}
+            width={Math.floor((size.width - 4) / lists.length)}
+            height={height}
+          />
+        ))}
+      </Box>
+    </Panel>
+  );
+}
+
+function arrangeLists(status: Status, width: number): readonly (readonly Row[])[] {
+  const [raft, storage, entries] = [listRaftState(status), listStorage(status), listEntries(status)];
+  return width >= 110 ? [raft, storage, entries] : [raft, [...storage, ...entries]];
+}
+
+function List({ rows, width, height }: Size & { readonly rows: readonly Row[] }): ReactNode {
+  const shown = rows.length > height ? [...rows.slice(0, height - 1), '⋯'] : rows;
+  return (
+    <Box flexDirection="column" width={width}>
+      {shown.map((row, position) =>
+        typeof row === 'string' ? (
+          <Span key={position} bold>
+            {row}
+          </Span>
+        ) : (
+          <Box key={position}>
+            <Muted> {alignLeft(row[0], NAME_COLUMNS - 1)}</Muted>
+            <Span>{clip(String(row[1]), width - NAME_COLUMNS - 1)}</Span>
+          </Box>
+        ),
+      )}
+    </Box>
+  );
+}
+
+function listRaftState({ raft, local }: Status): readonly Row[] {
+  const { role, term, vote, first, last, commit, applied, leader, peers } = raft;
+  const persistent: Row[] = [
+    'Persistent state',
+    ['currentTerm', term],
+    ['votedFor', formatNode(vote)],
+    ['log[]', last.index < first ? 'empty' : `${first}–${last.index}`],
+  ];
+  const volatile: Row[] = ['Volatile state', ['commitIndex', commit], ['lastApplied', applied]];
+  if (role !== 'leader') {
+    const timeout = raft.isQuiesced ? 'off while idle' : `${Math.round(local.timerTotalMs)} ms`;
+    return [...persistent, ...volatile, ['leader', formatNode(leader)], ['timeout', timeout]];
+  }
+  const progress = peers.map(({ id, next, match, mode }): Row => [
+    `n${id}`,
+    `${alignLeft(next, 10)}${match}${mode === 'replicate' ? '' : ` ${mode}`}`,
+  ]);
+  return [
+    ...persistent,
+    ...volatile,
+    `${alignLeft('As leader', NAME_COLUMNS)}nextIndex matchIndex`,
+    ...progress,
+  ];
+}
+
+function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: Status): readonly Row[] {
+  return [
+    'Data directory',
+    ['log file', `${bytesText(walBytes)}, disk ${storage}`],
+    ['snapshot', snapshotIndex === 0 ? 'none yet' : `up to index ${snapshotIndex}`],
+    ['keys', `${keys} at revision ${revision}`],
+    ...listEngine(engine),
+  ];
+}
+
+function listEngine(engine: EngineStats): readonly Row[] {
+  if (engine.kind === 'memory')
+    return [['in memory', `${engine.versions} versions, ${bytesText(engine.bytes)}`]];
+  const { memtableBytes, memtableBytesMax, flushesDone, compactionsDone, compacting, pressurePercent } =
+    engine;
+  const levels = engine.levels.slice(
+    0,
+    Math.max(1, engine.levels.findLastIndex(({ tables }) => tables > 0) + 1),
+  );
+  const totalBytes = Math.max(
+    1,
+    levels.reduce((sum, { bytes }) => sum + bytes, 0),
+  );
+  return [
+    pressurePercent > 0 ? `LSM tree, slowing writes by ${pressurePercent} %` : 'LSM tree',
+    ['memtable', `${drawBar(memtableBytes / memtableBytesMax)} ${bytesText(memtableBytes)}`],
+    ...levels.map(({ tables, bytes }, level): Row => [
+      `level ${level}`,
+      tables === 0 ? 'empty' : `${drawBar(bytes / totalBytes)} ${bytesText(bytes)} in ${tables}`,
+    ]),
+    ['flushes', flushesDone],
+    ['compactions', compacting ?? compactionsDone],
+  ];
+}
+
+function listEntries({ local }: Status): readonly Row[] {
+  const entries = local.log.map(({ index, term, summary }): Row => [
+    `${index}`,
+    `term ${term}  ${makePrintable(summary)}`,
+  ]);
+  return ['Newest entries', ...entries.toReversed()];
+}
+
+function drawBar(share: number): string {
+  return '█'.repeat(Math.min(BAR_COLUMNS, Math.ceil(share * BAR_COLUMNS))).padEnd(BAR_COLUMNS, '░');
+}

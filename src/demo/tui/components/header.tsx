@@ -1,0 +1,88 @@
+/** The two lines at the top: the health of the cluster, and what its clients have seen. */
+import { Box } from 'ink';
+import type { ReactNode } from 'react';
+import type { Snapshot, Summary, Tone } from '../snapshot.ts';
+import { formatNode } from '../text.ts';
+import { Muted, Span, Spread } from './theme.tsx';
+import { Sparkline } from './throughput.tsx';
+
+export const HEADER_ROWS = 2;
+
+const HEALTH: Readonly<Record<Summary['health'], readonly [Tone, string]>> = {
+  healthy: ['good', 'HEALTHY'],
+  degraded: ['warning', 'DEGRADED'],
+  leaderless: ['bad', 'NO LEADER'],
+};
+
+const VERDICTS: Readonly<Record<Summary['verdict'], readonly [Tone, string]>> = {
+  linearizable: ['good', '✓ linearizable'],
+  unchecked: ['warning', '? partly checked'],
+  violated: ['bad', '× NOT linearizable'],
+};
+
+/** The header. It shows throughput too if there is no room for the chart. */
+export function Header(props: {
+  readonly snapshot: Snapshot;
+  readonly width: number;
+  readonly hasChart: boolean;
+}): ReactNode {
+  const { snapshot, width, hasChart } = props;
+  const { health, leader, term, runningCount, quorum, clientAddress, acknowledgedCount, verdict, time } =
+    snapshot.summary;
+  const [healthTone, healthText] = HEALTH[health];
+  const [historyTone, historyText] = VERDICTS[verdict];
+  const isWide = width >= 105;
+  return (
+    <Box flexDirection="column" flexShrink={0} paddingX={1}>
+      <Spread>
+        <Span>
+          <Span bold>oxide-kv </Span>
+          <Span tone={healthTone} inverse bold>{` ${healthText} `}</Span>
+          <Figure name="leader" value={formatNode(leader)} />
+          <Figure name="term" value={term} />
+          <Figure name="up" value={`${runningCount}/${snapshot.nodes.length}`} />
+          {(isWide || time === undefined) && <Figure name="quorum" value={quorum} />}
+        </Span>
+        {time === undefined ? (
+          <Muted>{isWide ? 'real cluster · one worker thread per node' : 'real cluster'}</Muted>
+        ) : (
+          <VirtualTime time={time} />
+        )}
+      </Spread>
+      <Spread>
+        <Box columnGap={1}>
+          <Span bold>{acknowledgedCount}</Span>
+          <Span>
+            <Muted>{isWide ? 'writes acknowledged ' : 'acked '} </Muted>
+            <Span tone={historyTone}>{historyText}</Span>{' '}
+          </Span>
+          {!hasChart && <Sparkline rates={snapshot.throughput} width={isWide ? 16 : 6} />}
+        </Box>
+        {clientAddress !== '' && <Figure name={isWide ? 'client port' : 'client'} value={clientAddress} />}
+      </Spread>
+    </Box>
+  );
+}
+
+function Figure({ name, value }: { readonly name: string; readonly value: string | number }): ReactNode {
+  return (
+    <Span>
+      <Muted>{`  ${name} `}</Muted>
+      <Span bold>{value}</Span>
+    </Span>
+  );
+}
+
+function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }): ReactNode {
+  const { isRunning, isPast, speed, atMs } = time;
+  const pace = speed === Infinity ? 'max' : speed < 1 ? `1/${Math.round(1 / speed)}×` : `${speed}×`;
+  return (
+    <Box columnGap={1}>
+      <Span tone="action" bold>
+        simulated
+      </Span>
+      <Span>{(atMs / 1000).toFixed(isRunning ? 1 : 3)}s</Span>
+      <Span tone={isRunning ? 'muted' : 'warning'}>{isRunning ? pace : isPast ? 'rewound' : 'paused'}</Span>
+    </Box>
+  );
+}

@@ -1,0 +1,106 @@
+/**
+ * Colours, and the small components that all panels share. A sign or a word carries each meaning and colour only repeats it, so
+ * nothing is lost with `NO_COLOR`. All colours can be read on a light and on a dark background.
+ */
+import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
+import type { ReactNode } from 'react';
+import type { NodeSummary, Tone } from '../snapshot.ts';
+
+const TONE_COLORS: Readonly<Record<Tone, string | undefined>> = {
+  plain: undefined,
+  muted: 'ansi256(244)',
+  good: 'green',
+  warning: 'ansi256(172)',
+  bad: 'red',
+  action: 'cyan',
+};
+
+/** Terms are blue, ochre, green, violet, petrol and pink, repeating. */
+const TERM_FILLS = [25, 94, 29, 97, 24, 125];
+const TERM_INKS = [33, 172, 35, 135, 37, 169];
+
+/** How each role is written. */
+export const ROLES: Readonly<Record<NodeSummary['role'], { sign: string; name: string; tone: Tone }>> = {
+  leader: { sign: '★', name: 'LEADER', tone: 'good' },
+  candidate: { sign: '◆', name: 'candidate', tone: 'warning' },
+  preCandidate: { sign: '◇', name: 'pre-vote', tone: 'warning' },
+  follower: { sign: '○', name: 'follower', tone: 'plain' },
+  learner: { sign: '△', name: 'learner', tone: 'plain' },
+  down: { sign: '×', name: 'down', tone: 'bad' },
+};
+
+/** See https://no-color.org. */
+function hasColor(): boolean {
+  return (process.env['NO_COLOR'] ?? '') === '';
+}
+
+function pickColor(tone: Tone): string | undefined {
+  return hasColor() ? TONE_COLORS[tone] : undefined;
+}
+
+/** Text in a tone. On its own it is one line, which never wraps. */
+export function Span({ tone = 'plain', ...props }: TextProps & { readonly tone?: Tone }): ReactNode {
+  const color = pickColor(tone);
+  return <Text wrap="truncate" {...(color === undefined ? {} : { color })} {...props} />;
+}
+
+/** Text of minor importance, such as a label. */
+export function Muted({ children }: { readonly children: ReactNode }): ReactNode {
+  return <Span tone="muted">{children}</Span>;
+}
+
+/** Text in the colour of a term: on that colour if it is `filled`, otherwise written in it. */
+export function TermText(props: {
+  readonly term: number;
+  readonly filled?: boolean;
+  readonly children: ReactNode;
+}): ReactNode {
+  const { term, filled = false, children } = props;
+  if (!hasColor()) return <Span inverse={filled}>{children}</Span>;
+  const color = `ansi256(${(filled ? TERM_FILLS : TERM_INKS).at((term - 1) % TERM_FILLS.length)})`;
+  return (
+    <Span {...(filled ? { color: 'ansi256(231)', backgroundColor: color } : { color })}>{children}</Span>
+  );
+}
+
+/** One line with its first child on the left and its second on the right. */
+export function Spread({
+  children: [left, right],
+}: {
+  readonly children: readonly [ReactNode, ReactNode];
+}): ReactNode {
+  return (
+    <Box flexShrink={0} justifyContent="space-between">
+      {left}
+      <Box flexShrink={0}>{right}</Box>
+    </Box>
+  );
+}
+
+interface PanelProps extends BoxProps {
+  readonly title: string;
+  readonly note?: ReactNode;
+  readonly tone?: Tone;
+  readonly children: ReactNode;
+}
+
+/** A frame with a title and a note in its top edge. */
+export function Panel({ title, note, tone = 'muted', children, ...box }: PanelProps): ReactNode {
+  return (
+    <Box
+      flexDirection="column"
+      flexShrink={0}
+      borderStyle="round"
+      borderColor={pickColor(tone)}
+      paddingX={1}
+      {...box}
+    >
+      <Box marginTop={-1} flexShrink={0}>
+        <Span bold> {title} </Span>
+        <Spacer />
+        {note !== undefined && <Span> {note} </Span>}
+      </Box>
+      {children}
+    </Box>
+  );
+}

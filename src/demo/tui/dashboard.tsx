@@ -1,0 +1,73 @@
+/**
+ * The dashboard, in three parts: a session acts on the cluster (session.ts), a snapshot holds what the screen shows as plain data
+ * (snapshot.ts), and Ink components draw that snapshot (components/).
+ */
+import { render, useInput, useStdout } from 'ink';
+import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react';
+import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import { LOAD_RATES } from './actions.ts';
+import { countKeyRows, Screen } from './components/screen.tsx';
+import { splitKeys } from './keys.ts';
+import type { Size } from './layout.ts';
+import { Session } from './session.ts';
+
+const CURSOR_HOME = '\u001b[H';
+const ERASE_SCREEN = '\u001b[2J';
+
+export interface DashboardOptions {
+  readonly cluster: ShownCluster;
+  /** The dashboard ends when this settles. */
+  readonly stopped: Promise<void>;
+  /** Whether the cluster's timeouts and links are stretched for an audience. */
+  readonly isSlow: boolean;
+  /** A replay has the writes of its recording, and gets no load. Default false. */
+  readonly isReplay?: boolean;
+}
+
+/**
+ * Shows a cluster until the user quits or `stopped` settles. It does not stop the cluster. The caller provides an empty screen,
+ * and restores the terminal afterwards.
+ *
+ * @returns a text to print on the restored terminal, such as the command that replays the run; it may be empty
+ */
+export async function runDashboard(options: DashboardOptions): Promise<{ farewell: string }> {
+  const { cluster, stopped, isReplay = false } = options;
+  const session = new Session(cluster, () => app.unmount());
+  if (!isReplay) void session.run(`load ${LOAD_RATES[0]}`);
+  const app = render(<Dashboard session={session} />, {
+    exitOnCtrlC: false,
+    isScreenReaderEnabled: false,
+    incrementalRendering: true,
+    // The incremental output of Ink 6.8 begins each frame one line too low. From the top left corner it cannot go astray.
+    onRender: () => process.stdout.write(CURSOR_HOME),
+  });
+  try {
+    await Promise.race([app.waitUntilExit(), stopped]);
+    return { farewell: session.farewell };
+  } finally {
+    app.unmount();
+    await session.close();
+  }
+}
+
+function Dashboard({ session }: { readonly session: Session }): ReactNode {
+  const snapshot = useSyncExternalStore(session.subscribe, session.getSnapshot);
+  const terminal = useTerminalSize();
+  const keyRowCount = countKeyRows({ snapshot, terminal });
+  useEffect(() => session.setKeyRowCount(keyRowCount), [session, keyRowCount]);
+  useInput((input, key) => session.press(splitKeys(input, key)));
+  return <Screen snapshot={snapshot} terminal={terminal} />;
+}
+
+function useTerminalSize(): Size {
+  const { stdout, write } = useStdout();
+  const [size, setSize] = useState({ width: stdout.columns, height: stdout.rows });
+  useEffect(() => {
+    const onResize = (): void => setSize({ width: stdout.columns, height: stdout.rows });
+    stdout.on('resize', onResize);
+    return () => void stdout.off('resize', onResize);
+  }, [stdout]);
+  // A terminal rewraps its lines when it is resized. After a write of ours, Ink draws every line again.
+  useEffect(() => write(ERASE_SCREEN + CURSOR_HOME), [size, write]);
+  return size;
+}

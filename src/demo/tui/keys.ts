@@ -1,0 +1,216 @@
+/** The keyboard: a pure function from the state of the controls and a key to their next state, and the commands to run. */
+import type { Key as InkKey } from 'ink';
+import { type Action, HOTKEYS, MENU, type Target, TIME_KEYS } from './actions.ts';
+import type { KeyspaceSummary, Tone } from './snapshot.ts';
+import { makePrintable } from './text.ts';
+
+const INPUT_CHARACTERS_MAX = 4096;
+
+/** What the user has chosen, opened and typed. */
+export interface Controls {
+  /** The node that the user chose. Until then the selection follows the leader. */
+  readonly chosen: number | undefined;
+  /** The page that covers the panels. */
+  readonly page: 'details' | 'menu' | 'help' | undefined;
+  readonly menuIndex: number;
+  /** The line that is being typed. */
+  readonly input: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
+  /** The keyspace shows the keys that contain `filter`, from the position `scroll` on. */
+  readonly filter: string;
+  readonly scroll: number;
+  /** A message that stays until the next key. */
+  readonly notice: { readonly text: string; readonly tone: Tone } | undefined;
+}
+
+/** The controls before the first key. */
+export const INITIAL_CONTROLS: Controls = {
+  chosen: undefined,
+  page: undefined,
+  menuIndex: 0,
+  input: undefined,
+  filter: '',
+  scroll: 0,
+  notice: undefined,
+};
+
+/** What the meaning of a key depends on, besides the controls. */
+export interface KeyContext extends Target {
+  readonly keyspace: KeyspaceSummary;
+  /** Undefined for a real cluster. */
+  readonly time: { readonly isRunning: boolean } | undefined;
+}
+
+/** The changes of the controls, and what the session has to do. */
+export interface KeyResult extends Partial<Controls> {
+  readonly commands?: readonly string[];
+  readonly shouldQuit?: true;
+}
+
+const NAMED_KEYS = [
+  'upArrow',
+  'downArrow',
+  'leftArrow',
+  'rightArrow',
+  'pageUp',
+  'pageDown',
+  'home',
+  'end',
+  'escape',
+  'return',
+  'tab',
+  'backspace',
+] as const;
+const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
+  '\r': 'return',
+  '\n': 'return',
+  '\t': 'tab',
+  '\b': 'backspace',
+  '\u007f': 'backspace',
+  '\u0003': 'ctrl+c',
+  '\u0015': 'ctrl+u',
+};
+
+/**
+ * Turns one call of Ink's `useInput` into keys, each a character or a name. Ink reports fast typing and pasted text in one piece.
+ *
+ * @example splitKeys('2c\r', key) // ['2', 'c', 'return']
+ */
+export function splitKeys(input: string, key: Partial<InkKey>): readonly string[] {
+  // Most terminals send DEL for the backspace key, which Ink calls `delete`.
+  const name = key.delete === true ? 'backspace' : NAMED_KEYS.find((each) => key[each]);
+  if (name !== undefined) return [name];
+  if (key.ctrl === true) return [`ctrl+${input}`];
+  const keys = Array.from(
+    input.replaceAll('\r\n', '\r'),
+    (character) => CONTROL_CHARACTERS[character] ?? character,
+  );
+  // Escape and a quickly following key look like that key with Alt.
+  return key.meta === true && keys.length > 0 ? ['escape', ...keys] : keys;
+}
+
+/** Returns the effect of one key of {@link splitKeys}. */
+export function handleKey(key: string, controls: Controls, context: KeyContext): KeyResult {
+  if (key === 'ctrl+c') return { shouldQuit: true };
+  if (controls.input !== undefined) return editInput(key, controls.input);
+  return (
+    (controls.page === 'menu' ? handleMenuKey(key, controls, context) : undefined) ??
+    handleHotkey(key, context) ??
+    handleNavigation(key, controls, context) ??
+    reportUnknownKey(key)
+  );
+}
+
+function editInput(key: string, { kind, text }: NonNullable<Controls['input']>): KeyResult {
+  const change = (next: string): KeyResult => ({
+    input: { kind, text: next },
+    ...(kind === 'filter' ? { filter: next, scroll: 0 } : {}),
+  });
+  switch (key) {
+    case 'return':
+      return {
+        input: undefined,
+        ...(kind === 'command' && text.trim() !== '' ? { commands: [text.trim()] } : {}),
+      };
+    case 'escape':
+      return { ...change(''), input: undefined };
+    case 'backspace':
+      return change(text.replace(/.$/su, ''));
+    case 'ctrl+u':
+      return change('');
+    default:
+      return isCharacter(key) && text.length < INPUT_CHARACTERS_MAX ? change(text + key) : {};
+  }
+}
+
+function handleMenuKey(key: string, { menuIndex }: Controls, context: KeyContext): KeyResult | undefined {
+  if (key === 'downArrow') return { menuIndex: (menuIndex + 1) % MENU.length };
+  if (key === 'upArrow') return { menuIndex: (menuIndex + MENU.length - 1) % MENU.length };
+  const item = key === 'return' ? MENU[menuIndex] : MENU.find((each) => each.key === key);
+  return item && { ...startAction(item, context), page: undefined };
+}
+
+function handleHotkey(key: string, context: KeyContext): KeyResult | undefined {
+  const hotkey = HOTKEYS.find((each) => each.key === key);
+  if (hotkey !== undefined) return startAction(hotkey, context);
+  const timeKey = TIME_KEYS.find((each) => each.key === key);
+  if (timeKey === undefined) return undefined;
+  if (context.time === undefined)
+    return warn(`This cluster runs in real time. To ${timeKey.label}, start "oxide-kv demo --simulated".`);
+  return { commands: key === ' ' && context.time.isRunning ? ['stop'] : timeKey.toCommands(context) };
+}
+
+function startAction({ label, toCommands }: Action, context: KeyContext): KeyResult {
+  const commands = toCommands(context);
+  if (commands.length === 0)
+    return warn(`One node has no links (${label}). Press m, then a, to add a member.`);
+  // The selection stays on a node that the action names, so that the next key can undo the action.
+  const isAboutNode = commands.some((command) => command.split(/[ >]/).includes(`n${context.node.id}`));
+  return { commands, ...(isAboutNode ? { chosen: context.node.id } : {}) };
+}
+
+function handleNavigation(key: string, controls: Controls, context: KeyContext): KeyResult | undefined {
+  const { node, nodes, keyspace } = context;
+  const toggle = (page: Controls['page']): KeyResult => ({ page: controls.page === page ? undefined : page });
+  const select = (step: number): KeyResult => ({
+    chosen: nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id,
+  });
+  const pageSize = Math.max(1, keyspace.rows.filter(({ isPinned }) => !isPinned).length);
+  const scrollTo = (position: number): KeyResult => ({
+    scroll: Math.max(0, Math.min(position, keyspace.matchCount - pageSize)),
+  });
+  switch (key) {
+    case 'rightArrow':
+    case 'downArrow':
+    case 'tab':
+      return select(1);
+    case 'leftArrow':
+    case 'upArrow':
+      return select(-1);
+    case 'l':
+      return { chosen: undefined };
+    case 'pageDown':
+      return scrollTo(controls.scroll + pageSize);
+    case 'pageUp':
+      return scrollTo(controls.scroll - pageSize);
+    case 'home':
+      return scrollTo(0);
+    case 'end':
+      return scrollTo(Infinity);
+    case 'return':
+      return toggle('details');
+    case 'm':
+      return toggle('menu');
+    case '?':
+      return toggle('help');
+    case 'escape':
+      return controls.page === undefined ? { filter: '', scroll: 0 } : { page: undefined };
+    case ':':
+      return { input: { kind: 'command', text: '' }, page: undefined };
+    case '/':
+      return { input: { kind: 'filter', text: controls.filter }, page: undefined };
+    case 'q':
+      return { shouldQuit: true };
+    default:
+      if (!/^[1-9]$/.test(key)) return undefined;
+      return nodes.some(({ id }) => id === Number(key))
+        ? { chosen: Number(key) }
+        : warn(`There is no n${key}. The arrow keys select a node.`);
+  }
+}
+
+function reportUnknownKey(key: string): KeyResult {
+  const remedy = /^(?!\p{ASCII})\p{L}$/u.test(key)
+    ? 'Switch the keyboard to a Latin layout.'
+    : /^[A-Z]$/.test(key)
+      ? 'Keys are lower case: is Caps Lock on?'
+      : 'Press ? for the list of keys.';
+  return warn(`Unknown key "${makePrintable(key)}". ${remedy}`);
+}
+
+function warn(text: string): KeyResult {
+  return { notice: { text, tone: 'warning' } };
+}
+
+function isCharacter(key: string): boolean {
+  return /^\P{Cc}$/u.test(key);
+}

@@ -1,0 +1,42 @@
+/** Divides the terminal among the panels. */
+
+/** A size in cells. */
+export interface Size {
+  readonly width: number;
+  readonly height: number;
+}
+
+/** The smallest terminal that the dashboard supports. */
+export const TERMINAL_MIN: Size = { width: 80, height: 24 };
+
+/** The rows that a panel needs for its frame and its column heads. */
+export const PANEL_CHROME_ROWS = 3;
+export const CARD_ROWS = 7;
+export const CHART_ROWS = 5;
+
+const CARD_COLUMNS_MIN = 22;
+/** The keyspace and the events get at least this many rows before the nodes get cards, or blank lines between their logs. */
+const LOWER_ROWS_WANTED = 10;
+
+export interface Layout {
+  /** Whether each node has a card above the logs. Otherwise one table shows nodes and logs. */
+  readonly hasCards: boolean;
+  /** The number of blank lines between two logs. */
+  readonly logGap: number;
+  /** The rows that remain for the keyspace and the events. */
+  readonly lowerHeight: number;
+  /** Whether throughput has a panel. Otherwise the header shows it. */
+  readonly hasChart: boolean;
+}
+
+/** Plans the area between the header and the footer. */
+export function planLayout({ width, height }: Size, nodeCount: number): Layout {
+  const belowLogs = height - PANEL_CHROME_ROWS - nodeCount;
+  const hasCards =
+    width >= Math.max(100, nodeCount * CARD_COLUMNS_MIN - 1) &&
+    belowLogs - CARD_ROWS >= LOWER_ROWS_WANTED - 2;
+  const spare = belowLogs - (hasCards ? CARD_ROWS : 0);
+  const logGap = spare - (nodeCount - 1) >= LOWER_ROWS_WANTED + CHART_ROWS - 1 ? 1 : 0;
+  const lowerHeight = spare - logGap * (nodeCount - 1);
+  return { hasCards, logGap, lowerHeight, hasChart: lowerHeight >= LOWER_ROWS_WANTED + CHART_ROWS - 1 };
+}

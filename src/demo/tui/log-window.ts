@@ -1,0 +1,48 @@
+/** Chooses the indexes of the logs that fit on the screen, and says what each node has at them. */
+import type { NodeSummary } from './snapshot.ts';
+
+/** A column shows one index of all logs. A `gap` stands for the indexes that are left out. */
+export type LogColumn = number | 'gap';
+
+/** What a node has at an index. `unknown` is an entry so old that the node no longer reports its term. */
+export type LogSlot =
+  | { readonly kind: 'committed' | 'uncommitted'; readonly term: number }
+  | { readonly kind: 'compacted' | 'missing' | 'unknown' };
+
+/**
+ * Returns `count` columns that end with the newest entries. If a node has fallen behind them, or the term changed before them,
+ * the first columns show that place.
+ *
+ * @example chooseColumns(nodes, 10) // ['gap', 40, 41, 42, 'gap', 96, 97, 98, 99, 100]
+ */
+export function chooseColumns(nodes: readonly NodeSummary[], count: number): readonly LogColumn[] {
+  const end = Math.max(count, ...nodes.map(({ lastIndex }) => lastIndex));
+  const newest = listIndexes(end - count + 1, count);
+  if (end === count) return newest;
+
+  const start = end - count + 2;
+  const slowestCommit = Math.min(...nodes.map(({ commitIndex }) => commitIndex));
+  const termStart = Math.max(
+    ...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)),
+  );
+  const focus = slowestCommit < start ? slowestCommit : termStart > 0 ? termStart - 1 : start;
+  if (focus >= start) return ['gap', ...newest.slice(1)];
+
+  const focusCount = Math.max(2, Math.floor(count * 0.35));
+  const from = Math.max(1, focus - Math.floor(focusCount / 2) + 1);
+  const older: LogColumn[] = [...(from > 1 ? ['gap' as const] : []), ...listIndexes(from, focusCount)];
+  return [...older, 'gap', ...newest.slice(older.length + 1)];
+}
+
+/** Returns what a node has at an index of its log. */
+export function readSlot(node: NodeSummary, index: number): LogSlot {
+  if (index < node.firstIndex) return { kind: 'compacted' };
+  if (index > node.lastIndex) return { kind: 'missing' };
+  const term = node.terms.findLast((run) => run.index <= index)?.term;
+  if (term === undefined) return { kind: 'unknown' };
+  return { kind: index <= node.commitIndex ? 'committed' : 'uncommitted', term };
+}
+
+function listIndexes(from: number, count: number): readonly number[] {
+  return Array.from({ length: count }, (_, i) => from + i);
+}

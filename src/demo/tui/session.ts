@@ -1,0 +1,191 @@
+/** Connects the dashboard to a cluster: it turns keys into commands, carries them out, and publishes snapshots. */
+import type { ClusterEvent } from '../../cluster/view.ts';
+import { at } from '../../lib/assert.ts';
+import { hadNoEffect, messageOf } from '../../lib/errors.ts';
+import type { Act } from '../../sim/script/action.ts';
+import { parseCommand } from '../../sim/script/commands.ts';
+import { Stage } from '../../sim/script/executor.ts';
+import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import { describeEvent } from './event-text.ts';
+import { type Controls, handleKey, INITIAL_CONTROLS } from './keys.ts';
+import { type Snapshot, summarizeCluster, summarizeNodes, type Tone } from './snapshot.ts';
+import { makePrintable } from './text.ts';
+import { Timeline } from './timeline.ts';
+
+/** A frame of Ink is expensive, so the cluster alone causes at most four a second. */
+const PUBLISH_EVERY_MS = 250;
+const PENDING_COMMANDS_MAX = 100;
+/** After these events a simulated run continues from an earlier moment. */
+const BRANCHING_EVENTS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
+
+/** One run of the dashboard. It does not stop the cluster. */
+export class Session {
+  /** The command that replays the run, once the user has shared it. */
+  farewell = '';
+  readonly #stage: Stage;
+  readonly #onQuit: () => void;
+  readonly #timeline = new Timeline();
+  readonly #listeners = new Set<() => void>();
+  readonly #cleanups: (() => void)[];
+  #controls: Controls = INITIAL_CONTROLS;
+  #snapshot: Snapshot;
+  #snapshotJson = '';
+  #keyRowCount = 1;
+  #lastWrittenKey: string | undefined;
+  #pendingCount = 0;
+
+  constructor(cluster: ShownCluster, onQuit: () => void) {
+    this.#stage = new Stage(cluster);
+    this.#onQuit = onQuit;
+    // A replay has played its commands already, and may have left a load running.
+    if (cluster.time !== undefined) this.#stage.resume();
+    const timer = setInterval(() => this.#publish(), PUBLISH_EVERY_MS);
+    this.#cleanups = [() => clearInterval(timer), cluster.onEvent((event) => this.#addEvent(event))];
+    this.#snapshot = this.#takeSnapshot();
+  }
+
+  /** With {@link getSnapshot}, this is the store of React's `useSyncExternalStore`. */
+  readonly subscribe = (listener: () => void): (() => void) => {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  };
+
+  readonly getSnapshot = (): Snapshot => this.#snapshot;
+
+  /** Handles keys in order. Each key sees what the keys before it have done. */
+  press(keys: readonly string[]): void {
+    for (const key of keys) {
+      // Typing changes nothing but the controls, so a long paste needs no snapshot for each character.
+      const isTyping = this.#controls.input !== undefined;
+      const { nodes, selected, summary, keyspace } = isTyping ? this.#snapshot : this.#takeSnapshot();
+      const node = nodes.find(({ id }) => id === selected) ?? at(nodes, 0);
+      const { commands, shouldQuit, ...changes } = handleKey(key, this.#controls, {
+        ...summary,
+        node,
+        nodes,
+        keyspace,
+      });
+      this.#controls = { ...this.#controls, notice: undefined, ...changes };
+      if (shouldQuit === true) return this.#onQuit();
+      for (const command of commands ?? []) void this.run(command);
+    }
+    this.#publish();
+  }
+
+  /** Carries out a command, and reports its result among the events. Never rejects. */
+  async run(command: string): Promise<void> {
+    const parsed = parseCommand(command);
+    if (parsed.kind === 'error') return this.#notify(parsed.why, 'bad');
+    if (this.#pendingCount >= PENDING_COMMANDS_MAX)
+      return this.#notify(`${PENDING_COMMANDS_MAX} commands are still running. Wait for them to end.`, 'bad');
+    this.#pendingCount += 1;
+    try {
+      await this.#perform(parsed.act, command);
+    } catch (error) {
+      this.#reportFailure(parsed.act, command, error);
+    } finally {
+      this.#pendingCount -= 1;
+    }
+    this.#publish();
+  }
+
+  /** Tells the session how many keys fit on the screen. */
+  setKeyRowCount(count: number): void {
+    this.#keyRowCount = count;
+    this.#publish();
+  }
+
+  /** Ends the load, all pending requests and the snapshots. */
+  async close(): Promise<void> {
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+    this.#listeners.clear();
+    await this.#stage.close();
+  }
+
+  async #perform(act: Act, command: string): Promise<void> {
+    if (act.kind === 'request' && act.request.kind !== 'get') this.#lastWrittenKey = act.request.key;
+    // The cluster reports faults and changes as events of its own. Only answers and the load are added here.
+    const { text } = await this.#stage.perform(act);
+    if (act.kind === 'share') {
+      this.farewell = `To replay this run:\noxide-kv replay "${text}"`;
+      this.#notify('The command that replays the run up to now is printed when you quit.', 'good');
+    } else if (act.kind === 'workload') {
+      this.#addAction(act.isOn ? `load: ${this.#stage.workload.rate} writes/s` : 'load: off', 'action');
+    } else if (text !== '' && act.kind !== 'undo') {
+      this.#addAction(`${command} → ${text}`, 'action');
+      if (act.kind === 'request') this.#notify(`${command} → ${text}`, 'good');
+    }
+  }
+
+  #reportFailure(act: Act, command: string, error: unknown): void {
+    const isUncertain = act.kind === 'request' && act.request.kind !== 'get' && !hadNoEffect(error);
+    const outcome = isUncertain ? 'may or may not take effect' : 'failed';
+    const remedy =
+      this.#snapshot.summary.leader === 0 ? ' A leader needs a quorum: press r to restart, h to heal.' : '';
+    this.#addAction(`${command} ${outcome}`, 'bad');
+    this.#notify(`${command} ${outcome}: ${messageOf(error).replace(/\.?$/, '.')}${remedy}`, 'bad');
+  }
+
+  #notify(text: string, tone: Tone): void {
+    this.#controls = { ...this.#controls, notice: { text: makePrintable(text), tone } };
+  }
+
+  #addAction(text: string, tone: Tone): void {
+    const { atMs } = this.#stage.cluster.view();
+    this.#timeline.addEvent({ atMs, node: 0, text: makePrintable(text), tone, isAction: true });
+  }
+
+  #addEvent(event: ClusterEvent): void {
+    const { atMs, node, kind } = event;
+    if (BRANCHING_EVENTS.has(kind)) this.#timeline.rewind(atMs);
+    const line = describeEvent(event);
+    if (line === undefined) return;
+    const { text, tone } = line;
+    this.#timeline.addEvent({ atMs, node, text: makePrintable(text), tone, isAction: tone === 'action' });
+  }
+
+  /** Publishes a snapshot if it differs from the last one, so that a cluster at rest costs no frames. */
+  #publish(): void {
+    if (this.#listeners.size === 0) return;
+    const snapshot = this.#takeSnapshot();
+    const json = JSON.stringify(snapshot);
+    if (json === this.#snapshotJson) return;
+    this.#snapshot = snapshot;
+    this.#snapshotJson = json;
+    for (const listener of this.#listeners) listener();
+  }
+
+  #takeSnapshot(): Snapshot {
+    const view = this.#stage.cluster.view();
+    if (view.time?.isPast !== true) this.#timeline.addView(view);
+    const controls = this.#controls;
+    const nodes = summarizeNodes(view);
+    const selected =
+      [controls.chosen, view.leader].find((wanted) => nodes.some(({ id }) => id === wanted)) ??
+      at(nodes, 0).id;
+    const rows = (view.nodes.find(({ id }) => id === view.leader)?.status?.local.rows ?? []).toSorted(
+      (a, b) => a.key.localeCompare(b.key),
+    );
+    return {
+      controls,
+      selected,
+      summary: summarizeCluster(view, nodes, this.#stage),
+      nodes,
+      keyspace: {
+        offset: 0,
+        matchCount: rows.length,
+        rows: rows
+          .slice(0, this.#keyRowCount)
+          .map(({ key, value }) => ({
+            key: makePrintable(key),
+            value: makePrintable(value),
+            differences: [],
+            isPinned: key === this.#lastWrittenKey,
+          })),
+      },
+      events: this.#timeline.listEvents(view.atMs),
+      throughput: this.#timeline.listThroughput(view.atMs),
+      inspected: controls.page === 'details' ? view.nodes.find(({ id }) => id === selected) : undefined,
+    };
+  }
+}

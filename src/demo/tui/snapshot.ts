@@ -1,0 +1,166 @@
+/** Everything that the dashboard shows, as plain data. Components draw a snapshot, and know nothing of the cluster. */
+import type { ClusterView, NodeView } from '../../cluster/view.ts';
+import { isLearner } from '../../net/protocol.ts';
+import type { LogPosition, Role } from '../../raft/messages.ts';
+import type { HistorySummary, Stage } from '../../sim/script/executor.ts';
+import type { ShownView, TimeView } from '../../sim/time-travel/view.ts';
+import type { EventTone } from './event-text.ts';
+import type { Controls } from './keys.ts';
+
+/** The mood of a text, which the theme turns into a colour. `action` marks what the user did. */
+export type Tone = EventTone | 'muted';
+
+/** One frame of the dashboard. All texts in it are printable, except those of `inspected`. */
+export interface Snapshot {
+  readonly controls: Controls;
+  /** The id of the node that hotkeys act on. */
+  readonly selected: number;
+  readonly summary: Summary;
+  readonly nodes: readonly NodeSummary[];
+  readonly keyspace: KeyspaceSummary;
+  readonly events: readonly EventLine[];
+  /** The writes that were committed in each of the last seconds, oldest first. */
+  readonly throughput: readonly number[];
+  /** The selected node, while its details are open. */
+  readonly inspected: NodeView | undefined;
+}
+
+/** The state of the cluster as a whole. */
+export interface Summary extends HistorySummary {
+  readonly health: 'healthy' | 'degraded' | 'leaderless';
+  readonly leader: number;
+  readonly term: number;
+  readonly runningCount: number;
+  readonly quorum: number;
+  /** The `host:port` of a running node; empty without client ports. */
+  readonly clientAddress: string;
+  /** The writes per second that the load sends. */
+  readonly loadRate: number;
+  /** The state of virtual time; undefined for a real cluster. */
+  readonly time: (Pick<TimeView, 'isRunning' | 'isPast' | 'speed'> & { readonly atMs: number }) | undefined;
+}
+
+/** A node, with the names of Figure 2 of the Raft paper. */
+export interface NodeSummary {
+  readonly id: number;
+  readonly role: Role | 'learner' | 'down';
+  readonly state: NodeView['state'];
+  /** What is wrong with the node, a word or two each, the gravest first. */
+  readonly faults: readonly string[];
+  readonly threadId: number | undefined;
+  readonly term: number;
+  readonly votedFor: number;
+  readonly commitIndex: number;
+  readonly lastApplied: number;
+  /** The log has the entries from `firstIndex` to `lastIndex`. Earlier ones were compacted into a snapshot. */
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  /** The first entry of each term in the log. */
+  readonly terms: readonly LogPosition[];
+  /** What the leader knows of this node; undefined for the leader itself, and without one. */
+  readonly progress: { readonly matchIndex: number; readonly nextIndex: number } | undefined;
+}
+
+/** The visible part of the keyspace. */
+export interface KeyspaceSummary {
+  readonly rows: readonly KeyRow[];
+  /** The position of the first row among the keys that match the filter, and the number of those keys. */
+  readonly offset: number;
+  readonly matchCount: number;
+}
+
+export interface KeyRow {
+  readonly key: string;
+  /** The newest value; undefined if the key is deleted. */
+  readonly value: string | undefined;
+  /** The replicas that differ, with their own values. */
+  readonly differences: readonly { readonly node: number; readonly value: string | undefined }[];
+  /** Whether this is the last key that the user wrote. */
+  readonly isPinned: boolean;
+}
+
+export interface EventLine {
+  readonly atMs: number;
+  /** The node; 0 for the user or the whole cluster. */
+  readonly node: number;
+  readonly text: string;
+  readonly tone: Tone;
+  /** Whether the line reports an action of the user. */
+  readonly isAction: boolean;
+}
+
+/** Summarizes a cluster, given the summaries of its nodes. */
+export function summarizeCluster(view: ShownView, nodes: readonly NodeSummary[], stage: Stage): Summary {
+  const { leader, term, runningCount, quorum, time, atMs } = view;
+  const hasFaults = nodes.some(({ faults }) => faults.length > 0);
+  return {
+    ...stage.summary,
+    health: leader === 0 ? 'leaderless' : hasFaults ? 'degraded' : 'healthy',
+    leader,
+    term,
+    runningCount,
+    quorum,
+    clientAddress: view.nodes.find(({ state, cut }) => state === 'running' && !cut)?.client ?? '',
+    loadRate: stage.workload.rate,
+    time: time && { atMs, isRunning: time.isRunning, isPast: time.isPast, speed: time.speed },
+  };
+}
+
+/** Summarizes the members of a cluster. Nodes that were removed are left out. */
+export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
+  const leader = view.nodes.find(({ id }) => id === view.leader)?.status?.raft;
+  const members = view.nodes.filter(({ standing, state }) => standing !== 'none' || state !== 'stopped');
+  return members.map((node) => {
+    const { id, state, threadId, status } = node;
+    const raft = status?.raft;
+    const peer = leader?.peers.find((each) => each.id === id);
+    // Nodes report at different moments. A report that is newer than the leader's is cut back to the leader's moment, or it
+    // would show a follower ahead of its leader.
+    const limit = leader !== undefined && raft?.last.term === leader.term ? leader : undefined;
+    const commitIndex = Math.min(raft?.commit ?? 0, limit?.commit ?? Infinity);
+    return {
+      id,
+      role: findRole(node),
+      state,
+      faults: listFaults(node, view),
+      threadId,
+      term: raft?.term ?? 0,
+      votedFor: raft?.vote ?? 0,
+      commitIndex,
+      lastApplied: Math.min(raft?.applied ?? 0, commitIndex),
+      firstIndex: raft?.first ?? 1,
+      lastIndex: Math.min(raft?.last.index ?? 0, limit?.last.index ?? Infinity),
+      terms: status?.local.terms ?? [],
+      progress: peer && id !== view.leader ? { matchIndex: peer.match, nextIndex: peer.next } : undefined,
+    };
+  });
+}
+
+function findRole({ state, standing, status }: NodeView): NodeSummary['role'] {
+  if (state === 'crashed' || state === 'stopped') return 'down';
+  return isLearner(standing) ? 'learner' : (status?.raft.role ?? 'follower');
+}
+
+function listFaults(node: NodeView, { nodes, links, quorum }: ClusterView): readonly string[] {
+  const { id, state, cut, group, hardware, status } = node;
+  const voters = nodes.filter(({ standing }) => standing !== 'none' && !isLearner(standing));
+  const isPartitioned = nodes.some((other) => other.group !== group);
+  const isInMinority = isPartitioned && voters.filter((other) => other.group === group).length < quorum;
+  const outgoing = links.filter(({ from }) => from === id);
+  const isLinkCut = outgoing.some(
+    ({ to, blocked }) =>
+      blocked && nodes.some((other) => other.id === to && other.group === group && !other.cut),
+  );
+  const { disk, clock } = hardware;
+  return [
+    state !== 'running' && state,
+    cut ? 'isolated' : isInMinority && 'minority',
+    disk === 'healthy'
+      ? status !== undefined && status.storage !== 'ok' && `disk ${status.storage}`
+      : `disk ${disk}`,
+    clock !== 'right' && `clock ${clock}`,
+    !cut && isLinkCut && 'link cut',
+    outgoing.some(({ loss }) => loss > 0) && 'lossy link',
+    outgoing.some(({ delayMs }) => delayMs > 0) && 'slow link',
+  ].filter((fault) => fault !== false);
+}

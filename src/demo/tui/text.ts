@@ -1,0 +1,101 @@
+/**
+ * Text of known width. `makePrintable` leaves only characters that are equally wide on all terminals, so that counting cells
+ * is exact and no border moves. All text from outside passes it before it reaches a component.
+ */
+import { sanitize } from '../../lib/text.ts';
+
+/** Longer texts are cut, since they would not fit on the screen. */
+const CHARACTERS_MAX = 256;
+
+/** These are two cells wide everywhere: Han, kana, Hangul syllables, Yi and full-width forms. */
+const WIDE =
+  '\\u3001-\\u3029\\u3030-\\u303e\\u3041-\\u3096\\u309b-\\u30ff\\u3105-\\u312f\\u3131-\\u3163\\u3165-\\u318e' +
+  '\\u31a0-\\u31bf\\u31f0-\\u31ff\\u3400-\\u4dbf\\u4e00-\\u9fff\\ua000-\\ua48c\\uac00-\\ud7a3\\uf900-\\ufaff\\uff01-\\uff60\\uffe0-\\uffe6\\u{20000}-\\u{2fffd}';
+/** These are one cell wide: all other letters and digits, punctuation, arrows, operators, and the signs that `sanitize` makes. */
+const NARROW =
+  '\\p{L}\\p{Nd}\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u20a0-\\u20bf' +
+  '\\u2100-\\u218b\\u2190-\\u2319\\u2400-\\u2426\\u2500-\\u25fc\\u27e8\\u27e9\\uff61-\\uff9d';
+/** Terminals disagree on the width of emoji, parts of Hangul syllables and historic scripts. */
+const DISPUTED = new RegExp(
+  `[^${WIDE}[[${NARROW}]--[\\p{sc=Hangul}\\u{16fe0}-\\u{1b2ff}\\u{30000}-\\u{3ffff}]]\\p{Mn}]|\\p{VS}|(?:(?<![\\p{L}\\p{Mn}])|(?<=\\p{Mn}{4}))\\p{Mn}`,
+  'gv',
+);
+const WIDE_CHARACTER = new RegExp(`[${WIDE}]`, 'v');
+const ASCII = /^[\u0020-\u007e]*$/;
+const graphemes = new Intl.Segmenter();
+
+/**
+ * Returns a text that is safe to show and to measure. Control characters become visible signs, and characters of disputed
+ * width appear by number.
+ *
+ * @example makePrintable('a\x1b🙂') // 'a␛⟨U+1F642⟩'
+ */
+export function makePrintable(text: string): string {
+  const short = text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
+  if (ASCII.test(short)) return short;
+  const safe = sanitize(short.normalize('NFC')).replace(DISPUTED, formatCodePoint);
+  // Ink gives each grapheme one cell, but a terminal gives one to each of its letters.
+  return Array.from(graphemes.segment(safe), ({ segment }) =>
+    segment.replace(/(?!^)\P{Mn}/gu, formatCodePoint),
+  ).join('');
+}
+
+function formatCodePoint(character: string): string {
+  return `⟨U+${(character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0')}⟩`;
+}
+
+/** Returns the width of a printable text in cells. */
+export function measure(text: string): number {
+  if (ASCII.test(text)) return text.length;
+  let cells = 0;
+  for (const character of text)
+    cells += WIDE_CHARACTER.test(character) ? 2 : /\p{Mn}/u.test(character) ? 0 : 1;
+  return cells;
+}
+
+/** Cuts a text to `width` cells. An ellipsis in the last cell shows that something is missing. */
+export function clip(text: string, width: number): string {
+  if (measure(text) <= width) return text;
+  let kept = '';
+  let used = 0;
+  for (const character of text) {
+    used += measure(character);
+    if (used >= width) break;
+    kept += character;
+  }
+  return width > 0 ? `${kept}…` : '';
+}
+
+/** Clips and pads a value to exactly `width` cells. */
+export function alignLeft(value: string | number, width: number): string {
+  const text = clip(String(value), width);
+  return text + ' '.repeat(Math.max(0, width - measure(text)));
+}
+
+/** Like {@link alignLeft}, with the padding on the left. */
+export function alignRight(value: string | number, width: number): string {
+  const text = clip(String(value), width);
+  return ' '.repeat(Math.max(0, width - measure(text))) + text;
+}
+
+/** Like {@link alignLeft}, with the padding on both sides. */
+export function alignCenter(value: string | number, width: number): string {
+  return alignLeft(alignRight(value, Math.floor((width + measure(String(value))) / 2)), width);
+}
+
+/** Breaks a text into at most `linesMax` lines of `width` cells, and clips the last one. */
+export function wrap(text: string, width: number, linesMax: number): readonly string[] {
+  const lines: string[] = [];
+  for (const word of text.split(' ')) {
+    const last = lines.at(-1);
+    if (last === undefined || (measure(`${last} ${word}`) > width && lines.length < linesMax))
+      lines.push(word);
+    else lines[lines.length - 1] = `${last} ${word}`;
+  }
+  return lines.map((line) => clip(line, width));
+}
+
+/** Names a node, or no node for the id 0. */
+export function formatNode(id: number): string {
+  return id === 0 ? '–' : `n${id}`;
+}

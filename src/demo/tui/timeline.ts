@@ -1,0 +1,57 @@
+/** The recent past of a cluster, in bounded memory: its events, and how many writes it has committed in each second. */
+import type { ClusterView } from '../../cluster/view.ts';
+import type { EventLine } from './snapshot.ts';
+
+const EVENTS_MAX = 500;
+const SECONDS_MAX = 300;
+/** A snapshot has at most this many events, which is more than a screen shows. */
+const EVENTS_SHOWN_MAX = 100;
+/** An event that repeats one of this many latest events is dropped. Nodes without a quorum repeat themselves for ever. */
+const REPEATS_WITHIN = 6;
+
+/** A simulated cluster can show its past, so each query takes the moment that is shown. */
+export class Timeline {
+  #events: readonly EventLine[] = [];
+  /** The revision of the store at the end of each second. It counts the writes of other programs too. */
+  readonly #revisions = new Map<number, number>();
+
+  addEvent(event: EventLine): void {
+    const sinceAction = this.#events.slice(this.#events.findLastIndex(({ isAction }) => isAction) + 1);
+    const isRepeat = sinceAction
+      .slice(-REPEATS_WITHIN)
+      .some(({ node, text }) => node === event.node && text === event.text);
+    if (isRepeat && !event.isAction) return;
+    // Nodes report their events with a delay.
+    this.#events = [...this.#events, event].toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
+  }
+
+  addView({ atMs, nodes }: ClusterView): void {
+    const second = Math.floor(atMs / 1000);
+    const revisions = nodes.flatMap(({ status }) => status?.revision ?? []);
+    if (revisions.length > 0) this.#revisions.set(second, Math.max(...revisions));
+    for (const old of this.#revisions.keys()) {
+      if (old >= second - SECONDS_MAX) break;
+      this.#revisions.delete(old);
+    }
+  }
+
+  /** Forgets what happened after `atMs`, because the run has branched off there. */
+  rewind(atMs: number): void {
+    this.#events = this.#events.filter((event) => event.atMs <= atMs);
+    for (const second of this.#revisions.keys()) if (second > atMs / 1000) this.#revisions.delete(second);
+  }
+
+  listEvents(untilMs: number): readonly EventLine[] {
+    return this.#events.filter(({ atMs }) => atMs <= untilMs).slice(-EVENTS_SHOWN_MAX);
+  }
+
+  /** Returns the writes of each whole second. Where views are missing, the writes are spread evenly over the gap. */
+  listThroughput(untilMs: number): readonly number[] {
+    const samples = [...this.#revisions].filter(([second]) => second < Math.floor(untilMs / 1000));
+    return samples.flatMap(([second, revision], position) => {
+      const [secondBefore, revisionBefore] = samples[position - 1] ?? [second, revision];
+      const length = second - secondBefore;
+      return Array.from({ length }, () => Math.max(0, Math.round((revision - revisionBefore) / length)));
+    });
+  }
+}
