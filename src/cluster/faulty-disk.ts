@@ -31,16 +31,22 @@ class FaultyFile implements File {
   readonly #file: File;
   readonly #path: string;
   readonly #hardware: SharedHardware;
+  /** The file has space up to here, so overwriting works on a full disk. A hole that `truncate` appends has none. */
+  #allocatedBytes: number;
 
   constructor(file: File, path: string, hardware: SharedHardware) {
     this.#file = file;
     this.#path = path;
+    this.#allocatedBytes = file.size();
     this.#hardware = hardware;
   }
 
   write(bytes: Uint8Array, offset: number): void {
-    if (this.#hardware.disk === 'full') this.#fail('write', 'ENOSPC', 'no space left on device');
+    const end = offset + bytes.length;
+    if (end > this.#allocatedBytes && this.#hardware.disk === 'full')
+      this.#fail('write', 'ENOSPC', 'no space left on device');
     this.#file.write(bytes, offset);
+    this.#allocatedBytes = Math.max(this.#allocatedBytes, end);
   }
 
   read(offset: number, length: number, into?: Uint8Array): Uint8Array {
@@ -53,6 +59,7 @@ class FaultyFile implements File {
 
   truncate(size: number): void {
     this.#file.truncate(size);
+    this.#allocatedBytes = Math.min(this.#allocatedBytes, size);
   }
 
   sync(): void {

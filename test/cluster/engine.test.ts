@@ -4,8 +4,10 @@ import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
+import { SharedHardware } from '../../src/cluster/hardware.ts';
 import { startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { ThreadCompactor } from '../../src/cluster/thread-compactor.ts';
+import { at } from '../../src/lib/assert.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import {
@@ -126,9 +128,10 @@ class Rig {
   readonly directory = `${temporaryDirectory()}/lsm`;
   readonly jobs: CompactionJob[] = [];
   answers = 0;
+  readonly hardware = new SharedHardware();
   readonly compactor = new ThreadCompactor(() => {
     this.answers += 1;
-  });
+  }, this.hardware.buffer);
   readonly store: LsmStore;
   #revision = 0;
 
@@ -185,6 +188,20 @@ describe('ThreadCompactor', () => {
     expect(rows).toHaveLength(100);
     expect(rows.every(({ revision }) => revision > 1100)).toBe(true);
     rig.store.close();
+  });
+
+  test.each([
+    ['full', 'space', /ENOSPC/],
+    ['failing', undefined, /EIO/],
+  ] as const)('cannot merge on a disk that is %s', async (disk, shortage, message) => {
+    const rig = new Rig({ isIdle: true });
+    rig.fill(200);
+    rig.fill(200);
+    while (rig.store.engine.work());
+    rig.store.close();
+    rig.hardware.disk = disk;
+    const result = await new Promise((resolve) => rig.compactor.run(at(rig.jobs, 0), resolve));
+    expect(result).toMatchObject({ kind: 'failed', shortage, message: expect.stringMatching(message) });
   });
 
   test('does nothing more in the directory of a node once the thread of the node has ended', async () => {

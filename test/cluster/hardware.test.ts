@@ -66,7 +66,10 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
     node.setDisk('full');
     node.setClock('losing');
     await node.crash();
-    await expect(node.restart()).rejects.toThrow('ENOSPC');
+    await node.restart();
+    const { index } = await cluster.client().write('color', 'blue');
+    await until('the disk is still full', () => statusOf(cluster, 1)?.storage === 'full');
+    expect(statusOf(cluster, 1)?.raft.durable).toBeLessThan(index);
     expect(hardware(cluster)[0]).toEqual({ disk: 'full', clock: 'losing' });
     cluster.node(2).setDisk('failing');
     cluster.node(3).setDisk('slow');
@@ -75,6 +78,17 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
     await cluster.client().set('color', 'red');
     await converged(cluster);
   });
+});
+
+test('a disk that fails during a start fails only that start', async () => {
+  const cluster = await started({ nodes: 1 });
+  const [node, client] = [cluster.node(1), cluster.client()];
+  await client.set('color', 'red');
+  await node.crash();
+  node.setDisk('failing');
+  await expect(node.restart()).rejects.toThrow('EIO');
+  await node.restart();
+  expect(await client.getText('color')).toBe('red');
 });
 
 test('a slow disk delays the acknowledgement', async () => {

@@ -1,14 +1,15 @@
-/** Acts on a cluster in real time. */
+/** Acts on a cluster, mostly in real time. */
 import { expect, onTestFinished, test } from 'vitest';
-import type { Cluster } from '../../../src/cluster/cluster.ts';
 import { connect } from '../../../src/client.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
+import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { sharedCluster, started, until } from '../../cluster/support.ts';
 
 const healthy = sharedCluster({ clientPorts: true });
 
-function openStage(cluster: Cluster): { stage: Stage; run: (line: string) => Promise<string> } {
+function openStage(cluster: ShownCluster): { stage: Stage; run: (line: string) => Promise<string> } {
   const stage = new Stage(cluster);
   onTestFinished(() => stage.close());
   const run = async (line: string): Promise<string> => {
@@ -83,4 +84,33 @@ test('a cluster that loses an acknowledged write is caught', async () => {
   await run('restart n1');
   expect(await run('get color')).toBe('no such key');
   expect(stage.summary.verdict).toBe('violated');
+});
+
+test('a reset of a simulated cluster ends its disk and clock faults, and is no contradiction', async () => {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, answersAtOnce: true });
+  onTestFinished(() => cluster.stop());
+  const { stage, run } = openStage(cluster);
+  await run('set color red');
+  cluster.node(1).setDisk('full');
+  await cluster.node(1).restart();
+  cluster.node(2).setDisk('failing');
+  cluster.node(3).setClock('losing');
+  await run('reset');
+  for (const node of cluster.view().nodes)
+    expect(node).toMatchObject({ state: 'running', hardware: { disk: 'healthy', clock: 'right' } });
+  expect(await run('get color')).toBe('no such key');
+  expect(stage.summary.verdict).not.toBe('violated');
+});
+
+test('the load keeps its rate, and undoing a change restores the one before', async () => {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
+  onTestFinished(() => cluster.stop());
+  const { stage, run } = openStage(cluster);
+  for (const line of ['run until leader', 'load 2', 'run 2100ms']) await run(line);
+  expect(stage.summary).toEqual({ acknowledgedCount: 4, verdict: 'linearizable' });
+  for (const line of ['load 130', 'run 1040ms']) await run(line);
+  expect(stage.workload.stats.okCount).toBe(134);
+  await run('undo');
+  expect(stage.workload.rate).toBe(2);
+  expect(() => stage.workload.setRate(Number.NaN)).toThrow('0 to 500');
 });
