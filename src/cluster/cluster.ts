@@ -13,6 +13,7 @@ import { checkOptions } from '../lib/options.ts';
 import { Random } from '../lib/random.ts';
 import { LinkTable, NODES_MAX } from '../net/faults.ts';
 import { NOTICE } from '../node/events.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import type {
   AddNodeOptions,
@@ -232,6 +233,11 @@ export class Cluster implements ClusterHandle {
       links: this.#network.harmed,
     });
     return { ...view, transport: this.#options.transport ?? 'channel' };
+  }
+
+  /** For the dashboard, and not a part of the stable API: see `ShownCluster.readKeyspace`. */
+  async readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined> {
+    return this.#nodes.find((node) => node.id === id)?.readKeyspace(query);
   }
 
   onEvent(listener: (event: ClusterEvent) => void): () => void {

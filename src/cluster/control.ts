@@ -4,6 +4,7 @@ import type { Address } from '../net/address.ts';
 import type { SocketPeer } from '../net/socket.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { NodeOptions } from '../node/env.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
 /** The configuration of a node's thread. It can be cloned. */
@@ -76,6 +77,8 @@ export interface Control {
   setPeers(peers: readonly SocketPeer[]): void;
   /** Serves a client of this process on a port, which is transferred. */
   attachClient(port: MessagePort): void;
+  /** See `Node.readKeyspace`. */
+  readKeyspace(query: KeyspaceQuery): KeyspacePage | undefined;
   /** Wakes the thread, so that it sees the freeze flag and the rate of its clock. */
   poke(): void;
   /** Stops cleanly: ends pending requests, closes ports and files. */

@@ -5,6 +5,7 @@ import type { MessagePort } from 'node:worker_threads';
 import { OxideError, StorageError, messageOf } from '../lib/errors.ts';
 import { NOTICE } from '../node/events.ts';
 import type { SocketPeer } from '../net/socket.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import type { ClusterNode } from './api.ts';
 import type { NodeAddresses } from './control.ts';
 import { DirectoryLock, emptyDirectory } from './directory-lock.ts';
@@ -21,6 +22,8 @@ const RESTART_MS_MAX = 10_000;
 const EARLY_CRASH_MS = 10_000;
 const EARLY_CRASHES_MAX = 3;
 
+/** A screen does not wait longer for a thread that has stalled, or was frozen during the call. */
+const READ_TIMEOUT_MS = 500;
 /** How long a thread may take to stop before it is terminated. */
 const REPAIR_STOP_MS = 2000;
 /** A node that must restart more often within this time stays down: most likely its disk is broken. */
@@ -257,6 +260,12 @@ export class SupervisedNode implements ClusterNode, EventReporter {
 
   attachClient(port: MessagePort): void {
     this.#worker?.transfer(port, (control, moved) => control.attachClient(moved)).catch(() => undefined);
+  }
+
+  /** See `ShownCluster.readKeyspace`. */
+  async readKeyspace(query: KeyspaceQuery): Promise<KeyspacePage | undefined> {
+    if (this.#state !== 'running') return undefined;
+    return this.#worker?.call((control) => control.readKeyspace(query), READ_TIMEOUT_MS);
   }
 
   /** The view of the node. The network adds `cut` and `group`, the leader's status `standing`. */

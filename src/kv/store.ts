@@ -32,7 +32,7 @@ export interface StoreCounters {
 /** The read-only view of a store. */
 export type StoreReader = Pick<
   Readonly<Store>,
-  'revision' | 'compactedRevision' | 'count' | 'bytes' | 'historyBytes'
+  'revision' | 'compactedRevision' | 'count' | 'bytes' | 'historyBytes' | 'at' | 'scan' | 'unreadable'
 >;
 
 /**

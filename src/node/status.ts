@@ -152,7 +152,7 @@ export function summaryOf(entry: Entry): string {
 }
 
 /** The beginning of a key or a value, as text for a screen. */
-function shorten(bytes: string): string {
+export function shorten(bytes: string): string {
   const text = displayText(fromLatin1(bytes.slice(0, 4 * VALUE_CHARACTERS_MAX)));
   return text.length > VALUE_CHARACTERS_MAX ? `${text.slice(0, VALUE_CHARACTERS_MAX - 1)}…` : text;
 }

@@ -2,6 +2,7 @@
 import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type { ShownView } from './view.ts';
 import type { ClusterHandle } from '../../cluster/api.ts';
@@ -112,6 +113,11 @@ export interface ShownCluster extends Omit<
   client(options?: ClientOptions): LogClient;
   view(): ShownView;
   onView(listener: (view: ShownView) => void): () => void;
+  /**
+   * Reads the state machine of one node directly, whatever its links are. It only observes: a simulated run stays the same.
+   * Resolves with undefined if the node does not run or lacks the revision, and rejects if the node fails during the call.
+   */
+  readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined>;
   readonly time?: TimeControl;
   /** The delay of a healthy link, if the cluster was slowed down for an audience. */
   readonly baseDelayMs?: number;

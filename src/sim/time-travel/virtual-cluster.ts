@@ -8,6 +8,7 @@ import { assert } from '../../lib/assert.ts';
 import { OxideError, messageOf } from '../../lib/errors.ts';
 import { NODES_MAX } from '../../net/faults.ts';
 import type { Request, TestControls } from '../../net/protocol.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { Breaker, HostResult } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import type { Selector } from '../engine/selectors.ts';
@@ -316,6 +317,13 @@ export class VirtualCluster implements ShownCluster {
         ...trafficOf(scheduler),
       },
     };
+  }
+
+  async readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined> {
+    const isUp = this.#nodes.some(
+      (node) => node.id === id && (node.state === 'running' || node.state === 'frozen'),
+    );
+    return isUp ? this.#host.node(id).node?.readKeyspace(query) : undefined;
   }
 
   onEvent(listener: (event: ClusterEvent) => void): () => void {

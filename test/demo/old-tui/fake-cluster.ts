@@ -314,6 +314,8 @@ export class FakeCluster implements ClusterHandle {
     }
   }
 
+  async readKeyspace(): Promise<undefined> {}
+
   onEvent(listener: (event: ClusterEvent) => void): () => void {
     for (const event of this.#events) listener(event);
     this.#eventListeners.add(listener);

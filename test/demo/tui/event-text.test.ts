@@ -1,0 +1,67 @@
+/** The lines that the events of real and simulated clusters give. */
+import { expect, onTestFinished, test } from 'vitest';
+import type { ClusterEvent } from '../../../src/cluster/view.ts';
+import { describeEvent } from '../../../src/demo/tui/event-text.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { eventsOf, started, until } from '../../cluster/support.ts';
+
+/** The sentences are blanked, so that a line can only come from the data. */
+function formatLines(events: readonly ClusterEvent[]): string {
+  return events
+    .flatMap((event) => {
+      const line = describeEvent({ ...event, text: '' });
+      return line === undefined ? [] : [`${event.node} ${line.tone}: ${line.text}`];
+    })
+    .join('\n');
+}
+
+test('tells of a partition, an election and the repair of a log', async () => {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, eager: [1] });
+  onTestFinished(() => cluster.stop());
+  const events: ClusterEvent[] = [];
+  cluster.onEvent((event) => events.push(event));
+  const run = (): Promise<boolean> => cluster.time.runFor(3000, () => false);
+  const client = cluster.client({ node: 1 });
+  await run();
+  await Promise.all([client.set('x', '1'), run()]);
+  cluster.partition([[1]]);
+  await Promise.all([client.set('x', '2').catch(() => undefined), run()]);
+  cluster.heal();
+  await run();
+  await cluster.node(2).crash();
+  await Promise.all([cluster.node(2).restart(), run()]);
+  const lines = formatLines(events);
+  for (const line of [
+    /^1 warning: sends RequestVote for term 1\n1 good: wins term 1: votes of n1 n[23]$/m,
+    /^0 action: partition n1 from the rest$/m,
+    /^1 warning: steps down: lost its quorum$/m,
+    /^[23] plain: election timeout after \d+ ms$/m,
+    /^0 bad: n1: no quorum, 1 of 2 votes$/m,
+    /^1 warning: overwrites its log from index \d+$/m,
+    /^2 action: crash n2\n2 action: restart n2\n2 plain: recovered term 2, log up to \d+$/m,
+  ])
+    expect(lines).toMatch(line);
+  const details = events.map(({ detail }) => detail);
+  expect(JSON.parse(JSON.stringify(details))).toEqual(details);
+});
+
+test('names the new thread of a restarted node, as the view does', async () => {
+  const cluster = await started();
+  const events = eventsOf(cluster);
+  const threadIds = (): readonly (number | undefined)[] =>
+    cluster.view().nodes.map(({ threadId }) => threadId);
+  const before = threadIds();
+  expect(new Set(before).size).toBe(3);
+  await cluster.client().set('x', '1');
+  await until('n2 has the entry', () => cluster.view().nodes[1]?.status?.keys === 1);
+  await cluster.node(2).crash();
+  expect(threadIds()).toEqual([before[0], undefined, before[2]]);
+  await cluster.node(2).restart();
+  expect(before).not.toContain(threadIds()[1]);
+  await until('n2 reports its recovery', () => formatLines(events).includes('2 plain: recovered'));
+  const own = formatLines(events.filter(({ node, detail }) => node === 2 && detail.kind !== 'role'));
+  expect(own).toContain(
+    `2 action: crash n2\n2 action: restart n2 on thread ${threadIds()[1]}\n2 plain: recovered`,
+  );
+  expect(cluster.view().nodes[1]?.status?.local.terms[0]).toMatchObject({ index: 1 });
+});

@@ -1,0 +1,153 @@
+/** The window of the keyspace, on real and simulated clusters. */
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import {
+  Keyspace,
+  type KeyspaceRow,
+  type KeyspaceView,
+  type KeyspaceWindow,
+} from '../../../src/demo/tui/keyspace.ts';
+import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { converged, started, until } from '../../cluster/support.ts';
+
+const TOP: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
+
+/** `x=2 = = 1`: the newest value, then each replica: `=` the same, `~` lagging, `?` unknown, else its own value. */
+function formatRow({ key, value, replicas }: KeyspaceRow): string {
+  const signs = { same: '=', lagging: '~', unknown: '?', different: undefined };
+  return [`${key}=${value ?? '-'}`, ...replicas.map((each) => signs[each.state] ?? each.value ?? '-')].join(
+    ' ',
+  );
+}
+
+function read(cluster: ShownCluster, window: Partial<KeyspaceWindow> = {}): Promise<KeyspaceView> {
+  return new Keyspace(cluster).update(cluster.view(), { ...TOP, ...window });
+}
+
+async function readRows(cluster: ShownCluster): Promise<readonly string[]> {
+  return (await read(cluster)).rows.map(formatRow);
+}
+
+/** Three simulated nodes that n1 leads. Time stands still between the calls. */
+async function simulate(engine: 'memory' | 'lsm' = 'memory') {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, eager: [1], engine });
+  onTestFinished(() => cluster.stop());
+  const client = cluster.client({ node: 1 });
+  const settle = (): Promise<boolean> => cluster.time.runFor(200, () => false);
+  const complete = async (request: Promise<unknown>): Promise<void> => {
+    const progress = { isDone: false };
+    const done = request.finally(() => (progress.isDone = true));
+    while (!progress.isDone) await cluster.time.runFor(1, () => false);
+    await done;
+  };
+  await cluster.time.runFor(5000, () => cluster.view().leader === 1);
+  await settle();
+  return { cluster, client, complete, settle };
+}
+
+describe('a simulated cluster', () => {
+  test('shows what stale replicas have, in the present and in the past', async () => {
+    const { cluster, client, complete, settle } = await simulate();
+    await complete(Promise.all([client.set('x', '1'), client.set('gone', '1')]));
+    await settle();
+    const healthyMs = cluster.view().atMs;
+    cluster.isolate(3);
+    await complete(Promise.all([client.set('x', '2'), client.set('new', '2'), client.delete('gone')]));
+    await settle();
+    const stale = ['gone=- = = 1', 'new=2 = = -', 'x=2 = = 1'];
+    expect(await readRows(cluster)).toEqual(stale);
+    expect(await read(cluster)).toMatchObject({ total: 2, matching: 3 });
+    await cluster.node(3).crash();
+    expect(await readRows(cluster)).toEqual(stale);
+    await cluster.node(3).wipe();
+    expect(await readRows(cluster)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
+    cluster.time.lookAt(healthyMs);
+    expect(await readRows(cluster)).toEqual(['gone=1 = = =', 'x=1 = = =']);
+  });
+
+  test('does not call normal lag a difference', async () => {
+    const { cluster, client, complete } = await simulate();
+    await complete(client.set('x', '0'));
+    const seen = new Set<string>();
+    const written = client.set('x', '1');
+    for (let i = 0; i < 400; i++) {
+      await cluster.time.runFor(0.5, () => false);
+      for (const row of (await read(cluster)).rows) for (const { state } of row.replicas) seen.add(state);
+    }
+    await written;
+    expect([...seen].toSorted()).toEqual(['lagging', 'same']);
+  });
+
+  test.each(['memory', 'lsm'] as const)('runs the same with and without a reader (%s)', async (engine) => {
+    const run = async (isRead: boolean): Promise<string> => {
+      const { cluster, client, complete, settle } = await simulate(engine);
+      for (const key of ['a', 'b', 'c']) {
+        await complete(client.set(key, key));
+        if (isRead) expect((await read(cluster, { filter: key })).rows).toHaveLength(1);
+      }
+      await settle();
+      return cluster.hash;
+    };
+    expect(await run(true)).toBe(await run(false));
+  });
+
+  test('reads nothing while nothing changes, and keeps its rows when all nodes are down', async () => {
+    const { cluster, client, complete, settle } = await simulate();
+    await complete(client.set('x', '1'));
+    await settle();
+    const keyspace = new Keyspace(cluster);
+    const first = await keyspace.update(cluster.view(), TOP);
+    const reads = vi.spyOn(cluster, 'readKeyspace');
+    await settle();
+    expect(await keyspace.update(cluster.view(), TOP)).toBe(first);
+    expect(reads).not.toHaveBeenCalled();
+    for (const node of cluster.nodes) await node.crash();
+    expect((await keyspace.update(cluster.view(), TOP)).rows.map(formatRow)).toEqual(['x=1 = = =']);
+  });
+});
+
+describe('a real cluster', () => {
+  test.each(['memory', 'lsm'] as const)(
+    'scrolls, filters and pins among thousands of keys (%s)',
+    async (engine) => {
+      const cluster = await started({ engine });
+      const client = cluster.client();
+      const keys = Array.from({ length: 2500 }, (_, i) => `k${String(i).padStart(4, '0')}`);
+      await Promise.all([
+        ...keys.map((key) => client.set(key, 'v')),
+        client.set('größe', 'x'.repeat(1_000_000)),
+      ]);
+      await until('the view has all keys', () =>
+        cluster.view().nodes.every(({ status }) => status?.keys === 2501),
+      );
+      const keyspace = new Keyspace(cluster);
+      const show = (window: Partial<KeyspaceWindow>) =>
+        keyspace.update(cluster.view(), { ...TOP, count: 2, ...window });
+      const top = await show({ pinnedKey: 'k2000' });
+      expect(top).toMatchObject({ total: 2501, matching: 2501, pinned: { key: 'k2000', value: 'v' } });
+      expect(top.rows.map(formatRow)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);
+      expect(await show({ offset: 1000 })).toMatchObject({ rows: [{ key: 'k0999' }, { key: 'k1000' }] });
+      expect(await show({ offset: 9999 })).toMatchObject({ offset: 2499, rows: [{}, { key: 'k2499' }] });
+      expect(await show({ filter: '499', offset: 1 })).toMatchObject({
+        matching: 3,
+        rows: [{ key: 'k1499' }, {}],
+      });
+      expect(await show({ filter: 'ö' })).toMatchObject({ matching: 1 });
+      expect(await show({ filter: 'none' })).toMatchObject({ matching: 0, rows: [] });
+    },
+  );
+
+  test('is not blocked by a frozen node, and shows its last values', async () => {
+    const cluster = await started();
+    const client = cluster.client();
+    await client.set('x', '1');
+    await until('all nodes have the key', async () => (await readRows(cluster)).join() === 'x=1 = = =');
+    await cluster.transferLeader(1).catch(() => undefined);
+    await converged(cluster);
+    cluster.node(3).freeze();
+    await client.set('x', '2');
+    await until('n3 differs', async () => (await readRows(cluster)).join() === 'x=2 = = 1');
+    cluster.node(3).thaw();
+    await until('n3 has caught up', async () => (await readRows(cluster)).join() === 'x=2 = = =');
+  });
+});
