@@ -121,12 +121,12 @@ export function checkFaults({ view, wiped }: TourInput, expected: Expected = {})
     return askToHeal('Some links are cut, slow or lossy. Heal the network to go on.');
   const voters = listVoters(view);
   for (const { id, state, hardware } of voters.filter((node) => !wiped.includes(node.id))) {
-    if (hardware !== undefined && hardware.disk !== 'healthy')
+    if (hardware.disk !== 'healthy')
       return {
         text: `The disk of n${id} is ${hardware.disk}. Repair it to go on.`,
         command: `disk n${id} healthy`,
       };
-    if (hardware !== undefined && hardware.clock !== 'right')
+    if (hardware.clock !== 'right')
       return { text: `The clock of n${id} is wrong. Set it right to go on.`, command: `clock n${id} right` };
     if (state === 'frozen') return askOnNode(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
     if ((state === 'crashed' || state === 'stopped') && expected.crashed?.(id) !== true)
