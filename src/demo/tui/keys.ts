@@ -43,6 +43,8 @@ export interface KeyContext extends Target {
 /** The changes of the controls, and what the session has to do. */
 export interface KeyResult extends Partial<Controls> {
   readonly commands?: readonly string[];
+  /** `open` starts the tour unless it is running; `continue` also turns its page. */
+  readonly tour?: 'open' | 'continue' | 'leave';
   readonly shouldQuit?: true;
 }
 
@@ -178,12 +180,14 @@ function handleNavigation(key: string, controls: Controls, context: KeyContext):
       return scrollTo(Infinity);
     case 'return':
       return toggle('details');
+    case 't':
+      return { tour: controls.page === undefined ? 'continue' : 'open', page: undefined };
     case 'm':
       return toggle('menu');
     case '?':
       return toggle('help');
     case 'escape':
-      return controls.page === undefined ? { filter: '', scroll: 0 } : { page: undefined };
+      return controls.page === undefined ? { filter: '', scroll: 0, tour: 'leave' } : { page: undefined };
     case ':':
       return { input: { kind: 'command', text: '' }, page: undefined };
     case '/':

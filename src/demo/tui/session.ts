@@ -7,10 +7,11 @@ import { parseCommand } from '../../sim/script/commands.ts';
 import { Stage } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
-import { type Controls, handleKey, INITIAL_CONTROLS } from './keys.ts';
+import { type Controls, handleKey, INITIAL_CONTROLS, type KeyResult } from './keys.ts';
 import { type Snapshot, summarizeCluster, summarizeNodes, type Tone } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
+import { continueTour, describeTour, observeTour, readTourInput, startTour, type Tour } from './tour.ts';
 
 /** A frame of Ink is expensive, so the cluster alone causes at most four a second. */
 const PUBLISH_EVERY_MS = 250;
@@ -33,6 +34,7 @@ export class Session {
   #keyRowCount = 1;
   #lastWrittenKey: string | undefined;
   #pendingCount = 0;
+  #tour: Tour | undefined;
 
   constructor(cluster: ShownCluster, onQuit: () => void) {
     this.#stage = new Stage(cluster);
@@ -59,7 +61,7 @@ export class Session {
       const isTyping = this.#controls.input !== undefined;
       const { nodes, selected, summary, keyspace } = isTyping ? this.#snapshot : this.#takeSnapshot();
       const node = nodes.find(({ id }) => id === selected) ?? at(nodes, 0);
-      const { commands, shouldQuit, ...changes } = handleKey(key, this.#controls, {
+      const { commands, tour, shouldQuit, ...changes } = handleKey(key, this.#controls, {
         ...summary,
         node,
         nodes,
@@ -67,6 +69,7 @@ export class Session {
       });
       this.#controls = { ...this.#controls, notice: undefined, ...changes };
       if (shouldQuit === true) return this.#onQuit();
+      if (tour !== undefined) this.#steerTour(tour);
       for (const command of commands ?? []) void this.run(command);
     }
     this.#publish();
@@ -103,6 +106,7 @@ export class Session {
   }
 
   async #perform(act: Act, command: string): Promise<void> {
+    if (act.kind === 'tour') return this.#steerTour('open');
     if (act.kind === 'request' && act.request.kind !== 'get') this.#lastWrittenKey = act.request.key;
     // The cluster reports faults and changes as events of its own. Only answers and the load are added here.
     const { text } = await this.#stage.perform(act);
@@ -115,6 +119,13 @@ export class Session {
       this.#addAction(`${command} → ${text}`, 'action');
       if (act.kind === 'request') this.#notify(`${command} → ${text}`, 'good');
     }
+  }
+
+  #steerTour(action: NonNullable<KeyResult['tour']>): void {
+    const input = readTourInput(this.#stage);
+    if (action === 'leave') this.#tour = undefined;
+    else if (this.#tour === undefined) this.#tour = startTour(input);
+    else if (action === 'continue') this.#tour = continueTour(this.#tour, input);
   }
 
   #reportFailure(act: Act, command: string, error: unknown): void {
@@ -158,6 +169,7 @@ export class Session {
   #takeSnapshot(): Snapshot {
     const view = this.#stage.cluster.view();
     if (view.time?.isPast !== true) this.#timeline.addView(view);
+    this.#tour &&= observeTour(this.#tour, readTourInput(this.#stage));
     const controls = this.#controls;
     const nodes = summarizeNodes(view);
     const selected =
@@ -174,17 +186,16 @@ export class Session {
       keyspace: {
         offset: 0,
         matchCount: rows.length,
-        rows: rows
-          .slice(0, this.#keyRowCount)
-          .map(({ key, value }) => ({
-            key: makePrintable(key),
-            value: makePrintable(value),
-            differences: [],
-            isPinned: key === this.#lastWrittenKey,
-          })),
+        rows: rows.slice(0, this.#keyRowCount).map(({ key, value }) => ({
+          key: makePrintable(key),
+          value: makePrintable(value),
+          differences: [],
+          isPinned: key === this.#lastWrittenKey,
+        })),
       },
       events: this.#timeline.listEvents(view.atMs),
       throughput: this.#timeline.listThroughput(view.atMs),
+      tour: this.#tour && describeTour(this.#tour),
       inspected: controls.page === 'details' ? view.nodes.find(({ id }) => id === selected) : undefined,
     };
   }

@@ -6,6 +6,7 @@ import type { HistorySummary, Stage } from '../../sim/script/executor.ts';
 import type { ShownView, TimeView } from '../../sim/time-travel/view.ts';
 import type { EventTone } from './event-text.ts';
 import type { Controls } from './keys.ts';
+import type { TourPage } from './tour.ts';
 
 /** The mood of a text, which the theme turns into a colour. `action` marks what the user did. */
 export type Tone = EventTone | 'muted';
@@ -23,6 +24,8 @@ export interface Snapshot {
   readonly throughput: readonly number[];
   /** The selected node, while its details are open. */
   readonly inspected: NodeView | undefined;
+  /** The page of the guided tour, while it runs. */
+  readonly tour?: TourPage | undefined;
 }
 
 /** The state of the cluster as a whole. */

@@ -39,8 +39,8 @@ export interface Step {
   readonly watch: (memory: Memory, input: TourInput) => Progress;
 }
 
-/** A node reports its last 16 entries ten times a second. Above this load the user's entry may be in no report. */
-const WRITES_PER_SECOND_MAX = 50;
+/** A view has the last 16 entries of a log. Above this load the user's entry may be in none of four views a second. */
+const WRITES_PER_SECOND_MAX = 30;
 /** The clock is read once for a view and once for each of its nodes. */
 const CLOCK_SLACK_MS = 50;
 

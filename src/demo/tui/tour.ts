@@ -49,7 +49,7 @@ export function startTour(input: TourInput): Tour {
   return evaluateStep(0, undefined, input);
 }
 
-/** Follows the cluster. Call it for every new view: a write stays in the reported part of a log only for a short time. */
+/** Follows the cluster. Call it several times a second: a write stays in the reported part of a log only for a short time. */
 export function observeTour(tour: Tour, input: TourInput): Tour {
   return 'pages' in tour.shown ? tour : evaluateStep(tour.step, tour.memory, input);
 }

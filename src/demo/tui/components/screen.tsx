@@ -20,6 +20,7 @@ import { Keyspace } from './keyspace.tsx';
 import { NodeCards, NodeTable } from './nodes.tsx';
 import { Help, Menu } from './pages.tsx';
 import { ThroughputChart } from './throughput.tsx';
+import { countTourRows, TourPanel } from './tour.tsx';
 
 /** A page covers the nodes too, unless it has this many rows below them. */
 const PAGE_ROWS_WANTED = 17;
@@ -29,13 +30,18 @@ interface ScreenProps {
   readonly terminal: Size;
 }
 
-/** Returns the area between the header and the footer, and its layout. */
-function planBody({ snapshot, terminal }: ScreenProps): Size & { readonly layout: Layout } {
+/** Returns the area between the header and the tour or the footer, and its layout. */
+function planBody({
+  snapshot,
+  terminal,
+}: ScreenProps): Size & { readonly layout: Layout; readonly tourRows: number } {
   // Ink clears the whole terminal for each frame of full height, and it ends lines with "erase to the end of the line", which
   // erases a character in the last column. So the last row and the last column stay empty.
   const width = terminal.width - 1;
-  const height = terminal.height - 1 - HEADER_ROWS - countFooterRows({ snapshot, width });
-  return { width, height, layout: planLayout({ width, height }, snapshot.nodes.length) };
+  const rows = terminal.height - 1 - HEADER_ROWS - countFooterRows({ snapshot, width });
+  const tourRows = countTourRows(snapshot, width, rows - PANEL_CHROME_ROWS - snapshot.nodes.length);
+  const height = rows - tourRows;
+  return { width, height, tourRows, layout: planLayout({ width, height }, snapshot.nodes.length) };
 }
 
 /** Returns how many keys the keyspace can show. */
@@ -54,13 +60,14 @@ export function Screen({ snapshot, terminal }: ScreenProps): ReactNode {
       </Text>
     );
   }
-  const { width, height, layout } = planBody({ snapshot, terminal });
+  const { width, height, layout, tourRows } = planBody({ snapshot, terminal });
   return (
     <Box flexDirection="column" width={width}>
       <Header snapshot={snapshot} width={width} hasChart={layout.hasChart} />
       <Box flexDirection="column" height={height} overflowY={layout.lowerHeight < 0 ? 'hidden' : 'visible'}>
         <Body snapshot={snapshot} layout={layout} width={width} height={height} />
       </Box>
+      {snapshot.tour && tourRows > 0 && <TourPanel page={snapshot.tour} width={width} height={tourRows} />}
       <Footer snapshot={snapshot} width={width} />
     </Box>
   );
