@@ -156,7 +156,7 @@ function handleNavigation(key: string, controls: Controls, context: KeyContext):
   const select = (step: number): KeyResult => ({
     chosen: nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id,
   });
-  const pageSize = Math.max(1, keyspace.rows.filter(({ isPinned }) => !isPinned).length);
+  const pageSize = Math.max(1, keyspace.rows.length);
   const scrollTo = (position: number): KeyResult => ({
     scroll: Math.max(0, Math.min(position, keyspace.matchCount - pageSize)),
   });

@@ -8,7 +8,8 @@ import { Stage } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
 import { type Controls, handleKey, INITIAL_CONTROLS, type KeyResult } from './keys.ts';
-import { type Snapshot, summarizeCluster, summarizeNodes, type Tone } from './snapshot.ts';
+import { Keyspace } from './keyspace.ts';
+import { type Snapshot, summarizeCluster, summarizeKeyspace, summarizeNodes, type Tone } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
 import { continueTour, describeTour, observeTour, readTourInput, startTour, type Tour } from './tour.ts';
@@ -24,6 +25,7 @@ export class Session {
   /** The command that replays the run, once the user has shared it. */
   farewell = '';
   readonly #stage: Stage;
+  readonly #keyspace: Keyspace;
   readonly #onQuit: () => void;
   readonly #timeline = new Timeline();
   readonly #listeners = new Set<() => void>();
@@ -38,10 +40,15 @@ export class Session {
 
   constructor(cluster: ShownCluster, onQuit: () => void) {
     this.#stage = new Stage(cluster);
+    this.#keyspace = new Keyspace(cluster);
     this.#onQuit = onQuit;
     // A replay has played its commands already, and may have left a load running.
     if (cluster.time !== undefined) this.#stage.resume();
-    const timer = setInterval(() => this.#publish(), PUBLISH_EVERY_MS);
+    const timer = setInterval(() => {
+      // A frame never waits for the replicas: it shows the keys that were read after the frame before it.
+      this.#publish();
+      void this.#readKeyspace();
+    }, PUBLISH_EVERY_MS);
     this.#cleanups = [() => clearInterval(timer), cluster.onEvent((event) => this.#addEvent(event))];
     this.#snapshot = this.#takeSnapshot();
   }
@@ -72,7 +79,7 @@ export class Session {
       if (tour !== undefined) this.#steerTour(tour);
       for (const command of commands ?? []) void this.run(command);
     }
-    this.#publish();
+    void this.#publishNow();
   }
 
   /** Carries out a command, and reports its result among the events. Never rejects. */
@@ -89,13 +96,13 @@ export class Session {
     } finally {
       this.#pendingCount -= 1;
     }
-    this.#publish();
+    await this.#publishNow();
   }
 
   /** Tells the session how many keys fit on the screen. */
   setKeyRowCount(count: number): void {
     this.#keyRowCount = count;
-    this.#publish();
+    void this.#publishNow();
   }
 
   /** Ends the load, all pending requests and the snapshots. */
@@ -155,6 +162,21 @@ export class Session {
     this.#timeline.addEvent({ atMs, node, text: makePrintable(text), tone, isAction: tone === 'action' });
   }
 
+  async #readKeyspace(): Promise<void> {
+    const { filter, scroll } = this.#controls;
+    const pinnedKey = this.#lastWrittenKey;
+    const count = this.#keyRowCount - (pinnedKey === undefined ? 0 : 1);
+    await this.#keyspace.update(this.#stage.cluster.view(), { filter, offset: scroll, count, pinnedKey });
+  }
+
+  /** Shows what the user has done at once, and its effect on the visible keys as soon as they are read. */
+  async #publishNow(): Promise<void> {
+    if (this.#listeners.size === 0) return;
+    this.#publish();
+    await this.#readKeyspace();
+    this.#publish();
+  }
+
   /** Publishes a snapshot if it differs from the last one, so that a cluster at rest costs no frames. */
   #publish(): void {
     if (this.#listeners.size === 0) return;
@@ -175,24 +197,12 @@ export class Session {
     const selected =
       [controls.chosen, view.leader].find((wanted) => nodes.some(({ id }) => id === wanted)) ??
       at(nodes, 0).id;
-    const rows = (view.nodes.find(({ id }) => id === view.leader)?.status?.local.rows ?? []).toSorted(
-      (a, b) => a.key.localeCompare(b.key),
-    );
     return {
       controls,
       selected,
       summary: summarizeCluster(view, nodes, this.#stage),
       nodes,
-      keyspace: {
-        offset: 0,
-        matchCount: rows.length,
-        rows: rows.slice(0, this.#keyRowCount).map(({ key, value }) => ({
-          key: makePrintable(key),
-          value: makePrintable(value),
-          differences: [],
-          isPinned: key === this.#lastWrittenKey,
-        })),
-      },
+      keyspace: summarizeKeyspace(this.#keyspace.current),
       events: this.#timeline.listEvents(view.atMs),
       throughput: this.#timeline.listThroughput(view.atMs),
       tour: this.#tour && describeTour(this.#tour),

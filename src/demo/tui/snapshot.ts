@@ -6,6 +6,8 @@ import type { HistorySummary, Stage } from '../../sim/script/executor.ts';
 import type { ShownView, TimeView } from '../../sim/time-travel/view.ts';
 import type { EventTone } from './event-text.ts';
 import type { Controls } from './keys.ts';
+import type { KeyspaceRow, KeyspaceView } from './keyspace.ts';
+import { makePrintable } from './text.ts';
 import type { TourPage } from './tour.ts';
 
 /** The mood of a text, which the theme turns into a colour. `action` marks what the user did. */
@@ -67,6 +69,8 @@ export interface NodeSummary {
 /** The visible part of the keyspace. */
 export interface KeyspaceSummary {
   readonly rows: readonly KeyRow[];
+  /** The last key that the user wrote, unless it is among the rows. */
+  readonly pinned: KeyRow | undefined;
   /** The position of the first row among the keys that match the filter, and the number of those keys. */
   readonly offset: number;
   readonly matchCount: number;
@@ -76,8 +80,10 @@ export interface KeyRow {
   readonly key: string;
   /** The newest value; undefined if the key is deleted. */
   readonly value: string | undefined;
-  /** The replicas that differ, with their own values. */
+  /** The replicas that differ, with their own values. Normal lag is no difference. */
   readonly differences: readonly { readonly node: number; readonly value: string | undefined }[];
+  /** The nodes whose value cannot be read. */
+  readonly unreadable: readonly number[];
   /** Whether this is the last key that the user wrote. */
   readonly isPinned: boolean;
 }
@@ -137,6 +143,29 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
       progress: peer && id !== view.leader ? { matchIndex: peer.match, nextIndex: peer.next } : undefined,
     };
   });
+}
+
+/** Makes a window of the keyspace printable, and keeps only the values of replicas that differ. */
+export function summarizeKeyspace({ rows, pinned, offset, matching }: KeyspaceView): KeyspaceSummary {
+  const isPinnedListed = rows.some(({ isPinned }) => isPinned);
+  return {
+    rows: rows.map(summarizeKey),
+    pinned: pinned === undefined || isPinnedListed ? undefined : summarizeKey(pinned),
+    offset,
+    matchCount: matching,
+  };
+}
+
+function summarizeKey({ key, value, replicas, isPinned }: KeyspaceRow): KeyRow {
+  return {
+    key: makePrintable(key),
+    value: value && makePrintable(value),
+    differences: replicas
+      .filter(({ state }) => state === 'different')
+      .map((own) => ({ node: own.node, value: own.value && makePrintable(own.value) })),
+    unreadable: replicas.filter(({ state }) => state === 'unknown').map(({ node }) => node),
+    isPinned,
+  };
 }
 
 function findRole({ state, standing, status }: NodeView): NodeSummary['role'] {

@@ -2,7 +2,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { PANEL_CHROME_ROWS, type Size } from '../layout.ts';
-import type { KeyRow, Snapshot } from '../snapshot.ts';
+import type { KeyRow, KeyspaceSummary, Snapshot } from '../snapshot.ts';
 import { alignLeft, alignRight, clip, makePrintable, measure } from '../text.ts';
 import { Muted, Panel, Span } from './theme.tsx';
 
@@ -13,12 +13,9 @@ const KEY_AND_VALUE_COLUMNS_MIN = 22;
 /** The panel of the keyspace. */
 export function Keyspace({ snapshot, width, height }: Size & { readonly snapshot: Snapshot }): ReactNode {
   const { keyspace, nodes, controls } = snapshot;
-  const rows = keyspace.rows.slice(0, height - PANEL_CHROME_ROWS);
+  const rows = [keyspace.pinned ?? [], keyspace.rows].flat().slice(0, height - PANEL_CHROME_ROWS);
   const replicaRoom = Math.floor((width - 4 - KEY_AND_VALUE_COLUMNS_MIN) / nodes.length);
-  const replicaWidth = Math.max(
-    replicaRoom >= REPLICA_COLUMNS_WIDE ? REPLICA_COLUMNS_WIDE : replicaRoom >= 2 ? 3 : 2,
-    2,
-  );
+  const replicaWidth = replicaRoom >= REPLICA_COLUMNS_WIDE ? REPLICA_COLUMNS_WIDE : replicaRoom >= 2 ? 3 : 2;
   const room = width - 4 - nodes.length * replicaWidth;
   const keyWidth = Math.min(Math.ceil(room * 0.6), Math.max(8, ...rows.map(({ key }) => measure(key) + 3)));
   const valueWidth = room - keyWidth;
@@ -29,7 +26,7 @@ export function Keyspace({ snapshot, width, height }: Size & { readonly snapshot
   return (
     <Panel
       title={filter === '' ? 'Keyspace' : `Keys /${filter}`}
-      note={<Muted>{describeRange(snapshot, rows)}</Muted>}
+      note={<Muted>{describeRange(keyspace)}</Muted>}
       width={width}
       height={height}
     >
@@ -39,7 +36,9 @@ export function Keyspace({ snapshot, width, height }: Size & { readonly snapshot
       )}
       {rows.map((row, position) => (
         <Box key={position}>
-          <Span tone={row.isPinned ? 'action' : 'plain'}>{alignLeft(row.key, keyWidth - 1)} </Span>
+          <Span tone={row.isPinned ? 'action' : 'plain'}>
+            {alignLeft(row.isPinned ? `› ${row.key}` : row.key, keyWidth - 1)}{' '}
+          </Span>
           {row.value === undefined ? (
             <Muted>{alignLeft('(none)', valueWidth)}</Muted>
           ) : (
@@ -66,7 +65,8 @@ function Replica({
   readonly width: number;
 }): ReactNode {
   const difference = row.differences.find((each) => each.node === node);
-  if (difference === undefined) return <Muted>{alignRight('=', width)}</Muted>;
+  if (difference === undefined)
+    return <Muted>{alignRight(row.unreadable.includes(node) ? '?' : '=', width)}</Muted>;
   return (
     <Span tone="warning">
       {' '}
@@ -75,7 +75,7 @@ function Replica({
   );
 }
 
-function describeRange({ keyspace: { offset, matchCount } }: Snapshot, rows: readonly KeyRow[]): string {
+function describeRange({ rows, offset, matchCount }: KeyspaceSummary): string {
   if (offset === 0 && rows.length >= matchCount) return matchCount === 1 ? '1 key' : `${matchCount} keys`;
-  return `${offset + 1}–${Math.min(matchCount, offset + rows.length)} of ${matchCount}`;
+  return rows.length === 0 ? `${matchCount} keys` : `${offset + 1}–${offset + rows.length} of ${matchCount}`;
 }
