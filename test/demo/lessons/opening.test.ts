@@ -6,13 +6,14 @@ import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { goalsOf, type Position, takePosition } from '../../../src/demo/lessons/lesson.ts';
 import { OPENING } from '../../../src/demo/lessons/opening.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
+import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 let cluster: VirtualCluster;
 let stage: Stage;
 
 beforeAll(async () => {
-  cluster = await VirtualCluster.start({ nodes: 5, seed: 1 });
+  cluster = await VirtualCluster.start({ nodes: 5, seed: 1, breaker });
   stage = new Stage(cluster);
 });
 
