@@ -25,7 +25,9 @@ test('tells of a partition, an election and the repair of a log', async () => {
   await run();
   await Promise.all([client.set('x', '1'), run()]);
   cluster.partition([[1]]);
-  await Promise.all([client.set('x', '2').catch(() => undefined), run()]);
+  // The isolated leader appends this write, and cannot commit it.
+  client.set('x', '2').catch(() => undefined);
+  await run();
   cluster.heal();
   await run();
   await cluster.node(2).crash();
