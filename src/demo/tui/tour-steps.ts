@@ -139,7 +139,7 @@ function watchWrite(memory: Memory, input: TourInput): Progress {
       `Each node keeps a log: a sequence of commands, called entries. n${id} appended your write to its log as the entry at ` +
         `index ${index}, marked with term ${term}, and sent it to the followers in an AppendEntries request (§5.3). ` +
         'A heartbeat is an AppendEntries without entries.',
-      `Once a majority had stored entry ${index}, it was committed: it can no longer be lost. commitIndex is the highest index that a ` +
+      `Once a majority had stored this entry of the leader's term, it was committed: it can no longer be lost. commitIndex is the highest index that a ` +
         `node knows to be committed. Only then did n${id} apply the entry to its state machine, the keyspace, and answer you. ` +
         'All nodes apply the same entries in the same order (§5.3).',
     ],
@@ -170,10 +170,10 @@ function watchElection({ before }: Memory, input: TourInput): Progress {
   return {
     pages: [
       `A follower that hears no leader for its election timeout starts an election. The timeout is randomized, so that ties are rare ` +
-        `(§5.2). That of n${id} ran out. It first asked whether the others would vote for it: this is pre-vote, an extension ` +
+        `(§5.2). The timeout of n${id} ran out. It first asked whether the others would vote for it: this is pre-vote, an extension ` +
         "that the paper does not have (Ongaro's thesis, §9.6).",
       `Then n${id} became a candidate: it moved to term ${term}, voted for itself, and sent RequestVote to the others. ` +
-        `It won with ${votes}, and became the leader. A node votes for at most one candidate in a term (§5.2).${skipped}`,
+        `It received ${votes}, and became the leader. A node votes for at most one candidate in a term (§5.2).${skipped}`,
       'A node votes only for a candidate whose log is at least as up-to-date as its own: the last entry has a later term, or the same ' +
         `term and at least the same index (§5.4.1). Each committed entry is on some node of every majority, so the winner, n${id}, had them all.`,
     ],
@@ -288,15 +288,17 @@ function watchHeal({ before }: Memory, input: TourInput): Progress {
   const leader = findLeader(view);
   if (leader === undefined || !returned.every((node) => hasCaughtUp(node, before, view)))
     return checkHealth(input) ?? { text: `Waiting for ${formatNodes(returned)} to catch up.` };
-  const overwritten = cutOff.flatMap((node) => describeOverwritten(node, findNode(view, node.id)) ?? []);
+  // The old leader, which has voted for itself, is the best example.
+  const examples = [...cutOff.filter(({ id, status }) => status?.raft.vote === id), ...cutOff];
+  const overwritten = examples.flatMap((node) => describeOverwritten(node, findNode(view, node.id)) ?? []);
   return {
     pages: [
       `${formatNodes(returned)} caught up with the majority, led by n${leader.raft.id} in term ${leader.raft.term}. Each AppendEntries names the index and ` +
         'term of the entry before the new ones, and a follower refuses it unless its log has that entry. After this consistency ' +
         'check fails, the leader goes back until the logs agree, and sends its entries from there (§5.3).',
       overwritten.length > 0
-        ? `${overwritten[0]} They were never committed, so no client was told that such a write had succeeded; a client may ` +
-          'have sent them again. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
+        ? `${overwritten[0]} What it deleted was never committed, so no client was told of a success; a client may ` +
+          'have sent its write again. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
         : "A follower deletes entries that conflict with the leader's: same index, different term. The logs show no such entry this " +
           'time. There is one when a leader takes a write after it was cut off, which is likely under load or with --slow.',
     ],
@@ -341,7 +343,8 @@ function watchOutage(_: Memory, input: TourInput): Progress {
 
 function askToRestartMajority({ view }: TourInput): Prompt {
   const id = listCrashed(view)[0]?.id;
-  if (id === undefined) return { text: 'Waiting for the nodes to start.' };
+  const upCount = listVoters(view).length - listCrashed(view).length;
+  if (id === undefined || upCount >= view.quorum) return { text: 'Waiting for the restarted nodes to run.' };
   return askToRestart(`${countRunning(view)} Restart nodes until a majority runs.`, id);
 }
 
