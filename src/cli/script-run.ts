@@ -5,8 +5,7 @@ import { isWorthALine } from '../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../cluster/view.ts';
 import { messageOf } from '../lib/errors.ts';
 import { readScript, runScript, ScriptFailure, type ScriptLine } from '../sim/script/script.ts';
-import { seconds } from '../demo/old-tui/panels/format.ts';
-import { jsonLine, plainLine } from '../demo/old-tui/plain.ts';
+import { jsonLine, plainLine } from '../demo/tui/plain.ts';
 import type { Context } from './command.ts';
 import { readAll } from './context.ts';
 import { CommandError, UsageError } from './failure.ts';
@@ -66,7 +65,7 @@ export async function playScript(options: {
   const count = script.filter(({ act }) => act?.kind === 'expect').length;
   const atMs = cluster.time?.nowMs() ?? 0;
   if (json) context.out.json({ ok: true, expectations: count, atMs });
-  else context.err.line(`The script ran to its end in ${seconds(atMs)} s, and all expectations held`);
+  else context.err.line(`The script ran to its end in ${(atMs / 1000).toFixed(3)} s, and all expectations held`);
 }
 
 function print(what: ScriptLine | ClusterEvent, json: boolean, { out }: Context): void {

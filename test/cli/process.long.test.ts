@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { until } from '../cluster/support.ts';
-import { openPty, untilScreen } from '../demo/old-tui/pty.ts';
+import { openPty, untilScreen } from '../support/pty.ts';
 import { freePorts } from '../support/ports.ts';
 import { runHere } from './fake-context.ts';
 import { BIN, Cli } from './processes.ts';

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { BIN } from '../../cli/processes.ts';
 import { freePorts } from '../../support/ports.ts';
-import { openPty, PROMPT, type Pty, untilScreen } from './pty.ts';
+import { openPty, PROMPT, type Pty, untilScreen } from '../../support/pty.ts';
 import { compileDriver } from './run-driver.ts';
 
 let pty: Pty;

@@ -1,12 +1,13 @@
-/** Events as lines, for pipes, scripts, screen readers and terminals that cannot place text. */
+/** Events as lines, for pipes, scripts and terminals that cannot place text. */
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { isWorthALine } from '../../cluster/event-stream.ts';
 import { eventText, type ClusterEvent, type EventLevel } from '../../cluster/view.ts';
 import { sanitize } from '../../lib/text.ts';
-import { seconds, subjectOf } from './panels/format.ts';
 
 /** At most this many lines are queued for a slow reader; more are dropped and counted. */
 const WAITING_MAX = 1000;
+/** These events follow from an action of the user, but are not actions themselves. */
+const CONSEQUENCES: ReadonlySet<string> = new Set(['ports', 'fork', 'begin']);
 
 /** The destination of lines, such as `process.stdout`. */
 export interface LineOutput {
@@ -56,7 +57,13 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
 
 /** `12.480 n3 commit 8: acknowledged by n3 n4 n5`. Holds no control characters. */
 export function plainLine(event: ClusterEvent): string {
-  return `${seconds(event.atMs)} ${subjectOf(event)} ${sanitize(eventText(event))}`;
+  return `${(event.atMs / 1000).toFixed(3)} ${formatSubject(event)} ${sanitize(eventText(event))}`;
+}
+
+/** Names the subject of an event: a node, the user, or `-` for neither. */
+function formatSubject(event: ClusterEvent): string {
+  if (event.node > 0) return `n${event.node}`;
+  return event.level === 0 && !CONSEQUENCES.has(event.kind) ? 'user' : '-';
 }
 
 /** The event as JSON in ASCII: no data are lost, and no byte can control a terminal. */

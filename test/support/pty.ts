@@ -4,7 +4,6 @@
  */
 import { execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import headless from '@xterm/headless';
-import { screenOf } from './harness.ts';
 
 /** The shell's prompt. */
 export const PROMPT = 'ready$';
@@ -136,7 +135,11 @@ class ScriptPty implements Pty {
   }
 
   screen(): string {
-    return screenOf(this.#terminal).join('\n');
+    const { active } = this.#terminal.buffer;
+    return Array.from(
+      { length: this.#terminal.rows },
+      (_, row) => active.getLine(active.viewportY + row)?.translateToString(true) ?? '',
+    ).join('\n');
   }
 
   history(): string {
