@@ -55,8 +55,6 @@ export default defineConfig({
     env: {
       // React's development build is several times slower, and nobody is shown it.
       NODE_ENV: 'production',
-      // A demo here must not find what somebody has solved, nor add to it.
-      XDG_CONFIG_HOME: `${ROOT}node_modules/.cache/config`,
     },
     // Random runs and simulations make much garbage that lives for a moment.
     execArgv: ['--max-semi-space-size=32'],

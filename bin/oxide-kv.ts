@@ -8,9 +8,7 @@ if (major < 20 || (major === 20 && minor < 19)) {
   );
   process.exitCode = 1;
 } else {
-  // React's development build is several times slower; it reads this when it is imported.
-  process.env['NODE_ENV'] ||= 'production';
-  // https://no-color.org: any non-empty value. The colour library of the terminal UI knows only FORCE_COLOR.
+  // https://no-color.org: any non-empty value. The colour library of the dashboard knows only FORCE_COLOR.
   if ((process.env['NO_COLOR'] ?? '') !== '') process.env['FORCE_COLOR'] = '0';
   // Traces name the sources, where their maps are: not in a published package.
   if (process.env['OXIDE_KV_DEBUG'] === '1') process.setSourceMapsEnabled(true);

@@ -15,13 +15,11 @@ export function processContext(): Context {
   const terminals = [0, 1, 2].filter((descriptor) => isatty(descriptor));
   // Without a listener, SIGHUP would end Node.js.
   if (hasNohup(terminals)) process.on('SIGHUP', () => undefined);
-  else {
-    signals.push('SIGHUP');
-    // On exit, Node.js resets every open terminal, and aborts if one is gone: so they are closed first.
-    process.once('SIGHUP', () => {
-      process.once('exit', () => terminals.forEach((terminal) => closeSync(terminal)));
-    });
-  }
+  else signals.push('SIGHUP');
+  // On exit, Node.js resets every open terminal, and aborts if one is gone. So those are closed first.
+  process.once('exit', () => {
+    for (const terminal of terminals) if (!isatty(terminal)) closeSync(terminal);
+  });
   const isOfNpm = process.env['npm_command'] !== undefined;
   return {
     out: new CliOutput(sinkOf(process.stdout, 1), isOfNpm),

@@ -49,12 +49,6 @@ test.each([
   expect(code).toBe(64);
 });
 
-test('a level is not played where nobody can press keys', async () => {
-  const { code, err } = await runHere(['lesson', '-'], { stdin: LEVEL });
-  expect(err).toContain('A level needs a terminal');
-  expect(code).toBe(64);
-});
-
 test('link prints a link that contains the level, and none for a file that is no level', async () => {
   const { code, out } = await runHere(['lesson', 'link', '-'], { stdin: LEVEL });
   expect(code).toBe(0);

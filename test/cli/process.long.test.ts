@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { until } from '../cluster/support.ts';
-import { openPty, untilScreen } from '../support/pty.ts';
 import { freePorts } from '../support/ports.ts';
+import { openPty } from '../support/pty.ts';
 import { runHere } from './fake-context.ts';
 import { BIN, Cli } from './processes.ts';
 
@@ -193,16 +193,5 @@ describe('the temporary data of a demo', () => {
     // The second may find a demo that has stopped already, or a process that has nothing left to do but to end.
     expect([0, 130, 'SIGINT']).toContain((await demo.finished).end);
     expect(readdirSync(TMPDIR)).toEqual([]);
-  });
-
-  test('go when the window with its screen is closed', async () => {
-    const TMPDIR = await mkdtemp(join(directory, 'demo-'));
-    const pty = openPty();
-    const port = await freePorts(1);
-    pty.keys(`TMPDIR=${TMPDIR} node ${BIN} demo --clock real --nodes 1 --client-port ${port}`, 'Enter');
-    await untilScreen(pty, 'the demo runs', (screen) => screen.includes('LIVE'));
-    expect(readdirSync(TMPDIR)).toHaveLength(1);
-    pty.close();
-    await until('the data are gone', () => readdirSync(TMPDIR).length === 0);
   });
 });

@@ -8,6 +8,7 @@ import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
+import { levelIn } from '../../src/demo/old-web/level-link.ts';
 import { nextWith, viewsOf } from '../demo/old-web/watching.ts';
 import { FakeService, isOpening } from '../server/fake-service.ts';
 import { freePorts } from '../support/ports.ts';
@@ -333,13 +334,13 @@ test('node: three processes are one cluster, and two of them go on without the t
 });
 
 describe('demo without a terminal', () => {
-  test.each(['virtual', 'real'])('says why it prints lines, and stops cleanly: clock %s', async (clock) => {
+  test.each([[[]], [['--simulated']]])('says why it prints lines, and stops cleanly: %j', async (options) => {
     const port = String(await freePorts(1));
-    const demo = new Cli(['demo', '--clock', clock, '--nodes', '1', '--client-port', port]);
+    const demo = new Cli(['demo', ...options, '--nodes', '1', '--client-port', port]);
     await demo.printed(/leader/);
     const { end, err } = await demo.stop('SIGINT');
     expect(end).toBe(0);
-    expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the terminal UI\n');
+    expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
   });
 
   test('--json prints one object a line, and a service manager ends it without a trace of its data', async () => {
@@ -366,21 +367,25 @@ describe('demo --web', () => {
 });
 
 describe('demo --screen-reader', () => {
-  test('begins with the tour, but not over data that are there already; talks, obeys, and ends when told to', async () => {
-    const port = String(await freePorts(5));
-    const args = ['demo', '--screen-reader', '--data', join(directory, 'tour'), '--client-port', port];
-    const first = new Cli(args);
-    first.child.stdin.write('\n');
-    await first.printed(/None does yet/);
-    first.child.stdin.write('quit\n');
-    await first.finished;
-    const second = new Cli(args);
-    await second.printed(/The cluster is ready/);
-    expect(second.out).not.toContain('tour');
-    await second.printed(/n\d.* lead.* term \d/);
-    second.child.stdin.write('write color red\n');
-    await second.printed(/write color red: at index \d+\./);
-    second.child.stdin.write('quit\n');
-    expect(await second.finished).toMatchObject({ end: 0, err: '' });
+  test('reports events, runs commands, and ends when told to', async () => {
+    const port = String(await freePorts(3));
+    const demo = new Cli(['demo', '--screen-reader', '--nodes', '3', '--client-port', port]);
+    await demo.printed(/A real cluster of 3 nodes is ready/);
+    await demo.printed(/n\d wins term \d/);
+    demo.child.stdin.write('write color red\n');
+    await demo.printed(/write color red: at index \d+\./);
+    demo.child.stdin.write('quit\n');
+    expect(await demo.finished).toMatchObject({ end: 0, err: '' });
   });
+});
+
+test('lesson FILE serves the page, and prints the link to the level', async () => {
+  const lesson = new Cli(['lesson', '-', '--web-port', '0']);
+  const headers =
+    '# Away\n# cluster: 3 nodes, seed 1\n# tools: crash\n# text: Go.\n# goal: leader n2\n# hint: No.\n# why: So.\n';
+  lesson.child.stdin.end(`${headers}run until leader\n# you\ncrash n1\n`);
+  const [, page = '', fragment = ''] = await lesson.printed(/(http:\S+)#(\S+)\n/);
+  expect(await (await fetch(page)).text()).toContain('data-room="own"');
+  expect((await levelIn(fragment)).title).toBe('Away');
+  expect(await lesson.stop('SIGINT')).toMatchObject({ end: 0, err: '' });
 });

@@ -37,7 +37,7 @@ test.each(['slow n3>n2 1ms', 'write color red', 'crash n3', 'load on', 'snapshot
 
 test.each([
   ['crash n1\ncrahs n2', [], /-, line 2: There is no command "crahs": did you mean "crash"\?/],
-  ['crash n1', ['--clock', 'real'], /--clock does nothing for a script/],
+  ['crash n1', ['--client-port', '9001'], /--script cannot be combined with --client-port/],
 ])('usage errors end with 64 before anything runs: %j %j', async (script, options, why) => {
   const { code, out, err } = await play(script, ...options);
   expect(code).toBe(64);

@@ -1,122 +1,100 @@
-/** `oxide-kv demo`: a cluster in a terminal UI, or as plain lines without a terminal. */
+/** `oxide-kv demo`: a cluster in a terminal dashboard, or as plain lines without a terminal. */
 import { resolve } from 'node:path';
 import type { ClusterOptions } from '../../cluster/api.ts';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
-import { isStart, START, TOUR } from '../../demo/lessons/tour.ts';
-import type { Place } from '../../demo/lessons/lesson.ts';
-import { at } from '../../lib/assert.ts';
-import { nearest } from '../../lib/nearest.ts';
-import { CLIENT_PORT_OPTION, clientPortOf } from '../addresses.ts';
 import { given } from '../../lib/options.ts';
+import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import { CLIENT_PORT_OPTION, clientPortOf } from '../addresses.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { ENGINE_OPTION, engineOf } from '../engine-option.ts';
-import { EXIT, UsageError } from '../failure.ts';
-import { SCREEN_OPTIONS } from '../screen-options.ts';
-import { showCluster, untilStopped } from '../show-cluster.ts';
+import { serveCluster, WEB_OPTIONS } from '../serve-page.ts';
+import {
+  chooseOutput,
+  OUTPUT_OPTIONS,
+  rejectTogether,
+  runUntilStopped,
+  showCluster,
+} from '../show-cluster.ts';
+import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
 
-const { positions: PAGES } = TOUR;
-/** The defaults are those of the first page of the tour. */
-const { nodes: NODES, seed: SEED } = at(PAGES, 0);
+const NODES = 5;
+/** The default seed of a simulated cluster, so that a script gives the same run every time. */
+const SEED = 27;
 
-/** Ends with `q`, Ctrl-C or a signal; stops the cluster and removes its data unless `--data` was given. */
+/** Each of these options selects the page. */
+const WEB_NAMES = ['web', 'web-host', 'web-port', 'web-name'];
+/** These options apply to real threads and real time only. */
+const REAL_NAMES = ['transport', 'slow'];
+
+/** Ends with `q`, Ctrl-C or a signal. It then stops the cluster, and removes its data unless `--data` was given. */
 export const command: CliCommand = {
   name: 'demo',
   positionals: [],
   description: [
-    'Runs a cluster of real nodes, each a thread with its own disk directory, and shows it in a terminal UI: crash, freeze, cut off, partition and repair nodes, add, remove and replace them, write keys, and watch what Raft does and why. A new cluster of five nodes starts with a client that keeps writing: try to make the cluster lose a write. Press T for a ten-minute tour, or Esc for free play. With --seed or a new --data directory, the demo starts with the tour. Press ? for the keys and q to quit.',
-    'Every node has a port for clients too (9001 and up), so that "oxide-kv set", "get" and "nc" work from another terminal. The data is temporary unless --data DIR is given.',
-    'Space starts and stops time, and [ and ] set its speed. Press "." to advance by one turn of a node, and ">" to advance to the next important event; "," and "<" go back in the same steps. If you act in the past, the run changes from that moment on. Press u to undo your last act. The same seed and key presses give the same run. While time is stopped, other programs get the error "paused". With --clock real the nodes run in real time, as those of "oxide-kv serve" do.',
-    'With --web, browsers show the cluster as a picture, for a projector or a class: the address is at the bottom of the screen. That page is read-only. Under the path /own, each browser gets a cluster of its own, and your screen shows the progress of all participants. By default only this machine can connect; --web-host 0.0.0.0 opens the page to the network. --web also works without a terminal.',
-    'With --script the commands that can be typed after ":" come from a file, one on each line, such as "crash n1", "write color red", "run until leader" and "expect color = red on n2". They run in virtual time at full speed, and are printed with their events. A write completes only when later lines advance time. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
-    'Without a terminal, or with --plain, each event is one line; Ctrl-C ends it.',
+    'Starts a real cluster and shows it in a dashboard. Each node runs in its own worker thread and has its own data directory. Use the keys at the bottom of the screen to crash, freeze, isolate and restart nodes, and watch how Raft recovers. Press t for a guided tour, ? for all keys, and q to quit.',
+    'Every node has a client port (9001 and up), so "oxide-kv set", etcdctl and nc work from another terminal. The data is deleted at the end unless you give --data.',
+    'With --simulated, the same node code runs on one thread in virtual time, which you can pause, step and rewind. The same seed and the same actions give the same run. While time is paused, other programs get the error "paused".',
+    'With --script, a simulated cluster runs the commands in a file at full speed, without a dashboard. They are the commands of the ":" prompt, one on each line, such as "crash n1", "write color red", "run until leader" and "expect color = red on n2". A write completes only when a later line advances time. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
+    'With --web, the demo serves a page instead of the dashboard. The page shows a simulated cluster, and under /own it gives each browser its own cluster, with a tour and levels.',
+    'Without a terminal, or with --plain, the demo prints one line for each event until you press Ctrl-C.',
   ],
   options: {
-    '-n, --nodes N': 'Number of nodes of a new cluster, 1 to 9 (default 5)',
-    '-d, --data DIR': 'Keep the data in DIR (default: temporary)',
+    '-n, --nodes N': `Number of nodes of a new cluster, 1 to 9 (default ${NODES})`,
+    '-d, --data DIR': 'Keep the data in DIR (default: a temporary directory)',
     ...ENGINE_OPTION,
-    '--seed N': `Seed of all random numbers: the same seed and key presses give the same run (default ${SEED}; random in real time)`,
+    ...TRANSPORT_OPTION,
     ...CLIENT_PORT_OPTION,
-    '--tour N': `Begin with page N of the tour, 1 to ${PAGES.length}`,
-    '--level NAME':
-      'Begin with a level, such as two-kings; "list" prints all. Your progress is stored in your configuration directory',
-    '--clock CLOCK': 'virtual, which can be stopped, or real (default virtual)',
+    '--seed N': `Seed of the election timeouts, and of everything in a simulated run (default: random; ${SEED} if simulated)`,
+    '--slow': 'Stretch the timeouts and delay all messages, so that an audience can follow an election',
+    '--simulated': 'Show a simulated cluster, which can be paused, stepped and rewound',
     '--script FILE': 'Run the commands in FILE, or in standard input for "-", and check their expectations',
-    ...SCREEN_OPTIONS,
+    ...OUTPUT_OPTIONS,
+    '--web': 'Serve the page for browsers instead of showing the dashboard; the next three options imply it',
+    ...WEB_OPTIONS,
   },
   examples: {
-    'oxide-kv demo': 'Five nodes in the terminal',
-    'oxide-kv demo --tour 9': 'Go on with the tour where you stopped',
-    'oxide-kv demo --level two-kings': 'Play a level',
-    'oxide-kv demo --nodes 3 --seed 7': 'Three nodes, with another seed for the election timeouts',
-    'oxide-kv demo --clock real': 'Run in real time',
-    'oxide-kv demo --web --web-host 0.0.0.0': 'A class watches in its browsers',
-    'oxide-kv demo --script lesson.txt': 'Run commands and expectations, for a test',
+    'oxide-kv demo': 'Five real nodes in the dashboard',
+    'oxide-kv demo --nodes 3 --engine lsm --data demo-data': 'Three nodes that keep their data in LSM trees',
+    'oxide-kv demo --slow': 'Watch elections in slow motion',
+    'oxide-kv demo --simulated --seed 7': 'A run that you can pause, rewind and repeat',
+    'oxide-kv demo --script lesson.txt': 'Run commands and check expectations, for a test',
+    'oxide-kv demo --web --web-host 0.0.0.0': 'Let a class play the levels in their browsers',
     'oxide-kv demo --plain': 'Print events as lines, for a log',
-    'oxide-kv demo --screen-reader': 'For a screen reader: events as sentences, and typed commands',
+    'oxide-kv demo --screen-reader': 'Hear events as sentences, and type commands',
   },
   async run(args, context) {
-    const found = await nodesIn(args.text('data'));
-    const nodes = args.integer('nodes', { min: 1, max: 9 }, found ?? NODES);
-    const options = readOptions(args, nodes === found ? undefined : nodes);
-    const isVirtualTime = isVirtual(args);
-    const path = args.text('script');
-    if (path !== undefined) return await runScriptFile(path, args, options, context);
-    if (args.text('level') === 'list') return await listLevels(context);
-    const asked = args.integer('tour', { min: 1, max: PAGES.length }, undefined);
-    const level = await levelOf(args);
-    const canLearn = isVirtualTime && found === undefined;
-    if ((asked !== undefined || level !== undefined) && !canLearn)
-      throw new UsageError(
-        'The tour and the levels need virtual time and a new cluster',
-        'Leave out --clock and --data',
-      );
-    // With a screen reader the demo begins with the tour: in the opening, time would run ahead of the speech.
-    const isSpoken = args.has('screen-reader') || context.env['INK_SCREEN_READER'] === 'true';
-    // The opening has a seed of its own, and writes data.
-    const isOwn = options.seed !== undefined || options.dataDir !== undefined;
-    const page = asked ?? (isSpoken || isOwn ? 1 : undefined);
-    const first = page === undefined ? START : { lesson: TOUR, index: page - 1 };
-    const place = level ?? (canLearn && (asked !== undefined || nodes === NODES) ? first : undefined);
-    // While the first page is read, the cluster starts in the state of the second page.
-    const eager =
-      place !== undefined && isStart(place) && (options.seed ?? SEED) === SEED
-        ? at(place.lesson.positions, 0).eager
-        : [];
-    const start = async (hasKeys: boolean): Promise<ShownCluster> => {
-      if (isVirtualTime) return await (hasKeys ? startVirtual(options, eager) : startRunning(options));
-      const { Cluster } = await import('../../cluster/cluster.ts');
-      return await Cluster.start(options);
-    };
-    return await showCluster({ nodes, start, place }, args, context);
+    checkCombinations(args);
+    const output = chooseOutput(args, context);
+    const existingCount = await countExistingNodes(args.text('data'));
+    const nodes = args.integer('nodes', { min: 1, max: 9 }, existingCount ?? NODES);
+    const options = readOptions(args, nodes === existingCount ? undefined : nodes);
+    const scriptPath = args.text('script');
+    if (scriptPath !== undefined) return await runScriptFile(scriptPath, options, args.has('json'), context);
+    if (WEB_NAMES.some((name) => args.has(name)))
+      return await serveCluster(() => startSimulatedRunning(options), nodes, args, context);
+    const isSlow = args.has('slow');
+    const start = (): Promise<ShownCluster> =>
+      args.has('simulated') ? startSimulatedRunning(options) : startReal(options, isSlow);
+    return await showCluster({ output, start, isSlow }, context);
   },
 };
 
-/** The position of the level in `--level`. */
-async function levelOf(args: Args): Promise<Place | undefined> {
-  const name = args.text('level');
-  if (name === undefined) return undefined;
-  if (args.has('tour'))
-    throw new UsageError('A level is not part of the tour', 'Leave out --tour or --level');
-  const { LEVELS } = await import('../../demo/lessons/levels.ts');
-  const { PLACES } = await import('../../demo/lessons/address.ts');
-  const names = LEVELS.map((level) => level.name);
-  const found = names.includes(name) ? PLACES.get(name) : undefined;
-  if (found !== undefined) return found;
-  const near = nearest(name, names);
-  const hint = near === undefined ? 'To see all: oxide-kv demo --level list' : `Did you mean "${near}"?`;
-  throw new UsageError(`There is no level "${name}"`, hint);
+function checkCombinations(args: Args): void {
+  rejectTogether(args, 'simulated', REAL_NAMES, 'that option is for a real cluster');
+  rejectTogether(
+    args,
+    'script',
+    [...REAL_NAMES, ...WEB_NAMES, 'client-port', 'screen-reader'],
+    'a script runs on a simulated cluster, without a screen or ports',
+  );
+  for (const name of WEB_NAMES) {
+    rejectTogether(args, name, REAL_NAMES, 'the page shows a simulated cluster');
+    rejectTogether(args, name, ['plain', 'json', 'screen-reader'], 'each chooses a different output');
+  }
 }
 
-async function listLevels({ out }: Context): Promise<number> {
-  const { LEVELS } = await import('../../demo/lessons/levels.ts');
-  const width = Math.max(...LEVELS.map(({ name }) => name.length));
-  for (const { name, title } of LEVELS) out.line(`${name.padEnd(width)}  ${title}`);
-  return EXIT.ok;
-}
-
-/** The number of nodes in a data directory; undefined for a new one. */
-async function nodesIn(data: string | undefined): Promise<number | undefined> {
+/** Returns the number of nodes in a data directory, or undefined for a new one. */
+async function countExistingNodes(data: string | undefined): Promise<number | undefined> {
   if (data === undefined) return undefined;
   const { ClusterIdentity } = await import('../../cluster/identity.ts');
   const { NodeFileSystem } = await import('../../storage/fs.ts');
@@ -129,47 +107,44 @@ function readOptions(args: Args, nodes: number | undefined): ClusterOptions {
   return {
     clientPorts: { basePort: clientPortOf(args) },
     ...engineOf(args),
+    ...parseTransport(args),
     ...given({ nodes, seed, dataDir: data && resolve(data) }),
   };
 }
 
-/** The value of `--clock`. */
-function isVirtual(args: Args): boolean {
-  const clock = args.text('clock') ?? 'virtual';
-  if (clock !== 'real' && clock !== 'virtual')
-    throw new UsageError(`Option --clock is "${clock}", expected virtual or real`);
-  return clock === 'virtual';
-}
-
 async function runScriptFile(
   path: string,
-  args: Args,
   options: ClusterOptions,
+  json: boolean,
   context: Context,
 ): Promise<number> {
-  const unfit = ['clock', 'client-port'].find((name) => args.text(name) !== undefined);
-  if (unfit !== undefined)
-    throw new UsageError(
-      `Option --${unfit} does nothing for a script: it runs in virtual time`,
-      'Leave it out',
-    );
   const { openScript, playScript } = await import('../script-run.ts');
   const script = await openScript(path, context);
-  const start = (): Promise<ShownCluster> => startVirtual({ ...options, clientPorts: false });
-  return await untilStopped({ start }, false, context, (cluster, stopped) =>
-    playScript({ script, cluster, stopped, json: args.has('json'), context }),
+  const start = (): Promise<ShownCluster> => startSimulated({ ...options, clientPorts: false });
+  return await runUntilStopped(start, context, (cluster, stopped) =>
+    playScript({ script, cluster, stopped, json, context }),
   );
 }
 
-async function startVirtual(options: ClusterOptions, eager: readonly number[] = []): Promise<ShownCluster> {
-  const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
-  const { breaker } = await import('../../sim/mutants/index.ts');
-  return await VirtualCluster.start({ ...options, seed: options.seed ?? SEED, eager, breaker });
+async function startReal(options: ClusterOptions, isSlow: boolean): Promise<ShownCluster> {
+  if (isSlow) {
+    const { startSlowCluster } = await import('../../demo/tui/slow-cluster.ts');
+    return await startSlowCluster(options);
+  }
+  const { Cluster } = await import('../../cluster/cluster.ts');
+  return await Cluster.start(options);
 }
 
-/** For a demo without keys: time runs, at real speed. */
-async function startRunning(options: ClusterOptions): Promise<ShownCluster> {
-  const cluster = await startVirtual(options);
+/** Starts a simulated cluster whose time is paused. */
+async function startSimulated(options: ClusterOptions): Promise<ShownCluster> {
+  const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
+  const { breaker } = await import('../../sim/mutants/index.ts');
+  return await VirtualCluster.start({ ...options, seed: options.seed ?? SEED, breaker });
+}
+
+/** Starts a simulated cluster whose time runs at the speed of real time. */
+async function startSimulatedRunning(options: ClusterOptions): Promise<ShownCluster> {
+  const cluster = await startSimulated(options);
   while ((cluster.view().time?.speed ?? 1) < 1) cluster.time?.steer('faster');
   cluster.time?.steer('run');
   return cluster;

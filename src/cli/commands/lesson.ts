@@ -1,11 +1,12 @@
-/** `oxide-kv lesson`: plays a level from a file, or checks it. */
+/** `oxide-kv lesson`: serves a level from a file to the browser, or checks it. */
 import type { Level } from '../../demo/lessons/level.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import { checkAction } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
-import { SCREEN_OPTIONS } from '../screen-options.ts';
 import { readSource } from '../script-run.ts';
-import { showCluster, showsLines, untilStopped } from '../show-cluster.ts';
+import { serveLevel, WEB_OPTIONS } from '../serve-page.ts';
+import { runUntilStopped } from '../show-cluster.ts';
 
 const CHECK = 'check';
 const LINK = 'link';
@@ -15,13 +16,13 @@ export const command: CliCommand = {
   name: 'lesson',
   positionals: ['[check|link]', '[FILE]'],
   description: [
-    'FILE: plays a level that you have written, in the terminal UI of "oxide-kv demo". A level is a text of some twenty lines: src/demo/lessons/README.md shows one, and explains it.',
+    'FILE: serves the page until Ctrl-C, and prints the link that opens your level in a browser. A level is a text of some twenty lines: src/demo/lessons/README.md shows one, and explains it.',
     'link FILE: prints a link that contains the level, for oxide-kv.html. For a class, append its fragment ("#" and the rest) to the /own address of "oxide-kv demo --web".',
     'check FILE: tests a level by playing it. The solution must solve the level. It must fail if any one act is left out, and also if the broken rule is restored. The first tries that the file lists must fail, too. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
   ],
-  options: SCREEN_OPTIONS,
+  options: { ...WEB_OPTIONS, '--json': 'Print the link or the findings as JSON' },
   examples: {
-    'oxide-kv lesson my-level.txt': 'Play it',
+    'oxide-kv lesson my-level.txt': 'Play it in a browser',
     'oxide-kv lesson check my-level.txt': 'Check it before a class plays it',
     'oxide-kv lesson link my-level.txt': 'Send it to a class',
   },
@@ -35,6 +36,7 @@ export const command: CliCommand = {
     const path = args.positional(verb === undefined ? 0 : 1);
     if (path === '')
       throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
+    if (verb !== undefined) checkAction(args, verb, 2, ['web-host', 'web-port', 'web-name']);
     const { readLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(
       'level',
@@ -42,22 +44,16 @@ export const command: CliCommand = {
       (text) => ({ level: readLevel(text), source: text }),
       context,
     );
-    if (verb === LINK) return await link(source, args.has('json'), context);
     if (verb === CHECK) return await check(level, args.has('json'), context);
-    if (showsLines(args, context))
-      throw new UsageError(
-        'A level needs a terminal',
-        `To check it without one: oxide-kv lesson check ${path}`,
-      );
-    const { writtenLevel } = await import('../../demo/old-tui/model.ts');
-    const place = writtenLevel(level, args.has('ascii'));
-    return await showCluster({ nodes: level.nodes, start: () => start(level), place }, args, context);
+    const { levelAddress } = await import('../../demo/old-web/level-link.ts');
+    const fragment = await levelAddress(source);
+    if (verb === LINK) return printLink(fragment, args.has('json'), context);
+    return await serveLevel(fragment, args, context);
   },
 };
 
-async function link(source: string, json: boolean, { out }: Context): Promise<number> {
-  const { levelAddress } = await import('../../demo/old-web/level-link.ts');
-  const address = `oxide-kv.html#${await levelAddress(source)}`;
+function printLink(fragment: string, json: boolean, { out }: Context): number {
+  const address = `oxide-kv.html#${fragment}`;
   if (json) out.json({ link: address });
   else out.line(address);
   return EXIT.ok;
@@ -72,14 +68,18 @@ async function start({ nodes, seed, eager }: Level): Promise<ShownCluster> {
 
 async function check(level: Level, json: boolean, context: Context): Promise<number> {
   let failedCount = 0;
-  await untilStopped({ start: () => start(level) }, false, context, async (cluster, stopped) => {
-    const isStopped = stopped.then(() => {
-      throw new CommandError('stopped', 'The check was stopped');
-    });
-    const isDone = printFindings(level, await cluster, json, context);
-    await Promise.race([isDone, isStopped]);
-    failedCount = await isDone;
-  });
+  await runUntilStopped(
+    () => start(level),
+    context,
+    async (cluster, stopped) => {
+      const isStopped = stopped.then(() => {
+        throw new CommandError('stopped', 'The check was stopped');
+      });
+      const isDone = printFindings(level, await cluster, json, context);
+      await Promise.race([isDone, isStopped]);
+      failedCount = await isDone;
+    },
+  );
   return failedCount === 0 ? EXIT.ok : EXIT.failed;
 }
 

@@ -60,11 +60,6 @@ function single(title: string, name: string, count: number): BarGroup {
   return { title, bars: [{ label: '', title: name, count }] };
 }
 
-/** The address where others get a cluster of their own; undefined if they cannot reach it. */
-export function wayIn(room: RoomView | undefined): string | undefined {
-  return room === undefined || room.code.length === 0 ? undefined : typed(`${room.address}own`);
-}
-
 /** An address without the `http://` that browsers add. */
 export function typed(address: string): string {
   return address.replace(/^http:\/\//, '');

@@ -204,7 +204,7 @@ export function whatRuns({
 }: Pick<State, 'underWay' | 'workload' | 'lesson'>): string | undefined {
   const [change] = underWay;
   const page = lesson?.lesson.isGuided === true ? lesson.index + 1 : 1;
-  if (page > 1) return `the tour is at page ${page} ("demo --tour ${page}" resumes it)`;
+  if (page > 1) return `the tour is at page ${page}`;
   if (change !== undefined) return `"${changeText(change)}" is under way`;
   // A lesson has started its own.
   return workload.isOn && lesson === undefined ? 'the load is running' : undefined;

@@ -1,5 +1,9 @@
 /** Computes the layout from the size of the screen and the number of nodes. Pure. */
-import type { FrameSize } from './frame-sink.ts';
+
+export interface FrameSize {
+  readonly columns: number;
+  readonly rows: number;
+}
 
 /** A panel that can have the focus. */
 export type PanelName = 'events' | 'keys' | 'results' | 'storage' | 'log';

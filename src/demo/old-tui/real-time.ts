@@ -1,8 +1,8 @@
-/** What a cluster in real time cannot do (`demo --clock real`), and what the screen says instead. */
+/** What a cluster in real time cannot do, and what the screen says instead. */
 import type { Act } from '../../sim/script/action.ts';
 
-const CLOCK = 'This needs virtual time: run "demo" without --clock real';
-const HARDWARE = 'Disk and clock faults need "demo" without --clock real';
+const CLOCK = 'This needs virtual time';
+const HARDWARE = 'Disk and clock faults need virtual time';
 
 /** The acts that need virtual time, each with the reason. */
 export const VIRTUAL_ONLY: { readonly [K in Act['kind']]?: string } = {
@@ -18,5 +18,4 @@ export const VIRTUAL_ONLY: { readonly [K in Act['kind']]?: string } = {
 };
 
 /** Replaces the list of messages in flight. */
-export const NO_MESSAGES =
-  'In real time, messages arrive too fast to be shown. "oxide-kv demo --clock virtual" shows each one, and lets you hold it back.';
+export const NO_MESSAGES = 'In real time, messages arrive too fast to be shown.';

@@ -4,7 +4,7 @@ import type { ClusterEvent } from '../../cluster/view.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
 import { messageOf, OxideError } from '../../lib/errors.ts';
 import { type StageAnswer, type Act, actText, performAct } from '../../sim/script/action.ts';
-import { addressOf, type Progress, readAddress } from '../lessons/address.ts';
+import type { Progress } from '../lessons/address.ts';
 import { type Place, takePosition } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findObjection } from '../lessons/objection.ts';
@@ -22,7 +22,7 @@ import {
 import { ExpectationFailure } from '../../sim/engine/selectors.ts';
 import type { RoomView } from './audience.ts';
 import { EVENTS_MAX } from './events.ts';
-import type { FrameSize } from './frame-sink.ts';
+import type { FrameSize } from './layout.ts';
 import { update } from './key-actions.ts';
 import { Judge } from './judge.ts';
 import type { Key } from './keys.ts';
@@ -40,7 +40,6 @@ const REST_AFTER_MS = 1000;
 /** After a key, the next frame comes sooner. */
 const KEY_FRAME_MS = 20;
 const WAITING_MAX = 20;
-const OUTPUT_LINE_MAX = 200;
 
 /** The people who watch in browsers. */
 export interface Audience {
@@ -50,27 +49,16 @@ export interface Audience {
   show(state: State): void;
 }
 
-/** Stores the progress of a learner between sessions, as an address. Never throws. */
-export interface SolvedKeeper {
-  /** @returns empty without progress */
-  read(): string;
-  write(address: string): void;
-}
-
 /** The demo, independent of the device that shows it. */
 export interface DemoOptions {
   /** The cluster, which may still be starting. The caller stops it. */
   readonly cluster: Promise<ShownCluster>;
   /** The number of its nodes. */
   readonly nodes: number;
-  /** Begin with the large view, for a projector. Default false. */
-  readonly isLarge?: boolean;
   /** Begin at this position of a lesson, which needs virtual time. Default: free play. */
   readonly place?: Place | undefined;
   /** The positions that the learner has solved before. Default: none. */
   readonly solved?: Progress;
-  /** Default: progress is not stored. */
-  readonly keeper?: SolvedKeeper | undefined;
   /** Gets every frame, too. The caller closes it. Default: none. */
   readonly audience?: Audience | undefined;
   /** Runs before the user can act. If it fails, so does {@link ScreenSession.run}. Default: none. */
@@ -124,13 +112,13 @@ export class ScreenSession {
 
   constructor(options: SessionOptions) {
     this.#options = options;
-    const { nodes: nodeCount, isLarge = false, place, audience, solved = solvedBy(options.keeper) } = options;
+    const { nodes: nodeCount, place, audience, solved = new Map() } = options;
     const state = initialState({
       ...options,
       solved,
       nodeCount,
       room: audience?.view,
-      detail: isLarge ? 'large' : 'few',
+      detail: 'few',
     });
     // The first page can be read before the cluster has started.
     if (place !== undefined && isStart(place)) {
@@ -207,18 +195,6 @@ export class ScreenSession {
   act(act: Act): void {
     this.#look();
     this.#dispatch({ kind: 'act', act, nowMs: performance.now() });
-  }
-
-  resize(size: FrameSize): void {
-    this.#shown = undefined;
-    this.#dispatch({ kind: 'resize', size });
-  }
-
-  /** Shows stray output of this process as an event, so that it does not spoil the screen. */
-  stray(text: string): void {
-    const atMs = this.#state.view?.atMs ?? 0;
-    const line = `printed: ${text.trim().slice(0, OUTPUT_LINE_MAX)}`;
-    this.#enqueue({ atMs, node: 0, detail: { kind: 'notice' }, level: 3, kind: 'output', text: line });
   }
 
   /** Takes a view before the user acts: the last one may be old, and the event of the act gets the time of the view. */
@@ -310,19 +286,9 @@ export class ScreenSession {
     this.#takeEvents();
     const { state, effects } = update(this.#state, action);
     if (state.toast !== undefined && state.toast !== this.#state.toast) this.#scheduleToastEnd();
-    if (state.solved !== this.#state.solved) this.#keep(state.solved);
     this.#state = state;
     for (const effect of effects) this.#perform(effect);
     this.#requestFrame(frameAfterMs);
-  }
-
-  /** Merges in what another terminal has stored meanwhile. */
-  #keep(solved: Progress): void {
-    const { keeper } = this.#options;
-    if (keeper === undefined) return;
-    const all = new Map(solvedBy(keeper));
-    for (const [name, mark] of solved) all.set(name, Math.max(mark, all.get(name) ?? 0));
-    keeper.write(addressOf(KEPT, all));
   }
 
   #takeEvents(): void {
@@ -503,13 +469,6 @@ export class ScreenSession {
     this.#lastProgress = progress;
     this.#dispatch({ kind: 'progress', ...now });
   }
-}
-
-/** The name in a stored address, which is no position. */
-const KEPT = 'solved';
-
-function solvedBy(keeper: SolvedKeeper | undefined): Progress {
-  return readAddress(keeper?.read() ?? '').progress;
 }
 
 /** In quotes, so that it works even if it is copied from the screen with line breaks. */

@@ -13,10 +13,9 @@ import type { PromiseCount } from '../../sim/script/promises.ts';
 import type { WorkloadStats } from '../../sim/script/workload.ts';
 import type { RoomView } from './audience.ts';
 import { withEvents, withLine } from './events.ts';
-import type { FrameSize } from './frame-sink.ts';
 import type { Judged } from './judge.ts';
 import type { Key } from './keys.ts';
-import type { PageName, PanelName } from './layout.ts';
+import type { FrameSize, PageName, PanelName } from './layout.ts';
 import {
   screenView,
   type ClientResult,

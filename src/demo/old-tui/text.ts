@@ -54,11 +54,6 @@ export function displayOwn(text: string, ascii: boolean): string {
   return display(ascii ? text.replaceAll('⇒', '=>').replace(/[→–…]/g, twinOf) : text, ascii);
 }
 
-/** `text` with the ASCII form of each of our own signs. */
-export function inAscii(text: string): string {
-  return ASCII.test(text) ? text : text.replace(/[^\u0020-\u007e]/g, twinOf);
-}
-
 function twinOf(sign: string): string {
   return TWINS[SIGNS.indexOf(sign)] ?? sign;
 }

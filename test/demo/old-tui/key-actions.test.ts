@@ -8,7 +8,6 @@ import { TOAST_MS, type Effect } from '../../../src/demo/old-tui/state.ts';
 import { arrivedAt } from '../../../src/demo/old-tui/positions.ts';
 import { eventsPanel } from '../../../src/demo/old-tui/panels/lower.ts';
 import { TREE } from './fake-cluster.ts';
-import { textsOf } from './harness.ts';
 import { Keyboard } from './keyboard.ts';
 
 function roleEvent(i: number): ClusterEvent {
@@ -414,7 +413,12 @@ describe('the state', () => {
     const lines = (): readonly string[] => {
       const { state } = keyboard;
       const { lines: told } = eventsPanel({ state, view: defined(state.view, 'a picture'), cells: 100 }, 9);
-      return textsOf(told, 100).map((line) => line.trim());
+      return told.map((line) =>
+        line
+          .map((part) => (typeof part === 'string' ? part : part[0]))
+          .join('')
+          .trim(),
+      );
     };
     keyboard.act({ kind: 'events', events: [hears(4, 10), hears(2, 11), roleEvent(11), hears(1, 12)] });
     expect(lines().slice(0, 2)).toEqual([

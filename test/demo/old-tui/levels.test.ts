@@ -1,6 +1,5 @@
 /** The levels on the screen: their keys, where time stops, what they answer, and who objects once the rule is on. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { addressOf, readAddress } from '../../../src/demo/lessons/address.ts';
 import { toolsOf } from '../../../src/demo/old-tui/level-tools.ts';
 import { watchedText } from '../../../src/demo/old-web/shown.ts';
 import { judged, shownLesson, UNJUDGED } from '../../../src/demo/old-tui/positions.ts';
@@ -68,21 +67,6 @@ test('whoever has won sees who objects once the rule is on, and goes on', async 
   expect(player.state.view?.nodes.filter(({ status }) => status?.raft.role === 'leader')).toEqual([]);
   await player.press('Enter');
   expect(player.shown.title).toBe("Two out of five ain't bad, 10 of 23");
-});
-
-test('what is solved is kept, beside what another terminal has kept', async () => {
-  player.kept = '';
-  await player.open('off-with-its-head');
-  player.kept = addressOf('solved', new Map([['two-kings', 1]]));
-  await player.press('c', ' ');
-  expect(readAddress(player.kept).progress).toEqual(
-    new Map([
-      ['off-with-its-head', 3],
-      ['two-kings', 1],
-    ]),
-  );
-  await player.open('two-kings');
-  expect(player.state.solved.get('off-with-its-head')).toBe(3);
 });
 
 test.each([

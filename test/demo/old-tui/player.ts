@@ -19,8 +19,6 @@ const ASIDE: readonly Key[] = [
 ];
 
 export class Player {
-  /** What was kept of what is solved. */
-  kept = '';
   readonly #cluster: VirtualCluster;
   #session: ScreenSession | undefined;
 
@@ -58,7 +56,6 @@ export class Player {
       ascii: false,
       size: { columns: 80, rows: 24 },
       show: () => undefined,
-      keeper: { read: () => this.kept, write: (address) => void (this.kept = address) },
     });
     void this.#session.run();
     await this.#rest();

@@ -2,10 +2,10 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { WORLD_CLOCK } from '../../../src/client/clock.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
-import { KeyDecoder } from '../../../src/demo/old-tui/keys.ts';
 import { ScreenSession } from '../../../src/demo/old-tui/session.ts';
 import { resultsSoFar, type State, TOAST_MS } from '../../../src/demo/old-tui/state.ts';
 import { FakeCluster } from './fake-cluster.ts';
+import { parseKeys } from './keyboard.ts';
 
 const SIZE = { columns: 120, rows: 40 };
 
@@ -15,7 +15,6 @@ class Stage {
   readonly frames: State[] = [];
   readonly session: ScreenSession;
   suspensions = 0;
-  readonly #keys = new KeyDecoder();
 
   constructor(started?: Promise<FakeCluster>) {
     this.session = new ScreenSession({
@@ -29,7 +28,7 @@ class Stage {
   }
 
   async type(text: string): Promise<void> {
-    for (const key of this.#keys.push(new TextEncoder().encode(text))) {
+    for (const key of parseKeys(text)) {
       this.session.keys([key]);
       await vi.advanceTimersByTimeAsync(100);
     }
@@ -89,7 +88,7 @@ describe('Session', () => {
     expect(stage.frames.length - before).toBeLessThanOrEqual(12);
     for (const key of ['1', '2', '3']) {
       const count = stage.frames.length;
-      stage.session.keys(new KeyDecoder().push(new TextEncoder().encode(key)));
+      stage.session.keys(parseKeys(key));
       await vi.advanceTimersByTimeAsync(20);
       expect(stage.frames.length).toBe(count + 1);
       expect(stage.last?.selected).toBe(Number(key));
@@ -269,17 +268,6 @@ describe('Session', () => {
   it('fails when the cluster cannot start', async () => {
     const { ended } = start(Promise.reject(new Error('port 9001 is taken')));
     await expect(ended).rejects.toThrow('port 9001 is taken');
-  });
-
-  it('shows what the process prints as an event, and keeps a flood bounded', async () => {
-    const { stage } = start();
-    await vi.advanceTimersByTimeAsync(200);
-    stage.session.stray('warning: \u001b[31mred\n');
-    for (let i = 0; i < 20_000; i++) stage.cluster.emit(3, 1, 'drop', `flood ${i}`);
-    stage.session.stray('last');
-    await vi.advanceTimersByTimeAsync(200);
-    expect(stage.last?.events).toHaveLength(1000);
-    expect(stage.last?.events.at(-1)).toMatchObject({ level: 3, text: 'printed: last' });
   });
 
   it('close() lets go of the cluster', async () => {

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 import { clip, display, fit, fitRight, width, wrap } from '../../../src/demo/old-tui/text.ts';
-import { emulate } from './harness.ts';
 
 describe('display()', () => {
   it('leaves common text alone and shows the rest by number', () => {
@@ -42,42 +41,6 @@ describe('display()', () => {
   it('is idempotent', () => {
     const texts = ['a\u001b[31m\u0085', '👩‍💻\ud800', '漢\u3000字', '\u2067x', 'e\u0301'];
     for (const text of texts) expect(display(display(text, false), false)).toBe(display(text, false));
-  });
-});
-
-describe('width()', () => {
-  it('agrees with a terminal for every character that display() lets through', async () => {
-    // One line a character, a bar behind it: the column of the bar is the width.
-    const characters: string[] = [];
-    let marks = 0;
-    for (let code = 0x20; code < 0x1_0000; code++) {
-      if (code >= 0xd800 && code < 0xe000) continue;
-      const c = String.fromCodePoint(code);
-      if (display(c, false) === c) characters.push(c);
-      // A mark needs a letter.
-      else if (width(c) === 0 && display(`ж${c}`, false) === `ж${c}`) marks += 1;
-    }
-    expect(marks).toBeGreaterThan(1000);
-    characters.push('\u{20000}', '\u{2a6df}');
-    expect(characters.length).toBeGreaterThan(20_000);
-    const perLine = 20;
-    let wrong = '';
-    for (let from = 0; from < characters.length; from += perLine * 400) {
-      const part = characters.slice(from, from + perLine * 400);
-      const lines: string[] = [];
-      for (let i = 0; i < part.length; i += perLine) lines.push(part.slice(i, i + perLine).join('|'));
-      const terminal = await emulate({ columns: 80, rows: lines.length }, lines.join('\r\n'));
-      for (const [row, line] of lines.entries()) {
-        const buffer = terminal.buffer.active.getLine(row);
-        let column = 0;
-        for (const c of line) {
-          if (buffer?.getCell(column)?.getChars() !== c && c !== ' ') wrong += `${c} `;
-          column += width(c);
-        }
-      }
-      terminal.dispose();
-    }
-    expect(wrong).toBe('');
   });
 });
 

@@ -7,7 +7,6 @@ import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { codeOf } from '../../../src/demo/old-web/code.ts';
 import { Room, type RoomOptions } from '../../../src/demo/old-web/room.ts';
 import { answersOfRoom } from '../../../src/demo/old-tui/audience.ts';
-import { bottomLines } from '../../../src/demo/old-tui/panels/bottom.ts';
 import { arrivedAt } from '../../../src/demo/old-tui/positions.ts';
 import { initialState, type State } from '../../../src/demo/old-tui/state.ts';
 import { screenView } from '../../../src/demo/old-tui/model.ts';
@@ -86,8 +85,6 @@ describe('Room', () => {
     await comeTo('free', '-3');
     expect(open.view.people).toEqual(new Map(Object.entries({ 'tour-4': 2, free: 1 })));
     const state: State = { ...saying(''), toast: undefined, room: open.view };
-    const lines = bottomLines(state, { cells: 80, spareRows: 2 });
-    expect(JSON.stringify(lines)).toContain('3 have a cluster of their own');
     const lesson = { ...arrivedAt({ lesson: TOUR, index: 1 }), answer: '' };
     expect(answersOfRoom({ ...state, lesson })).toBe('2 in the room have answered.');
     expect(answersOfRoom({ ...state, lesson: { ...lesson, answer: '1' } })).toBe(

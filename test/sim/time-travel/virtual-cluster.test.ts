@@ -3,9 +3,9 @@ import { execFileSync } from 'node:child_process';
 import { afterEach, describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
-import { KeyDecoder } from '../../../src/demo/old-tui/keys.ts';
 import { ScreenSession } from '../../../src/demo/old-tui/session.ts';
 import { sleep, until } from '../../cluster/support.ts';
+import { parseKeys } from '../../demo/old-tui/keyboard.ts';
 
 const NODES = [1, 2, 3, 4, 5];
 const open: Student[] = [];
@@ -19,7 +19,6 @@ class Student {
   readonly events: ClusterEvent[] = [];
   readonly cluster: VirtualCluster;
   readonly #session: ScreenSession;
-  readonly #keys = new KeyDecoder();
 
   private constructor(cluster: VirtualCluster) {
     this.cluster = cluster;
@@ -47,7 +46,7 @@ class Student {
 
   /** Types keys. The same one twice without another between them would be a held one, which counts once. */
   async type(keys: string): Promise<void> {
-    for (const key of this.#keys.push(new TextEncoder().encode(keys))) {
+    for (const key of parseKeys(keys)) {
       this.#session.keys([key]);
       while (this.cluster.view().time?.isRunning === true) await immediate();
       await immediate();

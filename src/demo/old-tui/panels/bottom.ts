@@ -1,87 +1,16 @@
 /** The last lines: prompt, toast or notes, and hints for the keys. The hint for help is never cut. */
 import { unreachable } from '../../../lib/assert.ts';
-import { clip, display, width, wrap } from '../text.ts';
-import { lineWidth, packed, spread, type Line, type Part } from '../look.ts';
-import { changeText, groupsText } from '../../../sim/script/action.ts';
+import { clip, display, width } from '../text.ts';
+import type { Line, Part } from '../look.ts';
+import { groupsText } from '../../../sim/script/action.ts';
 import { COMMANDS, type StageCommand } from '../../../sim/script/commands.ts';
 import { questionOf } from '../acting.ts';
-import { learnerCount } from '../audience.ts';
 import { partitionGroups, whatRuns } from '../key-actions.ts';
 import { PAGES, PLACES } from '../panel-keys.ts';
 import { suggestions } from '../prompts.ts';
 import { isTask } from '../level-tools.ts';
-import { shownLesson } from '../positions.ts';
 import type { Mode, State } from '../state.ts';
 import { nodeIn } from './format.ts';
-import { noteLines } from './notes.ts';
-import { tapeLine } from './tape.ts';
-
-const HELP = '? help ';
-
-/** The room at the bottom: two lines, and up to `spareRows` more. */
-interface Bottom {
-  readonly cells: number;
-  readonly spareRows: number;
-}
-
-/** Two lines and up to `spareRows` more. The last is one cell shorter: writing the last cell makes some consoles scroll. */
-export function bottomLines(state: State, bottom: Bottom): readonly Line[] {
-  const { mode, toast, view } = state;
-  const { cells, spareRows } = bottom;
-  const isFree = mode.kind === 'normal' && toast === undefined && state.underWay.length === 0;
-  const news = isFree ? noteLines(state, { cells, rows: 1 + spareRows }) : [];
-  const notes = isFree && news.length === 0 ? standingLines(state).slice(0, 1 + spareRows) : news;
-  // The tape is shown with all panels, unless a note needs its line.
-  const hasTape = isFree && state.detail === 'all' && notes.length <= spareRows;
-  const tape = hasTape && view?.time !== undefined ? [tapeLine({ state, view, cells })] : [];
-  const hints = packed(
-    hintsFor(state).map((hint): Part => [hint, 'dim']),
-    cells - 4 - HELP.length,
-    '  ',
-  );
-  const [first = [], second] = hints;
-  // In a menu the hints may take the line above, too.
-  const isLong = mode.kind === 'menu' && toast === undefined && second !== undefined;
-  const above = isLong ? [[' ', ...first]] : promptLines(state, bottom);
-  return [
-    ...(notes.length + tape.length === 0 ? above : notes),
-    ...tape,
-    spread(cells - 1, [' ', ...(isLong ? second : first)], [[HELP, 'bold']]),
-  ];
-}
-
-/** Shown while there are no notes: the address for browsers, and the task. */
-function standingLines(state: State): readonly Line[] {
-  const { detail, lesson } = state;
-  const task = detail === 'all' ? shownLesson({ lesson, coming: undefined })?.text : undefined;
-  return [...roomLines(state), ...(task === undefined ? [] : [` ${task}`])].map((text) => [[text, 'dim']]);
-}
-
-/** The address for browsers, and the number of people there. */
-function roomLines({ room, lesson }: State): readonly string[] {
-  if (room === undefined) return [];
-  const { address, watchingCount } = room;
-  const [own, all] = [learnerCount(room), learnerCount(room) + watchingCount];
-  // The guided tour has no such key.
-  const where = lesson?.lesson.isGuided === true ? '' : '; g p shows more';
-  const people = `people: ${watchingCount} watching, ${own} have a cluster of their own${where}`;
-  return [` in browsers: ${address}, and a cluster for each at /own`, ...(all === 0 ? [] : [` ${people}`])];
-}
-
-/** The prompt or question, with the toast beside it, or above it if it does not fit. */
-function promptLines(state: State, { cells, spareRows }: Bottom): readonly Line[] {
-  const { toast } = state;
-  const message: Line = toast === undefined ? [] : [[` ${toast.text} `, 'inverse']];
-  const typed = typedParts(state, cells);
-  const hasRoom = lineWidth(typed ?? [' ']) + lineWidth(message) <= cells;
-  if (toast === undefined || hasRoom || spareRows === 0)
-    return [typed === undefined ? restLine(state, message, cells) : spread(cells, typed, message)];
-  const rows = typed === undefined ? 1 + spareRows : spareRows;
-  return [
-    ...wrap(toast.text, cells - 3, rows).map((line): Line => [' ', [` ${line} `, 'inverse']]),
-    ...(typed === undefined ? [] : [typed]),
-  ];
-}
 
 /** The prompt or question; undefined without one. */
 export function typedParts(state: State, cells: number): Line | undefined {
@@ -103,14 +32,6 @@ export function typedParts(state: State, cells: number): Line | undefined {
     default:
       return unreachable(mode);
   }
-}
-
-function restLine({ underWay }: State, toast: Line, cells: number): Line {
-  const busy: Line =
-    underWay.length === 0 ? [] : [[`under way: ${underWay.map(changeText).join(', ')}… `, 'accent']];
-  // The toast comes first: it disappears sooner.
-  const hasRoom = lineWidth(toast) + lineWidth(busy) + 2 <= cells;
-  return spread(cells, [' ', ...toast], hasRoom ? busy : []);
 }
 
 function editorParts(mode: Extract<Mode, { readonly kind: 'prompt' }>, ascii: boolean, cells: number): Line {

@@ -20,14 +20,6 @@ export interface Panel {
   readonly lines: readonly Line[];
 }
 
-/** `rows` lines of a long panel, from line `top` on. The note has the number of lines below them. */
-export function scrolled({ title, note, lines }: Panel, top: number, rows: number): Panel {
-  const from = Math.max(0, Math.min(top, lines.length - rows));
-  const below = lines.length - from - rows;
-  const more: Line = below > 0 ? [[`, ${below} more below`, 'dim']] : [];
-  return { title, note: [...note, ...more], lines: lines.slice(from, from + rows) };
-}
-
 /** `12.480`: seconds with milliseconds, as on every event line. */
 export function seconds(ms: number): string {
   return (ms / 1000).toFixed(3);
@@ -174,31 +166,6 @@ function learnsText(node: NodeView, leader: NodeView | undefined): string {
   const last = leader?.status?.raft.last.index ?? 0;
   const percent = last === 0 ? 100 : Math.min(100, Math.floor((100 * peer.match) / last));
   return `learns ${percent} %`;
-}
-
-/** One majority that is needed to commit. */
-export interface Majority {
-  readonly needed: number;
-  readonly voterCount: number;
-  readonly upCount: number;
-}
-
-/** The majority of the voters. In a joint configuration, those of the old and of the new voters (thesis §4.3). */
-export function majoritiesOf(nodes: readonly NodeView[]): readonly Majority[] {
-  const isJoint = nodes.some(({ standing }) => standing === 'joining' || standing === 'leaving');
-  if (!isJoint) return [majorityOf(nodes, ['voter'])];
-  return [majorityOf(nodes, ['voter', 'leaving']), majorityOf(nodes, ['voter', 'joining'])];
-}
-
-/** Whether enough voters are running for every majority that is needed. */
-export function majorityRuns(nodes: readonly NodeView[]): boolean {
-  return majoritiesOf(nodes).every(({ upCount, needed }) => upCount >= needed);
-}
-
-function majorityOf(nodes: readonly NodeView[], counted: readonly NodeStanding[]): Majority {
-  const voters = nodes.filter(({ standing }) => counted.includes(standing));
-  const upCount = voters.filter(({ state }) => state === 'running').length;
-  return { needed: Math.floor(voters.length / 2) + 1, voterCount: voters.length, upCount };
 }
 
 /** A bar of `cells`, filled to `share`, 0 to 1. More than 1 fills it; NaN and Infinity leave it empty. */

@@ -1,5 +1,5 @@
 /** The help page: lists all keys, in two columns if there is room. */
-import { box, fitLine, type Heading, type Line } from '../look.ts';
+import { fitLine, type Line } from '../look.ts';
 import { COMMANDS, type Section } from '../../../sim/script/commands.ts';
 import { fit } from '../text.ts';
 
@@ -45,15 +45,6 @@ function keysOf(section: Section): readonly KeyHelp[] {
   return [...keys].map(([key, does]) => [labelOf(key), does]);
 }
 
-/** A key as the help names it, with its text; undefined for arrow keys. For a menu command, `name` has both letters. */
-export function meaningOf(name: string): { readonly key: string; readonly does: string } | undefined {
-  const key = labelOf(name);
-  const keys = [...LEFT, ...RIGHT].flatMap(([, list]) => list);
-  const label = /^[1-9]$/.test(name) ? '1-9 ← →' : key;
-  const does = keys.find(([each]) => each === label)?.[1];
-  return does === undefined ? undefined : { key, does };
-}
-
 function labelOf(key: string): string {
   return key === ' ' ? 'Space' : key.split('').join(' ');
 }
@@ -83,25 +74,6 @@ export function helpBody(cells: number, ascii: boolean): readonly Line[] {
 /** How far the help can be scrolled when it gets `rows` lines of `cells`. */
 export function helpTopMax(cells: number, rows: number): number {
   return Math.max(0, helpBody(cells, false).length - (rows - 2));
-}
-
-/** The help in `rows` lines of `cells`, from the line `top` on. */
-export function helpLines(options: {
-  readonly cells: number;
-  readonly rows: number;
-  readonly top: number;
-  readonly ascii: boolean;
-}): readonly Line[] {
-  const { cells, rows, ascii } = options;
-  const topMax = helpTopMax(cells, rows);
-  const top = Math.min(options.top, topMax);
-  const more = top < topMax ? `${ascii ? 'dn' : '↓'} more, ` : '';
-  const heading: Heading = {
-    title: [['Keys', 'bold']],
-    note: [[`${more}? words, Esc closes`, 'dim']],
-    isFocused: true,
-  };
-  return box(heading, helpBody(cells, ascii).slice(top), cells, rows);
 }
 
 function columnOf(chapters: readonly Chapter[], ascii: boolean): readonly Line[] {

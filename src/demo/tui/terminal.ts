@@ -1,0 +1,133 @@
+/**
+ * Lends the terminal to a full-screen Ink application, and restores it however that application ends. Ink draws and reads the keys.
+ * This file adds what Ink leaves to its user: the alternate screen, job control, and a terminal that disappears.
+ */
+import { isatty } from 'node:tty';
+
+/** Switches to the alternate screen, clears it, and hides the cursor. */
+const ENTER = '\u001b[?1049h\u001b[2J\u001b[H\u001b[?25l';
+/** Resets the colours, ends a synchronized update, shows the cursor, and returns to the shell's screen. */
+const LEAVE = '\u001b[0m\u001b[?2026l\u001b[?25h\u001b[?1049l';
+const CTRL_Z = '\u001a';
+
+/** The exit code after an uncaught exception (EX_SOFTWARE of sysexits.h). */
+const EXIT_INTERNAL = 70;
+const HANG_UP_CHECK_MS = 500;
+
+/**
+ * Ink reads these variables when it is loaded. With the first two it draws only its last frame, even in a terminal, and with the third
+ * it looks for React's developer tools.
+ */
+const INK_VARIABLES = ['CI', 'CONTINUOUS_INTEGRATION', 'DEV'];
+
+/**
+ * Calls `run` on the alternate screen, which shows `placeholder` until Ink draws over it. Standard input and output must be a terminal,
+ * and Ink must not be loaded yet. The caller handles the signals that end the process, by making `run` settle.
+ *
+ * An uncaught exception is printed on the restored terminal, and ends the process with exit code 70.
+ *
+ * @example
+ * await withAlternateScreen('Starting…', async () => (await import('./app.tsx')).runApp());
+ */
+export async function withAlternateScreen<T>(placeholder: string, run: () => Promise<T>): Promise<T> {
+  for (const name of INK_VARIABLES) Reflect.deleteProperty(process.env, name);
+  const screen = new AlternateScreen();
+  try {
+    // The carriage return leaves the cursor where Ink's first frame begins.
+    process.stdout.write(`${placeholder}\r`);
+    return await run();
+  } finally {
+    screen.close();
+  }
+}
+
+/**
+ * Calls back once when the terminal of this process is gone. A process outside the terminal's session, such as one that `su -c` or
+ * `docker exec` has started, gets no SIGHUP, and notices nothing until it reads or writes.
+ *
+ * @returns a function that stops watching
+ */
+export function watchHangUp(onHangUp: () => void): () => void {
+  const terminals = [1, 2].filter((descriptor) => isatty(descriptor));
+  const timer = setInterval(() => {
+    if (terminals.every((descriptor) => isatty(descriptor))) return;
+    clearInterval(timer);
+    onHangUp();
+  }, HANG_UP_CHECK_MS);
+  return () => clearInterval(timer);
+}
+
+/** Holds the terminal from its construction until {@link close}. */
+class AlternateScreen {
+  readonly #cleanups: (() => void)[] = [];
+
+  constructor() {
+    const { stdin, stdout } = process;
+    // A terminal that is gone fails every read and every change of mode, also after `close`. `watchHangUp` reports that.
+    stdin.on('error', () => undefined);
+    this.#listen(process, 'exit', () => this.#abandon());
+    this.#listen(process, 'uncaughtException', (error: unknown) => this.#crash(error));
+    // Windows has no job control.
+    if (process.platform !== 'win32') {
+      this.#listen(process, 'SIGTSTP', this.#onStopSignal);
+      // SIGSTOP cannot be handled, so the shell has written on the alternate screen.
+      this.#listen(process, 'SIGCONT', () => this.#reenter(stdin.isRaw, LEAVE + ENTER));
+      // A paused stream emits only what Ink reads, so this listener takes no key away from Ink.
+      stdin.pause();
+      // In raw mode Ctrl-Z is an ordinary key. Process 0 stands for the whole job, which may include npx.
+      this.#listen(stdin, 'data', (keys: unknown) => {
+        if (String(keys).includes(CTRL_Z)) this.#suspend(0);
+      });
+    }
+    stdout.write(ENTER);
+  }
+
+  /** Restores the terminal, and removes all listeners. */
+  close(): void {
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+    this.#leave();
+  }
+
+  #leave(): void {
+    if (process.stdin.isRaw) process.stdin.setRawMode(false);
+    process.stdout.write(LEAVE);
+  }
+
+  /** Takes the terminal back from the shell, which has changed its mode and its screen. */
+  #reenter(isRaw: boolean, sequence: string): void {
+    // This comes first, because it stops a job that was continued in the background before the job can draw.
+    process.stdin.setRawMode(!isRaw).setRawMode(isRaw);
+    process.stdout.write(sequence);
+    // The application draws a whole frame after a resize, and the size may indeed have changed.
+    process.stdout.emit('resize');
+  }
+
+  readonly #onStopSignal = (): void => this.#suspend(process.pid);
+
+  /** Stops the process, and returns when it is continued. The kernel ignores the signal if no shell could continue it. */
+  #suspend(pid: number): void {
+    const wasRaw = process.stdin.isRaw;
+    this.#leave();
+    process.off('SIGTSTP', this.#onStopSignal);
+    process.kill(pid, 'SIGTSTP');
+    process.on('SIGTSTP', this.#onStopSignal);
+    this.#reenter(wasRaw, ENTER);
+  }
+
+  #crash(error: unknown): never {
+    this.#abandon();
+    process.stderr.write(`${error instanceof Error ? (error.stack ?? error.message) : String(error)}\n`);
+    process.exit(EXIT_INTERNAL);
+  }
+
+  /** Restores the terminal while Ink still runs. Ink draws a last frame when the process exits, which must not reach the shell's screen. */
+  #abandon(): void {
+    this.close();
+    process.stdout.write = (): boolean => true;
+  }
+
+  #listen(emitter: NodeJS.EventEmitter, event: string, listener: (value: unknown) => void): void {
+    emitter.on(event, listener);
+    this.#cleanups.push(() => emitter.off(event, listener));
+  }
+}
