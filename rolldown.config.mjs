@@ -2,6 +2,8 @@
  * The second step of `npm run build` bundles what must start quickly, because one file loads faster than hundreds. Node.js runs
  * this file directly: `rolldown --config` has no way to leave out its list of every chunk.
  */
+import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { dirname, join, normalize, relative, resolve, sep } from 'node:path';
 import { build } from 'rolldown';
 
 function bundle(dir, input, external) {
@@ -18,3 +20,53 @@ await bundle('dist/threads', ['workers/node.ts', 'workers/seeds.ts', 'workers/co
 
 // The entry points that package.json exports.
 await bundle('dist/src/public', ['src/index.ts', 'src/client.ts', 'src/simulate.ts'], ['piscina', 'comlink']);
+
+await bundleDashboard();
+
+/**
+ * Bundles Ink and React into the dashboard, so that it starts quickly and users need not install them. The bundle replaces what tsc
+ * has made of dashboard.tsx, and contains the components, which package.json leaves out. All our `.ts` files stay outside, so that
+ * there is only one copy of each class.
+ */
+async function bundleDashboard() {
+  const folder = 'src/demo/tui';
+  const isOurs = (path) => path.startsWith(resolve('src') + sep);
+  const keepOursOutside = {
+    name: 'keep-ours-outside',
+    resolveId(id, importer) {
+      if (importer === undefined || !id.startsWith('.')) return null;
+      const path = resolve(dirname(importer), id);
+      // Ink loads this file only for React's developer tools.
+      if (path.endsWith(join('ink', 'build', 'devtools.js'))) return { id, external: true };
+      if (!isOurs(path) || path.endsWith('.tsx')) return null;
+      const fromBundle = relative(folder, path).replaceAll(sep, '/').replace(/\.ts$/, '.js');
+      return { id: fromBundle.startsWith('.') ? fromBundle : `./${fromBundle}`, external: true };
+    },
+  };
+  const { output } = await build({
+    input: `${folder}/dashboard.tsx`,
+    platform: 'node',
+    plugins: [keepOursOutside],
+    makeAbsoluteExternalsRelative: false,
+    transform: { define: { 'process.env.NODE_ENV': '"production"' } },
+    output: { dir: `dist/${folder}`, codeSplitting: false, comments: { jsdoc: false }, sourcemap: true },
+  });
+  const paths = output[0].moduleIds.map((id) => normalize(id));
+  writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses(paths));
+}
+
+/** Returns the licences of the packages that the given files belong to. */
+function collectLicenses(paths) {
+  const packageFolder = /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/;
+  const folders = new Set(paths.flatMap((path) => packageFolder.exec(path) ?? []));
+  const sections = [...folders].map((folder) => {
+    const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
+    // Yoga's package lacks the file. Its sources name the same licence and owner as React's.
+    const source = name === 'yoga-layout' ? 'node_modules/react' : folder;
+    const file = readdirSync(source).find((each) => /^licen[cs]e/i.test(each));
+    if (file === undefined) throw new Error(`The bundled package ${name} has no licence file`);
+    const text = readFileSync(join(source, file), 'utf8');
+    return `${name} ${version} (${license})\n\n${text.trim()}\n`;
+  });
+  return ['The dashboard of Oxide-KV contains these packages.\n', ...sections.toSorted()].join('\n---\n\n');
+}

@@ -10,9 +10,10 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
+import { isBuiltin } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { rolldown } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
@@ -48,7 +49,10 @@ interface Packed {
 }
 
 const CONTENTS =
-  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|dist\/oxide-kv\.html|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/README\.md|src\/\w+\.(?:cjs|d\.cts))$/;
+  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|dist\/oxide-kv\.html|dist\/THIRD-PARTY-LICENSES\.txt|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/README\.md|src\/\w+\.(?:cjs|d\.cts))$/;
+
+/** Matches a static import of a package, and captures its name. */
+const PACKAGE_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]((?:@[\w-]+\/)?\w[\w:-]*)/gm;
 
 /** A pack of the package as it is built, without running its scripts: other tests use dist/ at this moment. */
 function pack(folder: string): { readonly file: string; readonly names: readonly string[] } {
@@ -174,6 +178,29 @@ describe('the published package', () => {
       'dist/threads/node.js',
     ])
       expect(names).toContain(name);
+  });
+
+  test('contains Ink and React with their licences, and imports only its own dependencies', () => {
+    const imported = names
+      .filter((name) => /\.(?:js|d\.ts)$/.test(name))
+      .flatMap((name) => [...readFileSync(join(home, name), 'utf8').matchAll(PACKAGE_IMPORT)])
+      .map(([, name = '']) => name)
+      .filter((name) => !isBuiltin(name));
+    expect(new Set(imported)).toEqual(new Set(Object.keys(manifest.dependencies)));
+    const licences = readFileSync(join(home, 'dist/THIRD-PARTY-LICENSES.txt'), 'utf8')
+      .split('\n---\n\n')
+      .slice(1);
+    expect(licences.map((text) => text.split(' ')[0])).toEqual(
+      expect.arrayContaining(['ink', 'react', 'yoga-layout']),
+    );
+    expect(licences.filter((text) => !/copyright/i.test(text))).toEqual([]);
+  });
+
+  test("has a dashboard with the production build of React, and without a second copy of the store's classes", () => {
+    const path = join(home, 'dist/src/demo/tui/dashboard.js');
+    expect(readFileSync(path, 'utf8')).not.toMatch(/\.development\.js|OxideError (?:= class|extends)/);
+    const program = `console.log(typeof (await import(${JSON.stringify(pathToFileURL(path))})).runDashboard)`;
+    expect(run(process.execPath, ['--input-type=module', '--eval', program], folder)).toBe('function\n');
   });
 
   test('prints its version', () => {
