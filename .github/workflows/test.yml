@@ -1,4 +1,5 @@
-# Each push: the newcomer's tests on every supported version of Node.js, and the whole gate once.
+# Each push: the newcomer's tests on every supported version of Node.js, the packed demo on the systems that
+# laptops run, and the whole gate once.
 name: test
 on:
   push:
@@ -23,6 +24,22 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
       - run: npm test
+
+  demo:
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 15
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: '22'
+          cache: npm
+      - run: node bin/setup.mjs --build
+      - run: node .ci/smoke-demo.mjs
 
   gate:
     runs-on: ubuntu-latest
