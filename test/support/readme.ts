@@ -11,7 +11,16 @@ import { onTestFinished } from 'vitest';
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 
 /** Each page stands beside the code that it describes. */
-const FOLDERS = ['demo/lessons', 'cluster', 'client', 'node', 'server', 'sim/harness', 'sim/fuzz'];
+const FOLDERS = [
+  'demo/tui',
+  'demo/lessons',
+  'cluster',
+  'client',
+  'node',
+  'server',
+  'sim/harness',
+  'sim/fuzz',
+];
 
 /** A page by its path in the repository. */
 export function pageAt(path: string): string {
