@@ -1,5 +1,5 @@
 /** The status of a node, for clients and for display. */
-import { displayText, fromLatin1 } from '../lib/bytes.ts';
+import { displayText, fromLatin1, isAscii } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
@@ -153,6 +153,7 @@ export function summaryOf(entry: Entry): string {
 
 /** The beginning of a key or a value, as text for a screen. */
 export function shorten(bytes: string): string {
-  const text = displayText(fromLatin1(bytes.slice(0, 4 * VALUE_CHARACTERS_MAX)));
+  const start = bytes.slice(0, 4 * VALUE_CHARACTERS_MAX);
+  const text = isAscii(start) ? start : displayText(fromLatin1(start));
   return text.length > VALUE_CHARACTERS_MAX ? `${text.slice(0, VALUE_CHARACTERS_MAX - 1)}…` : text;
 }
