@@ -6,8 +6,22 @@ import { fakeContext } from './fake-context.ts';
 
 test('printWarnings() tells when and where a disk is full, and of the machine only what is wrong', () => {
   const events: readonly ClusterEvent[] = [
-    { atMs: 0, node: 0, level: 1, kind: 'disk', text: 'The disk of "data" cannot sync directories', detail: { kind: 'notice' } },
-    { atMs: 1500, node: 2, level: 1, kind: 'disk', text: 'cannot write, the disk is full', detail: { kind: 'notice' } },
+    {
+      atMs: 0,
+      node: 0,
+      level: 1,
+      kind: 'disk',
+      text: 'The disk of "data" cannot sync directories',
+      detail: { kind: 'notice' },
+    },
+    {
+      atMs: 1500,
+      node: 2,
+      level: 1,
+      kind: 'disk',
+      text: 'cannot write, the disk is full',
+      detail: { kind: 'notice' },
+    },
     { atMs: 1600, node: 2, level: 1, kind: 'role', text: 'leader ⇒ follower', detail: { kind: 'notice' } },
   ];
   const { err, errSink } = fakeContext({});

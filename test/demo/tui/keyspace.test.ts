@@ -110,7 +110,7 @@ describe('a real cluster', () => {
   test.each(['memory', 'lsm'] as const)(
     'scrolls, filters and pins among thousands of keys (%s)',
     async (engine) => {
-      const cluster = await started({ engine });
+      const cluster = await started({ engine, electionMs: 2000 });
       const client = cluster.client();
       const keys = Array.from({ length: 2500 }, (_, i) => `k${String(i).padStart(4, '0')}`);
       await Promise.all([
