@@ -1,0 +1,127 @@
+/** Observes the built `oxide-kv demo` from outside (support/thread-probe.cjs), and checks that it is what ARCHITECTURE.md draws. */
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { unpack } from 'msgpackr/unpack';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { at } from '../src/lib/assert.ts';
+import { Cli } from './cli/processes.ts';
+import { until } from './cluster/support.ts';
+
+interface Observation {
+  readonly thread: number;
+  readonly kind: 'sent' | 'received' | 'opened' | 'stepped' | 'ended' | 'exiting';
+  readonly value: string;
+}
+
+const PROBE = fileURLToPath(new URL('support/thread-probe.cjs', import.meta.url));
+const MAIN_THREAD = 0;
+const NODES = [1, 2, 3];
+const VALUE = 'written-before-the-crash';
+
+let directory: string;
+let demo: Cli;
+/** The threads of nodes 1, 2 and 3, before and after all of them crashed. */
+let firstThreads: readonly number[];
+let secondThreads: readonly number[];
+let endedByFirstCrash: readonly number[];
+let answerAfterRestart: string;
+
+function readObservations(kind: Observation['kind']): readonly Observation[] {
+  const lines = readFileSync(join(directory, 'probe'), 'utf8').split('\n').slice(0, -1);
+  return lines.map((line): Observation => JSON.parse(line)).filter((each) => each.kind === kind);
+}
+
+function listThreads(observations: readonly Observation[]): readonly number[] {
+  return [...new Set(observations.map(({ thread }) => thread))].toSorted((a, b) => a - b);
+}
+
+/** Returns the worker threads that have opened a file in the directory of a node, oldest first. */
+function findThreads(node: number): readonly number[] {
+  const opened = readObservations('opened').filter(({ value }) => value.includes(`node-${node}`));
+  return listThreads(opened).filter((thread) => thread !== MAIN_THREAD);
+}
+
+const listEnded = (): readonly number[] => readObservations('ended').map(({ value }) => Number(value));
+const decode = ({ value }: Observation): unknown => unpack(Buffer.from(value, 'hex'));
+const carriesValue = ({ value }: Observation): boolean => Buffer.from(value, 'hex').includes(VALUE);
+
+/** Types a command, and returns the line that reports its result. */
+async function type(command: string, echo: string = command): Promise<string> {
+  demo.child.stdin.write(`${command}\n`);
+  return at(await demo.printed(new RegExp(`^${echo}.*\\n`, 'm')), 0);
+}
+
+async function waitForSteps(life: number): Promise<readonly number[]> {
+  await until('a thread of each node runs Raft', () => {
+    const stepped = listThreads(readObservations('stepped'));
+    return NODES.every((node) => stepped.includes(findThreads(node)[life] ?? NaN));
+  });
+  return NODES.map((node) => at(findThreads(node), life));
+}
+
+beforeAll(async () => {
+  directory = mkdtempSync(join(tmpdir(), 'oxide-kv-test-'));
+  const options = ['--nodes', '3', '--data', join(directory, 'data'), '--client-port', '0'];
+  demo = new Cli(['demo', '--screen-reader', ...options], {
+    env: { NODE_OPTIONS: `--require ${JSON.stringify(PROBE)}`, THREAD_PROBE_FILE: join(directory, 'probe') },
+  });
+  await demo.printed(/is ready/);
+  firstThreads = await waitForSteps(0);
+  expect(await type(`set color ${VALUE}`, '(?:set|write) color')).not.toMatch(/failed|unknown/);
+
+  await type('crash n1');
+  await until('the crash ends a thread', () => listEnded().length > 0);
+  endedByFirstCrash = listEnded();
+  // With all nodes down, the value exists only in their directories.
+  await type('crash n2');
+  await type('crash n3');
+  await until('all threads have ended', () => firstThreads.every((thread) => listEnded().includes(thread)));
+  for (const node of NODES) await type(`restart n${node}`);
+  secondThreads = await waitForSteps(1);
+  answerAfterRestart = await type('get color', '(?:get|read) color');
+
+  demo.child.stdin.end();
+  expect(await demo.finished).toMatchObject({ end: 0 });
+});
+
+afterAll(async () => {
+  await demo.stop('SIGKILL');
+  rmSync(directory, { recursive: true, force: true });
+});
+
+test('each node has a thread and a directory of its own', () => {
+  expect(new Set(firstThreads).size).toBe(NODES.length);
+  expect(NODES.map(findThreads)).toEqual(NODES.map((_, i) => [firstThreads[i], secondThreads[i]]));
+});
+
+test('Raft steps run on the threads of the nodes, and never on the main thread', () => {
+  expect(listThreads(readObservations('exiting'))).toContain(MAIN_THREAD);
+  expect(new Set(listThreads(readObservations('stepped')))).toEqual(
+    new Set([...firstThreads, ...secondThreads]),
+  );
+});
+
+test('peer messages cross MessagePorts from thread to thread, as MessagePack', () => {
+  const sent = readObservations('sent').filter(({ thread }) => thread !== MAIN_THREAD);
+  const sentByNodes = new Set(sent.map(({ value }) => value));
+  const fromPeers = readObservations('received').filter(
+    ({ thread, value }) => thread !== MAIN_THREAD && sentByNodes.has(value),
+  );
+  expect(listThreads(fromPeers)).toEqual(expect.arrayContaining([...firstThreads]));
+  for (const frame of fromPeers) expect(decode(frame)).toBeInstanceOf(Array);
+  // A Raft message (1) of the kind `append` (3) has carried the write to a follower.
+  const number = expect.any(Number);
+  const append = [1, [3, number, number, number, [number, number], expect.any(Uint8Array), number, number]];
+  expect(fromPeers.filter(carriesValue).flatMap(decode)).toContainEqual(append);
+});
+
+test('a crash ends the thread of that node, and no other', () => {
+  expect(endedByFirstCrash).toEqual([firstThreads[0]]);
+});
+
+test('a restart recovers from the directory, on a new thread', () => {
+  expect(new Set([...firstThreads, ...secondThreads]).size).toBe(2 * NODES.length);
+  expect(answerAfterRestart).toContain(VALUE);
+});
