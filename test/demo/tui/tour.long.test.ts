@@ -1,0 +1,59 @@
+/** The whole tour on the built demo, in a terminal of 80×24. The test presses the keys that the screen names. */
+import { expect, onTestFinished, test } from 'vitest';
+import { BIN } from '../../cli/processes.ts';
+import { freePorts } from '../../support/ports.ts';
+import { openPty, PROMPT, untilScreen } from '../../support/pty.ts';
+
+const PAGES_MAX = 60;
+
+/** The top edge of the tour's panel, and its text as one line. */
+function readPage(screen: string): { readonly edge: string; readonly text: string } {
+  const [, edge = '', body = ''] = /(Tour \d\/8:.*)\n((?:│.*\n)+)╰/.exec(screen) ?? [];
+  return { edge, text: body.replaceAll(/[│\s]+/g, ' ').trim() };
+}
+
+/** The keys that a page asks for; undefined while the tour waits for the cluster. */
+function chooseKeys({ edge, text }: ReturnType<typeof readPage>): readonly string[] | undefined {
+  if (/t (next|finish)/.test(edge)) return ['t'];
+  const [, command] = /Press : and enter "(.*)"\.$/.exec(text) ?? [];
+  if (command !== undefined) return [':', command, 'Enter'];
+  const keys = /Press (\d) to select n\d, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
+  return keys?.slice(1);
+}
+
+test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
+  const pty = openPty();
+  onTestFinished(() => pty.close());
+  pty.resize(80, 24);
+  pty.keys(`${process.execPath} ${BIN} demo --client-port ${await freePorts(5)}`, 'Enter');
+  await untilScreen(pty, 'a leader', (screen) => screen.includes('LEADER'));
+  pty.keys('t');
+  await untilScreen(pty, 'the tour', (screen) => screen.includes('Tour 1/8'));
+  pty.keys('Escape');
+  await untilScreen(pty, 'no tour', (screen) => !screen.includes('Tour 1/8'));
+  pty.keys('t');
+
+  let screen = '';
+  let page = readPage(screen);
+  const pages: string[] = [];
+  while (!page.edge.includes('t finish')) {
+    const { text } = page;
+    await untilScreen(pty, `the page after "${text}"`, (shown) => {
+      screen = shown;
+      const next = readPage(shown);
+      // The next key has to wait until the command prompt has closed.
+      return next.text !== text && chooseKeys(next) !== undefined && shown.includes('q quit');
+    });
+    page = readPage(screen);
+    expect(pages.push(page.text), pages.join('\n')).toBeLessThan(PAGES_MAX);
+    for (const id of [1, 2, 3, 4, 5]) expect(screen).toMatch(new RegExp(`^│ .n${id} `, 'm'));
+    expect(screen).toMatch(/c crash +r restart .* h heal/);
+    pty.keys(...(chooseKeys(page) ?? []));
+  }
+  expect(pages.join('\n')).toMatch(
+    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*Running nodes: 2 of 5.*unavailable.*Leader Completeness/s,
+  );
+  await untilScreen(pty, 'the end of the tour', (shown) => !shown.includes('Tour 8/8'));
+  pty.keys('q');
+  await untilScreen(pty, 'the shell', (shown) => !pty.flags().isAlternate && shown.trimEnd().endsWith(PROMPT));
+});
