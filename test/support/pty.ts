@@ -23,7 +23,7 @@ export interface TerminalFlags {
 
 /** A terminal with a shell in it. */
 export interface Pty {
-  /** Types text, or the names Enter, Space, and C- with a letter. */
+  /** Types text, or the names Enter, Space, Escape, and C- with a letter. */
   keys(...names: readonly string[]): void;
   /** What is on the screen. */
   screen(): string;
@@ -102,6 +102,7 @@ class TmuxPty implements Pty {
 const KEYS: ReadonlyMap<string, string> = new Map([
   ['Enter', '\r'],
   ['Space', ' '],
+  ['Escape', '\u001b'],
 ]);
 
 class ScriptPty implements Pty {

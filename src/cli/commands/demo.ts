@@ -72,10 +72,9 @@ export const command: CliCommand = {
     if (scriptPath !== undefined) return await runScriptFile(scriptPath, options, args.has('json'), context);
     if (WEB_NAMES.some((name) => args.has(name)))
       return await serveCluster(() => startSimulatedRunning(options), nodes, args, context);
-    const isSlow = args.has('slow');
     const start = (): Promise<ShownCluster> =>
-      args.has('simulated') ? startSimulatedRunning(options) : startReal(options, isSlow);
-    return await showCluster({ output, start, isSlow }, context);
+      args.has('simulated') ? startSimulatedRunning(options) : startReal(options, args.has('slow'));
+    return await showCluster({ output, start }, context);
   },
 };
 

@@ -18,8 +18,6 @@ export interface DashboardOptions {
   readonly cluster: ShownCluster;
   /** The dashboard ends when this settles. */
   readonly stopped: Promise<void>;
-  /** Whether the cluster's timeouts and links are stretched for an audience. */
-  readonly isSlow: boolean;
   /** A replay has the writes of its recording, and gets no load. Default false. */
   readonly isReplay?: boolean;
 }

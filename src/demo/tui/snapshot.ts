@@ -41,6 +41,8 @@ export interface Summary extends HistorySummary {
   readonly clientAddress: string;
   /** The writes per second that the load sends. */
   readonly loadRate: number;
+  /** The delay of every link under `--slow`. */
+  readonly baseDelayMs?: number | undefined;
   /** The state of virtual time; undefined for a real cluster. */
   readonly time: (Pick<TimeView, 'isRunning' | 'isPast' | 'speed'> & { readonly atMs: number }) | undefined;
 }
@@ -111,6 +113,7 @@ export function summarizeCluster(view: ShownView, nodes: readonly NodeSummary[],
     quorum,
     clientAddress: view.nodes.find(({ state, cut }) => state === 'running' && !cut)?.client ?? '',
     loadRate: stage.workload.rate,
+    baseDelayMs: stage.cluster.baseDelayMs,
     time: time && { atMs, isRunning: time.isRunning, isPast: time.isPast, speed: time.speed },
   };
 }

@@ -17,7 +17,8 @@ function chooseKeys({ edge, text }: ReturnType<typeof readPage>): readonly strin
   if (/t (next|finish)/.test(edge)) return ['t'];
   const [, command] = /Press : and enter "(.*)"\.$/.exec(text) ?? [];
   if (command !== undefined) return [':', command, 'Enter'];
-  const keys = /Press (\d) to select n\d, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
+  const keys =
+    /Press (\d) to select n\d, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
   return keys?.slice(1);
 }
 
@@ -55,5 +56,9 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
   );
   await untilScreen(pty, 'the end of the tour', (shown) => !shown.includes('Tour 8/8'));
   pty.keys('q');
-  await untilScreen(pty, 'the shell', (shown) => !pty.flags().isAlternate && shown.trimEnd().endsWith(PROMPT));
+  await untilScreen(
+    pty,
+    'the shell',
+    (shown) => !pty.flags().isAlternate && shown.trimEnd().endsWith(PROMPT),
+  );
 });

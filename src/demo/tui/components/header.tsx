@@ -44,7 +44,7 @@ export function Header(props: {
           {(isWide || time === undefined) && <Figure name="quorum" value={quorum} />}
         </Span>
         {time === undefined ? (
-          <Muted>{isWide ? 'real cluster · one worker thread per node' : 'real cluster'}</Muted>
+          <Muted>{describeRealCluster(snapshot.summary, isWide)}</Muted>
         ) : (
           <VirtualTime time={time} />
         )}
@@ -85,4 +85,10 @@ function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }):
       <Span tone={isRunning ? 'muted' : 'warning'}>{isRunning ? pace : isPast ? 'rewound' : 'paused'}</Span>
     </Box>
   );
+}
+
+function describeRealCluster({ baseDelayMs = 0 }: Snapshot['summary'], isWide: boolean): string {
+  if (baseDelayMs > 0)
+    return isWide ? `real cluster · slow: each message takes ${baseDelayMs} ms` : 'real, slow';
+  return isWide ? 'real cluster · one worker thread per node' : 'real cluster';
 }
