@@ -59,6 +59,7 @@ export type NodeEventDetail =
   /** A diagnostic for people, such as a refused connection. Its text is all there is. */
   | { readonly kind: 'notice' };
 
+/** The detail of an event that has only its text. */
 export const NOTICE = { kind: 'notice' } as const;
 
 /** An event as data and in one sentence. Not sanitized. */

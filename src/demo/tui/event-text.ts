@@ -1,5 +1,5 @@
 /** Describes the events of a cluster in the words of the Raft paper, briefly enough for a narrow panel. */
-import type { ClusterEvent, EventDetail, Hardware, LinkFaults } from '../../cluster/view.ts';
+import type { ActionDetail, ClusterEvent, EventDetail, Hardware, LinkFaults } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { VoteRefusal } from '../../raft/messages.ts';
 
@@ -46,7 +46,6 @@ const CLOCKS: Readonly<Record<Hardware['clock'], string>> = {
  */
 export function describeEvent(event: ClusterEvent): EventLine | undefined {
   const { detail, level, text } = event;
-  const node = `n${event.node}`;
   switch (detail.kind) {
     case 'role':
       return describeRoleChange(detail);
@@ -84,43 +83,73 @@ export function describeEvent(event: ClusterEvent): EventLine | undefined {
     case 'freeze':
     case 'thaw':
     case 'remove':
-      return action(`${detail.kind} ${node}`);
     case 'restart':
-      return action(`restart ${node}${detail.threadId === undefined ? '' : ` on thread ${detail.threadId}`}`);
     case 'wipe':
-      return action(`wipe the disk of ${node}`);
     case 'partition':
-      return action(describePartition(detail.groups));
     case 'cut':
-      return action(`isolate ${node}`);
     case 'rejoin':
-      return action(`reconnect ${node}`);
     case 'link':
-      return action(`link ${node} → n${detail.to}: ${describeLink(detail.faults)}`);
     case 'heal':
-      return action('heal all links');
     case 'disk':
-      return action(`disk of ${node} ${DISKS[detail.disk]}`);
     case 'clock':
-      return action(`clock of ${node} ${CLOCKS[detail.clock]}`);
     case 'add':
-      return action(`add ${node}`);
     case 'replace':
-      return action(`replace n${detail.old} by ${node}`);
-    case 'removed':
-      return plain('has left the cluster');
-    case 'removeFailed':
-      return bad('could be neither added nor removed');
     case 'user':
     case 'undo':
     case 'fork':
     case 'begin':
-      return action(text);
+    case 'removed':
+    case 'removeFailed':
+      return action(describeAction(detail, event));
     case 'notice':
       return level <= 1 ? plain(text) : undefined;
     case 'term':
     case 'commit':
       return undefined;
+    default:
+      return unreachable(detail);
+  }
+}
+
+function describeAction(detail: ActionDetail, event: ClusterEvent): string {
+  const node = `n${event.node}`;
+  switch (detail.kind) {
+    case 'crash':
+    case 'freeze':
+    case 'thaw':
+    case 'remove':
+      return `${detail.kind} ${node}`;
+    case 'restart':
+      return `restart ${node}${detail.threadId === undefined ? '' : ` on thread ${detail.threadId}`}`;
+    case 'wipe':
+      return `wipe the disk of ${node}`;
+    case 'partition':
+      return describePartition(detail.groups);
+    case 'cut':
+      return `isolate ${node}`;
+    case 'rejoin':
+      return `reconnect ${node}`;
+    case 'link':
+      return `link ${node} → n${detail.to}: ${describeLink(detail.faults)}`;
+    case 'heal':
+      return 'heal all links';
+    case 'disk':
+      return `disk of ${node} ${DISKS[detail.disk]}`;
+    case 'clock':
+      return `clock of ${node} ${CLOCKS[detail.clock]}`;
+    case 'add':
+      return `add ${node}`;
+    case 'removed':
+      return `${node} has left the cluster`;
+    case 'removeFailed':
+      return `${node} could be neither added nor removed`;
+    case 'replace':
+      return `replace n${detail.old} by ${node}`;
+    case 'user':
+    case 'undo':
+    case 'fork':
+    case 'begin':
+      return event.text;
     default:
       return unreachable(detail);
   }

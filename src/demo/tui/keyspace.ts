@@ -57,6 +57,7 @@ export interface KeyspaceView {
   readonly pinned: KeyspaceRow | undefined;
 }
 
+/** What a screen shows before the first read. */
 export const EMPTY_KEYSPACE: KeyspaceView = { total: 0, matching: 0, offset: 0, rows: [], pinned: undefined };
 
 interface Replica {
