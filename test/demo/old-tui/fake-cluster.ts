@@ -119,7 +119,15 @@ export class FakeCluster implements ClusterHandle {
 
   emit(level: EventLevel, node: number, kind: string, text: string, times?: number): void {
     const repeated = times === undefined ? {} : { times };
-    const event: ClusterEvent = { atMs: this.#atMs, node, level, kind, text, ...repeated };
+    const event: ClusterEvent = {
+      atMs: this.#atMs,
+      node,
+      level,
+      kind,
+      text,
+      detail: { kind: 'notice' },
+      ...repeated,
+    };
     this.#events.push(event);
     for (const listener of this.#eventListeners) listener(event);
   }

@@ -11,15 +11,22 @@ import { TREE } from './fake-cluster.ts';
 import { Keyboard } from './keyboard.ts';
 
 function roleEvent(i: number): ClusterEvent {
-  return { atMs: i, node: 1, level: 1, kind: 'role', text: `e${i}` };
+  return { atMs: i, node: 1, level: 1, kind: 'role', detail: { kind: 'notice' }, text: `e${i}` };
 }
 
 function commit(i: number): ClusterEvent {
-  return { atMs: i, node: 2, level: 2, kind: 'commit', text: `to ${i}` };
+  return { atMs: i, node: 2, level: 2, kind: 'commit', detail: { kind: 'notice' }, text: `to ${i}` };
 }
 
 function hears(node: number, atMs: number): ClusterEvent {
-  return { atMs, node, level: 1, kind: 'alarm', text: 'hears that n3 has stopped: its disk failed' };
+  return {
+    atMs,
+    node,
+    level: 1,
+    kind: 'alarm',
+    detail: { kind: 'notice' },
+    text: 'hears that n3 has stopped: its disk failed',
+  };
 }
 
 describe('keys that the opening offers', () => {
@@ -361,7 +368,8 @@ describe('the state', () => {
     const keyboard = new Keyboard().ready();
     const many = Array.from(
       { length: 3 * EVENTS_MAX },
-      (_, i) => ({ atMs: i, node: 1, level: 1, kind: 'role', text: `e${i}` }) as const,
+      (_, i) =>
+        ({ atMs: i, node: 1, level: 1, kind: 'role', detail: { kind: 'notice' }, text: `e${i}` }) as const,
     );
     keyboard.act({ kind: 'events', events: many });
     expect(keyboard.state.events).toHaveLength(EVENTS_MAX);
@@ -447,9 +455,16 @@ describe('the state', () => {
     keyboard.act({
       kind: 'events',
       events: [
-        { atMs, node: 1, level: 0, kind: 'crash', text: 'crash n1' },
-        { atMs, node: 1, level: 1, kind: 'crash', text: 'crashed: memory gone' },
-        { atMs: atMs + 5000, node: 1, level: 0, kind: 'restart', text: 'restart n1 by the API' },
+        { atMs, node: 1, level: 0, kind: 'crash', detail: { kind: 'notice' }, text: 'crash n1' },
+        { atMs, node: 1, level: 1, kind: 'crash', detail: { kind: 'notice' }, text: 'crashed: memory gone' },
+        {
+          atMs: atMs + 5000,
+          node: 1,
+          level: 0,
+          kind: 'restart',
+          detail: { kind: 'notice' },
+          text: 'restart n1 by the API',
+        },
       ],
     });
     expect(keyboard.state.events.map((event) => event.text)).toEqual([

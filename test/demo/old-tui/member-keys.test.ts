@@ -33,6 +33,7 @@ const told = (atMs: number, kind = 'role', level: ClusterEvent['level'] = 1): Cl
   level,
   kind,
   text: `${kind} at ${atMs}`,
+  detail: { kind: 'notice' },
 });
 
 describe('keys for members', () => {

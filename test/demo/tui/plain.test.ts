@@ -50,7 +50,14 @@ describe('runPlain()', () => {
     const text = 'set x \u001b]52;c;QQ==\u0007\u009b31m\u202e漢\ud83d';
     cluster.emit(3, 2, 'drop', text);
     expect(out.text).toMatch(/^[\u0020-\u007e]+\n$/);
-    expect(JSON.parse(out.text)).toEqual({ atMs: 12_480, node: 2, level: 3, kind: 'drop', text });
+    expect(JSON.parse(out.text)).toEqual({
+      atMs: 12_480,
+      node: 2,
+      level: 3,
+      kind: 'drop',
+      detail: { kind: 'notice' },
+      text,
+    });
   });
 
   it('drops and counts events while the reader is behind', () => {
@@ -72,12 +79,14 @@ describe('plainLine() and jsonLine()', () => {
     ['user', '0.001 user crash n1'],
     ['ports', '0.001 - crash n1'],
   ])('name the user where an event is an act of theirs: %s', (kind, line) => {
-    expect(plainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1' })).toBe(line);
+    expect(
+      plainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1', detail: { kind: 'notice' } }),
+    ).toBe(line);
   });
 
   it('let nothing through that could act on a terminal', () => {
     const text = 'a\u001b[8mb\u009dc\u0007\b\r\u202e\u200bd';
-    const event = { atMs: 1, node: 0, level: 0, kind: 'user', text } as const;
+    const event = { atMs: 1, node: 0, level: 0, kind: 'user', detail: { kind: 'notice' }, text } as const;
     expect(plainLine(event)).toBe('0.001 user a␛[8mb⟨U+009D⟩c␇␈␍⟨U+202E⟩⟨U+200B⟩d');
     // oxlint-disable-next-line no-control-regex -- matching control characters is the purpose
     expect(jsonLine(event)).not.toMatch(/[\u0000-\u001f\u007f-\uffff]/);
