@@ -21,20 +21,20 @@ export const LOAD_RATES = [2, 20, 0] as const;
 
 /** The faults that are always listed on the screen. */
 export const HOTKEYS: readonly Action[] = [
-  defineAction('c', 'crash', 'end the node; its disk survives', 'crash $node'),
-  defineAction('r', 'restart', 'recover it from its disk', ({ node, nodes }) => {
+  defineAction('c', 'crash', 'crash it; its disk survives', 'crash $node'),
+  defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
     const down = [node, ...nodes].find(({ role }) => role === 'down');
     return [`restart n${(down ?? node).id}`];
   }),
-  defineAction('z', 'freeze', 'pause it, or thaw it', ({ node }) => [
+  defineAction('z', 'freeze', 'freeze it, or thaw it', ({ node }) => [
     `${node.state === 'frozen' ? 'thaw' : 'freeze'} n${node.id}`,
   ]),
-  defineAction('x', 'isolate', 'cut its links, or rejoin it', ({ node }) => [
+  defineAction('x', 'isolate', 'isolate it, or rejoin it', ({ node }) => [
     `${node.faults.includes('isolated') ? 'rejoin' : 'isolate'} n${node.id}`,
   ]),
-  defineAction('p', 'partition', 'put it into a minority', splitOffMinority),
-  defineAction('h', 'heal', 'repair all links', 'heal'),
-  defineAction('w', 'load', 'write faster, stop, start', ({ loadRate }) => {
+  defineAction('p', 'partition', 'partition it into a minority', splitOffMinority),
+  defineAction('h', 'heal', 'heal all links', 'heal'),
+  defineAction('w', 'load', 'load of 2, 20 or 0 writes/s', ({ loadRate }) => {
     const next = LOAD_RATES[LOAD_RATES.findIndex((rate) => rate === loadRate) + 1] ?? LOAD_RATES[0];
     return [next === 0 ? 'load off' : `load ${next}`];
   }),

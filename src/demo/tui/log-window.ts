@@ -21,14 +21,13 @@ export function chooseColumns(nodes: readonly NodeSummary[], count: number): rea
   if (end === count) return newest;
 
   const start = end - count + 2;
+  const focusCount = Math.max(2, Math.floor(count * 0.35));
   const slowestCommit = Math.min(...nodes.map(({ commitIndex }) => commitIndex));
-  const termStart = Math.max(
-    ...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)),
-  );
-  const focus = slowestCommit < start ? slowestCommit : termStart > 0 ? termStart - 1 : start;
+  const termStart = Math.max(...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)));
+  // The change of term is shown only if that hides no node's commitIndex.
+  const focus = termStart > 1 && slowestCommit > start + focusCount ? termStart - 1 : slowestCommit;
   if (focus >= start) return ['gap', ...newest.slice(1)];
 
-  const focusCount = Math.max(2, Math.floor(count * 0.35));
   const from = Math.max(1, focus - Math.floor(focusCount / 2) + 1);
   const older: LogColumn[] = [...(from > 1 ? ['gap' as const] : []), ...listIndexes(from, focusCount)];
   return [...older, 'gap', ...newest.slice(older.length + 1)];

@@ -48,6 +48,8 @@ export class Session {
       // A frame never waits for the replicas: it shows the keys that were read after the frame before it.
       this.#publish();
       void this.#readKeyspace();
+      // The next interval begins once React has drawn the frame, so that a slow machine has time left for the cluster.
+      queueMicrotask(() => timer.refresh());
     }, PUBLISH_EVERY_MS);
     this.#cleanups = [() => clearInterval(timer), cluster.onEvent((event) => this.#addEvent(event))];
     this.#snapshot = this.#takeSnapshot();
@@ -139,7 +141,7 @@ export class Session {
     const isUncertain = act.kind === 'request' && act.request.kind !== 'get' && !hadNoEffect(error);
     const outcome = isUncertain ? 'may or may not take effect' : 'failed';
     const remedy =
-      this.#snapshot.summary.leader === 0 ? ' A leader needs a quorum: press r to restart, h to heal.' : '';
+      this.#stage.cluster.view().leader === 0 ? ' A leader needs a quorum: press r to restart, h to heal.' : '';
     this.#addAction(`${command} ${outcome}`, 'bad');
     this.#notify(`${command} ${outcome}: ${messageOf(error).replace(/\.?$/, '.')}${remedy}`, 'bad');
   }
@@ -165,7 +167,7 @@ export class Session {
   async #readKeyspace(): Promise<void> {
     const { filter, scroll } = this.#controls;
     const pinnedKey = this.#lastWrittenKey;
-    const count = this.#keyRowCount - (pinnedKey === undefined ? 0 : 1);
+    const count = this.#keyRowCount - (this.#snapshot.keyspace.pinned === undefined ? 0 : 1);
     await this.#keyspace.update(this.#stage.cluster.view(), { filter, offset: scroll, count, pinnedKey });
   }
 

@@ -117,5 +117,5 @@ function Prompt({
 }
 
 function wrapNotice({ notice }: Controls, width: number): readonly string[] {
-  return notice === undefined ? [] : wrap(notice.text, width - 2, 2);
+  return notice === undefined ? [] : wrap(notice.text, width - 2, 3);
 }

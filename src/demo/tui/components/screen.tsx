@@ -22,7 +22,7 @@ import { Help, Menu } from './pages.tsx';
 import { ThroughputChart } from './throughput.tsx';
 import { countTourRows, TourPanel } from './tour.tsx';
 
-/** A page covers the nodes too, unless it has this many rows below them. */
+/** The menu, the help and the details of a node need this many rows. */
 const PAGE_ROWS_WANTED = 17;
 
 interface ScreenProps {
@@ -79,9 +79,16 @@ interface BodyProps extends Size {
 }
 
 function Body({ snapshot, layout, width, height }: BodyProps): ReactNode {
-  const cards = layout.hasCards && <NodeCards snapshot={snapshot} width={width} />;
-  const table = <NodeTable snapshot={snapshot} layout={layout} width={width} />;
   const { page } = snapshot.controls;
+  const cards = layout.hasCards && <NodeCards snapshot={snapshot} width={width} />;
+  const table = (
+    <NodeTable
+      snapshot={snapshot}
+      layout={page === undefined ? layout : { ...layout, logGap: 0 }}
+      width={width}
+    />
+  );
+
   if (page === undefined) {
     return (
       <>
@@ -93,12 +100,15 @@ function Body({ snapshot, layout, width, height }: BodyProps): ReactNode {
       </>
     );
   }
-  const heightBelow = layout.hasCards ? height - CARD_ROWS : layout.lowerHeight;
-  const fitsBelow = heightBelow >= PAGE_ROWS_WANTED;
+  // A page leaves the cards and the logs above it visible, as far as they fit.
+  const belowCards = height - (layout.hasCards ? CARD_ROWS : 0);
+  const belowTable = belowCards - PANEL_CHROME_ROWS - snapshot.nodes.length;
+  const pageHeight = [belowTable, belowCards].find((rows) => rows >= PAGE_ROWS_WANTED) ?? height;
   return (
     <>
-      {fitsBelow && (layout.hasCards ? cards : table)}
-      {drawPage(page, snapshot, { width, height: fitsBelow ? heightBelow : height })}
+      {pageHeight < height && cards}
+      {pageHeight === belowTable && table}
+      {drawPage(page, snapshot, { width, height: pageHeight })}
     </>
   );
 }
