@@ -1,0 +1,263 @@
+/** The dashboard from keys to frames, on simulated clusters. */
+import { describe, expect, test, vi } from 'vitest';
+import { HOTKEYS, MENU } from '../../../src/demo/tui/actions.ts';
+import { splitKeys } from '../../../src/demo/tui/keys.ts';
+import { chooseColumns, readSlot } from '../../../src/demo/tui/log-window.ts';
+import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/snapshot.ts';
+import { makePrintable, measure } from '../../../src/demo/tui/text.ts';
+import { Timeline } from '../../../src/demo/tui/timeline.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { drawScreen, LARGE, openSession, SMALL } from './support.ts';
+
+const SIZES = [SMALL, { width: 101, height: 30 }, LARGE];
+
+/** A frame fills the terminal except for its last row and column, every border is in its place, and the hotkeys are listed. */
+function expectWellFormed(frame: string, { width, height }: typeof SMALL): void {
+  const lines = frame.split('\n');
+  expect(lines.length, frame).toBe(height - 1);
+  for (const line of lines) {
+    expect(measure(line), frame).toBeLessThan(width);
+    if (/^[│╭╰]/.test(line)) expect(line, frame).toMatch(/[│╮╯┃┓┛]$/);
+  }
+  const panels = lines.slice(
+    lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|n\d+ ·)/.test(line)),
+  );
+  for (const line of panels.filter((each) => /^[│╭╰]/.test(each)))
+    expect(measure(line), frame).toBe(width - 1);
+  expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
+  for (const { key, label } of HOTKEYS) expect(frame).toContain(`${key} ${label}`);
+}
+
+describe('a frame', () => {
+  test.each([1, 5, 9])(
+    'of %i nodes fits every terminal, with faults, notices and pages',
+    async (count) => {
+      const { type, draw } = await openSession(count, 'lsm');
+      await type(':load 2\r');
+      await type(`msm+mfz:set ${'k'.repeat(300)} 1\r`, 6000);
+      for (const keys of ['', '\r', 'm', '?', '?с']) {
+        await type(keys, 0);
+        for (const size of SIZES) {
+          const frame = await draw(size);
+          expectWellFormed(frame, size);
+          if (keys === '')
+            for (let id = 1; id <= count; id++) expect(frame).toMatch(new RegExp(`^│ [ ▸]n${id} `, 'm'));
+        }
+      }
+    },
+  );
+
+  test('keeps its borders around wide, combining and control characters', async () => {
+    const { cluster, type, draw } = await openSession(3);
+    const client = cluster.client();
+    const texts = [
+      '日本語のキー'.repeat(5),
+      'e\u0301x\u0302\u0303',
+      '\u001b[2J\n\t',
+      '👩‍👩‍👧🇺🇦',
+      '\u202eabc',
+      'हिन्दी',
+      'น้ำ',
+      'ｶﾞ',
+    ];
+    const writes = Promise.all(texts.map((text) => client.set(text, text)));
+    await type('');
+    await writes;
+    for (const keys of ['', '\r', `:${texts.join('').replaceAll('\n', '')}`]) {
+      await type(keys, 0);
+      for (const size of [SMALL, LARGE]) expectWellFormed(await draw(size), size);
+    }
+    expect(await draw(LARGE)).toContain('␛[2J');
+    expect(makePrintable('a\u001b🙂')).toBe('a␛⟨U+1F642⟩');
+  });
+
+  test('says what size it needs', async () => {
+    const { draw } = await openSession(3);
+    expect(await draw({ width: 79, height: 24 })).toContain('needs 80×24');
+    expect(await draw({ width: 80, height: 23 })).toContain('needs 80×24');
+  });
+
+  test('claims threads only for a real cluster', async () => {
+    const { session, draw } = await openSession(3);
+    for (const size of [SMALL, LARGE]) {
+      const simulated = await draw(size);
+      expect(simulated).toMatch(/simulated.*Space.*step.*rewind/s);
+      expect(simulated).not.toMatch(/\bthr|real/);
+      const { summary, nodes, ...rest } = session.getSnapshot();
+      const threads = nodes.map((node) => ({ ...node, threadId: 70 + node.id }));
+      const real = drawScreen({ ...rest, nodes: threads, summary: { ...summary, time: undefined } }, size);
+      expect(real).toMatch(/real cluster.*\bthr.* 71 .* 73 /s);
+    }
+  });
+});
+
+describe('the keys', () => {
+  test('each work when they arrive in one chunk', async () => {
+    const { type, draw } = await openSession(5);
+    await type('2c3z4xl:set ab\u007f 1\r');
+    const frame = await draw(SMALL);
+    expect(frame).toMatch(/n2 × down.*crashed.*\n.*n3.*frozen.*\n.*n4.*isolated/);
+    await type('r3z4x', 6000);
+    expect(await draw(SMALL)).toMatch(/HEALTHY.*› a +1 /s);
+    expect(splitKeys('c', { meta: true })).toEqual(['escape', 'c']);
+  });
+
+  test.each([
+    ['с', 'Unknown key "с". Switch the keyboard to a Latin layout.'],
+    ['C', 'Caps Lock'],
+    ['#', 'Press ? for the list'],
+    ['7', 'There is no n7'],
+    [':crsh n1\r', 'did you mean "crash"'],
+    [':crash n8\r', 'crash n8 failed'],
+    ['2c3c:set x 1\r', 'press r to restart'],
+  ])('answer %j with a remedy', async (keys, remedy) => {
+    const { type, draw } = await openSession(3);
+    await type(keys, 6000);
+    expect((await draw(SMALL)).replaceAll(/\s+/g, ' ')).toContain(remedy);
+  });
+
+  test('partition the selected node into the largest minority', async () => {
+    const { cluster, type } = await openSession(5);
+    await type('3p');
+    expect(summarizeNodes(cluster.view()).map(({ faults }) => faults.join())).toEqual([
+      '',
+      'minority',
+      'minority',
+      '',
+      '',
+    ]);
+  });
+
+  test('reach every item of the menu, and its effect shows on the node', async () => {
+    const { type, draw } = await openSession(3);
+    const effects: Readonly<Record<string, RegExp>> = {
+      s: /n2 .*slow link/,
+      l: /n2 .*lossy link/,
+      f: /n2 .*disk full/,
+      x: /n2 .*disk failing/,
+      d: /HEALTHY/,
+      '+': /n2 .*clock fast/,
+      '-': /n2 .*clock slow/,
+      '=': /HEALTHY/,
+      t: /n2 ★ LEADER/,
+      n: /n2 .*░░░/,
+      a: /n4 ○ follower/,
+      r: /n1 [○★].*\n.*n3 [○★]/,
+    };
+    for (const { key } of MENU) {
+      await type(`h2m${key}`, 'tnar'.includes(key) ? 3000 : 0);
+      expect(await draw(SMALL)).toMatch(effects[key] ?? 'an effect for this item');
+    }
+  });
+
+  test('rewind a simulated cluster, and share its run', async () => {
+    const { cluster, session, type, draw } = await openSession(3);
+    await type('c');
+    await type(',', 0);
+    await cluster.time.arrived();
+    expect(await draw(LARGE)).toContain('rewound');
+    await type('u', 0);
+    await vi.waitFor(async () => expect(await draw(LARGE)).toContain('HEALTHY'));
+    expect(await draw(LARGE)).not.toContain('wins term 2');
+    await type('y', 0);
+    await vi.waitFor(() => expect(session.farewell).toContain('oxide-kv replay "'));
+  });
+});
+
+describe('the keyspace', () => {
+  test('scrolls and filters thousands of keys, and keeps the last written key visible', async () => {
+    const { cluster, session, type, draw } = await openSession(1);
+    const client = cluster.client();
+    for (let from = 1000; from < 3000; from += 200) {
+      const writes = Promise.all(Array.from({ length: 200 }, (_, i) => client.set(`key${from + i}`, 'v')));
+      await type('');
+      await writes;
+    }
+    await type(':set mine 7\r');
+    const shows = (pattern: RegExp): Promise<void> => expect.poll(() => draw(SMALL)).toMatch(pattern);
+    await shows(/1–\d+ of 2001.*› mine +7.*key1000/s);
+    session.press(['pageDown']);
+    await shows(/› mine[^\n]*\n│ key10(?!00)/);
+    session.press(['end']);
+    await shows(/–2001 of 2001.*key2999/s);
+    await type('/y234\r', 0);
+    await shows(/› mine[^\n]*\n│ key2340/);
+  });
+
+  test('shows the value of a replica that differs', async () => {
+    const { type, draw } = await openSession(3);
+    await type(':set x old\r');
+    await type('3x:set x new\r');
+    expect(await draw(LARGE)).toMatch(/› x +new += += +old/);
+    expect(await draw(SMALL)).toMatch(/› x +new += += +≠/);
+  });
+});
+
+describe('the logs', () => {
+  const createNode = (commitIndex: number, lastIndex: number, termStart = 2): NodeSummary => ({
+    id: 1,
+    role: 'follower',
+    state: 'running',
+    faults: [],
+    threadId: undefined,
+    term: 2,
+    votedFor: 0,
+    commitIndex,
+    lastApplied: commitIndex,
+    firstIndex: 1,
+    lastIndex,
+    terms: [
+      { index: 1, term: 1 },
+      { index: termStart, term: 2 },
+    ],
+    progress: undefined,
+  });
+
+  test('hide no index without a gap, and show the newest entry and the slowest commitIndex', () => {
+    for (const count of [5, 6, 8, 21])
+      for (let last = 2; last < 50; last++)
+        for (let slowest = 1; slowest <= last; slowest++) {
+          const columns = chooseColumns([createNode(last, last), createNode(slowest, slowest)], count);
+          const isSound = columns.every((column, i) => {
+            if (column === 'gap') return columns[i - 1] !== 'gap';
+            const before = columns[i - 1] ?? 0;
+            return before === 'gap' ? column > Number(columns[i - 2] ?? 0) + 1 : column === before + 1;
+          });
+          const isComplete = columns.length === count && columns.includes(last) && columns.includes(slowest);
+          expect(isSound && isComplete, `${slowest} of ${last}: ${columns.join()}`).toBe(true);
+        }
+  });
+
+  test('tell compacted, committed, uncommitted and missing entries apart', () => {
+    const node = { ...createNode(5, 6, 6), firstIndex: 5 };
+    expect([4, 5, 6, 7].map((index) => readSlot(node, index))).toEqual([
+      { kind: 'compacted' },
+      { kind: 'committed', term: 1 },
+      { kind: 'uncommitted', term: 2 },
+      { kind: 'missing' },
+    ]);
+  });
+
+  test('show no follower ahead of its leader when it has reported later', async () => {
+    const { cluster, type } = await openSession(3);
+    const before = cluster.view();
+    await type(':set x 1\r');
+    const nodes = summarizeNodes({ ...before, nodes: cluster.view().nodes.with(0, at(before.nodes, 0)) });
+    expect(new Set(nodes.map(({ lastIndex, commitIndex }) => `${commitIndex} ${lastIndex}`)).size).toBe(1);
+  });
+});
+
+test('a session publishes nothing while nothing changes', async () => {
+  const { session, draw } = await openSession(3);
+  await draw(LARGE);
+  const shown = session.getSnapshot();
+  await draw(LARGE);
+  expect(session.getSnapshot()).toBe(shown);
+});
+
+test('the timeline drops repeated events, but no action', () => {
+  const timeline = new Timeline();
+  for (const [atMs, text] of ['a', 'a', 'crash', 'crash', 'a'].entries())
+    timeline.addEvent({ atMs, node: 1, text, tone: 'plain', isAction: text === 'crash' });
+  expect(timeline.listEvents(Infinity).map(({ text }) => text)).toEqual(['a', 'crash', 'crash', 'a']);
+});

@@ -1,0 +1,45 @@
+/** Drives a session of the dashboard on a simulated cluster, and draws its snapshots as text. */
+import { stripVTControlCharacters } from 'node:util';
+import { renderToString } from 'ink';
+import { createElement } from 'react';
+import { onTestFinished } from 'vitest';
+import { countKeyRows, Screen } from '../../../src/demo/tui/components/screen.tsx';
+import { splitKeys } from '../../../src/demo/tui/keys.ts';
+import type { Size } from '../../../src/demo/tui/layout.ts';
+import { Session } from '../../../src/demo/tui/session.ts';
+import type { Snapshot } from '../../../src/demo/tui/snapshot.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+
+export const SMALL: Size = { width: 80, height: 24 };
+export const LARGE: Size = { width: 120, height: 40 };
+
+export function drawScreen(snapshot: Snapshot, terminal: Size): string {
+  const screen = createElement(Screen, { snapshot, terminal });
+  return stripVTControlCharacters(renderToString(screen, { columns: terminal.width }));
+}
+
+/** Opens a session on a cluster that n1 leads. Time stands still, except in `type`. */
+export async function openSession(nodes: number, engine: 'memory' | 'lsm' = 'memory') {
+  const cluster = await VirtualCluster.start({ nodes, seed: 5, eager: [1], engine });
+  const session = new Session(cluster, () => undefined);
+  session.subscribe(() => undefined);
+  onTestFinished(async () => {
+    await session.close();
+    await cluster.stop();
+  });
+  /** Sends text as one chunk, and then lets `ms` of virtual time pass. */
+  const type = async (text: string, ms = 1500): Promise<void> => {
+    session.press(splitKeys(text, {}));
+    if (ms > 0) await cluster.time.runFor(ms, () => false);
+  };
+  /** Returns the screen as the dashboard shows it once the keys are read. */
+  const draw = async (terminal: Size): Promise<string> => {
+    for (let round = 0; round < 3; round++) {
+      session.setKeyRowCount(countKeyRows({ snapshot: session.getSnapshot(), terminal }));
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+    return drawScreen(session.getSnapshot(), terminal);
+  };
+  await type('');
+  return { cluster, session, type, draw };
+}
