@@ -23,7 +23,9 @@ export function chooseColumns(nodes: readonly NodeSummary[], count: number): rea
   const start = end - count + 2;
   const focusCount = Math.max(2, Math.floor(count * 0.35));
   const slowestCommit = Math.min(...nodes.map(({ commitIndex }) => commitIndex));
-  const termStart = Math.max(...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)));
+  const termStart = Math.max(
+    ...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)),
+  );
   // The change of term is shown only if that hides no node's commitIndex.
   const focus = termStart > 1 && slowestCommit > start + focusCount ? termStart - 1 : slowestCommit;
   if (focus >= start) return ['gap', ...newest.slice(1)];

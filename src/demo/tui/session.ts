@@ -141,7 +141,9 @@ export class Session {
     const isUncertain = act.kind === 'request' && act.request.kind !== 'get' && !hadNoEffect(error);
     const outcome = isUncertain ? 'may or may not take effect' : 'failed';
     const remedy =
-      this.#stage.cluster.view().leader === 0 ? ' A leader needs a quorum: press r to restart, h to heal.' : '';
+      this.#stage.cluster.view().leader === 0
+        ? ' A leader needs a quorum: press r to restart, h to heal.'
+        : '';
     this.#addAction(`${command} ${outcome}`, 'bad');
     this.#notify(`${command} ${outcome}: ${messageOf(error).replace(/\.?$/, '.')}${remedy}`, 'bad');
   }

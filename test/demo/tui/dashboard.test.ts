@@ -29,23 +29,20 @@ function expectWellFormed(frame: string, { width, height }: typeof SMALL): void 
 }
 
 describe('a frame', () => {
-  test.each([1, 5, 9])(
-    'of %i nodes fits every terminal, with faults, notices and pages',
-    async (count) => {
-      const { type, draw } = await openSession(count, 'lsm');
-      await type(':load 2\r');
-      await type(`msm+mfz:set ${'k'.repeat(300)} 1\r`, 6000);
-      for (const keys of ['', '\r', 'm', '?', '?с']) {
-        await type(keys, 0);
-        for (const size of SIZES) {
-          const frame = await draw(size);
-          expectWellFormed(frame, size);
-          if (keys === '')
-            for (let id = 1; id <= count; id++) expect(frame).toMatch(new RegExp(`^│ [ ▸]n${id} `, 'm'));
-        }
+  test.each([1, 5, 9])('of %i nodes fits every terminal, with faults, notices and pages', async (count) => {
+    const { type, draw } = await openSession(count, 'lsm');
+    await type(':load 2\r');
+    await type(`msm+mfz:set ${'k'.repeat(300)} 1\r`, 6000);
+    for (const keys of ['', '\r', 'm', '?', '?с']) {
+      await type(keys, 0);
+      for (const size of SIZES) {
+        const frame = await draw(size);
+        expectWellFormed(frame, size);
+        if (keys === '')
+          for (let id = 1; id <= count; id++) expect(frame).toMatch(new RegExp(`^│ [ ▸]n${id} `, 'm'));
       }
-    },
-  );
+    }
+  });
 
   test('keeps its borders around wide, combining and control characters', async () => {
     const { cluster, type, draw } = await openSession(3);
