@@ -141,10 +141,9 @@ function handleHotkey(key: string, context: KeyContext): KeyResult | undefined {
   return { commands: key === ' ' && context.time.isRunning ? ['stop'] : timeKey.toCommands(context) };
 }
 
-function startAction({ label, toCommands }: Action, context: KeyContext): KeyResult {
+function startAction({ toCommands }: Action, context: KeyContext): KeyResult {
   const commands = toCommands(context);
-  if (commands.length === 0)
-    return warn(`One node has no links (${label}). Press m, then a, to add a member.`);
+  if (commands.length === 0) return warn('A single node has no links. Press m, then a, to add a member.');
   // The selection stays on a node that the action names, so that the next key can undo the action.
   const isAboutNode = commands.some((command) => command.split(/[ >]/).includes(`n${context.node.id}`));
   return { commands, ...(isAboutNode ? { chosen: context.node.id } : {}) };
@@ -204,7 +203,7 @@ function handleNavigation(key: string, controls: Controls, context: KeyContext):
 
 function reportUnknownKey(key: string): KeyResult {
   const remedy = /^(?!\p{ASCII})\p{L}$/u.test(key)
-    ? 'Switch the keyboard to a Latin layout.'
+    ? 'It is not a Latin letter: switch the keyboard layout.'
     : /^[A-Z]$/.test(key)
       ? 'Keys are lower case: is Caps Lock on?'
       : 'Press ? for the list of keys.';

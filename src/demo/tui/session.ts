@@ -117,6 +117,8 @@ export class Session {
   async #perform(act: Act, command: string): Promise<void> {
     if (act.kind === 'tour') return this.#steerTour('open');
     if (act.kind === 'request' && act.request.kind !== 'get') this.#lastWrittenKey = act.request.key;
+    const isLengthy = act.kind === 'request' || act.kind === 'change';
+    if (isLengthy) this.#notify(`${command} …`, 'muted');
     // The cluster reports faults and changes as events of its own. Only answers and the load are added here.
     const { text } = await this.#stage.perform(act);
     if (act.kind === 'share') {
@@ -126,7 +128,7 @@ export class Session {
       this.#addAction(act.isOn ? `load: ${this.#stage.workload.rate} writes/s` : 'load: off', 'action');
     } else if (text !== '' && act.kind !== 'undo') {
       this.#addAction(`${command} → ${text}`, 'action');
-      if (act.kind === 'request') this.#notify(`${command} → ${text}`, 'good');
+      if (isLengthy) this.#notify(`${command} → ${text}`, 'good');
     }
   }
 

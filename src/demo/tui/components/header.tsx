@@ -6,6 +6,7 @@ import { formatNode } from '../text.ts';
 import { Muted, Span, Spread } from './theme.tsx';
 import { Sparkline } from './throughput.tsx';
 
+/** The height of the header. */
 export const HEADER_ROWS = 2;
 
 const HEALTH: Readonly<Record<Summary['health'], readonly [Tone, string]>> = {

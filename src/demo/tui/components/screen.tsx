@@ -94,7 +94,7 @@ function Body({ snapshot, layout, width, height }: BodyProps): ReactNode {
       <>
         {cards}
         {table}
-        {layout.lowerHeight > PANEL_CHROME_ROWS && (
+        {layout.lowerHeight >= PANEL_CHROME_ROWS && (
           <LowerPanels snapshot={snapshot} layout={layout} width={width} height={layout.lowerHeight} />
         )}
       </>
@@ -114,6 +114,7 @@ function Body({ snapshot, layout, width, height }: BodyProps): ReactNode {
 }
 
 function LowerPanels({ snapshot, layout: { hasChart }, width, height }: BodyProps): ReactNode {
+  if (height <= PANEL_CHROME_ROWS) return <Events events={snapshot.events} width={width} height={height} />;
   const leftWidth = Math.floor(width * (width >= 100 ? 0.5 : 0.47));
   const gap = width >= 100 ? 1 : 0;
   return (

@@ -29,18 +29,9 @@ export const ROLES: Readonly<Record<NodeSummary['role'], { sign: string; name: s
   down: { sign: '×', name: 'down', tone: 'bad' },
 };
 
-/** See https://no-color.org. */
-function hasColor(): boolean {
-  return (process.env['NO_COLOR'] ?? '') === '';
-}
-
-function pickColor(tone: Tone): string | undefined {
-  return hasColor() ? TONE_COLORS[tone] : undefined;
-}
-
 /** Text in a tone. On its own it is one line, which never wraps. */
 export function Span({ tone = 'plain', ...props }: TextProps & { readonly tone?: Tone }): ReactNode {
-  const color = pickColor(tone);
+  const color = TONE_COLORS[tone];
   return <Text wrap="truncate" {...(color === undefined ? {} : { color })} {...props} />;
 }
 
@@ -56,7 +47,6 @@ export function TermText(props: {
   readonly children: ReactNode;
 }): ReactNode {
   const { term, filled = false, children } = props;
-  if (!hasColor()) return <Span inverse={filled}>{children}</Span>;
   const color = `ansi256(${(filled ? TERM_FILLS : TERM_INKS).at((term - 1) % TERM_FILLS.length)})`;
   return (
     <Span {...(filled ? { color: 'ansi256(231)', backgroundColor: color } : { color })}>{children}</Span>
@@ -91,7 +81,7 @@ export function Panel({ title, note, tone = 'muted', children, ...box }: PanelPr
       flexDirection="column"
       flexShrink={0}
       borderStyle="round"
-      borderColor={pickColor(tone)}
+      borderColor={TONE_COLORS[tone]}
       paddingX={1}
       {...box}
     >
