@@ -100,7 +100,7 @@ describe('the keys', () => {
   });
 
   test.each([
-    ['с', 'Unknown key "с". Switch the keyboard to a Latin layout.'],
+    ['с', 'Unknown key "с". It is not a Latin letter'],
     ['C', 'Caps Lock'],
     ['#', 'Press ? for the list'],
     ['7', 'There is no n7'],
