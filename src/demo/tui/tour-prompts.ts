@@ -26,14 +26,17 @@ export interface Prompt {
   readonly keys?: string;
 }
 
+/** Returns undefined for a node that was removed, and for the id 0. */
 export function findNode(view: ShownView, id: number): NodeView | undefined {
   return view.nodes.find((node) => node.id === id);
 }
 
+/** The voters of the newest configuration, running or not. */
 export function listVoters(view: ShownView): readonly NodeView[] {
   return view.nodes.filter(({ standing }) => standing === 'voter' || standing === 'joining');
 }
 
+/** The voters that are neither down, nor starting, nor frozen. */
 export function listRunningVoters(view: ShownView): readonly NodeView[] {
   return listVoters(view).filter(({ state }) => state === 'running');
 }
@@ -55,8 +58,9 @@ export function findLeader(view: ShownView): NodeView['status'] {
     listVoters(view).some((node) => (node.status?.raft.term ?? 0) > status.raft.term)
   )
     return undefined;
-  const { term, commit, first } = status.raft;
-  return commit < first || findTerm(status, commit) === term ? status : undefined;
+  const { term, commit, last } = status.raft;
+  // The last entry may be in a snapshot only.
+  return (commit === last.index ? last.term : findTerm(status, commit)) === term ? status : undefined;
 }
 
 /** Whether a running node follows the present leader, or is that leader. */
@@ -83,14 +87,17 @@ export function askOnNode(text: string, command: string, id: number, key: string
   return id > 9 ? { text, command } : { text, command, keys: `${id} to select n${id}, then ${key}` };
 }
 
+/** A prompt to crash a node, with `text` as the reason. */
 export function askToCrash(text: string, id: number): Prompt {
   return askOnNode(text, `crash n${id}`, id, 'c');
 }
 
+/** A prompt to restart a node, with `text` as the reason. */
 export function askToRestart(text: string, id: number): Prompt {
   return askOnNode(text, `restart n${id}`, id, 'r');
 }
 
+/** A prompt to heal all links, with `text` as the reason. */
 export function askToHeal(text: string): Prompt {
   return { text, command: 'heal', keys: 'h' };
 }

@@ -46,6 +46,7 @@ const CLOCK_SLACK_MS = 50;
 
 const ANY_CRASH = { crashed: () => true };
 
+/** The steps in order. Each prepares the cluster for itself, so that any of them can be skipped. */
 export const STEPS: readonly Step[] = [
   { title: 'The leader', isRepair: false, prepare: checkHealth, watch: explainLeader },
   { title: 'Write a key', isRepair: false, prepare: checkHealth, ask: askToWrite, watch: watchWrite },

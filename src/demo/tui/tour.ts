@@ -11,7 +11,7 @@
  */
 import { at } from '../../lib/assert.ts';
 import type { Stage } from '../../sim/script/executor.ts';
-import { type Memory, type Prompt, type TourInput, checkSize } from './tour-prompts.ts';
+import { type Memory, type Prompt, type TourInput, checkSize, formatNodes } from './tour-prompts.ts';
 import { STEPS } from './tour-steps.ts';
 
 export type { TourInput } from './tour-prompts.ts';
@@ -45,6 +45,7 @@ export function readTourInput({ cluster, workload }: Pick<Stage, 'cluster' | 'wo
   return { view: cluster.view(), writesPerSecond: workload.rate, wiped };
 }
 
+/** Starts the tour on a cluster in any state. */
 export function startTour(input: TourInput): Tour {
   return evaluateStep(0, undefined, input);
 }
@@ -86,16 +87,24 @@ function evaluateStep(step: number, memory: Memory | undefined, input: TourInput
   if (progress !== undefined && 'pages' in progress)
     return { step, memory: { before: view }, shown: progress };
   if (progress !== undefined)
-    return { step, memory: progress.memory ?? memory, shown: notePause(progress, input) };
+    return { step, memory: progress.memory ?? memory, shown: explainWait(progress, input) };
   const obstacle = checkSize(input) ?? prepare(input);
-  if (obstacle !== undefined) return { step, memory: undefined, shown: notePause(obstacle, input) };
+  if (obstacle !== undefined) return { step, memory: undefined, shown: explainWait(obstacle, input) };
   return ask === undefined
     ? evaluateStep(step, { before: view }, input)
     : { step, memory: { before: view }, shown: ask(input) };
 }
 
-/** Waiting for a simulated cluster makes no sense while its time stands still. */
-function notePause(prompt: Prompt, { view }: TourInput): Prompt {
-  if (prompt.command !== undefined || view.time?.isRunning !== false) return prompt;
-  return { text: `${prompt.text} Time is paused: let it run.`, command: 'run', keys: 'Space' };
+/** Adds to a waiting prompt why it may take long: a simulated cluster is paused, or several candidates compete. */
+function explainWait(prompt: Prompt, { view }: TourInput): Prompt {
+  if (prompt.command !== undefined) return prompt;
+  if (view.time?.isRunning === false)
+    return { text: `${prompt.text} Time is paused: let it run.`, command: 'run', keys: 'Space' };
+  const candidates = view.nodes.filter(
+    ({ state, status }) =>
+      state === 'running' && status?.raft.role === 'candidate' && status.raft.term === view.term,
+  );
+  if (candidates.length < 2) return prompt;
+  const rule = 'If they split the votes, nobody wins, and a new election follows the next timeout (§5.2).';
+  return { text: `${prompt.text} ${formatNodes(candidates)} are candidates in term ${view.term}. ${rule}` };
 }

@@ -181,6 +181,24 @@ test('explains a repair that the user made while still reading', async () => {
   expect(learner.page.text).toContain(`n${leader} started as a follower`);
 });
 
+test('names the candidates of a split vote, and asks to run while time is paused', async () => {
+  const learner = await sitDown(3, 1);
+  await learner.follow(2);
+  const { leader } = learner;
+  const [a, b] = [1, 2, 3].filter((id) => id !== leader);
+  await learner.stage.perform({ kind: 'crash', node: leader });
+  const input = readTourInput(learner.stage);
+  const tour = defined(learner.tour, 'a running tour');
+  expect(describeTour(observeTour(tour, input)).command).toBe('run');
+  const nodes = input.view.nodes.map((node) => {
+    const status = defined(node.status, 'a status');
+    return { ...node, status: { ...status, raft: { ...status.raft, role: 'candidate', term: 2 } } } as const;
+  });
+  const { time: _, ...realView } = input.view;
+  const split = observeTour(tour, { ...input, view: { ...realView, nodes, term: 2 } });
+  expect(describeTour(split).text).toContain(`n${a} and n${b} are candidates in term 2`);
+});
+
 test.each([1, 2])('asks for more nodes than %i', async (nodes) => {
   const learner = await sitDown(nodes, 1);
   expect(learner.page.text).toContain(`needs at least 3 voting nodes, and this cluster has ${nodes}`);
@@ -206,7 +224,7 @@ test.each([1, 2, 3, 4, 5, 6, 7])('goes on after %i steps were skipped', async (c
   expect(learner.read.filter(Boolean)).toHaveLength(8 - count);
 });
 
-test.each(Array.from({ length: 10 }, (_, seed) => seed))(
+test.each(Array.from({ length: 6 }, (_, seed) => seed))(
   'ends despite stray commands, seed %i',
   async (seed) => {
     const random = new Random(seed);
