@@ -76,7 +76,7 @@ async function checkDemo(folder) {
     return pattern.exec(output);
   };
   try {
-    await waitFor(/LEADER/);
+    await waitFor(/★ LEADER/);
     // The demo takes other ports if one of ours is in use.
     const [endpoint] = await waitFor(/127\.0\.0\.1:\d+/);
     execFileSync(process.execPath, [BIN, 'set', 'airport', 'lisbon', '-e', endpoint], { cwd: folder });

@@ -55,7 +55,7 @@ async function typeDemo(options = '', prefix = ''): Promise<void> {
 
 async function startDashboard(options = '', prefix = ''): Promise<void> {
   await typeDemo(options, prefix);
-  await waitForScreen(/LEADER/);
+  await waitForScreen(/★ LEADER/);
   expect(pty.flags()).toMatchObject({ isAlternate: true, isCursorShown: false });
 }
 
@@ -119,7 +119,7 @@ test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole 
     await waitForScreen(/Stopped[^]*ready\$\s*$/);
     expect(pty.flags()).toMatchObject({ isAlternate: false, isCursorShown: true });
     pty.keys('fg', 'Enter');
-    await waitForScreen(/LEADER[^]*quit/);
+    await waitForScreen(/★ LEADER[^]*quit/);
     expect(pty.flags()).toMatchObject({ isAlternate: true, isCursorShown: false });
   }
   pty.keys('q');
@@ -128,9 +128,9 @@ test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole 
 });
 
 test.each([
-  ['the dashboard, with SIGHUP', '', '', /LEADER/],
-  ['the dashboard', 'setsid -w', '', /LEADER/],
-  ['a simulated cluster', 'setsid -w', '--simulated', /LEADER/],
+  ['the dashboard, with SIGHUP', '', '', /★ LEADER/],
+  ['the dashboard', 'setsid -w', '', /★ LEADER/],
+  ['a simulated cluster', 'setsid -w', '--simulated', /★ LEADER/],
   ['plain lines', 'setsid -w', '--plain', /leader in term/],
   ['the screen reader', 'setsid -w', '--screen-reader', /wins term/],
   ['the page', 'setsid -w', '--web-port 0', /Ctrl-C/],
