@@ -1,26 +1,10 @@
 /** The keyboard: a pure function from the state of the controls and a key to their next state, and the commands to run. */
 import type { Key as InkKey } from 'ink';
 import { type Action, HOTKEYS, MENU, type Target, TIME_KEYS } from './actions.ts';
-import type { KeyspaceSummary, Tone } from './snapshot.ts';
+import type { Controls, KeyspaceSummary } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
-
-/** What the user has chosen, opened and typed. */
-export interface Controls {
-  /** The node that the user chose. Until then the selection follows the leader. */
-  readonly chosen: number | undefined;
-  /** The page that covers the panels. */
-  readonly page: 'details' | 'menu' | 'help' | undefined;
-  readonly menuIndex: number;
-  /** The line that is being typed. */
-  readonly input: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
-  /** The keyspace shows the keys that contain `filter`, from the position `scroll` on. */
-  readonly filter: string;
-  readonly scroll: number;
-  /** A message that stays until the next key. */
-  readonly notice: { readonly text: string; readonly tone: Tone } | undefined;
-}
 
 /** The controls before the first key. */
 export const INITIAL_CONTROLS: Controls = {

@@ -7,9 +7,16 @@ import { parseCommand } from '../../sim/script/commands.ts';
 import { Stage } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
-import { type Controls, handleKey, INITIAL_CONTROLS, type KeyResult } from './keys.ts';
+import { handleKey, INITIAL_CONTROLS, type KeyResult } from './keys.ts';
 import { Keyspace } from './keyspace.ts';
-import { type Snapshot, summarizeCluster, summarizeKeyspace, summarizeNodes, type Tone } from './snapshot.ts';
+import {
+  type Controls,
+  type Snapshot,
+  summarizeCluster,
+  summarizeKeyspace,
+  summarizeNodes,
+  type Tone,
+} from './snapshot.ts';
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
 import { continueTour, describeTour, observeTour, readTourInput, startTour, type Tour } from './tour.ts';

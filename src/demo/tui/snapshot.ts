@@ -5,7 +5,6 @@ import type { LogPosition, Role } from '../../raft/messages.ts';
 import type { HistorySummary, Stage } from '../../sim/script/executor.ts';
 import type { ShownView, TimeView } from '../../sim/time-travel/view.ts';
 import type { EventTone } from './event-text.ts';
-import type { Controls } from './keys.ts';
 import type { KeyspaceRow, KeyspaceView } from './keyspace.ts';
 import { makePrintable } from './text.ts';
 import type { TourPage } from './tour.ts';
@@ -28,6 +27,22 @@ export interface Snapshot {
   readonly inspected: NodeView | undefined;
   /** The page of the guided tour, while it runs. */
   readonly tour?: TourPage | undefined;
+}
+
+/** What the user has chosen, opened and typed. */
+export interface Controls {
+  /** The node that the user chose. Until then the selection follows the leader. */
+  readonly chosen: number | undefined;
+  /** The page that covers the panels. */
+  readonly page: 'details' | 'menu' | 'help' | undefined;
+  readonly menuIndex: number;
+  /** The line that is being typed. */
+  readonly input: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
+  /** The keyspace shows the keys that contain `filter`, from the position `scroll` on. */
+  readonly filter: string;
+  readonly scroll: number;
+  /** A message that stays until the next key. */
+  readonly notice: { readonly text: string; readonly tone: Tone } | undefined;
 }
 
 /** The state of the cluster as a whole. */

@@ -190,26 +190,26 @@ describe('the keyspace', () => {
   });
 });
 
-describe('the logs', () => {
-  const createNode = (commitIndex: number, lastIndex: number, termStart = 2): NodeSummary => ({
-    id: 1,
-    role: 'follower',
-    state: 'running',
-    faults: [],
-    threadId: undefined,
-    term: 2,
-    votedFor: 0,
-    commitIndex,
-    lastApplied: commitIndex,
-    firstIndex: 1,
-    lastIndex,
-    terms: [
-      { index: 1, term: 1 },
-      { index: termStart, term: 2 },
-    ],
-    progress: undefined,
-  });
+const createNode = (commitIndex: number, lastIndex: number, termStart = 2): NodeSummary => ({
+  id: 1,
+  role: 'follower',
+  state: 'running',
+  faults: [],
+  threadId: undefined,
+  term: 2,
+  votedFor: 0,
+  commitIndex,
+  lastApplied: commitIndex,
+  firstIndex: 1,
+  lastIndex,
+  terms: [
+    { index: 1, term: 1 },
+    { index: termStart, term: 2 },
+  ],
+  progress: undefined,
+});
 
+describe('the logs', () => {
   test('hide no index without a gap, and show the newest entry and the slowest commitIndex', () => {
     for (const count of [5, 6, 8, 21])
       for (let last = 2; last < 50; last++)

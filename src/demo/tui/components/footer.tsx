@@ -2,8 +2,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { HOTKEYS, TIME_KEYS } from '../actions.ts';
-import type { Controls } from '../keys.ts';
-import type { Snapshot } from '../snapshot.ts';
+import type { Controls, Snapshot } from '../snapshot.ts';
 import { makePrintable, measure, wrap } from '../text.ts';
 import { Muted, Span, Spread } from './theme.tsx';
 

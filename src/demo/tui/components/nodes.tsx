@@ -146,11 +146,6 @@ const SIGN_COLUMN: Column = {
 function listColumns({ nodes, summary }: Snapshot, width: number): readonly Column[] {
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
   const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
-  const drawRole = ({ role }: NodeSummary): ReactNode => (
-    <Span tone={ROLES[role].tone} bold={role === 'leader'}>
-      {alignLeft(`${ROLES[role].sign} ${ROLES[role].name}`, 11)}
-    </Span>
-  );
   const drawState = (node: NodeSummary): ReactNode => (
     <Span tone={pickStateTone(node)}> {alignLeft(formatFaults(node.faults, stateWidth), stateWidth)} </Span>
   );
@@ -166,6 +161,14 @@ function listColumns({ nodes, summary }: Snapshot, width: number): readonly Colu
     ...(summary.time === undefined ? [thread] : []),
     { head: ` ${alignLeft('state', stateWidth)} `, draw: drawState },
   ];
+}
+
+function drawRole({ role }: NodeSummary): ReactNode {
+  return (
+    <Span tone={ROLES[role].tone} bold={role === 'leader'}>
+      {alignLeft(`${ROLES[role].sign} ${ROLES[role].name}`, 11)}
+    </Span>
+  );
 }
 
 /** Lists the faults if they all fit, and otherwise counts those after the first. */
