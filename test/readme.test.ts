@@ -56,7 +56,7 @@ describe('the pages for people', () => {
   });
 
   test('has blocks of every kind', () => {
-    expect(blocks('run')).toHaveLength(5);
+    expect(blocks('run')).toHaveLength(6);
     expect(blocks('vitest')).toHaveLength(3);
     for (const mark of [
       'lead',
