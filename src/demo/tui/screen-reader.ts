@@ -34,6 +34,8 @@ export async function runScreenReader({ cluster, input, say, stopped }: ScreenRe
   const conversation = new Conversation(cluster, say);
   const lines = new LineSplitter(LINE_BYTES_MAX);
   const quit = new Promise<void>((resolve) => {
+    // `replay -` has read its run from the input.
+    if (input.readableEnded) resolve();
     input.on('end', resolve).on('error', () => resolve());
     input.on('data', (bytes: Uint8Array) => {
       lines.push(bytes);
