@@ -77,6 +77,8 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
 /** Returns the effect of one key of {@link splitKeys}. */
 export function handleKey(key: string, controls: Controls, context: KeyContext): KeyResult {
   if (key === 'ctrl+c') return { shouldQuit: true };
+  // terminal.ts suspends the process.
+  if (key === 'ctrl+z') return {};
   if (controls.input !== undefined) return editInput(key, controls.input);
   return (
     (controls.page === 'menu' ? handleMenuKey(key, controls, context) : undefined) ??

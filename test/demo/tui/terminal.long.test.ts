@@ -120,6 +120,7 @@ test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole 
     expect(pty.flags()).toMatchObject({ isAlternate: false, isCursorShown: true });
     pty.keys('fg', 'Enter');
     await waitForScreen(/★ LEADER[^]*quit/);
+    expect(pty.screen()).not.toContain('Unknown key');
     expect(pty.flags()).toMatchObject({ isAlternate: true, isCursorShown: false });
   }
   pty.keys('q');
