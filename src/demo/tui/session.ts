@@ -43,6 +43,7 @@ export class Session {
   #keyRowCount = 1;
   #lastWrittenKey: string | undefined;
   #pendingCount = 0;
+  #isReading = false;
   #tour: Tour | undefined;
 
   constructor(cluster: ShownCluster, onQuit: () => void) {
@@ -51,14 +52,12 @@ export class Session {
     this.#onQuit = onQuit;
     // A replay has played its commands already, and may have left a load running.
     if (cluster.time !== undefined) this.#stage.resume();
-    const timer = setInterval(() => {
-      // A frame never waits for the replicas: it shows the keys that were read after the frame before it.
-      this.#publish();
-      void this.#readKeyspace();
-      // The next interval begins once React has drawn the frame, so that a slow machine has time left for the cluster.
-      queueMicrotask(() => timer.refresh());
-    }, PUBLISH_EVERY_MS);
-    this.#cleanups = [() => clearInterval(timer), cluster.onEvent((event) => this.#addEvent(event))];
+    const timer = setInterval(() => void this.#tick(timer), PUBLISH_EVERY_MS);
+    this.#cleanups = [
+      () => clearInterval(timer),
+      cluster.onEvent((event) => this.#addEvent(event)),
+      cluster.onView((view) => this.#timeline.addView(view)),
+    ];
     this.#snapshot = this.#takeSnapshot();
   }
 
@@ -175,6 +174,18 @@ export class Session {
     this.#timeline.addEvent({ atMs, node, text: makePrintable(text), tone, isAction: tone === 'action' });
   }
 
+  /** Reads the keys first, so that one frame shows a write in the logs and in the keyspace. A slow replica delays one frame only. */
+  async #tick(timer: NodeJS.Timeout): Promise<void> {
+    if (!this.#isReading) {
+      this.#isReading = true;
+      await this.#readKeyspace();
+      this.#isReading = false;
+    }
+    this.#publish();
+    // The next interval begins once React has drawn the frame, so that a slow machine has time left for the cluster.
+    queueMicrotask(() => timer.refresh());
+  }
+
   async #readKeyspace(): Promise<void> {
     const { filter, scroll } = this.#controls;
     const pinnedKey = this.#lastWrittenKey;
@@ -203,7 +214,6 @@ export class Session {
 
   #takeSnapshot(): Snapshot {
     const view = this.#stage.cluster.view();
-    if (view.time?.isPast !== true) this.#timeline.addView(view);
     this.#tour &&= observeTour(this.#tour, readTourInput(this.#stage));
     const controls = this.#controls;
     const nodes = summarizeNodes(view);

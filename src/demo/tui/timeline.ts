@@ -1,5 +1,5 @@
 /** The recent past of a cluster, in bounded memory: its events, and how many writes it has committed in each second. */
-import type { ClusterView } from '../../cluster/view.ts';
+import type { ShownView } from '../../sim/time-travel/view.ts';
 import type { EventLine } from './snapshot.ts';
 
 const EVENTS_MAX = 500;
@@ -25,7 +25,8 @@ export class Timeline {
     this.#events = [...this.#events, event].toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
   }
 
-  addView({ atMs, nodes }: ClusterView): void {
+  addView({ atMs, nodes, time }: ShownView): void {
+    if (time?.isPast === true) return;
     const second = Math.floor(atMs / 1000);
     const revisions = nodes.flatMap(({ status }) => status?.revision ?? []);
     if (revisions.length > 0) this.#revisions.set(second, Math.max(...revisions));
