@@ -103,13 +103,15 @@ export function askToHeal(text: string): Prompt {
 }
 
 /** Asks for more voters if the cluster cannot survive a crash. */
-export function checkSize({ view }: TourInput): Prompt | undefined {
+export function checkSize(input: TourInput): Prompt | undefined {
+  const { view } = input;
   const { length } = listVoters(view);
-  if (length >= 3 || view.runningCount < view.nodes.length) return undefined;
+  if (length >= 3) return undefined;
+  const fault = checkFaults(input);
+  if (fault !== undefined) return fault;
   const text = `The tour needs at least 3 voting nodes, and this cluster has ${length}: after one crash no majority would be left.`;
   if (view.isJoint || view.nodes.some(({ standing }) => standing === 'none' || standing === 'promoting'))
     return { text: `${text} Waiting for a change of members to end.` };
-  if (view.links.length > 0) return askToHeal(`${text} Heal the network first.`);
   return { text: `${text} Start the demo again with --nodes 5, or add a node now.`, command: 'add' };
 }
 

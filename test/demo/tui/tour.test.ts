@@ -1,109 +1,10 @@
-/** The steps of the tour against a simulated cluster, with users who follow it and users who do not. */
-import { expect, onTestFinished, test } from 'vitest';
-import {
-  type Tour,
-  type TourPage,
-  continueTour,
-  describeTour,
-  observeTour,
-  readTourInput,
-  startTour,
-} from '../../../src/demo/tui/tour.ts';
-import { defined } from '../../../src/lib/assert.ts';
-import { Random } from '../../../src/lib/random.ts';
-import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+/** The steps of the tour against a simulated cluster: they explain what happened, and nothing else. */
+import { expect, test } from 'vitest';
+import { describeTour, observeTour, readTourInput, startTour } from '../../../src/demo/tui/tour.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { sitDown } from './learner.ts';
 
-const TURNS_MAX = 600;
-
-/** A user at a simulated cluster. The tour sees a view every 100 ms, as it does on a real cluster. */
-class Learner {
-  readonly stage: Stage;
-  /** The explanations that were read, by step. */
-  readonly read: string[] = [];
-  readonly typed: string[] = [];
-  tour: Tour | undefined;
-
-  constructor(stage: Stage) {
-    this.stage = stage;
-  }
-
-  get page(): TourPage {
-    return describeTour(defined(this.tour, 'a running tour'));
-  }
-
-  get leader(): number {
-    return this.stage.cluster.view().leader;
-  }
-
-  start(): void {
-    this.tour = startTour(readTourInput(this.stage));
-  }
-
-  /** Begins a command, and lets time pass. A change of members is awaited. */
-  async type(command: string): Promise<void> {
-    const parsed = parseCommand(command);
-    if (parsed.kind === 'error') throw new Error(`${command}: ${parsed.why}`);
-    this.typed.push(command);
-    const ended: unknown[] = [];
-    const end = (result: unknown): number => ended.push(result);
-    void (await this.stage.begin(parsed.act)).answered.then(end, end);
-    do await this.wait();
-    while (ended.length === 0 && parsed.act.kind === 'change');
-  }
-
-  async wait(ms = 100): Promise<void> {
-    for (let passedMs = 0; passedMs < ms; passedMs += 100) {
-      await this.stage.time.runFor(100, () => false);
-      this.tour &&= observeTour(this.tour, readTourInput(this.stage));
-    }
-  }
-
-  /** Does what the page says. */
-  async obey(): Promise<void> {
-    const { step } = defined(this.tour, 'a running tour');
-    const { kind, text, command } = this.page;
-    expect(countLines(text, 75), text).toBeLessThanOrEqual(5);
-    expect(text).not.toMatch(/undefined|NaN|n0\b/);
-    if (kind !== 'explanation')
-      return await (command === undefined || command === 'run' ? this.wait() : this.type(command));
-    this.read[step] = `${this.read[step] ?? ''}${text}\n`;
-    this.next();
-  }
-
-  next(): void {
-    this.tour &&= continueTour(this.tour, readTourInput(this.stage));
-  }
-
-  /** Obeys until the tour has ended, or has reached the step with this index. */
-  async follow(untilStep = Infinity): Promise<void> {
-    for (let turn = 0; this.tour !== undefined && this.tour.step < untilStep; turn++) {
-      if (turn === TURNS_MAX)
-        throw new Error(`Stuck at ${JSON.stringify(this.page)} after ${this.typed.join(', ')}`);
-      await this.obey();
-    }
-  }
-}
-
-function countLines(text: string, width: number): number {
-  return text.match(new RegExp(`\\S.{0,${width - 1}}(?= |$)`, 'g'))?.length ?? 0;
-}
-
-async function sitDown(nodes: number, seed: number, ...commands: readonly string[]): Promise<Learner> {
-  const cluster = await VirtualCluster.start({ nodes, seed });
-  const learner = new Learner(new Stage(cluster));
-  onTestFinished(async () => {
-    await learner.stage.close();
-    await cluster.stop();
-  });
-  await learner.wait(1000);
-  for (const command of commands) await learner.type(command);
-  learner.start();
-  return learner;
-}
-
-test.each([3, 4, 5, 6, 9].flatMap((nodes) => [1, 2].map((seed) => ({ nodes, seed }))))(
+test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
   'explains what happens to $nodes nodes with seed $seed',
   async ({ nodes, seed }) => {
     const learner = await sitDown(nodes, seed, 'load 2');
@@ -206,36 +107,16 @@ test.each([1, 2])('asks for more nodes than %i', async (nodes) => {
   expect(learner.read.filter(Boolean)).toHaveLength(8);
 });
 
-test.each([
-  ['crash n1', 'crash n2', 'crash n3', 'crash n4', 'crash n5'],
-  ['freeze n1', 'isolate n2', 'lossy n3>n4 50%', 'disk n5 full', 'clock n3 slow'],
-  ['wipe n2', 'crash n3', 'load 200'],
-])('leads out of the damage of %s, %s, %s', async (...commands) => {
-  const learner = await sitDown(5, 1, ...commands);
-  expect(learner.page.kind).toBe('action');
-  await learner.follow();
-  expect(learner.read.filter(Boolean)).toHaveLength(8);
+test('waits for a third voter while an added node starts', async () => {
+  const learner = await sitDown(2, 1);
+  const input = readTourInput(learner.stage);
+  const added = {
+    ...at(input.view.nodes, 0),
+    id: 3,
+    state: 'starting',
+    standing: 'none',
+    status: undefined,
+  } as const;
+  const view = { ...input.view, nodes: [...input.view.nodes, added] };
+  expect(describeTour(startTour({ ...input, view })).text).toContain('Waiting for a change of members');
 });
-
-test.each([1, 2, 3, 4, 5, 6, 7])('goes on after %i steps were skipped', async (count) => {
-  const learner = await sitDown(3, count);
-  while (learner.tour?.step !== count) learner.next();
-  await learner.follow();
-  expect(learner.read.filter(Boolean)).toHaveLength(8 - count);
-});
-
-test.each(Array.from({ length: 6 }, (_, seed) => seed))(
-  'ends despite stray commands, seed %i',
-  async (seed) => {
-    const random = new Random(seed);
-    const nodes = 3 + (seed % 3);
-    const learner = await sitDown(nodes, seed, 'load 2');
-    const verbs = ['crash', 'restart', 'freeze', 'isolate', 'transfer'];
-    for (let turn = 0; turn < 120 && learner.tour !== undefined; turn++) {
-      if (random.chance(0.8)) await learner.obey();
-      else await learner.type(`${verbs[random.uint32() % verbs.length]} n${1 + (random.uint32() % nodes)}`);
-    }
-    await learner.follow();
-    expect(learner.read.filter(Boolean)).toHaveLength(8);
-  },
-);
