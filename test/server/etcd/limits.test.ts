@@ -1,7 +1,7 @@
 /** What clients of gRPC may cost a node, whatever they do, and how long an answer may be. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
 import { valueAt } from '../../../src/lib/validate.ts';
 import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
@@ -37,9 +37,16 @@ describe('a gate', () => {
   let unsentBytes = 0;
   const owner = { unsentBytes: () => unsentBytes, destroy: () => undefined };
 
+  /** A gate polls for as long as a request waits at it. Left open, its timer would fire during the tests of other files. */
+  function openGates(): Gates {
+    const gates = new Gates(limits, owner);
+    onTestFinished(() => gates.close());
+    return gates;
+  }
+
   test('lets requests in, in order, while the client reads', () => {
     unsentBytes = 0;
-    const gate = new Gates(limits, owner).requests;
+    const gate = openGates().requests;
     const begun: number[] = [];
     const passes = Array.from({ length: 12 }, (_, i) => new Pass(() => void begun.push(i)));
     for (const pass of passes) gate.enter(pass);
@@ -57,7 +64,7 @@ describe('a gate', () => {
 
   test('a long row of requests that are answered at once does not grow the stack', () => {
     unsentBytes = 3 * MIB;
-    const gate = new Gates(limits, owner).requests;
+    const gate = openGates().requests;
     gate.look();
     let count = 0;
     for (let i = 0; i < 100_000; i++) {
@@ -74,7 +81,7 @@ describe('a gate', () => {
   });
 
   test('keeps pieces of requests up to a limit, small ones too', () => {
-    const gates = new Gates(limits, owner);
+    const gates = openGates();
     const heldBytes = gates.hold(700) ?? expect.fail();
     expect(gates.hold(100)).toBeUndefined();
     gates.release(heldBytes);
@@ -94,7 +101,7 @@ describe('a gate', () => {
     collect();
     const pieceBytes = (process.memoryUsage().heapUsed - before) / count;
     expect(splitter.restBytes).toBe(count + 5);
-    expect(new Gates(limits, owner).hold(1)).toBeGreaterThan(pieceBytes);
+    expect(openGates().hold(1)).toBeGreaterThan(pieceBytes);
   });
 });
 
