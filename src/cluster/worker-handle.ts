@@ -28,6 +28,8 @@ export class WorkerHandle {
   readonly #freeze: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
   readonly #control: comlink.Remote<Control>;
   readonly #ports: readonly MessagePort[];
+  /** Rejects each pending call. A race with {@link exited} would instead keep every answer in memory until the thread ends. */
+  readonly #pendingCalls = new Set<(error: OxideError) => void>();
   #reason = '';
   #hasExited = false;
   #isTerminated = false;
@@ -70,7 +72,9 @@ export class WorkerHandle {
         control.port1.close();
         reports.port1.close();
         const said = String(this.#worker.stderr.read() ?? '').slice(-STDERR_CHARACTERS_MAX);
-        resolve(this.#reason !== '' ? this.#reason : `thread ended with code ${code} ${said}`.trim());
+        const reason = this.#reason !== '' ? this.#reason : `thread ended with code ${code} ${said}`.trim();
+        resolve(reason);
+        for (const fail of this.#pendingCalls) fail(new OxideError('closed', `Node has stopped: ${reason}`));
       });
     });
     this.#ports = [control.port1, reports.port1];
@@ -114,22 +118,23 @@ export class WorkerHandle {
     timeoutMs: number = CALL_TIMEOUT_MS,
   ): Promise<T> {
     if (this.#hasExited) throw new OxideError('closed', 'Node has stopped');
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<never>((_, reject) => {
-      timer = setTimeout(
-        () => reject(new OxideError('unavailable', `Node did not answer for ${timeoutMs} ms`)),
+    return await new Promise<T>((resolve, reject) => {
+      const answer = run(this.#control);
+      const forget = (): void => {
+        clearTimeout(timer);
+        this.#pendingCalls.delete(fail);
+      };
+      const fail = (error: OxideError): void => {
+        forget();
+        reject(error);
+      };
+      const timer = setTimeout(
+        () => fail(new OxideError('unavailable', `Node did not answer for ${timeoutMs} ms`)),
         timeoutMs,
       );
+      this.#pendingCalls.add(fail);
+      answer.finally(forget).then(resolve, reject);
     });
-    const died = this.exited.then((reason) => {
-      throw new OxideError('closed', `Node has stopped: ${reason}`);
-    });
-    died.catch(() => undefined);
-    try {
-      return await Promise.race([run(this.#control), died, late]);
-    } finally {
-      clearTimeout(timer);
-    }
   }
 
   async transfer(
