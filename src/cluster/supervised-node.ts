@@ -159,7 +159,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   async restart(): Promise<void> {
     if (this.#state === 'starting') return void (await this.#worker?.started);
     this.#checkOurs();
-    if (this.isUp) await this.#worker?.stop(2000);
+    if (this.isUp) {
+      await this.#worker?.stop(2000);
+      // Another call has waited for the same thread to end, and has started the next one.
+      if (this.#worker !== undefined) return void (await this.#worker.started);
+    }
     // The event needs the id of the new thread, and must precede everything that this thread will report.
     const epochMs = performance.timeOrigin + performance.now();
     const started = this.start();

@@ -1,0 +1,34 @@
+/** The supervisor's calls to the thread of a node. */
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { expect, test } from 'vitest';
+import { defined } from '../../src/lib/assert.ts';
+import { started, until } from './support.ts';
+
+test('the supervisor does not keep the answer of a call while the thread lives', async () => {
+  setFlagsFromString('--expose-gc');
+  const collectGarbage: unknown = runInNewContext('gc');
+  if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');
+  const cluster = await started({ nodes: 1 });
+  await cluster.client().set('x', '1');
+  const query = { revision: defined(cluster.view().nodes[0]?.status, 'a status').revision, keys: ['x'] };
+  const answer = await cluster.readKeyspace(1, query).then((page) => new WeakRef(defined(page, 'a page')));
+  await until('the answer is collected', () => {
+    collectGarbage();
+    return answer.deref() === undefined;
+  });
+});
+
+test('restarts that overlap start one thread, and report it once', async () => {
+  const cluster = await started({ nodes: 1 });
+  const node = cluster.node(1);
+  const threadIds: (number | undefined)[] = [];
+  cluster.onEvent(({ detail }) => {
+    if (detail?.kind === 'restart') threadIds.push(detail.threadId);
+  });
+  await Promise.all([node.restart(), node.restart(), node.restart()]);
+  await Promise.all([node.crash(), node.restart(), node.restart()]);
+  const lastId = cluster.view().nodes[0]?.threadId;
+  await until('the last restart is reported', () => threadIds.includes(lastId));
+  expect(threadIds).toEqual([expect.any(Number), lastId]);
+});
