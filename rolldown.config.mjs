@@ -16,19 +16,31 @@ function bundle(dir, input, external) {
 }
 
 // The programs of worker threads, which the sources find as `#workers/*`.
-await bundle('dist/threads', ['workers/node.ts', 'workers/seeds.ts', 'workers/compaction.ts'], ['piscina']);
+const threads = await bundle(
+  'dist/threads',
+  ['workers/node.ts', 'workers/seeds.ts', 'workers/compaction.ts'],
+  ['piscina'],
+);
 
 // The entry points that package.json exports.
-await bundle('dist/src/public', ['src/index.ts', 'src/client.ts', 'src/simulate.ts'], ['piscina', 'comlink']);
+const entryPoints = await bundle(
+  'dist/src/public',
+  ['src/index.ts', 'src/client.ts', 'src/simulate.ts'],
+  ['piscina', 'comlink'],
+);
 
-await bundleDashboard();
+const dashboard = await bundleDashboard();
+
+const chunks = [threads, entryPoints, dashboard].flatMap(({ output }) => output);
+const bundledPaths = chunks.flatMap(({ moduleIds = [] }) => moduleIds.map((id) => normalize(id)));
+writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses(bundledPaths));
 
 /**
  * Bundles Ink and React into the dashboard, so that it starts quickly and users need not install them. The bundle replaces what tsc
  * has made of dashboard.tsx, and contains the components, which package.json leaves out. All our `.ts` files stay outside, so that
  * there is only one copy of each class.
  */
-async function bundleDashboard() {
+function bundleDashboard() {
   const folder = 'src/demo/tui';
   const isOurs = (path) => path.startsWith(resolve('src') + sep);
   const keepOursOutside = {
@@ -43,7 +55,7 @@ async function bundleDashboard() {
       return { id: fromBundle.startsWith('.') ? fromBundle : `./${fromBundle}`, external: true };
     },
   };
-  const { output } = await build({
+  return build({
     input: `${folder}/dashboard.tsx`,
     platform: 'node',
     plugins: [keepOursOutside],
@@ -51,8 +63,6 @@ async function bundleDashboard() {
     transform: { define: { 'process.env.NODE_ENV': '"production"' } },
     output: { dir: `dist/${folder}`, codeSplitting: false, comments: { jsdoc: false }, sourcemap: true },
   });
-  const paths = output[0].moduleIds.map((id) => normalize(id));
-  writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses(paths));
 }
 
 /** Returns the licences of the packages that the given files belong to. */
@@ -68,5 +78,5 @@ function collectLicenses(paths) {
     const text = readFileSync(join(source, file), 'utf8');
     return `${name} ${version} (${license})\n\n${text.trim()}\n`;
   });
-  return ['The dashboard of Oxide-KV contains these packages.\n', ...sections.toSorted()].join('\n---\n\n');
+  return ['The bundles of Oxide-KV contain these packages.\n', ...sections.toSorted()].join('\n---\n\n');
 }

@@ -180,7 +180,7 @@ describe('the published package', () => {
       expect(names).toContain(name);
   });
 
-  test('contains Ink and React with their licences, and imports only its own dependencies', () => {
+  test('has the licences of the packages that it bundles, and imports only its own dependencies', () => {
     const imported = names
       .filter((name) => /\.(?:js|d\.ts)$/.test(name))
       .flatMap((name) => [...readFileSync(join(home, name), 'utf8').matchAll(PACKAGE_IMPORT)])
@@ -191,7 +191,7 @@ describe('the published package', () => {
       .split('\n---\n\n')
       .slice(1);
     expect(licences.map((text) => text.split(' ')[0])).toEqual(
-      expect.arrayContaining(['ink', 'react', 'yoga-layout']),
+      expect.arrayContaining(['ink', 'react', 'yoga-layout', 'msgpackr', 'comlink']),
     );
     expect(licences.filter((text) => !/copyright/i.test(text))).toEqual([]);
   });
