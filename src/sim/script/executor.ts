@@ -38,11 +38,11 @@ const SLOW_TIMEOUT_FACTOR = 4;
 
 /** What a header says about the requests of a stage. */
 export interface HistorySummary {
-  /** The puts of the load and of the user that were acknowledged. */
+  /** The puts of the load and of the user that were acknowledged, up to the moment that the view shows. */
   readonly acknowledgedCount: number;
   /**
    * `unchecked`: no violation was found, but a reply cannot be judged, for example because another program may have
-   * deleted a key. On a real cluster this lasts until the stage writes that key again.
+   * deleted a key. On a real cluster this lasts until the stage writes that key again. In a replay it lasts for good.
    */
   readonly verdict: 'linearizable' | 'violated' | 'unchecked';
 }
@@ -69,6 +69,8 @@ export class Stage implements ActContext {
   /** By the node that gets their requests; 0 for the leader. */
   readonly #clients: Map<number, LogClient> = new Map();
   readonly #stopListening: readonly ((() => void) | undefined)[];
+  /** Whether the run had commands before this stage, as a replay has. Their replies were not seen. */
+  readonly #hasJoinedLate: boolean;
   #lastRequest: LastRequest | undefined;
   #requestCount = 0;
   #answerCount = 0;
@@ -76,6 +78,7 @@ export class Stage implements ActContext {
   constructor(cluster: ShownCluster) {
     this.cluster = cluster;
     this.clock = cluster.time ?? WORLD_CLOCK;
+    this.#hasJoinedLate = (cluster.time?.commands().length ?? 0) > 0;
     this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
     this.#fullHistory = cluster.onVisit && new ClientHistory(this.clock);
     this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
@@ -98,11 +101,15 @@ export class Stage implements ActContext {
 
   /** The count of acknowledged writes and the verdict. It is cheap enough to be read for every frame. */
   get summary(): HistorySummary {
-    const { keptCount, brokenCount } = this.#promises.count;
+    const { brokenCount } = this.#promises.count;
     const { contradiction, unsure } = this.history.verdict;
-    const acknowledgedCount = keptCount + brokenCount;
+    const { atMs, time } = this.cluster.view();
+    const acknowledgedCount = this.#promises.countAcknowledged(time?.isPast === true ? atMs : Infinity);
     if (contradiction !== undefined || brokenCount > 0) return { acknowledgedCount, verdict: 'violated' };
-    return { acknowledgedCount, verdict: unsure.length > 0 ? 'unchecked' : 'linearizable' };
+    return {
+      acknowledgedCount,
+      verdict: unsure.length > 0 || this.#hasJoinedLate ? 'unchecked' : 'linearizable',
+    };
   }
 
   /** The number of the user's requests that have ended. */

@@ -38,6 +38,11 @@ export class Promises {
     return { keptCount: this.#acknowledged.count - this.#broken.count, brokenCount: this.#broken.count };
   }
 
+  /** Returns the number of writes that were acknowledged up to `atMs`. */
+  countAcknowledged(atMs: number): number {
+    return this.#acknowledged.countUntil(atMs);
+  }
+
   /** Adds the committed entries of a view, and looks for lost writes. */
   see(view: ShownView): void {
     const { nodes, term, atMs } = view;

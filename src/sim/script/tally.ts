@@ -13,6 +13,11 @@ export class WriteTally {
     return this.#earlierCount + this.#times.length;
   }
 
+  /** Returns the number of events up to `atMs`. Events whose times were dropped always count. */
+  countUntil(atMs: number): number {
+    return this.#earlierCount + this.#times.findLastIndex((time) => time <= atMs) + 1;
+  }
+
   /** Counts one event. `atMs` never decreases. */
   add(atMs: number): void {
     this.#times.push(atMs);
