@@ -23,7 +23,9 @@ export const LOAD_RATES = [2, 20, 0] as const;
 export const HOTKEYS: readonly Action[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', 'crash $node'),
   defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
-    const down = [node, ...nodes].find(({ role }) => role === 'down');
+    const down = [node, ...nodes].find(
+      ({ role, faults }) => role === 'down' || faults.includes('disk failed'),
+    );
     return [`restart n${(down ?? node).id}`];
   }),
   defineAction('z', 'freeze', 'freeze it, or thaw it', ({ node }) => [

@@ -88,17 +88,15 @@ export function handleKey(key: string, controls: Controls, context: KeyContext):
   );
 }
 
-function editInput(key: string, { kind, text }: NonNullable<Controls['input']>): KeyResult {
+/** Returns the effect of a key on the line that is being typed. */
+export function editInput(key: string, { kind, text }: NonNullable<Controls['input']>): KeyResult {
   const change = (next: string): KeyResult => ({
     input: { kind, text: next },
     ...(kind === 'filter' ? { filter: next, scroll: 0 } : {}),
   });
   switch (key) {
     case 'return':
-      return {
-        input: undefined,
-        ...(kind === 'command' && text.trim() !== '' ? { commands: [text.trim()] } : {}),
-      };
+      return { input: undefined, ...(kind === 'command' ? submitCommand(text.trim()) : {}) };
     case 'escape':
       return { ...change(''), input: undefined };
     case 'backspace':
@@ -108,6 +106,12 @@ function editInput(key: string, { kind, text }: NonNullable<Controls['input']>):
     default:
       return isCharacter(key) && text.length < INPUT_CHARACTERS_MAX ? change(text + key) : {};
   }
+}
+
+function submitCommand(command: string): KeyResult {
+  if (command === 'q' || command === 'quit') return { shouldQuit: true };
+  if (command === '?' || command === 'help') return { page: 'help' };
+  return command === '' ? {} : { commands: [command] };
 }
 
 function handleMenuKey(key: string, { menuIndex }: Controls, context: KeyContext): KeyResult | undefined {

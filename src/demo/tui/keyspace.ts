@@ -50,6 +50,8 @@ export interface KeyspaceView {
   readonly total: number;
   /** The number of keys that match the filter, including those that only stale replicas have. */
   readonly matching: number;
+  /** Whether more keys match than can be listed. Then `matching` is a lower bound. */
+  readonly isCut: boolean;
   /** The position of the first row among the matching keys. */
   readonly offset: number;
   readonly rows: readonly KeyspaceRow[];
@@ -58,7 +60,14 @@ export interface KeyspaceView {
 }
 
 /** What a screen shows before the first read. */
-export const EMPTY_KEYSPACE: KeyspaceView = { total: 0, matching: 0, offset: 0, rows: [], pinned: undefined };
+export const EMPTY_KEYSPACE: KeyspaceView = {
+  total: 0,
+  matching: 0,
+  isCut: false,
+  offset: 0,
+  rows: [],
+  pinned: undefined,
+};
 
 interface Replica {
   readonly id: number;
@@ -75,6 +84,8 @@ interface Listing {
   readonly keys: readonly string[];
   /** Whether it ends early, because the window needed no more. */
   readonly isPartial: boolean;
+  /** Whether it ends early, because it has reached the limit of bytes. */
+  readonly isCut: boolean;
   readonly reuseUntilMs: number;
 }
 
@@ -142,7 +153,7 @@ export class Keyspace {
       return { key: text, value: newestValue?.text, replicas: values, isPinned: key === pinnedKey };
     });
     const pinned = pinnedKey === undefined ? undefined : rows.pop();
-    return { total: newest.keyCount, matching, offset, rows, pinned };
+    return { total: newest.keyCount, matching, isCut: listing.isCut, offset, rows, pinned };
   }
 
   /** The replicas whose keys are listed: the newest one that can be read, then a stale one of each earlier revision. */
@@ -188,7 +199,8 @@ export class Keyspace {
     }
     const nowMs = performance.now();
     const reuseUntilMs = pageCount > sources.length ? nowMs + LISTING_REUSE_FACTOR * (nowMs - startedMs) : 0;
-    this.#listing = { filter, revisions, keys: [...keys].toSorted(), isPartial, reuseUntilMs };
+    const isCut = !isPartial && bytes >= LISTING_BYTES_MAX;
+    this.#listing = { filter, revisions, keys: [...keys].toSorted(), isPartial, isCut, reuseUntilMs };
     return this.#listing;
   }
 

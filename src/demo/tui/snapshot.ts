@@ -58,6 +58,8 @@ export interface Summary extends HistorySummary {
   readonly loadRate: number;
   /** The delay of every link under `--slow`. */
   readonly baseDelayMs?: number | undefined;
+  /** How the threads of a real cluster reach each other. */
+  readonly transport?: ClusterView['transport'];
   /** The state of virtual time; undefined for a real cluster. */
   readonly time: (Pick<TimeView, 'isRunning' | 'isPast' | 'speed'> & { readonly atMs: number }) | undefined;
 }
@@ -91,6 +93,8 @@ export interface KeyspaceSummary {
   /** The position of the first row among the keys that match the filter, and the number of those keys. */
   readonly offset: number;
   readonly matchCount: number;
+  /** Whether more than `matchCount` keys match. */
+  readonly isCut: boolean;
 }
 
 export interface KeyRow {
@@ -129,6 +133,7 @@ export function summarizeCluster(view: ShownView, nodes: readonly NodeSummary[],
     clientAddress: view.nodes.find(({ state, cut }) => state === 'running' && !cut)?.client ?? '',
     loadRate: stage.workload.rate,
     baseDelayMs: stage.cluster.baseDelayMs,
+    transport: view.transport,
     time: time && { atMs, isRunning: time.isRunning, isPast: time.isPast, speed: time.speed },
   };
 }
@@ -164,13 +169,14 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
 }
 
 /** Makes a window of the keyspace printable, and keeps only the values of replicas that differ. */
-export function summarizeKeyspace({ rows, pinned, offset, matching }: KeyspaceView): KeyspaceSummary {
+export function summarizeKeyspace({ rows, pinned, offset, matching, isCut }: KeyspaceView): KeyspaceSummary {
   const isPinnedListed = rows.some(({ isPinned }) => isPinned);
   return {
     rows: rows.map(summarizeKey),
     pinned: pinned === undefined || isPinnedListed ? undefined : summarizeKey(pinned),
     offset,
     matchCount: matching,
+    isCut,
   };
 }
 

@@ -1,12 +1,13 @@
 /** The dashboard from keys to frames, on simulated clusters. */
 import { describe, expect, test, vi } from 'vitest';
 import { HOTKEYS, MENU } from '../../../src/demo/tui/actions.ts';
-import { splitKeys } from '../../../src/demo/tui/keys.ts';
+import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns, readSlot } from '../../../src/demo/tui/log-window.ts';
 import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/snapshot.ts';
 import { makePrintable, measure } from '../../../src/demo/tui/text.ts';
 import { Timeline } from '../../../src/demo/tui/timeline.ts';
 import { at } from '../../../src/lib/assert.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
 import { drawScreen, LARGE, openSession, SMALL } from './support.ts';
 
 const SIZES = [SMALL, { width: 101, height: 30 }, LARGE];
@@ -84,9 +85,15 @@ describe('a frame', () => {
       const threads = nodes.map((node) => ({ ...node, threadId: 70 + node.id }));
       const real = drawScreen({ ...rest, nodes: threads, summary: { ...summary, time: undefined } }, size);
       expect(real).toMatch(/real cluster.*\bthr.* 71 .* 73 /s);
+      for (const baseDelayMs of [0, 500]) {
+        const overTcp = { ...summary, time: undefined, transport: 'tcp', baseDelayMs } as const;
+        expect(drawScreen({ ...rest, nodes, summary: overTcp }, size)).toMatch(/quorum 2 +real.*TCP/);
+      }
     }
   });
 });
+
+const submit = (text: string) => editInput('return', { kind: 'command', text });
 
 describe('the keys', () => {
   test('each work when they arrive in one chunk', async () => {
@@ -145,6 +152,33 @@ describe('the keys', () => {
       await type(`h2m${key}`, 'tnar'.includes(key) ? 3000 : 0);
       expect(await draw(SMALL)).toMatch(effects[key] ?? 'an effect for this item');
     }
+  });
+
+  test('restart a node whose disk has failed before a healthy one', async () => {
+    const { type, draw } = await openSession(3);
+    await type('2mx:set x 1\r');
+    expect(await draw(SMALL)).toContain('disk failed');
+    await type('3r');
+    expect(await draw(SMALL)).toContain('HEALTHY');
+  });
+
+  test('help and quit can be typed at the prompt too', () => {
+    for (const text of ['q', 'quit', ' quit ']) expect(submit(text)).toMatchObject({ shouldQuit: true });
+    for (const text of ['?', 'help']) expect(submit(text)).toEqual({ input: undefined, page: 'help' });
+  });
+
+  test('rewind the count of acknowledged writes with the cluster', async () => {
+    const { cluster, session, type, draw } = await openSession(3);
+    await type(':set a 1\r');
+    await type(':set b 2\r');
+    await type('c');
+    expect(await draw(SMALL)).toContain(' 2 acked');
+    while (session.getSnapshot().keyspace.matchCount > 1) {
+      await type(',', 0);
+      await cluster.time.arrived();
+      await draw(SMALL);
+    }
+    expect(await draw(SMALL)).toMatch(/ [01] acked/);
   });
 
   test('rewind a simulated cluster, and share its run', async () => {
@@ -242,6 +276,15 @@ describe('the logs', () => {
     const nodes = summarizeNodes({ ...before, nodes: cluster.view().nodes.with(0, at(before.nodes, 0)) });
     expect(new Set(nodes.map(({ lastIndex, commitIndex }) => `${commitIndex} ${lastIndex}`)).size).toBe(1);
   });
+});
+
+test('a run whose beginning a stage has not seen, such as a replay, is only partly checked', async () => {
+  const { cluster, session, type } = await openSession(3);
+  await type(':set a 1\r');
+  const late = new Stage(cluster);
+  const { verdict } = late.summary;
+  await late.close();
+  expect([session.getSnapshot().summary.verdict, verdict]).toEqual(['linearizable', 'unchecked']);
 });
 
 test('a session publishes nothing while nothing changes', async () => {

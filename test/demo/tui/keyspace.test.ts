@@ -91,6 +91,20 @@ describe('a simulated cluster', () => {
     expect(await run(true)).toBe(await run(false));
   });
 
+  test('says when there are more keys than it lists', async () => {
+    const { cluster, client, complete, settle } = await simulate();
+    await complete(client.set('x', '1'));
+    await settle();
+    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matching: 1, isCut: false });
+    // The keys of this store never end.
+    let count = 0;
+    vi.spyOn(cluster, 'readKeyspace').mockImplementation(async () => {
+      const key = `${count++}`.padEnd(1024 * 1024, 'x');
+      return { values: [], keys: [key], next: key };
+    });
+    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matching: 16, isCut: true });
+  });
+
   test('reads nothing while nothing changes, and keeps its rows when all nodes are down', async () => {
     const { cluster, client, complete, settle } = await simulate();
     await complete(client.set('x', '1'));

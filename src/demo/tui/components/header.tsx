@@ -88,8 +88,9 @@ function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }):
   );
 }
 
-function describeRealCluster({ baseDelayMs = 0 }: Snapshot['summary'], isWide: boolean): string {
-  if (baseDelayMs > 0)
-    return isWide ? `real cluster · slow: each message takes ${baseDelayMs} ms` : 'real, slow';
-  return isWide ? 'real cluster · one worker thread per node' : 'real cluster';
+function describeRealCluster({ baseDelayMs = 0, transport }: Summary, isWide: boolean): string {
+  const isTcp = transport === 'tcp';
+  if (!isWide) return `${baseDelayMs > 0 ? 'real, slow' : 'real cluster'}${isTcp ? ', TCP' : ''}`;
+  const link = isTcp ? 'TCP' : 'MessageChannel';
+  return `real cluster · ${baseDelayMs > 0 ? `${link}, ${baseDelayMs} ms delay` : `threads over ${link}`}`;
 }

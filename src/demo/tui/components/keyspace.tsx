@@ -75,7 +75,8 @@ function Replica({
   );
 }
 
-function describeRange({ rows, offset, matchCount }: KeyspaceSummary): string {
-  if (offset === 0 && rows.length >= matchCount) return matchCount === 1 ? '1 key' : `${matchCount} keys`;
-  return rows.length === 0 ? `${matchCount} keys` : `${offset + 1}–${offset + rows.length} of ${matchCount}`;
+function describeRange({ rows, offset, matchCount, isCut }: KeyspaceSummary): string {
+  const count = `${matchCount}${isCut ? '+' : ''}`;
+  if (offset === 0 && rows.length >= matchCount) return count === '1' ? '1 key' : `${count} keys`;
+  return rows.length === 0 ? `${count} keys` : `${offset + 1}–${offset + rows.length} of ${count}`;
 }
