@@ -36,7 +36,10 @@ function realFiles(path: string): ReadonlyMap<string, string> {
 
 /** Files that a power cut would certainly leave, by path. */
 function durableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
-  const after = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(new Random('unused'), 'worst');
+  const after = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(
+    new Random('unused'),
+    'worst',
+  );
   const files: (readonly [string, string])[] = [];
   const walk = (path: string): void => {
     for (const name of after.list(path)) {
