@@ -18,6 +18,11 @@ import {
 import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
 
 const NODES = 5;
+/**
+ * Twice the default timeouts. Heartbeats are most of the work of an idle cluster, and an election that takes half a second is
+ * visible at four frames a second.
+ */
+const TIMING = { heartbeatMs: 100, electionMs: 500 } as const;
 /** The default seed of a simulated cluster, so that a script gives the same run every time. */
 const SEED = 27;
 
@@ -131,7 +136,7 @@ async function startReal(options: ClusterOptions, isSlow: boolean): Promise<Show
     return await startSlowCluster(options);
   }
   const { Cluster } = await import('../../cluster/cluster.ts');
-  return await Cluster.start(options);
+  return await Cluster.start({ ...options, ...TIMING });
 }
 
 /** Starts a simulated cluster whose time is paused. */
