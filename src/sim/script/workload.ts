@@ -12,7 +12,8 @@ export const RATE_MAX = 500;
 const INTERVAL_MS_MIN = 50;
 /** With this many pending writes, the next one is skipped. */
 const IN_FLIGHT_MAX = 32;
-const KEYS = ['cart/ada', 'cart/bob', 'hits', 'job/next', 'seats', 'stock/pen', 'users'];
+/** The prefix keeps the load away from the keys of other programs, and from the data of an existing directory. */
+const KEYS = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/g'];
 /** The load of the lessons, whose pictures have room for short keys only. */
 const LESSON_LOAD = { rate: 20, keys: ['k1', 'k2', 'k3', 'k4', 'k5'] };
 /** The number of writes for each read. It has no factor in common with the number of keys, so that every key is read. */

@@ -62,8 +62,8 @@ test('another program that writes and deletes the same keys causes no alarm', as
   onTestFinished(() => other.close());
   await run('load 200');
   await until('the load has written', async () => {
-    await other.set('hits', '2');
-    await other.clear('cart/');
+    await other.set('load/c', '2');
+    await other.clear('load/a');
     expect(stage.summary.verdict).not.toBe('violated');
     return stage.summary.acknowledgedCount > 150;
   });
