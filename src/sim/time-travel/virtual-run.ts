@@ -269,17 +269,8 @@ export class VirtualRun {
         if (act.disk === 'healthy') scheduler.mendDisk(act.node);
         else scheduler.setDisk(act.node, DISKS[act.disk]);
         return this.#options.logAct(act.node, { kind: 'disk', disk: act.disk }, HARDWARE_NEWS.disk[act.disk]);
-      case 'clock': {
-        const node = scheduler.node(act.node);
-        node.setClockRate(CLOCK_RATES[act.clock], scheduler.nowMs);
-        // With a faster clock its next turn is due earlier.
-        if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(act.node);
-        return this.#options.logAct(
-          act.node,
-          { kind: 'clock', clock: act.clock },
-          HARDWARE_NEWS.clock[act.clock],
-        );
-      }
+      case 'clock':
+        return this.#setClock(act);
       case 'command':
         return;
       case 'request': {
@@ -294,6 +285,15 @@ export class VirtualRun {
       default:
         return unreachable(act);
     }
+  }
+
+  #setClock({ node: id, clock }: Extract<VirtualAct, { readonly kind: 'clock' }>): void {
+    const scheduler = this.#scheduler;
+    const node = scheduler.node(id);
+    node.setClockRate(CLOCK_RATES[clock], scheduler.nowMs);
+    // With a faster clock its next turn is due earlier.
+    if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(id);
+    this.#options.logAct(id, { kind: 'clock', clock }, HARDWARE_NEWS.clock[clock]);
   }
 
   /** Applies the user's faults to the scheduler's network. */
