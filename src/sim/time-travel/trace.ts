@@ -1,0 +1,141 @@
+/**
+ * A run of a Raft cluster as plain data, in the names of Figure 2 of the paper (Ongaro and Ousterhout, 2014). The page draws only
+ * this data, and the safety properties are checked on it, so it may come from our simulator or from any other implementation.
+ *
+ * Times are milliseconds of virtual time. Texts may come from a learner or a link, and are never markup.
+ */
+
+/** A log entry. Indexes begin at 1. */
+export interface LogEntry {
+  readonly index: number;
+  readonly term: number;
+  /** The command in a few characters, such as `x=7` or `no-op`. */
+  readonly command: string;
+}
+
+/** The state of one server (Figure 2, "State"). A crashed server shows what it has on stable storage. */
+export interface ServerState {
+  readonly id: number;
+  readonly status: 'running' | 'frozen' | 'crashed';
+  readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
+  /** `joining` and `leaving` are voters of only C-new or only C-old during joint consensus (§6). */
+  readonly membership: 'voter' | 'learner' | 'joining' | 'leaving' | 'none';
+  readonly currentTerm: number;
+  readonly votedFor: number | undefined;
+  /** The servers whose votes a candidate has received, including its own. */
+  readonly votes: readonly number[];
+  /** The snapshot that has replaced the beginning of the log (§7). */
+  readonly snapshot: { readonly lastIncludedIndex: number; readonly lastIncludedTerm: number } | undefined;
+  /** Every entry that the server still has, oldest first. */
+  readonly log: readonly LogEntry[];
+  readonly commitIndex: number;
+  readonly lastApplied: number;
+  /** What a leader knows about each other server. It is empty on all other servers. */
+  readonly progress: readonly {
+    readonly id: number;
+    readonly nextIndex: number;
+    readonly matchIndex: number;
+  }[];
+  /** The running election timer. Leaders and crashed servers have none. */
+  readonly electionTimer: { readonly startMs: number; readonly deadlineMs: number } | undefined;
+  /** Faults of its disk or clock, such as `slow clock`. */
+  readonly faults: readonly string[];
+}
+
+/** A request or a reply between two servers. */
+export interface Message {
+  /** Unique in its trace. */
+  readonly id: number;
+  readonly from: number;
+  readonly to: number;
+  /** A heartbeat is an AppendEntries without entries. `other` is a message that the paper does not have. */
+  readonly rpc: 'RequestVote' | 'PreVote' | 'AppendEntries' | 'heartbeat' | 'InstallSnapshot' | 'other';
+  /** The name to show, such as `AppendEntries reply`. */
+  readonly name: string;
+  /** A reply says whether the request was granted or succeeded. */
+  readonly kind: 'request' | 'accepted' | 'rejected';
+  readonly term: number;
+  /** Its arguments or results in the order of Figure 2, without the entries. */
+  readonly fields: readonly { readonly name: string; readonly value: string }[];
+  readonly entries: readonly LogEntry[];
+  /** Where the message differs from Figure 2, in a sentence. */
+  readonly note: string | undefined;
+  readonly sentMs: number;
+  /** When it arrives, or would have arrived. It is undefined while the message is held back. */
+  readonly dueMs: number | undefined;
+}
+
+/** Whether the receiver accepts a message, and the checks of Figure 2 that decide it. */
+export interface Reception {
+  /** Such as `On delivery, n3 will append the entry`. */
+  readonly summary: string;
+  readonly checks: readonly { readonly holds: boolean; readonly text: string }[];
+}
+
+/** A message that has been sent and has not arrived. */
+export interface PendingMessage {
+  readonly message: Message;
+  /** A lost message is still drawn for a moment, but never arrives. */
+  readonly status: 'inFlight' | 'held' | 'lost';
+  /** Selects the message in commands such as `deliver` and `drop`. It is undefined if the learner cannot act on it. */
+  readonly selector: string | undefined;
+}
+
+/** Something that a client or the learner did or saw. */
+export type Occurrence =
+  | { readonly kind: 'command'; readonly text: string }
+  | { readonly kind: 'request'; readonly id: number; readonly server: number; readonly text: string }
+  | {
+      readonly kind: 'response';
+      /** The id of its request. */
+      readonly id: number;
+      readonly server: number;
+      readonly outcome: 'ok' | 'rejected' | 'unknown';
+      readonly text: string;
+      /** The entry of an acknowledged write. */
+      readonly entry: LogEntry | undefined;
+    };
+
+/** The cluster after one step. Parts that did not change are the same objects as in the frame before. */
+export interface Frame {
+  readonly atMs: number;
+  readonly servers: readonly ServerState[];
+  /** The directed links that have a fault. */
+  readonly links: readonly {
+    readonly from: number;
+    readonly to: number;
+    readonly fault: 'cut' | 'slow' | 'lossy';
+  }[];
+  readonly pending: readonly PendingMessage[];
+  /** The messages that servers received and sent in this step. */
+  readonly received: readonly Message[];
+  readonly sent: readonly Message[];
+  readonly occurrences: readonly Occurrence[];
+}
+
+/** The frames of a run, oldest first. */
+export type Trace = readonly Frame[];
+
+/** The five properties of Figure 3, and the one that clients rely on (§8). */
+export type SafetyProperty =
+  | 'Election Safety'
+  | 'Leader Append-Only'
+  | 'Log Matching'
+  | 'Leader Completeness'
+  | 'State Machine Safety'
+  | 'Linearizability';
+
+/** The first step of a run at which a safety property does not hold. */
+export interface Violation {
+  readonly property: SafetyProperty;
+  /** The position of the violating frame in the trace. */
+  readonly frameIndex: number;
+  /** The servers that show the violation. The one that took the violating step is first. */
+  readonly servers: readonly number[];
+  /** The entry that is missing, replaced or in conflict. */
+  readonly entry: LogEntry | undefined;
+  /** The ids of the client requests whose responses contradict each other. */
+  readonly requests: readonly number[];
+  /** What is wrong, in a sentence. */
+  readonly text: string;
+}
