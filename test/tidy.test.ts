@@ -11,7 +11,7 @@ import { describe, expect, test } from 'vitest';
 const ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
   sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts sim/mutants sim/fuzz sim/script
-  demo/lessons demo/tui demo/old-tui demo/old-web cli`
+  demo/lessons demo/tui demo/web cli`
   .trim()
   .split(/\s+/);
 
@@ -31,13 +31,7 @@ const TOP =
   /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
 /** Where programs begin: the package, the pages that browsers load, and the build. All other files are imported. */
-const ENTRIES: ReadonlySet<string> = new Set([
-  'src/index.ts',
-  'src/demo/old-web/browser/lock.ts',
-  'src/demo/old-web/browser/main.ts',
-  'src/demo/old-web/browser/node.ts',
-  'src/demo/old-web/build.ts',
-]);
+const ENTRIES: ReadonlySet<string> = new Set(['src/index.ts']);
 
 const root = new URL('..', import.meta.url);
 const read = (path: string): string => readFileSync(new URL(path, root), 'utf8');

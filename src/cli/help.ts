@@ -41,6 +41,8 @@ export function programHelp(
     'Examples:',
     '  # Watch five nodes, break them, and see how Raft recovers',
     '  oxide-kv demo',
+    '  # Take the tour of Raft and play the levels in a browser',
+    '  oxide-kv learn',
     '  # Start a cluster, then write and read from another terminal',
     '  oxide-kv serve',
     '  oxide-kv set greeting hello',

@@ -1,70 +1,61 @@
-/** Serves the page with the tour and the levels, for `demo --web` and `lesson FILE`. */
-import type { Room } from '../demo/old-web/room.ts';
-import type { ShownCluster } from '../sim/time-travel/api.ts';
-import { parseHost } from './addresses.ts';
+/** Serves the page with the tour and the levels, for `learn` and `lesson FILE`. */
+import { renderUnicodeCompact } from 'uqr';
+import { PageServer } from '../demo/web/server/page-server.ts';
+import { isLoopback, parseHost } from './addresses.ts';
 import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, orStartFailure } from './failure.ts';
-import { runUntilStopped, watchForStop } from './show-cluster.ts';
+import { openBrowser } from './open-browser.ts';
+import { watchForStop } from './show-cluster.ts';
 
 /** The options that say where the page is served. */
-export const WEB_OPTIONS: Options = {
-  '--web-host HOST': 'Address for browsers (default 127.0.0.1; 0.0.0.0 lets other machines in)',
-  '--web-port PORT': 'Port for browsers (default 9080, or the next free one)',
-  '--web-name NAME': 'An extra host name that browsers may use, such as that of a proxy',
+export const SERVER_OPTIONS: Options = {
+  '--host HOST': 'Address to listen on (default 127.0.0.1; 0.0.0.0 lets a class in)',
+  '--port PORT': 'Port to listen on (default 9080, or the next free one)',
+  '--name NAME': 'Another host name that browsers may use, such as that of a proxy',
 };
 
-/** Serves the page, on which browsers watch a cluster or run their own, until the user stops it. @returns the exit code */
-export async function serveCluster(
-  start: () => Promise<ShownCluster>,
-  nodes: number,
-  args: Args,
-  context: Context,
-): Promise<number> {
+/**
+ * Serves the page until the user stops the program.
+ *
+ * @param fragment opens a teacher's level instead of the first page
+ * @returns the exit code
+ */
+export async function servePage(args: Args, context: Context, fragment?: string): Promise<number> {
   const { out } = context;
-  const { ScreenSession } = await import('../demo/old-tui/session.ts');
-  const { drawCode } = await import('../demo/old-web/code.ts');
-  const room = await openRoom(args);
+  const host = parseHost(args.text('host') ?? '127.0.0.1', 'Option --host');
+  const port = args.integer('port', { min: 0, max: 65_535 }, undefined);
+  const givenName = args.text('name');
+  const name = givenName && parseHost(givenName, 'Option --name');
+  const server = await orStartFailure(PageServer.start({ host, port, name }));
+  const { stopped, release } = watchForStop(context);
   try {
-    return await runUntilStopped(start, context, async (cluster, stopped) => {
-      out.line(`Browsers see the cluster at ${room.address} (Ctrl-C ends the demo)`);
-      out.line(`The tour and the levels, with a cluster for each browser: ${room.address}own`);
-      if (out.isTty) out.write(drawCode(room.view.code));
-      const size = { columns: 80, rows: 24 };
-      const session = new ScreenSession({ cluster, nodes, audience: room, ascii: false, size, show() {} });
-      session.endAfter(stopped);
-      try {
-        await session.run();
-      } finally {
-        session.close();
-      }
-    });
+    const [address, ...otherAddresses] = server.addresses;
+    const link = fragment === undefined ? address : `${address}#${fragment}`;
+    const teacherFragment = `#teacher=${server.teacherToken}`;
+    const teacherLink = address + teacherFragment;
+    const isClass = name !== undefined || !isLoopback(host);
+    if (args.has('json')) {
+      out.json({ link, teacherLink });
+    } else {
+      if (out.isTty && !isLoopback(host)) out.write(drawQrCode(address));
+      out.line(`${isClass ? 'Learners open' : 'Open'} ${link}`);
+      for (const other of otherAddresses) out.line(`On another network of this machine: ${other}`);
+      if (isClass) out.line(`The teacher's view (keep this link to yourself): ${teacherLink}`);
+      if (name !== undefined) out.line(`Through ${name}, append ${teacherFragment} to the page's address.`);
+      out.line('Press Ctrl-C to stop the server.');
+      if (out.isTty) openBrowser(isClass && fragment === undefined ? teacherLink : link, context.env);
+    }
+    await stopped;
+    return EXIT.ok;
   } finally {
-    await room.close();
+    await server.close();
+    release();
   }
 }
 
-/** Serves the page until the user stops it, and prints the link to a level. @returns the exit code */
-export async function serveLevel(fragment: string, args: Args, context: Context): Promise<number> {
-  const room = await openRoom(args);
-  const { stopped, release } = watchForStop(context);
-  const link = `${room.address}own#${fragment}`;
-  if (args.has('json')) context.out.json({ link });
-  else context.out.line(`Open this link to play the level (Ctrl-C stops the server): ${link}`);
-  await stopped;
-  await room.close();
-  release();
-  return EXIT.ok;
-}
-
-async function openRoom(args: Args): Promise<Room> {
-  const { Room: WebRoom } = await import('../demo/old-web/room.ts');
-  const name = args.text('web-name');
-  return await orStartFailure(
-    WebRoom.open({
-      host: parseHost(args.text('web-host') ?? '127.0.0.1', 'Option --web-host'),
-      port: args.integer('web-port', { min: 0, max: 65_535 }, undefined),
-      name: name && parseHost(name, 'Option --web-name'),
-    }),
-  );
+/** The blocks are the light modules of the code, so the colors are white on black whatever the terminal's theme is. */
+function drawQrCode(text: string): string {
+  const lines = renderUnicodeCompact(text, { border: 3 }).split('\n');
+  return lines.map((line) => `\u001b[97;40m${line}\u001b[0m\n`).join('');
 }

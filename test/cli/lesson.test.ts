@@ -1,6 +1,6 @@
 /** `oxide-kv lesson`: what it prints, and how it ends. What it checks is in test/demo/lessons. */
 import { expect, test } from 'vitest';
-import { levelIn } from '../../src/demo/old-web/level-link.ts';
+import { levelIn } from '../../src/demo/lessons/level-link.ts';
 import { runHere } from './fake-context.ts';
 
 const LEVEL = `# Away with n1

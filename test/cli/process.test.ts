@@ -8,8 +8,7 @@ import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
-import { levelIn } from '../../src/demo/old-web/level-link.ts';
-import { nextWith, viewsOf } from '../demo/old-web/watching.ts';
+import { levelIn } from '../../src/demo/lessons/level-link.ts';
 import { FakeService, isOpening } from '../server/fake-service.ts';
 import { freePorts } from '../support/ports.ts';
 import { runHere } from './fake-context.ts';
@@ -355,17 +354,6 @@ describe('demo without a terminal', () => {
   });
 });
 
-describe('demo --web', () => {
-  test('shows the cluster in browsers without a terminal, until Ctrl-C', async () => {
-    const port = String(await freePorts(1));
-    const demo = new Cli(['demo', '--nodes', '1', '--client-port', port, '--web-port', '0']);
-    await demo.printed(/Ctrl-C/);
-    const address = /http:\S+/.exec(demo.out)?.[0] ?? '';
-    await nextWith(viewsOf(address), 'leader in term 1');
-    expect(await demo.stop('SIGINT')).toMatchObject({ end: 0, err: '' });
-  });
-});
-
 describe('demo --screen-reader', () => {
   test('reports events, runs commands, and ends when told to', async () => {
     const port = String(await freePorts(3));
@@ -380,12 +368,12 @@ describe('demo --screen-reader', () => {
 });
 
 test('lesson FILE serves the page, and prints the link to the level', async () => {
-  const lesson = new Cli(['lesson', '-', '--web-port', '0']);
+  const lesson = new Cli(['lesson', '-', '--port', '0']);
   const headers =
     '# Away\n# cluster: 3 nodes, seed 1\n# tools: crash\n# text: Go.\n# goal: leader n2\n# hint: No.\n# why: So.\n';
   lesson.child.stdin.end(`${headers}run until leader\n# you\ncrash n1\n`);
-  const [, page = '', fragment = ''] = await lesson.printed(/(http:\S+)#(\S+)\n/);
-  expect(await (await fetch(page)).text()).toContain('data-room="own"');
+  const [, page = '', fragment = ''] = await lesson.printed(/(http:\S+)#(\S+)/);
+  expect(await (await fetch(page)).text()).toContain('data-classroom');
   expect((await levelIn(fragment)).title).toBe('Away');
   expect(await lesson.stop('SIGINT')).toMatchObject({ end: 0, err: '' });
 });

@@ -1,7 +1,7 @@
 /** A browser at the clients' port. It speaks HTTP/2 only inside of TLS. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
-import { Chromium, NEEDS_CHROMIUM } from '../demo/old-web/chromium.ts';
+import { Chromium, NEEDS_CHROMIUM } from '../support/chromium.ts';
 import { BROWSABLE } from '../support/certificates.ts';
 import { FakeService } from './fake-service.ts';
 

@@ -7,7 +7,6 @@ import { CLIENT_PORT_OPTION, clientPortOf } from '../addresses.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { ENGINE_OPTION, engineOf } from '../engine-option.ts';
-import { serveCluster, WEB_OPTIONS } from '../serve-page.ts';
 import {
   chooseOutput,
   OUTPUT_OPTIONS,
@@ -26,8 +25,6 @@ const TIMING = { heartbeatMs: 100, electionMs: 500 } as const;
 /** The default seed of a simulated cluster, so that a script gives the same run every time. */
 const SEED = 27;
 
-/** Each of these options selects the page. */
-const WEB_NAMES = ['web', 'web-host', 'web-port', 'web-name'];
 /** These options apply to real threads and real time only. */
 const REAL_NAMES = ['transport', 'slow'];
 
@@ -40,7 +37,7 @@ export const command: CliCommand = {
     'Every node has a client port (9001 and up), so "oxide-kv set", etcdctl and nc work from another terminal. The data is deleted at the end unless you give --data.',
     'With --simulated, the same node code runs on one thread in virtual time, which you can pause, step and rewind. The same seed and the same actions give the same run. While time is paused, other programs get the error "paused".',
     'With --script, a simulated cluster runs the commands in a file at full speed, without a dashboard. They are the commands of the ":" prompt, one on each line, such as "crash n1", "write color red", "run until leader" and "expect color = red on n2". A write completes only when a later line advances time. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
-    'With --web, the demo serves a page instead of the dashboard. The page shows a simulated cluster, and under /own it gives each browser its own cluster, with a tour and levels.',
+    'For the tour and the levels in a web browser, run "oxide-kv learn".',
     'Without a terminal, or with --plain, the demo prints one line for each event until you press Ctrl-C.',
   ],
   options: {
@@ -54,8 +51,6 @@ export const command: CliCommand = {
     '--simulated': 'Show a simulated cluster, which can be paused, stepped and rewound',
     '--script FILE': 'Run the commands in FILE, or in standard input for "-", and check their expectations',
     ...OUTPUT_OPTIONS,
-    '--web': 'Serve the page for browsers instead of showing the dashboard; the next three options imply it',
-    ...WEB_OPTIONS,
   },
   examples: {
     'oxide-kv demo': 'Five real nodes in the dashboard',
@@ -63,7 +58,6 @@ export const command: CliCommand = {
     'oxide-kv demo --slow': 'Watch elections in slow motion',
     'oxide-kv demo --simulated --seed 7': 'A run that you can pause, rewind and repeat',
     'oxide-kv demo --script lesson.txt': 'Run commands and check expectations, for a test',
-    'oxide-kv demo --web --web-host 0.0.0.0': 'Let a class play the levels in their browsers',
     'oxide-kv demo --plain': 'Print events as lines, for a log',
     'oxide-kv demo --screen-reader': 'Hear events as sentences, and type commands',
   },
@@ -75,8 +69,6 @@ export const command: CliCommand = {
     const options = readOptions(args, nodes === existingCount ? undefined : nodes);
     const scriptPath = args.text('script');
     if (scriptPath !== undefined) return await runScriptFile(scriptPath, options, args.has('json'), context);
-    if (WEB_NAMES.some((name) => args.has(name)))
-      return await serveCluster(() => startSimulatedRunning(options), nodes, args, context);
     const start = (): Promise<ShownCluster> =>
       args.has('simulated') ? startSimulatedRunning(options) : startReal(options, args.has('slow'));
     return await showCluster({ output, start }, context);
@@ -88,13 +80,9 @@ function checkCombinations(args: Args): void {
   rejectTogether(
     args,
     'script',
-    [...REAL_NAMES, ...WEB_NAMES, 'client-port', 'screen-reader'],
+    [...REAL_NAMES, 'client-port', 'screen-reader'],
     'a script runs on a simulated cluster, without a screen or ports',
   );
-  for (const name of WEB_NAMES) {
-    rejectTogether(args, name, REAL_NAMES, 'the page shows a simulated cluster');
-    rejectTogether(args, name, ['plain', 'json', 'screen-reader'], 'each chooses a different output');
-  }
 }
 
 /** Returns the number of nodes in a data directory, or undefined for a new one. */

@@ -5,7 +5,7 @@ import { checkAction } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { readSource } from '../script-run.ts';
-import { serveLevel, WEB_OPTIONS } from '../serve-page.ts';
+import { SERVER_OPTIONS, servePage } from '../serve-page.ts';
 import { runUntilStopped } from '../show-cluster.ts';
 
 const CHECK = 'check';
@@ -16,11 +16,11 @@ export const command: CliCommand = {
   name: 'lesson',
   positionals: ['[check|link]', '[FILE]'],
   description: [
-    'FILE: serves the page until Ctrl-C, and prints the link that opens your level in a browser. A level is a text of some twenty lines: src/demo/lessons/README.md shows one, and explains it.',
-    'link FILE: prints a link that contains the level, for oxide-kv.html. For a class, append its fragment ("#" and the rest) to the /own address of "oxide-kv demo --web".',
+    'FILE: serves the page until Ctrl-C, and opens your level in a browser. A level is a text of some twenty lines: src/demo/lessons/README.md shows one, and explains it.',
+    'link FILE: prints a link that contains the level, for oxide-kv.html. For a class, append its fragment ("#" and the rest) to the address that "oxide-kv learn" prints.',
     'check FILE: tests a level by playing it. The solution must solve the level. It must fail if any one act is left out, and also if the broken rule is restored. The first tries that the file lists must fail, too. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
   ],
-  options: { ...WEB_OPTIONS, '--json': 'Print the link or the findings as JSON' },
+  options: { ...SERVER_OPTIONS, '--json': 'Print the link or the findings as JSON' },
   examples: {
     'oxide-kv lesson my-level.txt': 'Play it in a browser',
     'oxide-kv lesson check my-level.txt': 'Check it before a class plays it',
@@ -36,7 +36,7 @@ export const command: CliCommand = {
     const path = args.positional(verb === undefined ? 0 : 1);
     if (path === '')
       throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
-    if (verb !== undefined) checkAction(args, verb, 2, ['web-host', 'web-port', 'web-name']);
+    if (verb !== undefined) checkAction(args, verb, 2, ['host', 'port', 'name']);
     const { readLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(
       'level',
@@ -45,10 +45,10 @@ export const command: CliCommand = {
       context,
     );
     if (verb === CHECK) return await check(level, args.has('json'), context);
-    const { levelAddress } = await import('../../demo/old-web/level-link.ts');
+    const { levelAddress } = await import('../../demo/lessons/level-link.ts');
     const fragment = await levelAddress(source);
     if (verb === LINK) return printLink(fragment, args.has('json'), context);
-    return await serveLevel(fragment, args, context);
+    return await servePage(args, context, fragment);
   },
 };
 

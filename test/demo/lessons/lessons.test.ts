@@ -9,7 +9,6 @@ import { LESSONS } from '../../../src/demo/lessons/lessons.ts';
 import { nextLineAfter } from '../../../src/sim/script/script.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { standingOf } from '../../../src/sim/script/write-fate.ts';
-import { wrap } from '../../../src/demo/old-tui/text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 
@@ -146,7 +145,6 @@ test.each(POSITIONS)('$name is solved by its solution, and says what is so', asy
   }
   expect(missing()).toEqual([]);
   expectTrue(why, cluster.view());
-  for (const each of [text, why]) expect(wrap(each, 76, 9).length, each).toBeLessThanOrEqual(4);
   if (question !== undefined) expect([...question.choices.keys()]).toContain(question.right);
   // A learner who is led has one thing to do.
   expect(solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);

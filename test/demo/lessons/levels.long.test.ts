@@ -6,7 +6,7 @@ import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { findObjection } from '../../../src/demo/lessons/objection.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
 import { OBJECTIONS } from './objections.ts';
-import { newStage } from '../old-web/random-run.ts';
+import { newStage } from './new-stage.ts';
 
 async function openStage(): Promise<Stage> {
   const stage = await newStage();

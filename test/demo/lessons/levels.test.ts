@@ -10,7 +10,7 @@ import { goalsOf } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { OBJECTIONS } from './objections.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
-import { newStage } from '../old-web/random-run.ts';
+import { newStage } from './new-stage.ts';
 
 let stage: Stage;
 

@@ -7,7 +7,7 @@ import { actIn, takePosition } from '../../../src/demo/lessons/lesson.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { nextLineAfter } from '../../../src/sim/script/script.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
-import { newStage } from '../old-web/random-run.ts';
+import { newStage } from './new-stage.ts';
 
 const ACTS = 12;
 const PAUSES_MS = [1, 20, 100, 400];

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { jsonLine, plainLine, runPlain, type LineOutput } from '../../../src/demo/tui/plain.ts';
-import { FakeCluster } from '../old-tui/fake-cluster.ts';
+import { FakeCluster } from '../../support/fake-cluster.ts';
 
 class Lines implements LineOutput {
   text = '';

@@ -134,7 +134,6 @@ test.each([
   ['a simulated cluster', 'setsid -w', '--simulated', /★ LEADER/],
   ['plain lines', 'setsid -w', '--plain', /leader in term/],
   ['the screen reader', 'setsid -w', '--screen-reader', /wins term/],
-  ['the page', 'setsid -w', '--web-port 0', /Ctrl-C/],
 ])('the demo ends when its terminal is closed: %s', async (_name, prefix, options, shown) => {
   await typeDemo(options, prefix);
   await waitForScreen(shown);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Promises } from '../../../src/sim/script/promises.ts';
 import { isLost, safeWrite } from '../../../src/sim/script/safe-write.ts';
-import { FakeCluster } from '../../demo/old-tui/fake-cluster.ts';
+import { FakeCluster } from '../../support/fake-cluster.ts';
 
 test('a confirmed write is lost when a leader of that term or a later one has no such entry', () => {
   // n3 leads term 4, and its log ends with `y=3`, the eighth entry, of that term.

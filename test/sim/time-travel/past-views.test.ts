@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { PastViews } from '../../../src/sim/time-travel/past-views.ts';
 import type { Position } from '../../../src/sim/time-travel/recording.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
-import { FakeCluster } from '../../demo/old-tui/fake-cluster.ts';
+import { FakeCluster } from '../../support/fake-cluster.ts';
 
 const TIME = { isRunning: true, isPast: false, speed: 1, messageGroups: [], messages: [], lost: [] };
 

@@ -1,0 +1,96 @@
+/** What learners' browsers report to the classroom server, and the counts that the teacher sees. Pure. */
+import { FREE, PLACES } from './address.ts';
+
+/** The progress of one learner. Steps of the tour and levels are identified by their names in links. */
+export interface Report {
+  /** The step or level that is open, or {@link FREE} for anything else. */
+  readonly place: string;
+  readonly solved: readonly string[];
+  /** The key of the chosen answer, by the name of the question's step. */
+  readonly answers: ReadonlyMap<string, string>;
+}
+
+/** Numbers of learners. A missing key means none. */
+export type Counts = Record<string, number>;
+
+/** What the teacher sees of a class. It identifies no learner. */
+export interface ClassSummary {
+  readonly learnerCount: number;
+  readonly places: Counts;
+  readonly solved: Counts;
+  /** The votes for each answer, by the name of the question's step. */
+  readonly votes: Record<string, Counts>;
+}
+
+/** A class of this size needs a few megabytes at most. */
+export const LEARNERS_MAX = 1000;
+
+/** Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. It leaves out what is not built in. */
+export function encodeReport({ place, solved, answers }: Report): string {
+  const query = new URLSearchParams({ place: PLACES.has(place) ? place : FREE });
+  for (const name of solved) if (PLACES.has(name)) query.append('solved', name);
+  for (const [name, key] of answers) if (isChoice(name, key)) query.append('answer', `${name}:${key}`);
+  return query.toString();
+}
+
+/** Parses a report from an untrusted browser. @returns undefined if it names a step, level or answer that does not exist */
+export function parseReport(query: URLSearchParams): Report | undefined {
+  const place = query.get('place') ?? '';
+  const solved = [...new Set(query.getAll('solved'))];
+  const answers = new Map<string, string>();
+  for (const answer of query.getAll('answer')) {
+    const [, name = '', key = ''] = /^([^:]*):(.*)$/.exec(answer) ?? [];
+    if (!isChoice(name, key)) return undefined;
+    answers.set(name, key);
+  }
+  const isValid = (place === FREE || PLACES.has(place)) && solved.every((name) => PLACES.has(name));
+  return isValid ? { place, solved, answers } : undefined;
+}
+
+function isChoice(name: string, key: string): boolean {
+  const place = PLACES.get(name);
+  return place?.lesson.positions[place.index]?.question?.choices.has(key) ?? false;
+}
+
+/** The learners who have joined. They stay when they close the page, so that a phone that goes to sleep keeps its votes. */
+export class Classroom {
+  /** The learners by their random ids, in the order in which they joined. `source` is the IP address. */
+  readonly #learners: Map<string, Report & { readonly source: string }> = new Map();
+
+  /** Records a report. Only a learner's first answer to a question counts, and a solved level stays solved. */
+  record(id: string, source: string, { place, solved, answers }: Report): void {
+    const known = this.#learners.get(id);
+    this.#learners.set(id, {
+      source,
+      place,
+      solved: [...new Set([...(known?.solved ?? []), ...solved])],
+      answers: new Map([...answers, ...(known?.answers ?? [])]),
+    });
+    if (this.#learners.size > LEARNERS_MAX) this.#evict();
+  }
+
+  summarize(): ClassSummary {
+    const summary: ClassSummary = { learnerCount: this.#learners.size, places: {}, solved: {}, votes: {} };
+    for (const { place, solved, answers } of this.#learners.values()) {
+      increment(summary.places, place);
+      for (const name of solved) increment(summary.solved, name);
+      for (const [name, key] of answers) increment((summary.votes[name] ??= {}), key);
+    }
+    return summary;
+  }
+
+  /** Forgets the newest learner of the address that has the most, so that a machine that invents learners displaces only its own. */
+  #evict(): void {
+    const counts: Counts = {};
+    let [newest, most] = ['', 0];
+    for (const [id, { source }] of this.#learners) {
+      const count = increment(counts, source);
+      if (count >= most) [newest, most] = [id, count];
+    }
+    this.#learners.delete(newest);
+  }
+}
+
+function increment(counts: Counts, key: string): number {
+  return (counts[key] = (counts[key] ?? 0) + 1);
+}

@@ -1,0 +1,170 @@
+/**
+ * The HTTP server of `oxide-kv learn`. It trusts no client, reads no request body, and has three routes:
+ *
+ *     GET /                      the page
+ *     PUT /report?learner=ID&…   a learner's progress (see `encodeReport`)
+ *     GET /class?token=TOKEN     an event stream of `ClassSummary`, for the teacher
+ *
+ * Browsers do not let another site send a PUT without a preflight request, which this server rejects.
+ */
+import { randomBytes, timingSafeEqual } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { type IncomingMessage, type Server, type ServerResponse, createServer } from 'node:http';
+import { hostname, networkInterfaces } from 'node:os';
+import { gzipSync } from 'node:zlib';
+import { packageFile } from '../../../cluster/package-files.ts';
+import { messageOf } from '../../../lib/errors.ts';
+import { Classroom, parseReport } from '../../lessons/classroom.ts';
+import { isOwnHost } from './own-host.ts';
+
+/** If the default port is in use, the server takes the next free one. */
+const DEFAULT_PORTS = Array.from({ length: 10 }, (_, i) => 9080 + i);
+const CONNECTIONS_MAX = 1000;
+/** A connection without traffic is closed after `IDLE_MS`, and one that trickles its request after `headersTimeout`. */
+const IDLE_MS = 20_000;
+const LIMITS = { maxHeaderSize: 8192, headersTimeout: 10_000, connectionsCheckingInterval: 5000 };
+/** Reports that arrive within this time share one update of the teacher's view. */
+const UPDATE_DELAY_MS = 200;
+
+/** Sent with every response. No other site may read or embed the page, whose own policy forbids it to load anything. */
+const HEADERS: Readonly<Record<string, string>> = {
+  'Cross-Origin-Resource-Policy': 'same-origin',
+  'X-Content-Type-Options': 'nosniff',
+  'Referrer-Policy': 'no-referrer',
+  'Cache-Control': 'no-cache',
+};
+
+export interface PageServerOptions {
+  /** The host name or address to listen on. */
+  readonly host: string;
+  /** 0 takes any free port, and undefined takes 9080 or one of the next. */
+  readonly port: number | undefined;
+  /** Another host name of the server, such as that of a proxy. */
+  readonly name?: string | undefined;
+}
+
+export class PageServer {
+  /** The URLs of the page. A server that listens on all interfaces has one for each network. */
+  readonly addresses: readonly [string, ...string[]];
+  /** The secret that opens the teacher's view. */
+  readonly teacherToken: string = randomBytes(16).toString('hex');
+  readonly #server: Server;
+  readonly #names: ReadonlySet<string>;
+  readonly #gzippedPage: Uint8Array;
+  readonly #classroom: Classroom = new Classroom();
+  readonly #teachers: Set<ServerResponse> = new Set();
+  #updateTimer: NodeJS.Timeout | undefined;
+
+  private constructor(server: Server, html: string, { host, name = host }: PageServerOptions) {
+    const own = hostname().toLowerCase();
+    this.#names = new Set(['localhost', own, `${own}.local`, host.toLowerCase(), name.toLowerCase()]);
+    // Only a page with this attribute sends reports. A copy on a disk or on another web server makes no request.
+    this.#gzippedPage = gzipSync(html.replace('<html', '<html data-classroom'));
+    this.#server = server;
+    this.addresses = listAddresses(server, host);
+    server.on('request', (request, response) => this.#respond(request, response));
+  }
+
+  /** Starts to listen. @throws if the address cannot be used */
+  static async start(options: PageServerOptions): Promise<PageServer> {
+    const html = readFileSync(packageFile('#page'), 'utf8');
+    let failure: unknown;
+    for (const port of options.port === undefined ? DEFAULT_PORTS : [options.port]) {
+      const server = createServer(LIMITS).setTimeout(IDLE_MS);
+      server.maxConnections = CONNECTIONS_MAX;
+      try {
+        // The error listener stays: later errors concern single connections, and must not end the process.
+        await new Promise<void>((resolve, reject) => {
+          server.on('error', reject).listen(port, options.host, resolve);
+        });
+        return new PageServer(server, html, options);
+      } catch (error) {
+        failure = error;
+        if (!(error instanceof Error && 'code' in error && error.code === 'EADDRINUSE')) break;
+      }
+    }
+    throw new Error(`Cannot serve the page: ${messageOf(failure)}. Choose another --host or --port`, {
+      cause: failure,
+    });
+  }
+
+  /** Ends every connection and stops listening. */
+  async close(): Promise<void> {
+    clearTimeout(this.#updateTimer);
+    this.#server.closeAllConnections();
+    await new Promise((resolve) => {
+      this.#server.close(resolve);
+    });
+  }
+
+  #respond({ method, headers, socket, url = '' }: IncomingMessage, response: ServerResponse): void {
+    const [path, search] = url.split('?');
+    const query = new URLSearchParams(search);
+    if (!isOwnHost(headers.host, this.#names))
+      return reject(response, 403, 'To allow this host name, start the server with --name NAME');
+    if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
+      return reject(response, 413, 'This server accepts only requests without a body');
+    switch (`${method} ${path}`) {
+      case 'GET /': {
+        const type = { 'Content-Type': 'text/html; charset=utf-8', 'Content-Encoding': 'gzip' };
+        return void response.writeHead(200, { ...HEADERS, ...type }).end(this.#gzippedPage);
+      }
+      case 'PUT /report':
+        return this.#acceptReport(query, socket.remoteAddress ?? '', response);
+      case 'GET /class':
+        return this.#streamSummaries(query, response);
+      default:
+        return reject(response, 404, `The page is at ${this.addresses[0]}`);
+    }
+  }
+
+  #acceptReport(query: URLSearchParams, source: string, response: ServerResponse): void {
+    const id = query.get('learner') ?? '';
+    const report = parseReport(query);
+    if (!/^[\da-f]{32}$/.test(id) || report === undefined)
+      return reject(response, 400, 'This report is invalid. Reload the page');
+    this.#classroom.record(id, source, report);
+    this.#updateTimer ??= setTimeout(() => {
+      this.#updateTimer = undefined;
+      for (const teacher of this.#teachers) this.#sendSummary(teacher);
+    }, UPDATE_DELAY_MS);
+    return void response.writeHead(204, HEADERS).end();
+  }
+
+  #streamSummaries(query: URLSearchParams, response: ServerResponse): void {
+    const [given, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
+    if (given.length !== token.length || !timingSafeEqual(given, token))
+      return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
+    // The stream is silent while the class is, so TCP keep-alive replaces the idle timeout.
+    response.socket?.setTimeout(0).setKeepAlive(true, IDLE_MS);
+    // `X-Accel-Buffering` stops proxies from buffering.
+    response.writeHead(200, { ...HEADERS, 'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'no' });
+    response.on('close', () => this.#teachers.delete(response));
+    response.on('drain', () => this.#sendSummary(response));
+    this.#teachers.add(response);
+    return this.#sendSummary(response);
+  }
+
+  /** A slow browser skips summaries, and gets the newest when its connection drains. */
+  #sendSummary(teacher: ServerResponse): void {
+    if (!teacher.writableNeedDrain) teacher.write(`data: ${JSON.stringify(this.#classroom.summarize())}\n\n`);
+  }
+}
+
+/** Closes the connection without reading the body of the request. */
+function reject(response: ServerResponse, status: number, reason: string): void {
+  const type = { 'Content-Type': 'text/plain; charset=utf-8', Connection: 'close' };
+  response.writeHead(status, { ...HEADERS, ...type }).end(`${reason}\n`);
+}
+
+function listAddresses(server: Server, host: string): readonly [string, ...string[]] {
+  const bound = server.address();
+  const port = typeof bound === 'object' && bound !== null ? bound.port : 0;
+  const toUrl = (name: string): string => `http://${name.includes(':') ? `[${name}]` : name}:${port}/`;
+  if (host !== '0.0.0.0' && host !== '::') return [toUrl(host)];
+  const [first = toUrl('127.0.0.1'), ...others] = Object.values(networkInterfaces())
+    .flatMap((list) => list ?? [])
+    .filter(({ family, internal }) => family === 'IPv4' && !internal)
+    .map(({ address }) => toUrl(address));
+  return [first, ...others];
+}

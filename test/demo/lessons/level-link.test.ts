@@ -1,0 +1,59 @@
+/** Levels in links: what strangers put into them is read like a file, within limits, and shown as text. */
+import { deflateRawSync } from 'node:zlib';
+import { expect, test } from 'vitest';
+import { readLevel } from '../../../src/demo/lessons/level.ts';
+import { levelAddress, levelIn } from '../../../src/demo/lessons/level-link.ts';
+
+const LEVEL = `# Away with n1
+# cluster: 3 nodes, seed 1, n1 n2 first
+# tools: crash, heal
+# text: Make n2 the leader.
+# goal: leader n2
+# hint: Who is in the way?
+# why: n1 was silent.
+run until leader n1
+# you
+crash n1
+run until leader n2
+`;
+
+/** As somebody could make one who does not use this program. */
+function forged(source: string): string {
+  return `level=${deflateRawSync(source).toString('base64url')}`;
+}
+
+test('a level comes out of its link as it went in', async () => {
+  const address = await levelAddress(LEVEL);
+  expect(address).toMatch(/^level=[\w-]{200,300}$/);
+  expect(await levelIn(address)).toEqual(readLevel(LEVEL));
+});
+
+test.each([
+  ['a wrong condition', LEVEL.replace('goal: leader', 'goal: leadr'), 'line 5: .* did you mean "leader n1"'],
+  ['a wrong one in a command', LEVEL.replace('until leader n1', 'until leadr n1'), 'line 8: .* "leader n1"'],
+  ['a wrong command', LEVEL.replace('\ncrash', '\ncrsh'), 'line 10: .* did you mean "crash"'],
+  ['too much text', `${LEVEL}# text: ${'x'.repeat(20_000)}`, 'at most 20000 characters'],
+  ['a bomb', 'x'.repeat(10_000_000), 'is incomplete or too long'],
+  ['too much time', LEVEL.replace('# you', 'run 11m\n# you'), 'ten minutes'],
+  [
+    'a wait for what never comes',
+    LEVEL.replace('# you', 'run until leader n3 within 9h\n# you'),
+    'ten minutes',
+  ],
+  ['more nodes than fit', LEVEL.replace('# you', `${'add\n'.repeat(9)}# you`), 'At most 9 nodes'],
+])('a link with %s says so', async (_, source, why) => {
+  await expect(levelIn(forged(source))).rejects.toThrow(new RegExp(why));
+});
+
+test('a link that was cut on its way says so', async () => {
+  const address = await levelAddress(LEVEL);
+  for (const cut of [address.slice(0, -20), 'level=', 'level=%00', `${address}!`])
+    await expect(levelIn(cut)).rejects.toThrow('is incomplete or too long');
+});
+
+test('the texts of a level cannot act on a terminal or reverse the text around them', () => {
+  const level = readLevel(
+    LEVEL.replace('Away with n1', 'Two kings \u001b]0;x\u0007 👑').replace('Who', '\u202eWho'),
+  );
+  expect(level).toMatchObject({ title: 'Two kings ␛]0;x␇ ⟨U+1F451⟩', hints: ['⟨U+202E⟩Who is in the way?'] });
+});

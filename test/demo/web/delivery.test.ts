@@ -1,0 +1,40 @@
+/** The page works from any web server, whatever charset the server declares. */
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { Chromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+
+const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
+
+describe('from a web server', NEEDS_CHROMIUM, () => {
+  let browser: Chromium;
+  let charset = '';
+  const server = createServer(({ url = '' }, response) => {
+    const page = url === '/oxide-kv.html' ? readFileSync(PAGE) : undefined;
+    response.writeHead(page ? 200 : 404, { 'Content-Type': `text/html${charset}` }).end(page);
+  });
+
+  beforeAll(async () => {
+    await new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve));
+    browser = await Chromium.open({ width: 1280, height: 720 });
+  });
+
+  afterAll(async () => {
+    await browser.close();
+    server.close();
+  });
+
+  // Apache's AddDefaultCharset names one for every page.
+  test.each(['', '; charset=ISO-8859-1', '; charset=Shift_JIS'])('text/html%s', async (said) => {
+    charset = said;
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- it listens at a port
+    const { port } = server.address() as AddressInfo;
+    browser.problems.length = 0;
+    await browser.goTo('about:blank');
+    await browser.goTo(`http://127.0.0.1:${port}/oxide-kv.html`);
+    await browser.until(`document.readyState === 'complete'`);
+    expect(browser.problems.filter((each) => !each.includes('favicon'))).toEqual([]);
+    expect(await browser.ask('document.characterSet')).toBe('UTF-8');
+  });
+});
