@@ -1,0 +1,135 @@
+/** The safety properties of Raft, and the rules that a level can switch off, in the words of the paper. */
+import type { SafetyProperty } from '../../sim/time-travel/trace.ts';
+
+/** A rule or a property. `section` is one of the paper, unless it names Ongaro's thesis. `text` is lesson markup. */
+export interface Rule {
+  readonly name: string;
+  readonly section: string;
+  readonly text: string;
+}
+
+/** The five properties as Figure 3 states them, and linearizability as §8 does. */
+const PROPERTIES: Readonly<Record<SafetyProperty, readonly [section: string, text: string]>> = {
+  'Election Safety': ['§5.2', 'At most one leader can be elected in a given term.'],
+  'Leader Append-Only': [
+    '§5.3',
+    'A leader never overwrites or deletes entries in its log; it only appends new entries.',
+  ],
+  'Log Matching': [
+    '§5.3',
+    'If two logs contain an entry with the same index and term, then the logs are identical in all entries up through the given index.',
+  ],
+  'Leader Completeness': [
+    '§5.4',
+    'If a log entry is committed in a given term, then that entry will be present in the logs of the leaders for all higher-numbered terms.',
+  ],
+  'State Machine Safety': [
+    '§5.4.3',
+    'If a server has applied a log entry at a given index to its state machine, no other server will ever apply a different log entry for the same index.',
+  ],
+  Linearizability: [
+    '§8',
+    'Each operation appears to execute instantaneously, exactly once, at some point between its invocation and its response.',
+  ],
+};
+
+/** Each rule takes two lines: `the mutants that break it | name | section`, and what the rule demands. */
+const TABLE = `
+votes-for-everyone | one vote per term | §5.2
+  A server votes for at most one candidate in a given term.
+half-is-a-majority | majority vote | §5.2
+  A candidate wins only with votes from a majority: more than half of all servers.
+counts-votes-twice | one vote per server | §5.2
+  A candidate needs votes from a majority of the servers. A duplicated reply is not another vote.
+forgets-its-vote | persistent votedFor | Figure 2
+  A server keeps \`votedFor\` on stable storage, so that a restart cannot make it vote twice in a term.
+counts-old-replies | current-term replies | §5.1
+  A reply from an earlier term is stale, and must be ignored.
+any-log-wins | election restriction | §5.4.1
+  A server denies its vote if its own log is more up-to-date than the candidate’s.
+longest-log-wins | last term before length | §5.4.1
+  The log whose last entry has the later term is more up-to-date. Length decides only between equal terms.
+looks-only-at-the-index | consistency check | §5.3
+  A follower rejects AppendEntries unless it has an entry at \`prevLogIndex\` whose term is \`prevLogTerm\`.
+cuts-on-every-append | delete only on conflict | Figure 2
+  A follower deletes entries only if one of them conflicts with a new entry: same index, different term.
+never-cuts cuts-only-in-memory | log repair | §5.3
+  If an entry conflicts with a new one, the follower permanently deletes it and all that follow it.
+acknowledges-its-own-tail lets-match-go-back trusts-a-damaged-log | matchIndex | Figure 2
+  \`matchIndex\` is the highest index that is known to be replicated on a follower.
+commits-its-own-tail commits-by-heartbeat | follower commit | Figure 2
+  A follower advances \`commitIndex\` only over entries that are known to match the leader’s log.
+commits-one-short | majority commit | §5.3
+  A leader commits an entry only once it has replicated it on a majority of the servers.
+commits-old-terms-by-counting | current-term commit | §5.4.2
+  A leader may advance \`commitIndex\` to N only if \`log[N].term == currentTerm\`.
+applies-the-whole-log | apply only when committed | §5.3
+  A server applies an entry to its state machine only after it has learned that the entry is committed.
+promises-before-the-disk never-syncs log-without-sync forgets-the-directory ignores-a-failed-sync | stable storage | Figure 2
+  A server writes \`currentTerm\`, \`votedFor\` and its log to stable storage before it responds to an RPC.
+counts-its-own-memory | durable leader copy | thesis §10.2.1
+  A leader counts its own copy of an entry only once that copy is on stable storage.
+welcomes-the-wiped welcomes-old-copies trusts-an-empty-disk | persistent state | Figure 2
+  Votes and log entries must survive a restart. A server that has lost them must not vote as if it had them.
+cuts-at-damage votes-with-half-a-log | intact log | Figure 2
+  The log is persistent state. A server whose log is damaged must not vote as if it were complete.
+repeats-retries | serial numbers | §8
+  Clients give each command a serial number, and the state machine does not execute the same number twice.
+reads-before-its-no-op | no-op before reads | §8
+  A new leader commits a no-op entry of its own term before it answers reads. Only then does it know what is committed.
+trusts-one-peer | majority for reads | §8
+  A leader exchanges heartbeats with a majority of the cluster before it answers a read.
+trusts-an-older-probe trusts-an-older-probe-for-others | fresh heartbeats for reads | thesis §6.4
+  Only heartbeats that were sent after a read arrived can confirm that the leader may answer it.
+joint-counts-the-union new-voters-decide-alone | joint consensus | §6
+  During a membership change, elections and commits need separate majorities of the old and the new configuration.
+counts-learners | non-voting members | §6
+  A server that is still catching up receives entries, but does not count towards majorities.
+changes-members-too-soon | one change at a time | thesis §4.1
+  A leader begins a membership change only after the previous one, and an entry of its own term, are committed.
+forgets-its-leader | leader stickiness | §6
+  A server disregards RequestVote within the minimum election timeout of hearing from a current leader.
+takes-old-snapshots | only newer snapshots | §7
+  A snapshot that describes a prefix of what a follower has applied must not reset its state machine.
+keeps-a-conflicting-tail drops-an-agreeing-tail | log after a snapshot | §7
+  A follower keeps the entries after a snapshot if its log has the snapshot’s last entry. Otherwise it discards its log.
+snapshot-without-sync | durable snapshots | §7
+  A server deletes log entries only after the snapshot that replaces them is completely written.
+snapshot-without-sessions | serial numbers in snapshots | §8
+  The latest serial number of each client is part of the state machine, and so of every snapshot.
+never-steps-down | check-quorum | thesis §6.2
+  A leader steps down if an election timeout passes without a round of heartbeats to a majority.
+obeys-a-late-transfer leases-through-a-transfer | lease and transfer | thesis §6.4.1
+  A leadership transfer must not elect a new leader while the old one still answers reads by its lease.
+counts-the-lease-from-the-answer leases-for-two-timeouts believes-every-clock looks-at-the-clock-once | lease expiry | thesis §6.4.1
+  A lease ends one election timeout after its heartbeats were sent, less a margin for clock drift.
+forgets-its-promise forgets-its-promise-in-a-later-term | no vote during a lease | thesis §6.4.1
+  A server that has answered a heartbeat does not vote for an election timeout, even after a restart or in a later term.
+leads-without-its-disk flees-from-a-full-disk | disk step-down | not in the paper
+  A leader that cannot write to its disk steps down, provided that the other servers can write.
+gives-up-without-a-descriptor | waiting for resources | not in the paper
+  A server that has run out of file descriptors waits for one instead of stopping.`;
+
+const RULES: ReadonlyMap<string, Rule> = new Map(
+  Array.from(TABLE.matchAll(/^(.+) \| (.+) \| (.+)\n +(.+)$/gm)).flatMap(
+    ([, mutants = '', name = '', section = '', text = '']) =>
+      mutants.split(' ').map((mutant) => [mutant, { name, section, text }] as const),
+  ),
+);
+
+/** Returns the rule that a mutant, such as `any-log-wins`, switches off. An unknown mutant keeps its own name. */
+export function describeRule(brokenName: string): Rule {
+  return (
+    RULES.get(brokenName) ?? {
+      name: brokenName,
+      section: 'not in the paper',
+      text: 'This rule is switched off.',
+    }
+  );
+}
+
+/** Returns a safety property as the paper states it. */
+export function describeProperty(name: SafetyProperty): Rule {
+  const [section, text] = PROPERTIES[name];
+  return { name, section, text };
+}
