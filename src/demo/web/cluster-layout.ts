@@ -1,0 +1,124 @@
+/** The geometry of the cluster picture: servers stand on a ring, and messages find free places along their links. */
+import type { PendingMessage } from '../../sim/time-travel/trace.ts';
+import type { Point } from './glyphs.tsx';
+
+export interface Ring {
+  readonly width: number;
+  readonly height: number;
+  /** The radius of one server. */
+  readonly radius: number;
+  /** The centre of each server, by its id. */
+  readonly places: ReadonlyMap<number, Point>;
+}
+
+export interface PlacedMessage extends PendingMessage {
+  readonly point: Point;
+  /** The unit vector towards the receiver. */
+  readonly direction: Point;
+  /** How many of its entries the message pulls behind it. */
+  readonly cargoCount: number;
+  /** The ids of further messages on a crowded link, for which this message stands. */
+  readonly hiddenIds: readonly number[];
+}
+
+/** The distance between a message and its entries, and the least distance between two messages. */
+export const PITCH = 22;
+
+/** The places that a message tries, nearest first, as distances along its link and to the right of it. */
+const DETOURS: readonly Point[] = [0, 11, 22, 33, 44]
+  .flatMap((aside) => Array.from({ length: 81 }, (_, i): Point => [(i - 40) * 4, aside]))
+  .toSorted((a, b) => Math.abs(a[0]) + 4 * a[1] - Math.abs(b[0]) - 4 * b[1]);
+
+/** Places the servers clockwise, with the first one at the top. */
+export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
+  const isCrowded = ids.length > 6;
+  const [width, rx, ry] = isPhone ? [390, 150, ids.length > 5 ? 160 : 120] : [480, 186, 196];
+  const radius = (isPhone ? 30 : 35) - (isCrowded ? 4 : 0);
+  const height = isPhone ? 2 * ry + (ids.length > 5 ? 130 : 116) : 540;
+  const step = (2 * Math.PI) / ids.length;
+  // A ring with an odd number of servers has none at the bottom, so it moves down to look centred.
+  const shift = (1 + Math.cos(Math.floor(ids.length / 2) * step)) / 2;
+  const places = ids.map((id, i): [number, Point] => [
+    id,
+    [width / 2 + rx * Math.sin(i * step), height / 2 + ry * (shift - Math.cos(i * step))],
+  ]);
+  return { width, height, radius, places: new Map(places) };
+}
+
+/**
+ * Places each message where it is at `nowMs`, or at the nearest free place. If `nowMs` is undefined, messages rest in the
+ * middle of their links.
+ */
+export function placeMessages(
+  pending: readonly PendingMessage[],
+  ring: Ring,
+  nowMs: number | undefined,
+  selectedId: number | undefined,
+): readonly PlacedMessage[] {
+  const taken: Point[] = [];
+  const isFree = ([x, y]: Point): boolean =>
+    taken.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= PITCH ** 2);
+  return thinOut(pending, selectedId).flatMap((each) => {
+    const [from, to] = [ring.places.get(each.message.from), ring.places.get(each.message.to)];
+    if (from === undefined || to === undefined || from === to) return [];
+    const length = Math.hypot(to[0] - from[0], to[1] - from[1]);
+    const [dx, dy] = [(to[0] - from[0]) / length, (to[1] - from[1]) / length];
+    const clearance = ring.radius + 17;
+    const room = Math.max(1, Math.floor((length - 2 * clearance) / PITCH) - 1);
+    const cargoCount = Math.min(each.message.entries.length, 3, room);
+    const last = length - clearance - 4;
+    const first = Math.min(last, clearance + cargoCount * PITCH);
+    const wanted = first + measureProgress(each, nowMs) * (last - first);
+    const locate = ([ahead, aside]: Point, car = 0): Point => {
+      const [along, right] = [wanted + ahead - car * PITCH, 8 + aside];
+      return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
+    };
+    const cars = Array.from({ length: cargoCount + 1 }, (_, car) => car);
+    const fits = (detour: Point): boolean =>
+      wanted + detour[0] >= first &&
+      wanted + detour[0] <= last &&
+      cars.every((car) => isFree(locate(detour, car)));
+    const detour = DETOURS.find(fits) ?? [0, 0];
+    taken.push(...cars.map((car) => locate(detour, car)));
+    return [{ ...each, point: locate(detour), direction: [dx, dy], cargoCount }];
+  });
+}
+
+/** Returns how far a message has come, from 0 to 1. A lost message gets only halfway. */
+function measureProgress({ message, status }: PendingMessage, nowMs: number | undefined): number {
+  const { sentMs, dueMs } = message;
+  if (status === 'held' || nowMs === undefined || dueMs === undefined || dueMs <= sentMs) return 0.5;
+  return Math.max(0, Math.min(status === 'lost' ? 0.5 : 1, (nowMs - sentMs) / (dueMs - sentMs)));
+}
+
+const MESSAGES_PER_LINK_MAX = 4;
+
+/**
+ * Keeps a few messages of each link, and heartbeats last of all. The last one that is kept stands for the rest, and gives way
+ * to the selected one. Held messages come first in the result, so that moving messages do not push them around.
+ */
+function thinOut(
+  pending: readonly PendingMessage[],
+  selectedId: number | undefined,
+): readonly (PendingMessage & Pick<PlacedMessage, 'hiddenIds'>)[] {
+  const links = new Map<string, PendingMessage[]>();
+  const rank = ({ message, status }: PendingMessage): number =>
+    Number(message.rpc === 'heartbeat') + 2 * Number(status === 'lost');
+  for (const each of pending.toSorted((a, b) => rank(a) - rank(b))) {
+    const key = `${each.message.from}>${each.message.to}`;
+    links.set(key, [...(links.get(key) ?? []), each]);
+  }
+  const kept = [...links.values()].flatMap((all) => {
+    const rest = all.slice(MESSAGES_PER_LINK_MAX - 1);
+    const ids = rest.map(({ message }) => message.id);
+    const shown = Math.max(0, ids.indexOf(selectedId ?? -1));
+    const hiddenIds = [...ids.slice(shown + 1), ...ids.slice(0, shown)];
+    return [
+      ...all.slice(0, MESSAGES_PER_LINK_MAX - 1).map((each) => ({ ...each, hiddenIds: [] })),
+      ...rest.slice(shown, shown + 1).map((each) => ({ ...each, hiddenIds })),
+    ];
+  });
+  return kept.toSorted(
+    (a, b) => Number(b.status === 'held') - Number(a.status === 'held') || a.message.id - b.message.id,
+  );
+}

@@ -1,0 +1,164 @@
+/**
+ * The shapes that all pictures share. A colour always means a term: `termStyle` sets the CSS variable `--c`, and the shapes
+ * inside that element paint with it.
+ */
+import { type CSSProperties, type ReactNode, type SVGProps, useCallback, useSyncExternalStore } from 'react';
+import type { Message } from '../../sim/time-travel/trace.ts';
+
+/** What the learner has selected, and the inspector shows. */
+export type Selection = { readonly kind: 'server' | 'message'; readonly id: number } | undefined;
+
+/** A position in the coordinates of an SVG picture. */
+export type Point = readonly [x: number, y: number];
+
+/** Returns the CSS colour of a term. Six colours repeat, and term 0 is grey. */
+export function termColor(term: number): string {
+  return term > 0 ? `var(--t${((term - 1) % 6) + 1})` : 'var(--muted)';
+}
+
+/** Returns the style that gives an element and its children the colour of a term. */
+export function termStyle(term: number): CSSProperties & { readonly '--c': string } {
+  return { '--c': termColor(term) };
+}
+
+/** Follows a media query. Outside a browser, no query matches. */
+export function useMedia(query: string): boolean {
+  const subscribe = useCallback(
+    (onChange: () => void) => {
+      const list = matchMedia(query);
+      list.addEventListener('change', onChange);
+      return () => list.removeEventListener('change', onChange);
+    },
+    [query],
+  );
+  return useSyncExternalStore(
+    subscribe,
+    () => matchMedia(query).matches,
+    () => false,
+  );
+}
+
+/** Whether the page has one column. */
+export function useIsPhone(): boolean {
+  return useMedia('(max-width: 900px)');
+}
+
+const ICONS = {
+  check: 'M3.5 8.5l3 3 6-7',
+  crash: 'M4 4l8 8M12 4l-8 8',
+  down: 'M4 6l4 4 4-4',
+  play: 'M5 3v10l8-5z',
+  pause: 'M5.5 3.5v9M10.5 3.5v9',
+  back: 'M4 3.5v9M12 3.5v9L6 8z',
+  step: 'M12 3.5v9M4 3.5v9L10 8z',
+  theme: 'M8 2a6 6 0 100 12A6 6 0 008 2v12M9.5 3v10M11 3.5v9M12.5 5v6',
+  restart: 'M3.5 8a4.5 4.5 0 104.5-4.5H5M7 1.5l-2 2 2 2',
+  cut: 'M2 8h3M11 8h3M9.5 3.5l-3 9',
+  leader: 'M2.5 12l-.5-7 3.5 2.5L8 3l2.5 4.5L14 5l-.5 7z',
+} as const;
+
+export type IconName = keyof typeof ICONS;
+
+/** An icon in HTML, in the colour of the text. */
+export function Icon({ name }: { readonly name: IconName }): ReactNode {
+  return (
+    <svg className="icon" viewBox="0 0 16 16" aria-hidden="true">
+      <path d={ICONS[name]} fill={name === 'leader' ? 'currentColor' : undefined} />
+    </svg>
+  );
+}
+
+/** An icon inside an SVG picture, centred on a point. */
+export function Sign(props: { name: IconName; at?: Point; paint: string; size?: number }): ReactNode {
+  const { name, at: [x, y] = [0, 0], paint, size = 16 } = props;
+  const transform = `translate(${x - size / 2} ${y - size / 2}) scale(${size / 16})`;
+  const fill = name === 'leader' ? paint : 'none';
+  return <Stroke d={ICONS[name]} stroke={paint} strokeWidth={1.7} transform={transform} fill={fill} />;
+}
+
+/** A line with round ends. */
+export function Stroke(props: SVGProps<SVGPathElement>): ReactNode {
+  return <path fill="none" strokeLinecap="round" strokeLinejoin="round" {...props} />;
+}
+
+/** A rectangle that is centred on the origin. */
+export function Box(props: SVGProps<SVGRectElement> & { width: number; height: number }): ReactNode {
+  return <rect x={-props.width / 2} y={-props.height / 2} {...props} />;
+}
+
+/** Moves its children to a point, and gives them the colour of a term. */
+export function At(props: SVGProps<SVGGElement> & { point: Point; term?: number }): ReactNode {
+  const { point, term = 0, ...rest } = props;
+  return <g transform={`translate(${point[0]} ${point[1]})`} style={termStyle(term)} {...rest} />;
+}
+
+/** A log entry in an SVG picture: its term, and its command if one is given. It is filled once it is committed. */
+export function EntryBox(props: {
+  point: Point;
+  term: number;
+  command?: string;
+  isCommitted: boolean;
+  width: number;
+  height: number;
+}): ReactNode {
+  const { point, term, command, isCommitted, width, height } = props;
+  const paint = isCommitted
+    ? { fill: 'var(--c)' }
+    : { fill: 'var(--tint)', stroke: 'var(--c)', strokeWidth: 1.2, strokeDasharray: '3.5 2.5' };
+  const className = `${height > 20 ? 'name' : ''} ${isCommitted ? 'on-fill' : 'in-color'}`;
+  return (
+    <At point={point} term={term}>
+      <Box width={width} height={height} rx={5} {...paint} />
+      <text y={command === undefined ? 0.5 : -7.5} className={className}>
+        {term}
+      </text>
+      {command !== undefined && (
+        <text y={8.5} style={{ fill: isCommitted ? 'var(--page)' : 'var(--text)' }}>
+          {command}
+        </text>
+      )}
+    </At>
+  );
+}
+
+/** The part of a message that decides its shape. */
+export type MessageType = Pick<Message, 'rpc' | 'kind'>;
+
+/** The shape tells the RPC. A request is filled, and a reply is outlined with ✓ or ✕. */
+export function Glyph({ rpc, kind }: MessageType): ReactNode {
+  const isReply = kind !== 'request';
+  const paint = isReply
+    ? { fill: 'var(--raised)', stroke: 'var(--c)', strokeWidth: 1.7 }
+    : { fill: 'var(--c)' };
+  const size = isReply ? 18 : 16;
+  const small = isReply ? 13 : 10;
+  const shapes: Record<Message['rpc'], ReactNode> = {
+    RequestVote: <circle r={size / 2} {...paint} />,
+    PreVote: <path d="M0-10.5L10.5 0 0 10.5-10.5 0z" strokeLinejoin="round" {...paint} />,
+    AppendEntries: <Box width={size} height={size} rx={4} {...paint} />,
+    heartbeat: <Box width={small} height={small} rx={2} {...paint} />,
+    InstallSnapshot: <path d="M-5.5-9.5h11L11 0 5.5 9.5h-11L-11 0z" strokeLinejoin="round" {...paint} />,
+    other: <circle r={small / 2} {...paint} />,
+  };
+  const signSize = rpc === 'RequestVote' || rpc === 'AppendEntries' ? 13 : 10;
+  return (
+    <>
+      {shapes[rpc]}
+      {isReply && <Sign name={kind === 'accepted' ? 'check' : 'crash'} paint="var(--c)" size={signSize} />}
+    </>
+  );
+}
+
+/** A small picture in a line of text. Its children draw around the origin, within 11 units. */
+export function Sample({ term = 0, children }: { term?: number; children: ReactNode }): ReactNode {
+  return (
+    <svg className="sample" viewBox="-11 -11 22 22" aria-hidden="true" style={termStyle(term)}>
+      {children}
+    </svg>
+  );
+}
+
+/** The words "term N" in the colour of that term. */
+export function Term({ term }: { readonly term: number }): ReactNode {
+  return <span className="term" style={termStyle(term)}>{`term ${term}`}</span>;
+}

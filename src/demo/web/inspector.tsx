@@ -1,0 +1,158 @@
+/** The selected server or message, with its fields as Figure 2 of the paper names them. */
+import type { ReactNode } from 'react';
+import type { Frame, PendingMessage, Reception, ServerState } from '../../sim/time-travel/trace.ts';
+import { describeRole } from './cluster.tsx';
+import { Glyph, Icon, Sample, type Selection, Term } from './glyphs.tsx';
+import { findLogEnd } from './log-columns.ts';
+
+/** A button that carries out a command. */
+export interface Action {
+  readonly label: string;
+  readonly command: string;
+  /** The key that does the same. */
+  readonly key?: string | undefined;
+}
+
+export interface InspectorProps {
+  readonly frame: Frame;
+  readonly selection: Selection;
+  /** What the receiver will do with the selected message. */
+  readonly reception?: Reception | undefined;
+  readonly actions: readonly Action[];
+  readonly onCommand: (command: string) => void;
+}
+
+/** Shows the selection, and the actions that are possible on it. */
+export function Inspector({ frame, selection, reception, actions, onCommand }: InspectorProps): ReactNode {
+  const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
+  const pending = frame.pending.find(
+    ({ message }) => selection?.kind === 'message' && message.id === selection.id,
+  );
+  return (
+    <>
+      {server !== undefined && <ServerDetails server={server} frame={frame} />}
+      {pending !== undefined && <MessageDetails pending={pending} reception={reception} />}
+      {server === undefined && pending === undefined && (
+        <p className="muted">
+          {selection?.kind === 'message' && 'That message is no longer on its way. '}
+          Select a server or a message to see its fields and to act on it.
+        </p>
+      )}
+      <div className="actions inspector-actions">
+        {actions.map(({ label, command, key }) => (
+          <button key={label} title={command} onClick={() => onCommand(command)}>
+            {label} {key !== undefined && <kbd aria-hidden="true">{key === 'Enter' ? '↵' : key}</kbd>}
+          </button>
+        ))}
+      </div>
+    </>
+  );
+}
+
+function Fields({ fields }: { fields: readonly { name: string; value: ReactNode }[] }): ReactNode {
+  return (
+    <dl className="fields">
+      {fields.map(({ name, value }) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+function ServerDetails({ server, frame }: { server: ServerState; frame: Frame }): ReactNode {
+  const { id, status, currentTerm, votedFor, commitIndex, lastApplied, snapshot, faults } = server;
+  const end = findLogEnd(server);
+  const state = {
+    currentTerm,
+    votedFor: votedFor === undefined ? 'none' : `n${votedFor}`,
+    commitIndex,
+    lastApplied,
+    lastLogIndex: end.index,
+    lastLogTerm: end.term,
+    ...snapshot,
+  };
+  return (
+    <>
+      <h2>
+        {`n${id}`}
+        <span className="muted">
+          {status === 'frozen' && 'frozen '}
+          {describeRole(server)} in <Term term={currentTerm} />
+        </span>
+        <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
+      </h2>
+      <Fields fields={Object.entries(state).map(([name, value]) => ({ name, value }))} />
+      <p>{describeSituation(server, frame)}</p>
+    </>
+  );
+}
+
+/** Says what a server is waiting for. */
+function describeSituation(server: ServerState, frame: Frame): string {
+  const { id, status, role, membership, votes, commitIndex, progress } = server;
+  if (status === 'crashed')
+    return 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log.';
+  if (status === 'frozen') return 'It takes no steps, and will continue with this state.';
+  if (role === 'preCandidate') return 'It asks whether it could win before it increments its term.';
+  if (role === 'candidate')
+    return `It has the votes of ${votes.map((voter) => `n${voter}`).join(', ') || 'nobody yet'}, and needs a majority.`;
+  if (role === 'follower') {
+    if (membership === 'learner') return 'A learner receives the log, but does not count towards a majority.';
+    if (membership === 'none') return 'It is not in the configuration of the cluster.';
+    return 'It becomes a candidate if its election timeout elapses before it hears from a leader or grants a vote.';
+  }
+  const { index, term } = findLogEnd(server);
+  if (index <= commitIndex)
+    return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
+  const count = 1 + progress.filter(({ matchIndex }) => matchIndex >= index).length;
+  return `As far as n${id} knows, index ${index} (term ${term}) is on ${count} of ${frame.servers.length} servers. It is not committed yet.`;
+}
+
+const STATUS_WORDS = { inFlight: '', held: 'held · ', lost: 'lost · ' } as const;
+
+function MessageDetails(props: { pending: PendingMessage; reception: Reception | undefined }): ReactNode {
+  const { message, status } = props.pending;
+  const { name, rpc, kind, term, from, to, entries, note } = message;
+  const [first] = entries;
+  const fields: { name: string; value: ReactNode }[] = [...message.fields];
+  if (first !== undefined) {
+    const value =
+      entries.length === 1 ? (
+        <>
+          {first.command}, <Term term={first.term} />
+        </>
+      ) : (
+        `index ${first.index} to ${entries.at(-1)?.index}`
+      );
+    // Figure 2 lists the entries before leaderCommit, which is the last argument.
+    fields.splice(-1, 0, { name: 'entries', value });
+  }
+  return (
+    <>
+      <h2>
+        <Sample term={term}>
+          <Glyph rpc={rpc} kind={kind} />
+        </Sample>
+        {name} <small>{`${STATUS_WORDS[status]}n${from} → n${to}`}</small>
+      </h2>
+      <Fields fields={fields} />
+      {status !== 'lost' && props.reception !== undefined && (
+        <div className="checks">
+          <small>{props.reception.summary}</small>
+          {props.reception.checks.map(({ holds, text }) => (
+            <p key={text} className={holds ? undefined : 'no'}>
+              <span role="img" aria-label={holds ? 'Yes:' : 'No:'}>
+                <Icon name={holds ? 'check' : 'crash'} />
+              </span>
+              <span>{text}</span>
+            </p>
+          ))}
+        </div>
+      )}
+      {note !== undefined && <small>{note}</small>}
+    </>
+  );
+}

@@ -1,0 +1,161 @@
+/** The timeline of a run: its terms and events, and the controls of time. */
+import { type ReactNode, useMemo } from 'react';
+import type { Frame, Trace, Violation } from '../../sim/time-travel/trace.ts';
+import { Icon, type IconName, termStyle, useIsPhone } from './glyphs.tsx';
+
+export interface TimelineProps {
+  readonly trace: Trace;
+  /** The moment that is shown. */
+  readonly nowMs: number;
+  /** The latest moment that the run has reached. */
+  readonly endMs: number;
+  readonly violation: Violation | undefined;
+  readonly isPlaying: boolean;
+  /** Virtual time as a multiple of real time. */
+  readonly speed: number;
+  readonly onSeek: (atMs: number) => void;
+  readonly onPlayPause: () => void;
+  readonly onStep: (direction: -1 | 1) => void;
+  readonly onSpeed: (speed: number) => void;
+}
+
+interface Mark {
+  readonly atMs: number;
+  readonly icon: IconName;
+  readonly text: string;
+}
+
+const SPEEDS = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1];
+
+/** The track grows in steps of this size, so that it does not move under the pointer. */
+const GROWTH_MS = 500;
+
+/** Draws the controls and the track. An invisible range input covers the track, and handles the pointer and the keys. */
+export function Timeline(props: TimelineProps): ReactNode {
+  const { trace, nowMs, endMs, violation, isPlaying, speed, onSeek, onPlayPause, onStep, onSpeed } = props;
+  const { terms, marks } = useMemo(() => summarize(trace), [trace, trace.at(-1)]);
+  const startMs = trace[0]?.atMs ?? 0;
+  const spanMs = (Math.floor((endMs - startMs) / GROWTH_MS) + 1) * GROWTH_MS;
+  const percent = (ms: number): string => `${(100 * ms) / spanMs}%`;
+  const violatedMs = violation && trace[violation.frameIndex]?.atMs;
+  const seconds = `${(nowMs / 1000).toFixed(3)} s`;
+  const shownMarks = spreadOut(marks, spanMs / (useIsPhone() ? 14 : 42));
+  return (
+    <footer className="timeline">
+      <button className="quiet" aria-label="Step back" title="Step back" onClick={() => onStep(-1)}>
+        <Icon name="back" />
+      </button>
+      <button className="primary" aria-label={isPlaying ? 'Pause' : 'Play'} onClick={onPlayPause}>
+        <Icon name={isPlaying ? 'pause' : 'play'} />
+      </button>
+      <button className="quiet" aria-label="Step forward" title="Step forward" onClick={() => onStep(1)}>
+        <Icon name="step" />
+      </button>
+      <div className="track">
+        {terms.map(({ term, atMs }, i) => (
+          <div
+            key={term}
+            className="band"
+            aria-hidden="true"
+            style={{
+              ...termStyle(term),
+              left: percent(atMs - startMs),
+              width: percent((terms[i + 1]?.atMs ?? endMs) - atMs),
+            }}
+          >
+            <span>
+              <span>term </span>
+              {term}
+            </span>
+          </div>
+        ))}
+        <input
+          type="range"
+          aria-label="Time"
+          aria-valuetext={`${seconds}, term ${terms.findLast(({ atMs }) => atMs <= nowMs)?.term ?? 0}`}
+          min={startMs}
+          max={startMs + spanMs}
+          step="any"
+          value={nowMs}
+          onChange={({ target }) => onSeek(Math.min(endMs, target.valueAsNumber))}
+        />
+        {shownMarks.map(({ atMs, icon, text, placeMs }, i) => (
+          <span
+            key={i}
+            className="mark"
+            role="img"
+            aria-label={text}
+            title={text}
+            style={{ left: percent(placeMs - startMs) }}
+            onClick={() => onSeek(atMs)}
+          >
+            <Icon name={icon} />
+          </span>
+        ))}
+        {violatedMs !== undefined && (
+          <i className="head violated" style={{ left: percent(violatedMs - startMs) }} />
+        )}
+        <i
+          className={`head ${nowMs >= (violatedMs ?? Infinity) ? 'violated' : ''}`}
+          style={{ left: percent(nowMs - startMs) }}
+        />
+      </div>
+      <b className="roomy">{seconds}</b>
+      <select
+        aria-label="Speed"
+        title="Speed"
+        value={speed}
+        onChange={({ target }) => onSpeed(Number(target.value))}
+      >
+        {[...new Set([...SPEEDS, speed])]
+          .toSorted((a, b) => a - b)
+          .map((each) => (
+            <option key={each} value={each}>{`${each}×`}</option>
+          ))}
+      </select>
+    </footer>
+  );
+}
+
+/** Finds the moments at which the highest term grew, and the events that deserve a mark. */
+function summarize(trace: Trace): { terms: { term: number; atMs: number }[]; marks: Mark[] } {
+  const terms: { term: number; atMs: number }[] = [];
+  const marks: Mark[] = [];
+  for (const [i, frame] of trace.entries()) {
+    const before = trace[i - 1];
+    if (frame.servers === before?.servers && frame.links === before.links) continue;
+    const term = Math.max(...frame.servers.map(({ currentTerm }) => currentTerm));
+    if (term > (terms.at(-1)?.term ?? 0)) terms.push({ term, atMs: frame.atMs });
+    if (before !== undefined) marks.push(...findEvents(before, frame));
+  }
+  return { terms, marks };
+}
+
+function findEvents(before: Frame, { atMs, servers, links }: Frame): readonly Mark[] {
+  const marks: Mark[] = [];
+  for (const { id, role, status, currentTerm } of servers) {
+    const old = before.servers.find((each) => each.id === id);
+    if (old === undefined) continue;
+    if (role === 'leader' && old.role !== 'leader')
+      marks.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${currentTerm}` });
+    if (status === old.status) continue;
+    if (status === 'crashed') marks.push({ atMs, icon: 'crash', text: `n${id} crashes` });
+    else if (status === 'frozen') marks.push({ atMs, icon: 'pause', text: `n${id} freezes` });
+    else if (old.currentTerm > 0) marks.push({ atMs, icon: 'restart', text: `n${id} runs again` });
+  }
+  if (links.length > before.links.length) marks.push({ atMs, icon: 'cut', text: 'Links fail' });
+  if (links.length < before.links.length) marks.push({ atMs, icon: 'check', text: 'Links are repaired' });
+  return marks;
+}
+
+/** Moves a mark aside if it would cover the one before. A mark that would move too far joins the text of that one instead. */
+function spreadOut(marks: readonly Mark[], gapMs: number): readonly (Mark & { placeMs: number })[] {
+  const placed: (Mark & { placeMs: number; text: string })[] = [];
+  for (const mark of marks) {
+    const last = placed.at(-1);
+    const placeMs = Math.max(mark.atMs, (last?.placeMs ?? -Infinity) + gapMs);
+    if (last === undefined || placeMs - mark.atMs <= gapMs * 1.01) placed.push({ ...mark, placeMs });
+    else placed[placed.length - 1] = { ...last, text: `${last.text}; ${mark.text}` };
+  }
+  return placed;
+}
