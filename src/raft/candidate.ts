@@ -68,7 +68,7 @@ export class Candidate implements RoleState {
 
   deadlinePassed(): void {
     if (this.kind === 'preCandidate') this.#reportVotes();
-    this.#transitions.becomeCandidate(true, { kind: 'splitVote', term: this.#term });
+    this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'splitVote', term: this.#term });
   }
 
   wake(): void {}
@@ -98,6 +98,8 @@ export class Candidate implements RoleState {
     if (result === 'won' && isPre)
       return this.#transitions.becomeCandidate(false, { kind: 'preVoteWon', ...tally });
     if (result === 'won') return this.#transitions.becomeLeader({ kind: 'electionWon', ...tally });
-    if (result === 'lost') this.#transitions.becomeFollower(core.term, 0, { kind: 'electionLost', term });
+    // In the paper a candidate that was refused stays a candidate, until it hears from a leader or times out (§5.2).
+    if (result === 'lost' && core.config.preVote)
+      this.#transitions.becomeFollower(core.term, 0, { kind: 'electionLost', term });
   }
 }

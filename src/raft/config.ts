@@ -59,7 +59,30 @@ export interface RaftConfig {
   readonly quiesceAfterMs: number;
   /** 0 to {@link PRIORITY_MAX}: the lower, the longer a node waits before it stands for election. It has no other effect. */
   readonly priority: number;
+  /**
+   * Election timeouts are drawn from a range that begins `timeoutOffset` times `electionMs` later, and is `timeoutSpread` times
+   * `electionMs` wide. Lessons give nodes ranges that do not overlap, so that they time out in a known order.
+   */
+  readonly timeoutOffset: number;
+  readonly timeoutSpread: number;
+  /**
+   * Pre-vote (thesis §9.6): a node increments its term only after a majority has answered that it could win. Like the next two
+   * settings, it improves availability, and is switched off only to teach the algorithm of the paper. Lease reads need all three.
+   */
+  readonly preVote: boolean;
+  /** Check-quorum (thesis §6.2): a leader steps down when no majority has answered it for an election timeout. */
+  readonly checkQuorum: boolean;
+  /** Leader stickiness (§6, thesis §4.2.3): a node ignores RequestVote within an election timeout of hearing from a leader. */
+  readonly stickiness: boolean;
 }
+
+/** The settings with which a node holds elections as in Figure 2 of the paper. */
+export const WITHOUT_EXTENSIONS = {
+  preVote: false,
+  checkQuorum: false,
+  stickiness: false,
+  leaseReads: false,
+} as const;
 
 export const PRIORITY_MAX = 10;
 
@@ -76,6 +99,11 @@ export const RAFT_CONFIG: RaftConfig = {
   storageStallMs: 500,
   quiesceAfterMs: 0,
   priority: PRIORITY_MAX,
+  timeoutOffset: 0,
+  timeoutSpread: 1,
+  preVote: true,
+  checkQuorum: true,
+  stickiness: true,
 };
 
 /** The chosen settings, completed with defaults. */

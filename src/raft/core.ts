@@ -147,6 +147,11 @@ export class Core {
     assert(heartbeatMs * 2 <= electionMs, 'Heartbeats must be well below the election timeout');
     assert(leaseDrift >= 0 && leaseDrift < 1, 'A lease drift is a part of an election timeout');
     assert(priority >= 0 && priority <= PRIORITY_MAX, 'A priority is 0 to 10');
+    const { leaseReads, preVote, checkQuorum, stickiness } = this.config;
+    assert(
+      !leaseReads || (preVote && checkQuorum && stickiness),
+      'Lease reads need pre-vote, check-quorum and leader stickiness',
+    );
     this.id = id;
     this.rules = rules;
     this.log = new RaftLog(base, options.baseConfig ?? bootstrapConfig(voters), entries, hard.commit);
@@ -262,11 +267,11 @@ export class Core {
 
   /** Draws a new election timeout, once for each reset, so that ties between candidates break (§5.2). */
   resetElectionTimer(): void {
-    const { electionMs, priority } = this.config;
+    const { electionMs, priority, timeoutOffset, timeoutSpread } = this.config;
     // Priority and disk change only how long a node waits, never whether it may win.
-    let patience = (PRIORITY_MAX - priority) / PRIORITY_MAX;
+    let patience = timeoutOffset + (PRIORITY_MAX - priority) / PRIORITY_MAX;
     if (this.isShort || this.nowMs < this.#standBackUntilMs) patience += STAND_BACK_PATIENCE;
-    this.deadlineMs = this.nowMs + electionMs * (1 + patience + this.#random.ratio());
+    this.deadlineMs = this.nowMs + electionMs * (1 + patience + timeoutSpread * this.#random.ratio());
   }
 
   /** A random 32-bit id. The chance that an earlier life of this node drew the same one is one in four billion. */

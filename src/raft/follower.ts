@@ -78,7 +78,7 @@ export class Follower implements RoleState {
   deadlinePassed(): void {
     const since = Math.round(this.#core.nowMs - this.#heardMs);
     const silentMs = Number.isFinite(since) ? since : undefined;
-    this.#transitions.becomeCandidate(true, { kind: 'electionTimeout', silentMs });
+    this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'electionTimeout', silentMs });
   }
 
   wake(why: string): void {

@@ -76,9 +76,11 @@ export class LeaderRounds {
 
   /** Begins a round. `quiesce`: the last one before quiescence. */
   start(quiesce = false): void {
-    const { stickiness, term, nowMs } = this.#core;
+    const { stickiness, term, nowMs, config } = this.#core;
     this.newest += 1;
     stickiness.begin(term, this.newest);
+    // Without check-quorum, an isolated leader begins rounds for ever. Reads do not need the old ones, and there is no lease.
+    if (!config.checkQuorum && this.#open.length >= ROUNDS_OPEN_MAX) this.#open.shift();
     this.#open.push({ round: this.newest, sentMs: nowMs });
     for (const progress of this.#progress.values()) this.heartbeat(progress, quiesce);
     // A leader may be a majority by itself.

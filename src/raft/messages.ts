@@ -155,6 +155,8 @@ export type Input =
   | { readonly kind: 'transfer'; readonly id: number; readonly to: NodeId }
   /** Stand for election now, for an operator or a lesson. */
   | { readonly kind: 'campaign' }
+  /** The election timer fires now, before its deadline. A leader has none, and ignores this. */
+  | { readonly kind: 'timeout' }
   /** Every {@link Write} up to `seq` is durable. */
   | { readonly kind: 'persisted'; readonly seq: number }
   /**

@@ -63,6 +63,7 @@ export function reasonToWake(input: Input, isLeader: boolean, leader: NodeId): s
     case 'transfer':
       return 'a client request';
     case 'campaign':
+    case 'timeout':
       return 'election requested';
     case 'snapshotArrived':
       return 'a snapshot arrives';

@@ -43,6 +43,7 @@ function findRefusal(
   if (lossObstacle !== undefined) return { kind: 'lostEntries', why: lossObstacle };
   if (message.pre && message.term <= core.term)
     return { kind: 'staleTerm', why: `pre-vote for term ${message.term}, already in ${core.term}` };
+  // The check for a live leader is a part of pre-vote, also without leader stickiness (thesis §9.6).
   // A real vote was checked against this when its term arrived here. With leases another message may have brought the term,
   // and the promise to the old leader still holds.
   if (message.pre || config.leaseReads) {

@@ -133,7 +133,8 @@ export function raftConfigOf(args: readonly string[]): Partial<RaftConfig> {
   for (const name of names) {
     const value = option(args, name);
     if (value === undefined) continue;
-    if (name === 'leaseReads') config.leaseReads = value === 'on';
+    if (name === 'leaseReads' || name === 'preVote' || name === 'checkQuorum' || name === 'stickiness')
+      config[name] = value === 'on';
     else config[name] = Number(value);
   }
   return config;

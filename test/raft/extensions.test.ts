@@ -1,0 +1,121 @@
+/** Pre-vote, check-quorum and leader stickiness: each setting changes its own behaviour, whatever the other two are. */
+import { describe, expect, test } from 'vitest';
+import { Random } from '../../src/lib/random.ts';
+import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
+import type { MessageBody } from '../../src/raft/core.ts';
+import type { Input, Message } from '../../src/raft/messages.ts';
+import { Raft } from '../../src/raft/raft.ts';
+
+const EMPTY_LOG = { index: 0, term: 0 };
+const HEARTBEAT = { kind: 'heartbeat', commit: 0, round: 1 } as const;
+const SETTINGS = [true, false].flatMap((preVote) =>
+  [true, false].flatMap((checkQuorum) =>
+    [true, false].map((stickiness) => ({ preVote, checkQuorum, stickiness })),
+  ),
+);
+
+/** The core of n1 in a cluster of three, with a disk that syncs at once. */
+class Server {
+  readonly raft: Raft;
+  readonly sent: Message[] = [];
+  nowMs = 0;
+
+  constructor(config: Partial<RaftConfig>) {
+    const random = new Random(1);
+    const hard = { term: 0, vote: 0, commit: 0 };
+    this.raft = new Raft({
+      id: 1,
+      voters: [1, 2, 3],
+      nowMs: 0,
+      hard,
+      base: EMPTY_LOG,
+      entries: [],
+      random,
+      ids: random,
+      config,
+    });
+  }
+
+  step(input: Input): void {
+    this.raft.step(this.nowMs, input);
+    for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
+      this.sent.push(...output.send);
+      if (output.write !== undefined)
+        this.raft.step(this.nowMs, { kind: 'persisted', seq: output.write.seq });
+    }
+  }
+
+  receive(from: number, term: number, body: MessageBody): void {
+    this.step({ kind: 'message', message: { ...body, from, to: 1, term } });
+  }
+
+  tick(): void {
+    this.nowMs = this.raft.deadlineMs;
+    this.step({ kind: 'tick' });
+  }
+
+  lead(): void {
+    this.tick();
+    for (const pre of [true, false]) this.receive(2, 1, { kind: 'voteReply', pre, granted: true });
+    expect(this.raft.isLeader).toBe(true);
+  }
+}
+
+describe.each(SETTINGS)('%j', (config) => {
+  test('every election timeout increments the term, unless pre-vote is on', () => {
+    const server = new Server(config);
+    server.tick();
+    server.tick();
+    server.step({ kind: 'timeout' });
+    expect(server.raft.status).toMatchObject(
+      config.preVote ? { role: 'preCandidate', term: 0, vote: 0 } : { role: 'candidate', term: 3, vote: 1 },
+    );
+    expect(
+      server.sent.filter((message) => message.kind === 'vote' && message.pre === config.preVote),
+    ).toHaveLength(6);
+  });
+
+  test('a candidate that a majority refuses stays a candidate, unless pre-vote is on', () => {
+    const server = new Server(config);
+    server.tick();
+    for (const from of [2, 3])
+      server.receive(from, server.raft.term, { kind: 'voteReply', pre: config.preVote, granted: false });
+    expect(server.raft.status.role).toBe(config.preVote ? 'follower' : 'candidate');
+  });
+
+  test('an isolated leader stays leader, unless check-quorum is on', () => {
+    const server = new Server(config);
+    server.lead();
+    while (server.nowMs < 100 * RAFT_CONFIG.electionMs) server.tick();
+    expect(server.raft.isLeader).toBe(!config.checkQuorum);
+    server.receive(2, 999, { kind: 'heartbeatReply', round: 0 });
+    expect(server.raft.status).toMatchObject({ role: 'follower', term: 999 });
+  });
+
+  test('a follower of a live leader grants its vote in a higher term, unless stickiness is on', () => {
+    const server = new Server(config);
+    server.receive(2, 1, HEARTBEAT);
+    server.receive(3, 2, { kind: 'vote', pre: false, last: EMPTY_LOG });
+    expect(server.raft.status).toMatchObject(config.stickiness ? { term: 1, vote: 0 } : { term: 2, vote: 3 });
+  });
+
+  test('a RequestVote with a stale log deposes a leader and gets no vote, unless stickiness is on', () => {
+    const server = new Server(config);
+    server.lead();
+    server.receive(3, 2, { kind: 'vote', pre: false, last: EMPTY_LOG });
+    expect(server.raft.status).toMatchObject(
+      config.stickiness ? { role: 'leader', term: 1 } : { role: 'follower', term: 2, vote: 0 },
+    );
+  });
+
+  test('a follower of a live leader refuses a pre-vote', () => {
+    const server = new Server(config);
+    server.receive(2, 1, HEARTBEAT);
+    server.receive(3, 2, { kind: 'vote', pre: true, last: EMPTY_LOG });
+    expect(server.sent.at(-1)).toMatchObject({ kind: 'voteReply', granted: false, term: 1 });
+  });
+});
+
+test.each(['preVote', 'checkQuorum', 'stickiness'])('lease reads need %s', (name) => {
+  expect(() => new Server({ leaseReads: true, [name]: false })).toThrow('Lease reads need');
+});
