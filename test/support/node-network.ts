@@ -126,7 +126,6 @@ export class NodeNetwork {
       nodes: ids,
       plan: { ...DEFAULTS, ...plan, voters, seed: String(seed), raft },
       nodeSeed: String(seed),
-      priorities: ids.map(() => raft.priority ?? 10),
       pace: { turnMs: 0.05, turnJitterMs: 0.5, clientMs: 0, timersFirst: false, dropsOldFrames: false },
       quality: QUALITY,
       host: this.#places,

@@ -65,6 +65,8 @@ export type HostCall =
       readonly stalledMs: number;
       /** See `Node.turn`. */
       readonly heardEverything: boolean;
+      /** The election timer fires at the beginning of this turn, whatever its deadline is. */
+      readonly timesOut?: boolean;
       /** Peers that have connected or reconnected. */
       readonly connected: readonly NodeId[];
       readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];

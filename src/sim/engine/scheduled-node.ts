@@ -50,8 +50,6 @@ export function outputBatches({ sent, replies }: NodeOutput): readonly OutputBat
 export class ScheduledNode {
   readonly id: NodeId;
   readonly random: Random;
-  /** See `RaftConfig.priority`. */
-  readonly priority: number;
   /** It joined later, with an empty data directory: it is not a founder. */
   isNewcomer = false;
   readonly clock: NodeClock = new NodeClock();
@@ -66,6 +64,8 @@ export class ScheduledNode {
   wasPaused = false;
   /** The input of a turn that was paused in the middle. */
   turnInput: TurnInput | undefined;
+  /** Whether its election timer fires in its next turn, before the deadline. */
+  timesOut = false;
   /** Its next timer. */
   timerMs: number = Infinity;
   /** The time of its next turn in the queue. `stamp`: the number of that turn; turns with older numbers are void. */
@@ -85,10 +85,9 @@ export class ScheduledNode {
   /** The last configuration that it knew. */
   config: Config | undefined;
 
-  constructor(id: NodeId, random: Random, priority: number) {
+  constructor(id: NodeId, random: Random) {
     this.id = id;
     this.random = random;
-    this.priority = priority;
   }
 
   /** Changes the rate of its clock, and with it the time of its next timer. */
@@ -99,7 +98,7 @@ export class ScheduledNode {
   }
 
   get hasInput(): boolean {
-    return this.frames.length > 0 || this.requests.length > 0 || this.connected.size > 0;
+    return this.frames.length > 0 || this.requests.length > 0 || this.connected.size > 0 || this.timesOut;
   }
 
   /** Begins a turn: reads the clock, and takes the messages of its peers. */
@@ -121,6 +120,7 @@ export class ScheduledNode {
   clear(): void {
     this.isUp = false;
     this.wasPaused = false;
+    this.timesOut = false;
     this.turnInput = undefined;
     this.pausedUntilMs = 0;
     this.timerMs = Infinity;
@@ -157,10 +157,10 @@ export class ScheduledNodes {
     return this.#all.has(id);
   }
 
-  add(id: NodeId, priority: number): void {
+  add(id: NodeId): void {
     assert(!this.present.some((node) => node.id === id), `n${id} is there already`);
     // The word "seat" is part of the seed: with another one, all known seeds would be different runs.
-    const node = this.#all.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`), priority);
+    const node = this.#all.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
     node.life = Math.max(node.life, this.#livesBefore);
     this.#all.set(id, node);
     this.present = [...this.present, node];

@@ -3,7 +3,7 @@
  * the nodes' turns, and injects faults. All randomness comes from one seed. It checks nothing itself, but reports everything to an
  * observer.
  */
-import { assert, at, defined } from '../../lib/assert.ts';
+import { assert, defined } from '../../lib/assert.ts';
 import { InFlight } from '../../lib/in-flight.ts';
 import { Random } from '../../lib/random.ts';
 import { ENVELOPES } from '../../net/codec.ts';
@@ -115,6 +115,7 @@ export class Scheduler {
   });
   readonly #nodes: ScheduledNodes;
   readonly #plan: Omit<NodePlan, 'id'>;
+  readonly #tuneNode: ((id: NodeId) => NodePlan['raft']) | undefined;
   readonly #pace: Pace;
   readonly #host: NodeHost;
   readonly #observer: SchedulerObserver;
@@ -132,8 +133,8 @@ export class Scheduler {
     readonly plan: Omit<NodePlan, 'id'>;
     /** Seeds the nodes' own randomness. Default: derived from the seed of the plan. */
     readonly nodeSeed?: string;
-    /** Election priorities, in the order of `nodes`. */
-    readonly priorities: readonly number[];
+    /** The settings in which a node differs from the plan. Default: none. */
+    readonly tuneNode?: (id: NodeId) => NodePlan['raft'];
     readonly pace: Pace;
     readonly quality: LinkQuality;
     readonly host: NodeHost;
@@ -146,6 +147,7 @@ export class Scheduler {
     const { seed } = plan;
     this.#nodes = new ScheduledNodes(seed, options.livesBefore ?? 0);
     this.#plan = { ...plan, seed: options.nodeSeed ?? `${seed}/node` };
+    this.#tuneNode = options.tuneNode;
     this.#pace = options.pace;
     this.#host = options.host;
     this.#observer = options.observer;
@@ -153,7 +155,7 @@ export class Scheduler {
     this.#queue = new EventQueue(new Random(`${seed}/ties`));
     this.#random = new Random(`${seed}/clients`);
     this.network = new Network({ nodes, seed, quality });
-    for (const [i, id] of nodes.entries()) this.#nodes.add(id, at(options.priorities, i));
+    for (const id of nodes) this.#nodes.add(id);
   }
 
   get nodes(): readonly ScheduledNode[] {
@@ -179,10 +181,10 @@ export class Scheduler {
   }
 
   /** Adds a node with an empty disk, without starting it. It is not a founder: the others must add it as a member. */
-  add(id: NodeId, priority: number): void {
+  add(id: NodeId): void {
     if (this.#nodes.has(id)) this.#host.call(id, { kind: 'wipe' });
     else this.network.add(id);
-    this.#nodes.add(id, priority);
+    this.#nodes.add(id);
     this.node(id).isNewcomer = true;
     this.hash.text(`add ${id}`);
   }
@@ -283,10 +285,10 @@ export class Scheduler {
     return node.isUp;
   }
 
-  #planOf({ id, isNewcomer, priority }: ScheduledNode): NodePlan {
+  #planOf({ id, isNewcomer }: ScheduledNode): NodePlan {
     const { voters, raft } = this.#plan;
     const isFounder = voters.includes(id) && !isNewcomer;
-    return { ...this.#plan, id, voters: isFounder ? voters : [], raft: { ...raft, priority } };
+    return { ...this.#plan, id, voters: isFounder ? voters : [], raft: { ...raft, ...this.#tuneNode?.(id) } };
   }
 
   /** Ends the process of a node: its memory is lost, its disk stays as it is. */
@@ -356,6 +358,13 @@ export class Scheduler {
     const node = this.node(id);
     node.pausedUntilMs = this.nowMs;
     this.#schedule(node);
+  }
+
+  /** Fires the election timer of a running node: at once, or as soon as the node has finished its present turn. */
+  fireElectionTimer(id: NodeId): void {
+    const node = this.node(id);
+    node.timesOut = true;
+    this.#turn(node, (node.stamp += 1));
   }
 
   /** Breaks the connection between two nodes, and opens a new one. */
@@ -485,10 +494,11 @@ export class Scheduler {
   #fullTurn(node: ScheduledNode): Turn {
     const { nowMs, connected, frames } = node.turnInput ?? node.takeInput(this.nowMs);
     node.turnInput = undefined;
-    const { requests } = node;
+    const { requests, timesOut } = node;
     node.requests = [];
+    node.timesOut = false;
     const stalledMs = node.clock.read(this.nowMs) - nowMs;
-    const input = { connected, frames, requests };
+    const input = { connected, frames, requests, timesOut };
     return { kind: 'turn', nowMs, clockRate: node.clock.rate, stalledMs, heardEverything: true, ...input };
   }
 

@@ -157,6 +157,7 @@ export class SimNode {
   #turn(turn: Turn): void {
     const node = defined(this.#node, 'running node');
     this.#clock = turn;
+    if (turn.timesOut === true) node.fireElectionTimer(turn.nowMs);
     for (const peer of turn.connected) node.connected(peer);
     for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES.decode(bytes));
     for (const { id, request, options } of turn.requests) {

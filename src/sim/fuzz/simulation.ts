@@ -3,6 +3,7 @@
  * healthy, and must elect a leader and serve. Then all nodes are healthy, and must converge. Invariants are checked after every
  * turn, and the history of the clients at the end.
  */
+import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
@@ -10,7 +11,7 @@ import { membersOf } from '../../raft/membership.ts';
 import { Answers } from './answers.ts';
 import { type RunPlan, drawRun } from './generate.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
-import type { HostResult, NodeHost } from '../engine/host.ts';
+import type { HostResult, NodeHost, NodePlan } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import { Invariants } from './invariants.ts';
 import { Leadership } from './leadership.ts';
@@ -88,7 +89,18 @@ class Simulation implements RunState, SchedulerObserver {
     this.traffic = new TrafficMeter({ members: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
     const { node, calm: quality, electionMs } = plan;
     const { seed } = node;
-    const scheduler = new Scheduler({ ...plan, ...options, plan: node, quality, host, observer: this });
+    const tuneNode = (id: NodeId): NodePlan['raft'] => ({
+      priority: at(plan.priorities, plan.nodes.indexOf(id)),
+    });
+    const scheduler = new Scheduler({
+      ...plan,
+      ...options,
+      plan: node,
+      tuneNode,
+      quality,
+      host,
+      observer: this,
+    });
     this.scheduler = scheduler;
     this.supervisor = new Supervisor(scheduler, { seed, electionMs });
     const replaced = (id: NodeId): void => this.#invariants.wiped(id);

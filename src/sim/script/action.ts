@@ -16,7 +16,7 @@ export type Change =
 /** The timeout of a `run until` without `within`. */
 export const RUN_MS_MAX = 10_000;
 
-/** Why a real cluster refuses the acts that control time, single messages or power. */
+/** Why a real cluster refuses the acts that control time, timers, single messages or power. */
 export const NEEDS_SIMULATION = 'This needs a simulated cluster: run "oxide-kv demo --simulated"';
 
 /** `node`: {@link LEADER} stands for the present leader. */
@@ -34,6 +34,8 @@ interface ActFields {
   readonly wipe: OnNode;
   /** All nodes crash, and their disks lose unsynced writes. */
   readonly cutPower: object;
+  /** The election timer of the node fires now. */
+  readonly timeout: OnNode;
   readonly isolate: OnNode;
   readonly rejoin: OnNode;
   /** Injects a fault into the disk or the clock of a node, or ends it. */
@@ -70,7 +72,9 @@ type ActKind = keyof ActFields;
 export type Act<K extends ActKind = ActKind> = { [P in K]: { readonly kind: P } & ActFields[P] }[K];
 
 /** An act on a node as a whole. */
-export type NodeAct = Act<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'isolate' | 'rejoin'>;
+export type NodeAct = Act<
+  'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'timeout' | 'isolate' | 'rejoin'
+>;
 
 /** The result of an act in a few words, or empty. It may contain data of clients: sanitize it before showing it. */
 export interface StageAnswer {
@@ -119,8 +123,19 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
       for (const { id } of cluster.nodes) time.act({ kind: 'cutPower', node: id });
     },
   },
+  timeout: {
+    text: ({ node }) => `timeout ${nodeText(node)}`,
+    perform({ node }, { cluster, time }) {
+      const { state } = cluster.node(node);
+      if (state !== 'running')
+        throw new OxideError('bad_request', `n${node} is ${state}, so its election timer is not running`);
+      if (cluster.view().nodes.find(({ id }) => id === node)?.status?.raft.role === 'leader')
+        throw new OxideError('bad_request', `n${node} is a leader, and a leader has no election timer`);
+      time.act({ kind: 'timeout', node });
+    },
+  },
   isolate: {
-    text: ({ node }) => `cut ${nodeText(node)}`,
+    text: ({ node }) => `isolate ${nodeText(node)}`,
     perform: ({ node }, { cluster }) => cluster.isolate(node),
   },
   rejoin: {

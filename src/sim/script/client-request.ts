@@ -8,17 +8,17 @@ export type ClientRequest =
   | { readonly kind: 'cas'; readonly key: string; readonly expected: string; readonly value: string }
   | { readonly kind: 'get'; readonly key: string };
 
-/** `write color red`. */
+/** `set x 1`. */
 export function requestText(request: ClientRequest): string {
   switch (request.kind) {
     case 'set':
-      return `write ${request.key} ${request.value}`;
+      return `set ${request.key} ${request.value}`;
     case 'delete':
-      return `delete ${request.key}`;
+      return `del ${request.key}`;
     case 'cas':
       return `cas ${request.key} ${request.expected} ${request.value}`;
     case 'get':
-      return `read ${request.key}`;
+      return `get ${request.key}`;
     default:
       return unreachable(request);
   }

@@ -51,8 +51,9 @@ export const COMMANDS: readonly StageCommand[] = [
   onNode('freeze', 'z', 'freeze (pause) or thaw it'),
   onNode('thaw', 'z', 'resume a frozen node'),
   onNode('wipe', undefined, 'crash it and erase its disk'),
-  { ...onNode('isolate', 'x', 'cut it off, or reconnect it'), form: 'cut n1' },
-  onNode('rejoin', 'x', 'reconnect a node that is cut off'),
+  onNode('timeout', undefined, 'fire its election timer now'),
+  onNode('isolate', 'x', 'isolate it, or reconnect it'),
+  onNode('rejoin', 'x', 'reconnect an isolated node'),
   onHardware('disk n1 slow', 'ds', 'make disk writes slow', { kind: 'disk', disk: 'slow' }),
   onHardware('disk n1 full', 'df', 'fill the disk', { kind: 'disk', disk: 'full' }),
   onHardware('disk n1 failing', 'dx', 'make the next disk write fail', { kind: 'disk', disk: 'failing' }),
@@ -78,10 +79,10 @@ export const COMMANDS: readonly StageCommand[] = [
   plain('restart all', 'restart all crashed nodes', 'cluster', 'b', { kind: 'restartAll' }),
   plain('power cut', 'cut the power of all nodes', 'cluster', 'P', { kind: 'cutPower' }),
   plain('reset', 'delete all keys, heal all faults', 'cluster', undefined, { kind: 'reset' }),
-  onStore('write color red', 'w', 'write; "via n1" picks a node', write),
-  onStore('delete color', 'D', 'delete a key', (text) => oneKey(text, 'delete')),
-  onStore('cas color red blue', undefined, 'write blue if color is red', compareAndSet),
-  onStore('read color', 'e', 'read a key', (text) => oneKey(text, 'get')),
+  onStore('set x 1', 'w', 'write a key; "via n1" picks a node', write),
+  onStore('del x', 'D', 'delete a key', (text) => oneKey(text, 'delete')),
+  onStore('cas x 1 2', undefined, 'set x to 2 if it is 1', compareAndSet),
+  onStore('get x', 'e', 'read a key', (text) => oneKey(text, 'get')),
   plain('load on', 'toggle a 20 writes/s load', 'clients', 'W', { kind: 'workload', isOn: true }),
   plain('load off', 'end the load', 'clients', 'W', { kind: 'workload', isOn: false }),
   { form: `load ${RATE_MAX}`, does: 'this many writes/s, or fewer', section: 'clients', parse: parseLoad },
@@ -128,18 +129,28 @@ const SUGGESTED_CHARACTERS_MAX = 12;
 
 /** Other words for the same commands, such as those of other stores. */
 const SYNONYMS: ReadonlyMap<string, string> = new Map([
-  ['set', 'write'],
-  ['put', 'write'],
-  ['get', 'read'],
-  ['del', 'delete'],
-  ['isolate', 'cut'],
+  ['write', 'set'],
+  ['put', 'set'],
+  ['read', 'get'],
+  ['delete', 'del'],
 ]);
+
+/** Returns the name of the command that a word stands for. With a node instead of a link, `cut` means `isolate`. */
+function resolveSynonym(word: string, rest: string): string {
+  return word === 'cut' && nodeOrLeader(rest) !== undefined ? 'isolate' : (SYNONYMS.get(word) ?? word);
+}
+
+/** Finds the first command whose form begins with these words, such as `restart` or `restart all`. */
+export function findCommand(words: string): StageCommand | undefined {
+  const start = SYNONYMS.get(words) ?? words;
+  return COMMANDS.find(({ form }) => form === start || form.startsWith(`${start} `));
+}
 
 /** Parses one command. */
 export function parseCommand(text: string): Parsed {
   const [typed, rest] = split(text.trim());
   if (typed === '') return { kind: 'error', why: 'Type a command, such as: crash n1' };
-  const name = SYNONYMS.get(typed) ?? typed;
+  const name = resolveSynonym(typed, rest);
   const forms: string[] = [];
   for (const { form, parse } of COMMANDS) {
     const [word, behind] = split(form);
@@ -157,7 +168,7 @@ export function parseCommand(text: string): Parsed {
 /** Whether a text is this command, with any arguments. */
 export function isUseOf({ form, parse }: StageCommand, text: string): boolean {
   const [name, rest] = split(text.trim());
-  return (SYNONYMS.get(name) ?? name) === split(form)[0] && parse(rest) !== undefined;
+  return resolveSynonym(name, rest) === split(form)[0] && parse(rest) !== undefined;
 }
 
 /** Suggests the right form; of many, the one nearest to the text. */

@@ -14,6 +14,8 @@ export type VirtualAct =
   | { readonly kind: 'add' | 'remove' | 'crash' | 'wipe' | 'freeze' | 'thaw'; readonly node: number }
   /** The node crashes, and its disk loses all unsynced writes. */
   | { readonly kind: 'cutPower'; readonly node: number }
+  /** The election timer of a running node fires now. */
+  | { readonly kind: 'timeout'; readonly node: number }
   /** Starts the node after `bootMs`, unless another act cancels that. */
   | { readonly kind: 'start'; readonly node: number; readonly bootMs: number }
   | { readonly kind: 'partition'; readonly groups: readonly (readonly number[])[] }
@@ -47,13 +49,20 @@ export type TimeAct = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBac
  */
 export type MessageAct = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
 
+/** What the store adds to the elections of the paper. See `RaftConfig`. */
+export const EXTENSIONS = ['pre-vote', 'check-quorum', 'stickiness'] as const;
+
+export type Extension = (typeof EXTENSIONS)[number];
+
 /** The start of a run: its nodes, from n1 on, have empty disks. */
 export interface Beginning {
   /** The number of nodes. */
   readonly nodes: number;
   readonly seed: number;
-  /** Nodes whose election timeout is shorter than that of the others. */
+  /** The nodes with the shortest election timeouts. With every seed they time out in this order, and before all others. */
   readonly eager: readonly number[];
+  /** The extensions that are switched on; with none, the nodes follow the paper. Default: all, as in the real store. */
+  readonly extensions?: readonly Extension[];
   /** The rule or duty that the nodes break. Default: none. */
   readonly broken?: string;
   /** A leader sends one entry per message, so that users can deliver them one by one. */

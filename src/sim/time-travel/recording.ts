@@ -89,6 +89,7 @@ const anyAct: Layout<VirtualAct> = variants({
   command: [16, { text: words }],
   request: [17, { node, id: natural(1), forward: flag, repeat: optional(mark), request }],
   cutPower: [18, { node }],
+  timeout: [19, { node }],
 });
 
 /** Most acts come whole milliseconds after the one before: `passedMs` takes a byte or two, `atMs` eight. */

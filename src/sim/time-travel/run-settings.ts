@@ -1,12 +1,12 @@
 /** The settings of a run in virtual time: fast nodes, and a network slow enough to watch. */
-import { PRIORITY_MAX } from '../../raft/config.ts';
+import type { RaftConfig } from '../../raft/config.ts';
 import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
 import type { LinkQuality } from '../engine/network.ts';
 import type { Pace, Scheduler } from '../engine/scheduler.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { SLOW_SYNC_MS } from '../../cluster/hardware.ts';
 import type { Hardware, LinkView } from '../../cluster/view.ts';
-import type { Beginning } from './api.ts';
+import { type Beginning, EXTENSIONS } from './api.ts';
 
 type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' | 'observer' | 'trace'>;
 
@@ -14,6 +14,7 @@ export interface RunSettings extends Pick<Beginning, 'seed' | 'eager'> {
   /** See `Beginning`. */
   readonly broken: string | undefined;
   readonly singleEntries?: true | undefined;
+  readonly extensions?: Beginning['extensions'];
   readonly nodes: readonly number[];
   /** The first voters. */
   readonly founders: readonly number[];
@@ -65,8 +66,20 @@ export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
 const KEPT_WRITES = 5000;
 /** A node starts less often in one run. */
 const LIVES_MAX = 1_000_000;
-/** The election priority of every node. If some nodes are eager, the others get 0, and so a longer timeout. */
-export const PRIORITY: number = PRIORITY_MAX;
+/**
+ * The distance between the election timeouts of eager nodes, and the width of the range of each, as fractions of the shortest
+ * timeout. The gap between two ranges is longer than a heartbeat interval, so the order holds even if a node misses the last heartbeat.
+ */
+const EAGER_STEP = 0.3;
+const EAGER_SPREAD = 0.05;
+
+/** Gives each eager node a range of election timeouts of its own. The range of all other nodes follows the last of these. */
+function orderTimeouts(eager: readonly number[], id: number): Partial<RaftConfig> {
+  if (eager.length === 0) return {};
+  const rank = eager.indexOf(id) + 1;
+  if (rank === 0) return { timeoutOffset: (eager.length + 1) * EAGER_STEP };
+  return { timeoutOffset: rank * EAGER_STEP, timeoutSpread: EAGER_SPREAD };
+}
 
 /** The seed of all randomness in a run, also on the disks of its nodes. */
 export function runSeed(seed: number): string {
@@ -85,6 +98,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
     eager,
     broken,
     singleEntries,
+    extensions = EXTENSIONS,
     sleepAfterMs = 0,
   } = choice;
   return {
@@ -96,6 +110,9 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
         electionMs: 250,
         heartbeatMs: 50,
         quiesceAfterMs: sleepAfterMs,
+        preVote: extensions.includes('pre-vote'),
+        checkQuorum: extensions.includes('check-quorum'),
+        stickiness: extensions.includes('stickiness'),
         // The first entry of a message may exceed the limit, so each message has one.
         ...(singleEntries === true ? { appendBytesMax: 1 } : {}),
       },
@@ -109,7 +126,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
       storage: { kind: engine },
       broken,
     },
-    priorities: nodes.map((id) => (eager.length === 0 || eager.includes(id) ? PRIORITY : 0)),
+    tuneNode: (id) => orderTimeouts(eager, id),
     pace: PACE,
     quality: QUALITY,
     livesBefore: (run - 1) * LIVES_MAX,

@@ -20,7 +20,7 @@ import {
 } from '../../lib/codec/schema.ts';
 import { line } from '../../net/watch-codec.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
-import type { Beginning } from './api.ts';
+import { type Beginning, EXTENSIONS } from './api.ts';
 import { type Position, type RecordedAct, acts } from './recording.ts';
 
 export interface SharedRun extends Beginning {
@@ -59,6 +59,7 @@ const RUN: Codec<SharedRun> = codecOf(
     position: objectOf({ step: natural(0, STEPS_MAX), atMs: float(0), actCount: natural(), hash: line }),
     broken: optional(line),
     singleEntries: optional(mark),
+    extensions: optional(listOf(oneOf(...EXTENSIONS), EXTENSIONS.length)),
   }),
 );
 

@@ -62,7 +62,7 @@ export function timeControls(parts: Parts): TimeControl {
 
 async function restart(
   { run, travel, data, breaker, startNodes }: Parts,
-  { nodes, seed, eager, broken, singleEntries }: Beginning,
+  { nodes, seed, eager, broken, singleEntries, extensions }: Beginning,
 ): Promise<void> {
   if (!data.identity.isNew)
     throw new OxideError(
@@ -72,14 +72,14 @@ async function restart(
   breaker?.(broken);
   const ids = Array.from({ length: nodes }, (_, i) => i + 1);
   data.identity.useUp(nodes);
-  const beginning = { seed, eager, broken, singleEntries };
+  const beginning = { seed, eager, broken, singleEntries, extensions };
   await travel.restart({ ...run.settings, ...beginning, nodes: ids, founders: ids });
   await startNodes();
 }
 
 async function share({ run, past, data }: Parts): Promise<string> {
   const { isNew, engine } = data.identity;
-  const { seed, nodes, eager, broken, singleEntries, sleepAfterMs } = run.settings;
+  const { seed, nodes, eager, broken, singleEntries, extensions, sleepAfterMs } = run.settings;
   if (!isNew)
     throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
   const position = past.position ?? run.position;
@@ -89,7 +89,7 @@ async function share({ run, past, data }: Parts): Promise<string> {
     nodes: nodes.length,
     eager,
     engine,
-    ...given({ broken, singleEntries, sleepAfterMs }),
+    ...given({ broken, singleEntries, extensions, sleepAfterMs }),
     acts: run.actsBefore(position),
     position,
   });

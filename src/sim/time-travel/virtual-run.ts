@@ -15,7 +15,7 @@ import { HARDWARE_NEWS } from '../../cluster/node-news.ts';
 import { type RecordedCommand, type Position, type RecordedAct, Recording } from './recording.ts';
 import type { LinkView } from '../../cluster/view.ts';
 import { betweenSlices } from './virtual-time.ts';
-import { DISKS, PRIORITY, type RunSettings, linkQuality, schedulerOptions } from './run-settings.ts';
+import { DISKS, type RunSettings, linkQuality, schedulerOptions } from './run-settings.ts';
 
 /** A node that lags for longer is not waited for. */
 const CATCH_UP_MS = 1000;
@@ -209,7 +209,7 @@ export class VirtualRun {
     if (!('node' in act)) return true;
     const isUp = nodes.some(({ id, isUp: runs }) => id === act.node && runs);
     if (isUp && (act.kind === 'start' || act.kind === 'remove')) return false;
-    if (!isUp && (act.kind === 'freeze' || act.kind === 'thaw')) return false;
+    if (!isUp && (act.kind === 'freeze' || act.kind === 'thaw' || act.kind === 'timeout')) return false;
     return isThere(act.node) && (act.kind !== 'request' || act.id === this.nextRequestId);
   }
 
@@ -228,7 +228,7 @@ export class VirtualRun {
     const scheduler = this.#scheduler;
     switch (act.kind) {
       case 'add':
-        scheduler.add(act.node, PRIORITY);
+        scheduler.add(act.node);
         this.#network.add(act.node);
         return this.#applyFaults();
       case 'remove':
@@ -250,6 +250,8 @@ export class VirtualRun {
         return scheduler.pause(act.node, Infinity);
       case 'thaw':
         return scheduler.resume(act.node);
+      case 'timeout':
+        return scheduler.fireElectionTimer(act.node);
       case 'partition':
         this.#network.partition(act.groups);
         return this.#applyFaults();

@@ -75,7 +75,6 @@ function cluster(afterMs: number): {
       storage: { kind: 'memory' },
       broken: undefined,
     },
-    priorities: [10, 10],
     pace: { turnMs: 0.1, turnJitterMs: 0, clientMs: 0.1, timersFirst: false, dropsOldFrames: true },
     quality: CALM,
     host,

@@ -16,7 +16,7 @@ function leader(
   leaseUntilMs = 0,
   voters: readonly number[] = [1, 2, 3],
 ): ScheduledNode {
-  const scheduled = new ScheduledNode(id, new Random(id), 10);
+  const scheduled = new ScheduledNode(id, new Random(id));
   const node = new FakeNode(id, voters);
   node.leads(term);
   node.leaseUntilMs = leaseUntilMs;

@@ -1,0 +1,101 @@
+/** Election timers in a simulated cluster: the order of the eager nodes, the command `timeout`, and runs without extensions. */
+import { expect, onTestFinished, test } from 'vitest';
+import { Random } from '../../../src/lib/random.ts';
+import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
+import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
+import { readScript, runScript } from '../../../src/sim/script/script.ts';
+import type { Extension } from '../../../src/sim/time-travel/api.ts';
+import { schedulerOptions } from '../../../src/sim/time-travel/run-settings.ts';
+import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
+
+async function start(options: VirtualClusterOptions): Promise<VirtualCluster> {
+  const cluster = await VirtualCluster.start(options);
+  onTestFinished(() => cluster.stop());
+  return cluster;
+}
+
+async function play(cluster: VirtualCluster, source: string): Promise<void> {
+  await runScript(readScript(source.replaceAll('; ', '\n')), cluster, () => undefined);
+}
+
+function listRoles(cluster: VirtualCluster): readonly string[] {
+  return cluster.view().nodes.map(({ status }) => `${status?.raft.role} ${status?.raft.term}`);
+}
+
+const ignore = (): void => undefined;
+
+test('the eager nodes lead terms 1, 2 and 3 in their order, with 200 seeds', () => {
+  const nodes = [1, 2, 3, 4, 5];
+  const observer = {
+    started: ignore,
+    observed: ignore,
+    wentDown: ignore,
+    submitted: ignore,
+    replied: ignore,
+    lost: ignore,
+  };
+  for (let seed = 1; seed <= 200; seed++) {
+    const random = new Random(seed);
+    const eager = random.shuffled(nodes).slice(0, random.int(3, 5));
+    const extensions = seed % 2 === 0 ? [] : undefined;
+    const settings = {
+      seed,
+      eager,
+      extensions,
+      nodes,
+      founders: nodes,
+      broken: undefined,
+      cluster: 'test',
+      run: 1,
+    };
+    const host = new InProcessHost({ seed: `${seed}` });
+    const scheduler = new Scheduler({
+      ...schedulerOptions({ ...settings, engine: 'memory' }),
+      host,
+      observer,
+    });
+    for (const id of nodes) scheduler.start(id);
+    for (const [i, id] of eager.slice(0, 3).entries()) {
+      scheduler.run(scheduler.nowMs + 2000, () => scheduler.leader !== 0);
+      expect([scheduler.leader, scheduler.node(id).seen?.raft.term], `seed ${seed}`).toEqual([id, i + 1]);
+      scheduler.run(scheduler.nowMs + 30 + 50 * random.ratio());
+      scheduler.crash(id);
+    }
+  }
+}, 60_000);
+
+test('"timeout" makes a candidate at once, which deposes a live leader', async () => {
+  const cluster = await start({ nodes: 3, seed: 1, eager: [1], extensions: [] });
+  await play(cluster, 'run until leader n1; run 70ms; timeout n3');
+  expect(listRoles(cluster)).toEqual(['leader 1', 'follower 1', 'candidate 2']);
+  await play(cluster, 'timeout n3; run 20ms');
+  expect(listRoles(cluster)).toEqual(['follower 3', 'follower 3', 'leader 3']);
+});
+
+test.each([
+  ['timeout leader', 'n1 is a leader, and a leader has no election timer'],
+  ['crash n2; timeout n2', 'n2 is crashed, so its election timer is not running'],
+  ['freeze n2; timeout n2', 'n2 is frozen, so its election timer is not running'],
+  ['timeout n7', 'There is no node 7'],
+])('"%s" is impossible', async (source, why) => {
+  const cluster = await start({ nodes: 3, seed: 1, eager: [1] });
+  await expect(play(cluster, `run until leader; ${source}`)).rejects.toThrow(why);
+});
+
+test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { extensions: ['check-quorum'] }])(
+  'a shared run keeps its timeouts and extensions: %j',
+  async (chosen) => {
+    const first = await start({ nodes: 3, seed: 1 });
+    await first.time.restart({ nodes: 3, seed: 2, eager: [1], ...chosen });
+    await play(
+      first,
+      'timeout n2; run until leader; run 70ms; timeout n3; timeout n3; run 50ms; isolate leader; run 1s',
+    );
+    const run = await runOfText(await first.time.share());
+    expect(run.extensions).toEqual(chosen.extensions);
+    const second = await start({ ...run, isToPlay: true });
+    await second.play(run);
+    expect(second.hash).toBe(first.hash);
+  },
+);
