@@ -104,7 +104,7 @@ export function actOf({ solution }: Position): Act | undefined {
 }
 
 /** The goals of a position, parsed. */
-export function goalsOf({ goals }: Position): readonly Condition[] {
+export function goalsOf({ goals }: Pick<Position, 'goals'>): readonly Condition[] {
   return goals.map((goal) => defined(parseCondition(goal), `condition "${goal}"`));
 }
 

@@ -1,8 +1,9 @@
 /** Compares the learner's acts with the first tries and the solution of a level. Pure. */
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
-import type { Act } from '../../sim/script/action.ts';
+import { type Act, actText } from '../../sim/script/action.ts';
 import type { Condition } from '../../sim/script/conditions.ts';
-import { actIn } from './lesson.ts';
+import type { Stage } from '../../sim/script/executor.ts';
+import { actIn, goalsOf } from './lesson.ts';
 import type { Level } from './level.ts';
 
 /** The run at a moment. */
@@ -20,6 +21,16 @@ const TOGETHER_MS = 100;
  */
 export function answerTo({ tries }: Pick<Level, 'tries'>, acts: readonly TimedCommand[]): string | undefined {
   return tries.find((each) => isTry(each.acts, acts))?.answer;
+}
+
+/** Returns the text of the level's first near miss whose conditions all hold now, or undefined if there is none. */
+export function findNearMiss(
+  { nearMisses }: Pick<Level, 'nearMisses'>,
+  stage: Pick<Stage, 'holds'>,
+): string | undefined {
+  return nearMisses.find(({ conditions }) =>
+    goalsOf({ goals: conditions }).every((condition) => stage.holds(condition)),
+  )?.text;
 }
 
 function isTry(lines: readonly string[], acts: readonly TimedCommand[]): boolean {
@@ -76,5 +87,5 @@ function isSame(acts: readonly TimedCommand[], index: number, line: string): boo
   const [via, node = ''] = / via (n\d)$/.exec(text) ?? [];
   const isAnyNode = via !== undefined && !acts.slice(0, index).some((act) => act.text.includes(node));
   const sent = isAnyNode && !line.includes(' via ') ? text.slice(0, -via.length) : text;
-  return sent.replace(/ next\b/, '') === line.replace(/ next\b/, '');
+  return sent.replace(/ next\b/, '') === actText(actIn(line)).replace(/ next\b/, '');
 }

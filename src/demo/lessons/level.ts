@@ -5,10 +5,11 @@
 import { nearest } from '../../lib/nearest.ts';
 import { sanitize } from '../../lib/text.ts';
 import { nodeOf } from '../../sim/engine/selectors.ts';
-import { COMMANDS, type StageCommand, parseCommand } from '../../sim/script/commands.ts';
+import { COMMANDS, type StageCommand, findCommand, parseCommand } from '../../sim/script/commands.ts';
 import { BREAKABLE } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
-import { type Position, actIn } from './lesson.ts';
+import { EXTENSIONS, type Extension } from '../../sim/time-travel/api.ts';
+import { type Position, type Question, actIn } from './lesson.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';
 
 /** A position that is solved with a few acts. A rule of Raft may be switched off in it. */
@@ -24,6 +25,17 @@ export interface Level extends Position {
   readonly tools: readonly StageCommand[];
   /** Common first tries, none of which solves the level. */
   readonly tries: readonly FirstTry[];
+  readonly nearMisses: readonly NearMiss[];
+  /** The line in the level's text of each command, goal and try. */
+  readonly lineNumbers: Readonly<Record<'before' | 'solution' | 'goals' | 'tries', readonly number[]>>;
+}
+
+/** A state that is close to the goals. */
+export interface NearMiss {
+  /** Conditions in script syntax, all of which hold in that state. */
+  readonly conditions: readonly string[];
+  /** Says what is still missing. */
+  readonly text: string;
 }
 
 export interface FirstTry {
@@ -41,7 +53,20 @@ interface Header {
 
 /** The required headers. */
 const NEEDED = ['cluster', 'tools', 'text', 'goal', 'hint', 'why'] as const;
-const HEADERS = [...NEEDED, 'chapter', 'teaches', 'broken', 'messages', 'try', 'rule', 'you'] as const;
+const HEADERS = [
+  ...NEEDED,
+  'chapter',
+  'teaches',
+  'broken',
+  'extensions',
+  'messages',
+  'question',
+  'answer',
+  'try',
+  'close',
+  'rule',
+  'you',
+] as const;
 type HeaderName = (typeof HEADERS)[number];
 
 /** The size limit of a level, which may come from a link. */
@@ -51,6 +76,9 @@ const BEFORE_MS_MAX = 600_000;
 const NODES_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
 const SINGLE_ENTRIES = 'one entry each';
+/** Ends the right answer to a question. */
+const RIGHT_MARK = ' (right)';
+const ANSWERS_MAX = 6;
 
 /** Parses a level. @throws ScriptFailure with the first wrong line and the nearest valid word */
 export function readLevel(source: string): Level {
@@ -62,13 +90,17 @@ export function readLevel(source: string): Level {
   if (title === undefined) throw new ScriptFailure(1, 'Begin with the title, such as: # Two kings');
   const headers: Header[] = [];
   const commands = { before: [] as string[], solution: [] as string[] };
+  const commandLines = { before: [] as number[], solution: [] as number[] };
   for (const [i, text] of lines.entries()) {
     const line = i + 2;
     // Indented lines are output of an earlier run as a script.
     if (text.trim() === '' || /^\s/.test(text)) continue;
     if (text.startsWith('#')) headers.push(readHeader(text, line));
-    else
-      commands[headers.some(({ name }) => name === 'you') ? 'solution' : 'before'].push(command(text, line));
+    else {
+      const part = headers.some(({ name }) => name === 'you') ? 'solution' : 'before';
+      commands[part].push(command(text, line));
+      commandLines[part].push(line);
+    }
   }
   const missing = [...NEEDED, 'you' as const].find((name) => !headers.some((header) => header.name === name));
   if (missing !== undefined)
@@ -79,7 +111,10 @@ export function readLevel(source: string): Level {
   const fields = fieldsOf(headers);
   const problem = excessIn(fields.nodes, commands.before);
   if (problem !== undefined) throw new ScriptFailure(lines.length + 1, problem);
-  return { name: nameOf(title), title, ...fields, ...commands };
+  const findLines = (name: HeaderName): readonly number[] =>
+    headers.filter((header) => header.name === name).map(({ line }) => line);
+  const lineNumbers = { ...commandLines, goals: findLines('goal'), tries: findLines('try') };
+  return { name: nameOf(title), title, ...fields, ...commands, lineNumbers };
 }
 
 /** Why the prelude exceeds a limit; undefined if it does not. */
@@ -125,7 +160,9 @@ function readHeader(text: string, line: number): Header {
   return { name, value: value.trim(), line };
 }
 
-function fieldsOf(headers: readonly Header[]): Omit<Level, 'name' | 'title' | 'before' | 'solution'> {
+function fieldsOf(
+  headers: readonly Header[],
+): Omit<Level, 'name' | 'title' | 'before' | 'solution' | 'lineNumbers'> {
   const all = (name: HeaderName): readonly Header[] => headers.filter((header) => header.name === name);
   const text = (name: HeaderName): string =>
     all(name)
@@ -136,10 +173,13 @@ function fieldsOf(headers: readonly Header[]): Omit<Level, 'name' | 'title' | 'b
   const [cluster] = each('cluster', readCluster);
   const [broken] = each('broken', readBroken);
   const [singleEntries] = each('messages', readMessages);
+  const question = readQuestion(all('question'), all('answer'));
   return {
     ...(cluster ?? { nodes: 0, seed: 0, eager: [] }),
     ...(broken === undefined ? {} : { broken }),
     ...(singleEntries === undefined ? {} : { singleEntries }),
+    ...(question === undefined ? {} : { question }),
+    extensions: [...new Set(each('extensions', readExtensions).flat())],
     chapter: text('chapter'),
     teaches: text('teaches'),
     text: text('text'),
@@ -149,19 +189,24 @@ function fieldsOf(headers: readonly Header[]): Omit<Level, 'name' | 'title' | 'b
     goals: each('goal', readGoal),
     hints: each('hint', (hint) => hint),
     tries: each('try', readTry),
+    nearMisses: each('close', readNearMiss),
   };
 }
 
-/** `5 nodes, seed 27, n3 n1 first`. */
+/** Parses `5 nodes, seed 27, n3 n1 first`. Only the number of nodes is required. */
 function readCluster(value: string, line: number): Pick<Level, 'nodes' | 'seed' | 'eager'> {
-  const [, count = '', number = '', first = ''] =
-    /^(\d) nodes, seed (\d{1,10})(?:, ((?:n\d )+)first)?$/.exec(value) ?? [];
+  const [, count = '', number = '1', first = ''] =
+    /^(\d) nodes(?:, seed (\d{1,10}))?(?:, ((?:n\d )+)first)?$/.exec(value) ?? [];
   const [nodes, seed] = [Number(count), Number(number)];
   const eager = first
     .trim()
     .split(' ')
     .flatMap((name) => nodeOf(name) ?? []);
-  const isPossible = nodes >= 1 && nodes <= NODES_MAX && seed <= SEED_MAX && eager.every((id) => id <= nodes);
+  const isPossible =
+    nodes >= 1 &&
+    nodes <= NODES_MAX &&
+    seed <= SEED_MAX &&
+    eager.every((id, i) => id <= nodes && eager.indexOf(id) === i);
   if (!isPossible)
     throw new ScriptFailure(line, 'Write it like this: # cluster: 5 nodes, seed 27, n3 n1 first');
   return { nodes, seed, eager };
@@ -173,16 +218,43 @@ function readBroken(value: string, line: number): string {
   return value;
 }
 
+function readExtensions(value: string, line: number): readonly Extension[] {
+  return value.split(/,\s*/).map((typed) => {
+    const found = EXTENSIONS.find((name) => name === typed);
+    if (found === undefined) throw unknown(line, 'extension', typed, EXTENSIONS);
+    return found;
+  });
+}
+
+/** Parses the prediction of a level. The keys of its answers are `1`, `2` and so on. */
+function readQuestion(questions: readonly Header[], answers: readonly Header[]): Question | undefined {
+  const first = questions[0] ?? answers[0];
+  if (first === undefined) return undefined;
+  const rightKeys = answers.flatMap(({ value }, i) => (value.endsWith(RIGHT_MARK) ? [`${i + 1}`] : []));
+  const [right] = rightKeys;
+  const hasParts = questions.length > 0 && answers.length >= 2 && answers.length <= ANSWERS_MAX;
+  if (!hasParts || right === undefined || rightKeys.length > 1)
+    throw new ScriptFailure(
+      first.line,
+      `A prediction needs "# question: …" and 2 to ${ANSWERS_MAX} lines "# answer: …", exactly one of which ends with "${RIGHT_MARK.trim()}"`,
+    );
+  const texts = answers.map(({ value }) =>
+    value.endsWith(RIGHT_MARK) ? value.slice(0, -RIGHT_MARK.length) : value,
+  );
+  const choices = new Map(texts.map((text, i) => [`${i + 1}`, text]));
+  return { text: questions.map(({ value }) => value).join(' '), choices, right };
+}
+
 function readMessages(value: string, line: number): true {
   if (value !== SINGLE_ENTRIES)
     throw new ScriptFailure(line, `Write it like this: # messages: ${SINGLE_ENTRIES}`);
   return true;
 }
 
-/** Each tool is the beginning of a command's form: `cut` means `cut n1`, and `cut n1>n2` a link. */
+/** Each tool is the beginning of a command's form: `heal` means all links, and `heal n1>n2` a single one. */
 function readTools(value: string, line: number): readonly StageCommand[] {
   return value.split(/,\s*/).map((tool) => {
-    const found = COMMANDS.find(({ form }) => form === tool || form.startsWith(`${tool} `));
+    const found = findCommand(tool);
     if (found !== undefined) return found;
     const names = new Set(COMMANDS.flatMap(({ form }) => [form, form.split(' ')[0] ?? form]));
     throw unknown(line, 'command', tool, [...names]);
@@ -205,6 +277,17 @@ function readTry(value: string, line: number): FirstTry {
   if (answer === undefined)
     throw new ScriptFailure(line, 'Write it like this: # try: crash n1; heal => What to say then.');
   return { acts: acts.split(/;\s*/).map((text) => command(text, line)), answer };
+}
+
+/** Parses `leader n2; copies 2 => What is missing.` */
+function readNearMiss(value: string, line: number): NearMiss {
+  const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
+  if (text === '')
+    throw new ScriptFailure(
+      line,
+      'Write it like this: # close: leader n2; copies 2 => What is still missing.',
+    );
+  return { conditions: conditions.split(/;\s*/).map((condition) => readGoal(condition, line)), text };
 }
 
 function command(text: string, line: number): string {
