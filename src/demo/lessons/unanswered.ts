@@ -5,7 +5,7 @@ import type { ShownCluster, VisitListener } from '../../sim/time-travel/api.ts';
 import type { Act, StageAnswer } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { answerOf } from '../../sim/script/executor.ts';
-import { answered, stepOf } from '../../sim/script/visits.ts';
+import { answered, stepOf } from '../../sim/time-travel/visits.ts';
 
 type Reply = Parameters<ReturnType<VisitListener>>[0];
 

@@ -1,7 +1,7 @@
 /** The conditions that scripts, the prompt and lessons can expect or wait for. Pure functions of the view of a cluster. */
 import type { NodeView } from '../../cluster/view.ts';
 import type { ShownView } from '../time-travel/view.ts';
-import type { HistoryVerdict } from './client-history.ts';
+import type { HistoryVerdict } from '../linearizability/client-history.ts';
 import { nodeOf } from '../engine/selectors.ts';
 import type { Promises } from './promises.ts';
 import { type FollowedWrite, fateText, holdersOf } from './write-fate.ts';

@@ -20,13 +20,13 @@ import {
   performAct,
 } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
-import { ClientHistory, type History, type Observed } from './client-history.ts';
+import { ClientHistory, type History, type Observed } from '../linearizability/client-history.ts';
 import { parseCommand } from './commands.ts';
 import type { Condition, ConditionResult, Situation } from './conditions.ts';
 import { type PromiseCount, Promises } from './promises.ts';
 import { RevisionHistory } from './revision-history.ts';
 import { type SafeWrite, safeWrite } from './safe-write.ts';
-import { visitRecorder } from './visits.ts';
+import { visitRecorder } from '../time-travel/visits.ts';
 import { type FollowedWrite, followWrite, seenIn } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
 

@@ -1,7 +1,7 @@
 /** The promises of a cluster: writes that were acknowledged, and entries that a node considered committed. */
 import type { ShownView } from '../time-travel/view.ts';
 import { type SafeWrite, isLost } from './safe-write.ts';
-import { WriteTally } from './tally.ts';
+import { WriteTally } from '../linearizability/tally.ts';
 
 /** The limit for each kind. Older ones could not be checked, since nodes show only the ends of their logs. */
 const KEPT_MAX = 1000;

@@ -19,7 +19,7 @@ import {
   PROCESSES,
   type Source,
   shortened,
-} from './client-history.ts';
+} from '../linearizability/client-history.ts';
 
 /** The revisions of this many of the latest puts are kept. */
 const PUTS_MAX = 1000;

@@ -3,8 +3,8 @@ import type { Clock } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
 import { at } from '../../lib/assert.ts';
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
-import { type History, MOMENT_MS } from './client-history.ts';
-import { WriteTally } from './tally.ts';
+import { type History, MOMENT_MS } from '../linearizability/client-history.ts';
+import { WriteTally } from '../linearizability/tally.ts';
 
 /** The highest rate of the load, in writes per second. */
 export const RATE_MAX = 500;

@@ -4,7 +4,7 @@ import type { Clock } from '../../../src/client/clock.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Step } from '../../../src/sim/linearizability/history.ts';
-import type { HistoryVerdict, Observed } from '../../../src/sim/script/client-history.ts';
+import type { HistoryVerdict, Observed } from '../../../src/sim/linearizability/client-history.ts';
 import { RevisionHistory } from '../../../src/sim/script/revision-history.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };

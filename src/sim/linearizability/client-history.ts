@@ -13,9 +13,9 @@ import {
   type Operation,
   type Outcome,
   type Step,
-} from '../linearizability/history.ts';
-import { judgeHistory } from '../linearizability/check.ts';
-import type { Explanation } from '../linearizability/explanation.ts';
+} from './history.ts';
+import { judgeHistory } from './check.ts';
+import type { Explanation } from './explanation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import { utf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';

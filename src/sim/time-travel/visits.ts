@@ -1,12 +1,12 @@
 /** Records the requests of other programs at the client ports in the history. */
 import type { Step } from '../linearizability/history.ts';
-import type { VisitListener } from '../time-travel/api.ts';
+import type { VisitListener } from './api.ts';
 import type { Operation } from '../../kv/operation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import { displayText, fromLatin1 } from '../../lib/bytes.ts';
 import { singleKeyOf } from '../../lib/key-range.ts';
 import { operationIn } from '../../net/request-kinds.ts';
-import type { ClientHistory, RecordedRequest } from './client-history.ts';
+import type { ClientHistory, RecordedRequest } from '../linearizability/client-history.ts';
 
 type Request = Parameters<VisitListener>[0];
 type Answer = Parameters<ReturnType<VisitListener>>[0];
