@@ -135,7 +135,7 @@ function membersIn({ raft, peers }: StatusContext): readonly MemberStatus[] {
 }
 
 /** The standing of a member. */
-function standingOf(config: Config, id: NodeId): MemberStanding {
+export function standingOf(config: Config, id: NodeId): MemberStanding {
   const isNew = config.voters.includes(id);
   const isOld = config.outgoing.includes(id);
   if (!isNew && !isOld) return config.promoting.includes(id) ? 'promoting' : 'learner';

@@ -89,7 +89,7 @@ export async function takePosition(
   isBegun = false,
 ): Promise<void> {
   if (!isBegun) {
-    await stage.time.restart(position);
+    await stage.time.restart({ ...position, isTraced: true });
     stage.resume();
   }
   for (const line of position.before) {

@@ -25,10 +25,15 @@ export interface Frame {
   readonly atMs?: number;
 }
 
+/** The envelopes of the frames that were looked into. So an envelope stays the same object on its whole way, and can be followed. */
+const decoded: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
+
 /** The messages of a frame. */
 export function messagesOf({ from, to, bytes, sentMs, atMs }: Readonly<Frame>): readonly InFlightMessage[] {
   if (bytes.length === 0) return [];
-  return ENVELOPES.decode(bytes).map((envelope) => ({ from, to, envelope, sentMs, atMs }));
+  const envelopes = decoded.get(bytes) ?? ENVELOPES.decode(bytes);
+  decoded.set(bytes, envelopes);
+  return envelopes.map((envelope) => ({ from, to, envelope, sentMs, atMs }));
 }
 
 /** Removes messages from their frames. */
@@ -49,7 +54,9 @@ export function takeOut(
 
 /** Encodes messages as a frame; an empty one for none. */
 export function frameOf(messages: readonly InFlightMessage[]): Uint8Array {
-  return messages.length === 0
-    ? new Uint8Array(0)
-    : ENVELOPES.encode(messages.map(({ envelope }) => envelope));
+  if (messages.length === 0) return new Uint8Array(0);
+  const envelopes = messages.map(({ envelope }) => envelope);
+  const bytes = ENVELOPES.encode(envelopes);
+  decoded.set(bytes, envelopes);
+  return bytes;
 }

@@ -6,7 +6,6 @@
 import { assert, defined } from '../../lib/assert.ts';
 import { InFlight } from '../../lib/in-flight.ts';
 import { Random } from '../../lib/random.ts';
-import { ENVELOPES } from '../../net/codec.ts';
 import type { Envelope, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
@@ -58,6 +57,8 @@ export interface SchedulerObserver {
   replied(id: number, reply: Reply): void;
   /** The node crashed before it answered the request. */
   lost(id: number): void;
+  /** After each event of the run. */
+  stepped?(): void;
 }
 
 /** The answer to a client: a reply, or `lost` when the node crashed first. */
@@ -380,7 +381,7 @@ export class Scheduler {
   deliver(from: NodeId, to: NodeId, envelopes: readonly Envelope[]): void {
     const node = this.node(to);
     if (!node.isUp || envelopes.length === 0) return;
-    node.frames.push({ from, bytes: ENVELOPES.encode(envelopes) });
+    node.frames.push({ from, bytes: frameOf(envelopes.map((envelope) => ({ from, to, envelope }))) });
     this.#schedule(node);
   }
 
@@ -419,6 +420,7 @@ export class Scheduler {
     if (event.kind !== 'alarm') this.steps += 1;
     if (event.kind === 'frame') this.#arrive(event);
     else event.run();
+    if (event.kind !== 'alarm') this.#observer.stepped?.();
   }
 
   #count(kind: number, detail: number): void {

@@ -24,7 +24,7 @@ import {
   type NodeOutput,
 } from './host.ts';
 import { NodeObserver } from './node-observer.ts';
-import { DATA_DIRECTORY, type SimDisk } from './sim-disk.ts';
+import { DATA_DIRECTORY, SimDisk } from './sim-disk.ts';
 
 type Start = Extract<HostCall, { readonly kind: 'start' }>;
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
@@ -36,6 +36,7 @@ export class SimNode {
   #node: Node | undefined;
   #store: CheckpointStore | undefined;
   #observer: NodeObserver | undefined;
+  #lastStart: Start | undefined;
   #life = 0;
   #isAwake = false;
   /** Time and rate of the node's clock at the beginning of this call, and how long the thread was paused since. */
@@ -69,6 +70,15 @@ export class SimNode {
     return versions.map(({ key, value }) => `${key}=${value}`).join(' ');
   }
 
+  /** Recovers a node from a copy of the disk, to show what a restart would find. Undefined if it never ran or cannot start. */
+  recoverCopy(): Node | undefined {
+    if (this.#lastStart === undefined) return undefined;
+    const copy = new SimNode(new SimDisk({ seed: 'copy' }), this.#breaker);
+    copy.disk.fs = this.fs.copy();
+    copy.call(this.#lastStart);
+    return copy.node;
+  }
+
   /** Makes the present call of the disk take longer. */
   stall(ms: number): void {
     this.disk.busyMs += ms;
@@ -78,6 +88,7 @@ export class SimNode {
   call(call: HostCall): HostResult {
     switch (call.kind) {
       case 'start':
+        this.#lastStart = call;
         return this.#attempt(() => this.#start(call));
       case 'turn':
         assert(this.#node !== undefined, 'No node runs');

@@ -6,14 +6,7 @@
  * are dropped only at a point where one reply alone determines the value. So a linearizable history stays linearizable.
  */
 import type { Clock } from '../../client/clock.ts';
-import {
-  type Action,
-  endOf,
-  HistoryClock,
-  type Operation,
-  type Outcome,
-  type Step,
-} from './history.ts';
+import { type Action, endOf, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
 import { judgeHistory } from './check.ts';
 import type { Explanation } from './explanation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
@@ -85,7 +78,7 @@ interface KeyHistory {
 
 /** The history of all clients that report to it. */
 export class ClientHistory implements History {
-  readonly #clock: Clock;
+  readonly #clock: Pick<Clock, 'nowMs'>;
   #stamps = new HistoryClock();
   /** In the order of the last use. */
   readonly #keys = new Map<string, KeyHistory>();
@@ -95,7 +88,7 @@ export class ClientHistory implements History {
   readonly #answers = new WriteTally();
   #contradiction: Explanation | undefined;
 
-  constructor(clock: Clock) {
+  constructor(clock: Pick<Clock, 'nowMs'>) {
     this.#clock = clock;
   }
 

@@ -1,5 +1,8 @@
 /** The conditions that scripts, the prompt and lessons can expect or wait for. Pure functions of the view of a cluster. */
 import type { NodeView } from '../../cluster/view.ts';
+import type { TimeControl } from '../time-travel/api.ts';
+import { findEntry, isSameEntry } from '../time-travel/safety.ts';
+import type { SafetyProperty } from '../time-travel/trace.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import type { HistoryVerdict } from '../linearizability/client-history.ts';
 import { nodeOf } from '../engine/selectors.ts';
@@ -30,12 +33,25 @@ export interface Situation {
   readonly write?: FollowedWrite | undefined;
   /** Acknowledged writes and committed entries. */
   readonly promises: Pick<Promises, 'lostWrite' | 'lostEntry'>;
+  /** The trace of the run, which only lessons record. */
+  readonly time?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
   /** Checks all replies so far. */
   readonly history: () => HistoryVerdict;
 }
 
-/** `count`: the number at the end of the typed condition. */
-type Check = (situation: Situation, count: number) => string | undefined;
+/** It gets the numbers of the typed condition, in their order. */
+type Check = (situation: Situation, a: number, b: number, c: number) => string | undefined;
+
+type RaftState = NonNullable<NodeView['status']>['raft'];
+
+const PROPERTIES: readonly SafetyProperty[] = [
+  'Election Safety',
+  'Leader Append-Only',
+  'Log Matching',
+  'Leader Completeness',
+  'State Machine Safety',
+  'Linearizability',
+];
 
 interface Form {
   readonly form: string;
@@ -44,6 +60,9 @@ interface Form {
   /** See {@link Condition.evidence}. Default: the condition itself. */
   readonly fact?: (situation: Situation) => string | undefined;
 }
+
+/** The numbers in a form are examples. They differ from each other, so that each can be replaced in its meaning too. */
+const NUMBER = /[1-9]\d{0,14}/g;
 
 const FORMS: readonly Form[] = [
   {
@@ -146,6 +165,69 @@ const FORMS: readonly Form[] = [
       return `${lost.what} (entry ${lost.index}) was confirmed, and ${leaderText(view)}, lacks it`;
     },
   ),
+  violated('violated', 'a safety property is violated', undefined),
+  ...PROPERTIES.map((property) => violated(`violated ${property}`, `${property} is violated`, property)),
+  proven('overwritten', 'an entry in a log was overwritten', 'no overwritten entry', findOverwritten),
+  onNode(
+    'leader n1 in term 4',
+    'n1 is the leader of term 4',
+    (raft, term) => raft.role === 'leader' && raft.term === term,
+  ),
+  onNode('candidate n1', 'n1 is a candidate', ({ role }) => role === 'candidate'),
+  onNode('follower n1', 'n1 is a follower', ({ role }) => role === 'follower'),
+  onNode('n1 in term 4', 'n1 has reached term 4', (raft, term) => raft.term >= term),
+  onNode(
+    'n2 voted for n1',
+    'n2 has voted for n1 in its current term',
+    ({ vote }, candidate) => vote === candidate,
+  ),
+  onNode('n1 committed 2', 'the commitIndex of n1 has reached 2', ({ commit }, index) => commit >= index),
+  onNode('n1 applied 2', 'the lastApplied of n1 has reached 2', ({ applied }, index) => applied >= index),
+  onNode('snapshot on n3', 'a snapshot has replaced the start of the log of n3', ({ first }) => first > 1),
+  {
+    form: 'n1 crashed',
+    says: 'n1 is down',
+    check: ({ view }, id) =>
+      view.nodes.some((node) => node.id === id && node.state === 'crashed')
+        ? undefined
+        : `n${id} not crashed`,
+  },
+  {
+    form: 'n3 has entry 2 of term 4',
+    says: 'the log of n3 has an entry of term 4 at index 2',
+    check({ view }, id, index, term) {
+      const found = findTermAt(view, id, index);
+      return found === term
+        ? undefined
+        : found === undefined
+          ? `no entry ${index} on n${id}`
+          : `one of term ${found}`;
+    },
+  },
+  {
+    form: 'n3 lacks entry 2 of term 4',
+    says: 'the log of n3 has no entry of term 4 at index 2',
+    check: ({ view }, id, index, term) => (findTermAt(view, id, index) === term ? `it on n${id}` : undefined),
+  },
+  {
+    form: '3 copies of entry 2 of term 4',
+    says: 'at least 3 logs have an entry of term 4 at index 2',
+    check({ view }, wanted, index, term) {
+      const count = view.nodes.filter(({ id }) => findTermAt(view, id, index) === term).length;
+      return count >= wanted ? undefined : `copies ${count}`;
+    },
+  },
+  onLeader(
+    '5 voters',
+    'the leader has committed a configuration of 5 voters',
+    ({ config, configIndex, commit }, count) =>
+      config.voters.length === count && config.outgoing.length === 0 && configIndex <= commit,
+  ),
+  onLeader(
+    'joint consensus',
+    'the leader uses the configuration C-old,new',
+    ({ config }) => config.outgoing.length > 0,
+  ),
   answered('ok', 'the last request was done'),
   answered('refused', 'the last request was refused'),
   answered('unknown', 'the last request ended as "unknown"'),
@@ -155,6 +237,69 @@ const FORMS: readonly Form[] = [
 /** A condition that holds while there is such a fact. @param otherwise the mismatch without one */
 function proven(form: string, says: string, otherwise: string, fact: NonNullable<Form['fact']>): Form {
   return { form, says, fact, check: (situation) => (fact(situation) === undefined ? otherwise : undefined) };
+}
+
+/** A condition that holds from the first violation of a property on, or of any property. */
+function violated(form: string, says: string, property: SafetyProperty | undefined): Form {
+  const fact: Form['fact'] = ({ time, view }) => {
+    const violation = time?.violation(property);
+    const atMs = violation && time?.trace()[violation.frameIndex]?.atMs;
+    return atMs !== undefined && atMs <= view.atMs ? violation?.text : undefined;
+  };
+  const { check } = proven(form, says, 'no such violation', fact);
+  const hasTrace = ({ time }: Situation): boolean => (time?.trace().length ?? 0) > 0;
+  return {
+    form,
+    says,
+    fact,
+    check: (situation) =>
+      hasTrace(situation) ? check(situation, 0, 0, 0) : 'no trace: only lessons record one',
+  };
+}
+
+/** A condition on the node whose id is the first number. It never holds while that node is down. */
+function onNode(form: string, says: string, holds: (raft: RaftState, number: number) => boolean): Form {
+  const check: Check = ({ view }, id, number) => {
+    const { state, status } = view.nodes.find((node) => node.id === id) ?? {};
+    if (status === undefined || (state !== 'running' && state !== 'frozen')) return `n${id} down`;
+    const { role, term, commit, config } = status.raft;
+    if (holds(status.raft, number)) return undefined;
+    return `n${id} ${role} in term ${term}, with commitIndex ${commit} and ${config.voters.length} voters`;
+  };
+  return { form, says, check };
+}
+
+function onLeader(form: string, says: string, holds: (raft: RaftState, number: number) => boolean): Form {
+  const { check } = onNode(form, says, holds);
+  return {
+    form,
+    says,
+    check: (situation, number) =>
+      situation.view.leader === 0 ? 'no leader' : check(situation, situation.view.leader, number, 0),
+  };
+}
+
+/** The term of an entry in the log of a node. For a crashed node, it is that of the log before the crash. */
+function findTermAt({ nodes }: ShownView, id: number, index: number): number | undefined {
+  const status = nodes.find((node) => node.id === id)?.status;
+  if (status === undefined || index > status.raft.last.index) return undefined;
+  return status.local.terms.findLast((start) => start.index <= index)?.term;
+}
+
+/** Describes the first entry in the trace that another one has replaced. */
+function findOverwritten({ time, view }: Situation): string | undefined {
+  const trace = time?.trace() ?? [];
+  for (const [i, { atMs, servers }] of trace.entries()) {
+    if (atMs > view.atMs) break;
+    for (const [k, server] of servers.entries()) {
+      const before = trace[i - 1]?.servers[k];
+      if (before?.id !== server.id || before.log === server.log) continue;
+      const entry = before.log.find((old) => !isSameEntry(old, findEntry(server, old.index) ?? old));
+      if (entry !== undefined)
+        return `n${server.id} overwrote ${entry.command} of term ${entry.term} at index ${entry.index}`;
+    }
+  }
+  return undefined;
 }
 
 /** `n2, leader of term 3`. */
@@ -196,11 +341,13 @@ export function parseCondition(text: string): Condition | undefined {
     .split(/\s+/)
     .join(' ')
     .replace(/^leader (?=\d)/, 'leader n');
-  const [count = ''] = /[1-9]\d{0,14}$/.exec(words) ?? [];
-  const found = FORMS.find(({ form }) => (count === '' ? form : form.replace(/\d+$/, count)) === words);
+  const found = FORMS.find(({ form }) => form.replaceAll(NUMBER, '1') === words.replaceAll(NUMBER, '1'));
   if (found === undefined) return undefined;
-  const says = count === '' ? found.says : found.says.replace(/\d+/, count);
-  return conditionOf({ text: words, says }, (situation) => found.check(situation, Number(count)), found.fact);
+  const examples: readonly string[] = found.form.match(NUMBER) ?? [];
+  const numbers: readonly string[] = words.match(NUMBER) ?? [];
+  const says = found.says.replaceAll(NUMBER, (example) => numbers[examples.indexOf(example)] ?? example);
+  const [a = 0, b = 0, c = 0] = numbers.map(Number);
+  return conditionOf({ text: words, says }, (situation) => found.check(situation, a, b, c), found.fact);
 }
 
 function conditionOf(

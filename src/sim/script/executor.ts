@@ -66,8 +66,8 @@ export class Stage implements ActContext {
   readonly #fullHistory: ClientHistory | undefined;
   readonly #promises: Promises = new Promises();
   readonly #loadClient: LogClient;
-  /** By the node that gets their requests; 0 for the leader. */
-  readonly #clients: Map<number, LogClient> = new Map();
+  /** By the node that gets their requests (0 for the leader), and whether they write only once. */
+  readonly #clients: Map<string, LogClient> = new Map();
   readonly #stopListening: readonly ((() => void) | undefined)[];
   /** Whether the run had commands before this stage, as a replay has. Their replies were not seen. */
   readonly #hasJoinedLate: boolean;
@@ -196,7 +196,7 @@ export class Stage implements ActContext {
     this.#lastRequest = own;
     this.#requestCount += 1;
     try {
-      const answer = await ask(request, this.#clientOf(via), this);
+      const answer = await ask(request, this.#clientOf(via, request), this);
       own.verdict = 'ok';
       const { written } = answer;
       if (written !== undefined) this.#acknowledge(() => written);
@@ -249,6 +249,7 @@ export class Stage implements ActContext {
       verdict: this.#lastRequest?.verdict,
       write: this.#lastRequest?.write,
       promises: this.#promises,
+      time: this.cluster.time,
       history: () => this.history.verdict,
     };
   }
@@ -261,15 +262,22 @@ export class Stage implements ActContext {
     if (last?.write !== undefined) last.write = seenIn(last.write, view);
   }
 
-  /** A request to a certain node is tried once, to show what becomes of it. One to the leader (0) is retried until it is answered. */
-  #clientOf(node: number): LogClient {
+  /**
+   * A request to a certain node is tried once, to show what becomes of it. One to the leader (0) is retried until it is answered.
+   * To retry a write takes a session, whose entry the paper's logs do not have. So a traced run opens none for a `set`, which is
+   * then retried only while it certainly had no effect.
+   */
+  #clientOf(node: number, { kind }: ClientRequest): LogClient {
+    const once = node !== 0 || (kind === 'set' && (this.cluster.time?.trace().length ?? 0) > 0);
+    const key = `${node} ${once}`;
     const client =
-      this.#clients.get(node) ??
+      this.#clients.get(key) ??
       this.cluster.client({
         timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, this.cluster),
-        ...(node === 0 ? {} : { node, once: true }),
+        once,
+        ...(node === 0 ? {} : { node }),
       });
-    this.#clients.set(node, client);
+    this.#clients.set(key, client);
     return client;
   }
 }

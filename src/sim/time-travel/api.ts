@@ -4,6 +4,7 @@ import type { Clock } from '../../client/clock.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { Selector } from '../engine/selectors.ts';
+import type { SafetyProperty, Trace, Violation } from './trace.ts';
 import type { ShownView } from './view.ts';
 import type { ClusterHandle } from '../../cluster/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
@@ -59,6 +60,8 @@ export interface Beginning {
   /** The number of nodes. */
   readonly nodes: number;
   readonly seed: number;
+  /** Whether the run records a trace, see {@link TimeControl.trace}. It does not change the run. Default: false. */
+  readonly isTraced?: boolean | undefined;
   /** The nodes with the shortest election timeouts. With every seed they time out in this order, and before all others. */
   readonly eager: readonly number[];
   /** The extensions that are switched on; with none, the nodes follow the paper. Default: all, as in the real store. */
@@ -104,6 +107,13 @@ export interface TimeControl extends Clock {
   restart(beginning: Beginning): Promise<void>;
   /** The run up to the moment shown, as a text to replay. Rejects when it is too long, or started with existing data. */
   share(): Promise<string>;
+  /**
+   * The frames of this run up to the present, also while the view shows the past. It is the same array until a frame is added, and
+   * empty unless the run `isTraced`. A long run drops its oldest frames, except those that lead up to a violation.
+   */
+  trace(): Trace;
+  /** The first violation in a traced run, of the given property or of any. Its `frameIndex` refers to the present {@link trace}. */
+  violation(property?: SafetyProperty): Violation | undefined;
   /** The user's commands in this run, oldest first. */
   commands(): readonly TimedCommand[];
   /** Runs at the chosen speed, and stops when `isDone` holds. Any other control cancels that. */

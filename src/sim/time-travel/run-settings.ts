@@ -10,7 +10,7 @@ import { type Beginning, EXTENSIONS } from './api.ts';
 
 type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' | 'observer' | 'trace'>;
 
-export interface RunSettings extends Pick<Beginning, 'seed' | 'eager'> {
+export interface RunSettings extends Pick<Beginning, 'seed' | 'eager' | 'isTraced'> {
   /** See `Beginning`. */
   readonly broken: string | undefined;
   readonly singleEntries?: true | undefined;
@@ -25,6 +25,9 @@ export interface RunSettings extends Pick<Beginning, 'seed' | 'eager'> {
   /** See `ClusterOptions`. */
   readonly sleepAfterMs?: number | undefined;
 }
+
+/** The minimum election timeout. */
+export const ELECTION_MS = 250;
 
 /** Slower than real messages between threads. */
 const QUALITY: LinkQuality = {
@@ -107,7 +110,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
       voters: founders,
       seed: runSeed(seed),
       raft: {
-        electionMs: 250,
+        electionMs: ELECTION_MS,
         heartbeatMs: 50,
         quiesceAfterMs: sleepAfterMs,
         preVote: extensions.includes('pre-vote'),

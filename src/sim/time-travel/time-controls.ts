@@ -10,8 +10,11 @@ import type { ClusterData } from './cluster-data.ts';
 import type { PastViews } from './past-views.ts';
 import { textOfRun } from './run-text.ts';
 import type { TimeTravel } from './time-travel.ts';
+import type { Trace } from './trace.ts';
 import type { VirtualRun } from './virtual-run.ts';
 import type { VirtualTime } from './virtual-time.ts';
+
+const NO_TRACE: Trace = [];
 
 interface Parts {
   readonly run: VirtualRun;
@@ -55,6 +58,8 @@ export function timeControls(parts: Parts): TimeControl {
     begin: (command) => travel.begin(command),
     undo: (command) => travel.undo(command),
     restart: (beginning) => restart(parts, beginning),
+    trace: () => run.recorder?.trace ?? NO_TRACE,
+    violation: (property) => run.recorder?.findViolation(property),
     share: () => share(parts),
     commands: () => run.commands.map(({ position, text }) => ({ atMs: position.atMs, text })),
   };
@@ -62,7 +67,7 @@ export function timeControls(parts: Parts): TimeControl {
 
 async function restart(
   { run, travel, data, breaker, startNodes }: Parts,
-  { nodes, seed, eager, broken, singleEntries, extensions }: Beginning,
+  { nodes, seed, eager, broken, singleEntries, extensions, isTraced }: Beginning,
 ): Promise<void> {
   if (!data.identity.isNew)
     throw new OxideError(
@@ -72,7 +77,7 @@ async function restart(
   breaker?.(broken);
   const ids = Array.from({ length: nodes }, (_, i) => i + 1);
   data.identity.useUp(nodes);
-  const beginning = { seed, eager, broken, singleEntries, extensions };
+  const beginning = { seed, eager, broken, singleEntries, extensions, isTraced };
   await travel.restart({ ...run.settings, ...beginning, nodes: ids, founders: ids });
   await startNodes();
 }

@@ -38,6 +38,10 @@ export interface ServerState {
   }[];
   /** The running election timer. Leaders and crashed servers have none. */
   readonly electionTimer: { readonly startMs: number; readonly deadlineMs: number } | undefined;
+  /** When a follower last heard from the leader of its term. Leader stickiness depends on it (§6). */
+  readonly leaderHeardMs?: number | undefined;
+  /** Whether it refuses to vote because its disk may have lost entries, which the paper does not consider. */
+  readonly isAbstaining?: boolean;
   /** Faults of its disk or clock, such as `slow clock`. */
   readonly faults: readonly string[];
 }

@@ -61,6 +61,8 @@ export interface VirtualClusterOptions
   readonly sleepAfterMs?: number | undefined;
   /** See {@link Beginning}. Default: none. */
   readonly eager?: readonly number[];
+  /** See {@link Beginning}. It also holds for the replay of a shared run. */
+  readonly isTraced?: boolean | undefined;
   /** Required when nodes break a rule or a duty. */
   readonly breaker?: Breaker;
   /** Leaves the start of the nodes to {@link VirtualCluster.play}. Default false. */
@@ -130,7 +132,15 @@ export class VirtualCluster implements ShownCluster {
     this.#data = data;
     this.#host = this.#newHost(seed);
     const run = new VirtualRun({
-      settings: { ...chosen, nodes: ids, founders, cluster, engine, run: data.run },
+      settings: {
+        ...chosen,
+        nodes: ids,
+        founders,
+        cluster,
+        engine,
+        run: data.run,
+        isTraced: options.isTraced,
+      },
       host: this.#host,
       observer: {
         started: () => undefined,
@@ -143,6 +153,7 @@ export class VirtualCluster implements ShownCluster {
       answered: (id, answer) => this.#clients.answered(id, answer),
       logAct: (node, detail, text) => this.#logAct(node, detail, text),
       beforeAct: (act) => this.#beforeAct(act),
+      afterTracedAct: () => this.#show(),
     });
     this.#run = run;
     this.#clock = new VirtualTime({

@@ -1,9 +1,10 @@
 /** The run of a cluster in virtual time. All external input is plain data and is recorded, so that the run can be replayed. */
 import { performance } from 'node:perf_hooks';
-import { unreachable } from '../../lib/assert.ts';
+import { assert, unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { Request } from '../../net/protocol.ts';
 import type { NodeHost } from '../engine/host.ts';
+import { InProcessHost } from '../engine/in-process-host.ts';
 import { only } from '../engine/message-control.ts';
 import type { InFlightMessage } from '../engine/in-flight-message.ts';
 import { type Answer, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
@@ -14,6 +15,7 @@ import { CLOCK_RATES } from '../../cluster/hardware.ts';
 import { HARDWARE_NEWS } from '../../cluster/node-news.ts';
 import { type RecordedCommand, type Position, type RecordedAct, Recording } from './recording.ts';
 import type { LinkView } from '../../cluster/view.ts';
+import { TraceRecorder } from './trace-recorder.ts';
 import { betweenSlices } from './virtual-time.ts';
 import { DISKS, type RunSettings, linkQuality, schedulerOptions } from './run-settings.ts';
 
@@ -33,6 +35,8 @@ interface RunOptions {
   readonly logAct: LogAct;
   /** Called before each act, also in a replay. */
   readonly beforeAct: (act: VirtualAct) => void;
+  /** Called when an act of a traced run is in the trace, except in a replay. */
+  readonly afterTracedAct?: () => void;
 }
 
 export class VirtualRun {
@@ -46,6 +50,9 @@ export class VirtualRun {
   /** The links with faults in the scheduler's network. */
   #harmed: readonly LinkView[] = [];
   #recording: Recording = new Recording();
+  #recorder: TraceRecorder | undefined;
+  /** The recorder of the run that a replay replaces. Its trace is shown until the replay has ended. */
+  #replacedRecorder: TraceRecorder | undefined;
   #boots: Map<number, symbol> = new Map();
   #isReplaying = false;
   #isClosed = false;
@@ -68,6 +75,11 @@ export class VirtualRun {
   /** The network faults, read-only. */
   get network(): Pick<NetworkFaults, 'isIsolated' | 'groupOf' | 'harmed'> {
     return this.#network;
+  }
+
+  /** It is undefined unless the run is traced. */
+  get recorder(): Pick<TraceRecorder, 'trace' | 'findViolation'> | undefined {
+    return this.#replacedRecorder ?? this.#recorder;
   }
 
   get settings(): RunSettings {
@@ -127,6 +139,7 @@ export class VirtualRun {
   act(act: VirtualAct): void {
     if (this.#isReplaying) throw new OxideError('paused', 'The run is being replayed: wait a moment');
     this.#do(act);
+    if (this.#recorder !== undefined) this.#options.afterTracedAct?.();
   }
 
   /**
@@ -142,6 +155,7 @@ export class VirtualRun {
     acts: readonly RecordedAct[] = this.actsBefore(position),
   ): Promise<void> {
     this.#isReplaying = true;
+    this.#replacedRecorder = this.#recorder;
     try {
       this.#recording = new Recording();
       this.#boots = new Map();
@@ -159,6 +173,7 @@ export class VirtualRun {
       await this.#goTo(position);
     } finally {
       this.#isReplaying = false;
+      this.#replacedRecorder = undefined;
     }
   }
 
@@ -173,6 +188,7 @@ export class VirtualRun {
     this.#actedAtMs = this.#scheduler.nowMs;
     this.#options.beforeAct(act);
     this.#perform(act);
+    this.#recorder?.recordAct(act);
     const { sleepAfterMs = 0 } = this.#options.settings;
     // No node sleeps before its first turn.
     const canSleep = sleepAfterMs > 0 && this.#scheduler.steps > 0;
@@ -215,7 +231,26 @@ export class VirtualRun {
 
   #newScheduler(host: NodeHost): Scheduler {
     const { observer } = this.#options;
-    return new Scheduler({ ...schedulerOptions(this.#settings), host, observer, trace: undefined });
+    const options = { ...schedulerOptions(this.#settings), host };
+    this.#recorder = undefined;
+    if (this.#settings.isTraced !== true) return new Scheduler({ ...options, observer });
+    assert(host instanceof InProcessHost, 'A trace reads the logs and disks of the nodes directly');
+    // The recorder comes first, so that whoever the observer notifies finds the step in the trace.
+    const recording: SchedulerObserver = {
+      ...observer,
+      observed: (id, result) => {
+        this.#recorder?.recordStep(id);
+        observer.observed(id, result);
+      },
+      wentDown: (id, result, inTurn) => {
+        this.#recorder?.recordStep(inTurn ? id : undefined);
+        observer.wentDown(id, result, inTurn);
+      },
+      stepped: () => this.#recorder?.recordStep(),
+    };
+    const scheduler = new Scheduler({ ...options, observer: recording });
+    this.#recorder = new TraceRecorder(scheduler, host, () => this.#network.harmed);
+    return scheduler;
   }
 
   #newNetwork(): NetworkFaults {
@@ -278,10 +313,11 @@ export class VirtualRun {
       case 'request': {
         const { id, request, forward, repeat = false } = act;
         this.#lastRequestId = Math.max(this.#lastRequestId, id);
-        scheduler.submit(act.node, request, (answer) => this.#options.answered(id, answer), {
-          forward,
-          repeat,
-        });
+        const onAnswer = (answer: Answer): void => {
+          this.#recorder?.recordAnswer(id, answer);
+          this.#options.answered(id, answer);
+        };
+        scheduler.submit(act.node, request, onAnswer, { forward, repeat });
         return;
       }
       default:
@@ -336,7 +372,9 @@ export class VirtualRun {
         return messages[act](messages.pick(choice, which.which));
       case 'duplicate':
         // Copies, so that the original stays where it is.
-        return messages.deliver(this.find(which).map((message) => ({ ...message })));
+        return messages.deliver(
+          this.find(which).map((message) => ({ ...message, envelope: { ...message.envelope } })),
+        );
       default:
         return unreachable(act);
     }

@@ -84,7 +84,8 @@ function shown(bytes: string): string {
   return displayText(fromLatin1(bytes));
 }
 
-function tagOf(request: Request): string | undefined {
+/** Identifies all attempts of one write in a session. It is undefined for other requests. */
+export function tagOf(request: Request): string | undefined {
   const session = operationIn(request)?.session;
   return session && `${session.id}/${session.seq}`;
 }

@@ -1,0 +1,337 @@
+/** Explains what a server will do with a message: the checks of Figure 2 of the paper, with the actual numbers. */
+import { unreachable } from '../../lib/assert.ts';
+import { majority } from '../../raft/quorum.ts';
+import { RULES, type Rules } from '../../raft/rules.ts';
+import { BROKEN_RULES } from '../../sim/mutants/raft.ts';
+import { ELECTION_MS } from '../../sim/time-travel/run-settings.ts';
+import { findTerm } from '../../sim/time-travel/safety.ts';
+import type { Frame, Message, Reception, ServerState } from '../../sim/time-travel/trace.ts';
+
+/** How the servers of the run differ from the paper. A `Beginning` or a `Position` can be passed as it is. */
+export interface ReceptionContext {
+  /** The name of the rule that is switched off. */
+  readonly broken?: string | undefined;
+  /** The extensions that are on. Undefined means all of them. */
+  readonly extensions?: readonly string[] | undefined;
+}
+
+/** The receiver's checks of one message. Each function below returns what the receiver will do, such as `grant its vote`. */
+interface Delivery {
+  readonly message: Message;
+  readonly server: ServerState;
+  readonly frame: Frame;
+  readonly rules: Rules;
+  readonly isSticky: boolean;
+  /** Adds a check, and returns whether the receiver goes on. `passes` differs from `holds` if the rule is switched off. */
+  readonly check: (holds: boolean, yes: string, no: string, passes?: boolean) => boolean;
+}
+
+/** Predicts the effect of a message if it were delivered in the state of `frame`. */
+export function explainReception(message: Message, frame: Frame, context: ReceptionContext): Reception {
+  const { id, from, to } = message;
+  const server = frame.servers.find((each) => each.id === to);
+  const { status, selector } = frame.pending.find((each) => each.message.id === id) ?? {};
+  if (status === 'lost') return refuse(`n${to} will never receive it`, 'The message was lost');
+  if (server === undefined || server.status === 'crashed')
+    return refuse(`n${to} will not receive it`, `n${to} is down`);
+  if (server.faults.includes('failed disk'))
+    return refuse(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
+  const checks: Reception['checks'][number][] = [];
+  const check: Delivery['check'] = (holds, yes, no, passes = holds) => {
+    checks.push({ holds, text: `${holds ? yes : no}${holds === passes ? '' : ', but this rule is off'}` });
+    return passes;
+  };
+  const rules = BROKEN_RULES.find(({ name }) => name === context.broken)?.rules ?? RULES;
+  const isSticky = context.extensions?.includes('stickiness') ?? true;
+  const effect = predict({ message, server, frame, rules, isSticky, check });
+  const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
+  if (isCut && status === 'inFlight' && selector !== undefined)
+    return refuse(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
+  return {
+    summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${effect}`,
+    checks,
+  };
+}
+
+function refuse(summary: string, text: string): Reception {
+  return { summary, checks: [{ holds: false, text }] };
+}
+
+function predict(delivery: Delivery): string {
+  const { rpc, kind } = delivery.message;
+  switch (rpc) {
+    case 'RequestVote':
+    case 'PreVote':
+      return kind === 'request' ? predictVote(delivery) : predictReply(delivery, countVote);
+    case 'AppendEntries':
+      return kind === 'request' ? predictFromLeader(delivery, append) : predictReply(delivery, trackFollower);
+    case 'heartbeat':
+      return kind === 'request'
+        ? predictFromLeader(delivery, () => 'reset its election timer')
+        : predictReply(delivery, trackFollower);
+    case 'InstallSnapshot':
+      return kind === 'request'
+        ? predictFromLeader(delivery, install)
+        : 'note how much of the snapshot has arrived';
+    case 'other':
+      return 'handle this message, which is not part of Figure 2';
+    default:
+      return unreachable(rpc);
+  }
+}
+
+/** Figure 2, RequestVote RPC. */
+function predictVote({ message, server, frame, rules, isSticky, check }: Delivery): string {
+  const { term, from } = message;
+  const { currentTerm, leaderHeardMs = -Infinity } = server;
+  const isPre = message.rpc === 'PreVote';
+  const refusal = isPre ? 'refuse the pre-vote' : 'refuse its vote';
+  const isTimely = isPre
+    ? check(
+        term > currentTerm,
+        `The proposed term ${term} is later than its own`,
+        `It is already in term ${currentTerm}`,
+      )
+    : checkTerm(message, server, check, 'candidate');
+  if (!isTimely) return refusal;
+  if (isSticky && term > currentTerm && !message.fields.some(({ name }) => name === 'transfer')) {
+    const state = {
+      nowMs: frame.atMs,
+      heardMs: server.role === 'leader' ? frame.atMs : leaderHeardMs,
+      electionMs: ELECTION_MS,
+    };
+    const heard =
+      server.role === 'leader'
+        ? 'It is the leader itself'
+        : `It heard from the leader ${Math.round(frame.atMs - leaderHeardMs)} ms ago`;
+    const silent = 'It has not heard from a leader within the minimum election timeout';
+    if (!check(!RULES.hasLiveLeader(state), silent, heard, !rules.hasLiveLeader(state)))
+      return isPre ? refusal : 'ignore the request';
+  }
+  const prefix = isPre ? '' : describeNewTerm(message, server);
+  if (
+    server.isAbstaining === true &&
+    !check(false, '', 'It may have lost entries, and does not vote until it has caught up')
+  )
+    return prefix + refusal;
+  const vote = term > currentTerm ? 0 : (server.votedFor ?? 0);
+  const free = vote === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
+  const taken = `It has already voted for n${vote} in term ${term}`;
+  if (!isPre && !check(RULES.mayVoteFor(vote, from), free, taken, rules.mayVoteFor(vote, from)))
+    return prefix + refusal;
+  const theirs = { index: readField(message, 'lastLogIndex'), term: readField(message, 'lastLogTerm') };
+  const index = server.log.at(-1)?.index ?? server.snapshot?.lastIncludedIndex ?? 0;
+  const own = { index, term: findTerm(server, index) ?? 0 };
+  const ends =
+    theirs.term === own.term
+      ? `the same last term, and last index ${theirs.index} against ${own.index}`
+      : `it ends in term ${theirs.term} against term ${own.term}`;
+  const [yes, no] = [
+    `The candidate’s log is at least as up-to-date: ${ends}`,
+    `The candidate’s log is less up-to-date: ${ends}`,
+  ];
+  if (!check(RULES.isUpToDate(theirs, own), yes, no, rules.isUpToDate(theirs, own))) return prefix + refusal;
+  return isPre ? 'grant the pre-vote' : `${prefix}grant its vote`;
+}
+
+function predictFromLeader(delivery: Delivery, accept: (delivery: Delivery) => string): string {
+  const { message, server, check } = delivery;
+  if (!checkTerm(message, server, check, 'leader')) return 'reject it';
+  if (server.role === 'leader' && server.currentTerm === message.term) {
+    check(false, '', `It is the leader of term ${message.term} itself`);
+    return 'stop, because a term cannot have two leaders';
+  }
+  return (
+    (describeNewTerm(message, server) || (server.role === 'follower' ? '' : 'become a follower and ')) +
+    accept(delivery)
+  );
+}
+
+/** Figure 2, AppendEntries RPC, steps 2 to 4. */
+function append({ message, server, rules, check }: Delivery): string {
+  const [prevIndex, prevTerm] = [readField(message, 'prevLogIndex'), readField(message, 'prevLogTerm')];
+  const baseIndex = server.snapshot?.lastIncludedIndex ?? 0;
+  const entries = message.entries.filter(({ index }) => index > baseIndex);
+  const conflict = entries.find(({ index, term }) => (findTerm(server, index) ?? term) !== term);
+  if (conflict !== undefined && conflict.index <= server.commitIndex) {
+    check(false, '', `It has committed another entry at index ${conflict.index}`);
+    return 'stop rather than overwrite a committed entry';
+  }
+  const ownTerm = prevIndex < baseIndex ? prevTerm : findTerm(server, prevIndex);
+  const yes =
+    prevIndex === 0
+      ? 'The entries begin at the start of the log'
+      : prevIndex < baseIndex
+        ? `Its snapshot includes index ${prevIndex}`
+        : `It has an entry of term ${prevTerm} at index ${prevIndex}`;
+  const no =
+    ownTerm === undefined
+      ? `It has no entry at index ${prevIndex}`
+      : `Its entry at index ${prevIndex} is of term ${ownTerm}, not of term ${prevTerm}`;
+  if (!check(ownTerm === prevTerm, yes, no, rules.matchesPrevious(ownTerm, prevTerm))) return 'reject it';
+  const cut = entries.find(({ index, term }) => {
+    const own = findTerm(server, index);
+    return own !== undefined && rules.mustTruncate({ index, term: own }, term);
+  });
+  const first = cut ?? conflict;
+  if (first !== undefined) {
+    const own = `Its entry of term ${findTerm(server, first.index)} at index ${first.index}`;
+    check(
+      first === conflict,
+      `${own} conflicts with the new one and must be deleted`,
+      `${own} is no conflict and must stay`,
+      cut !== undefined,
+    );
+    if (cut !== undefined) return `replace its entries from index ${cut.index} on`;
+  }
+  const count = entries.filter(({ index }) => findTerm(server, index) === undefined).length;
+  return count === 0
+    ? 'accept it and leave its log as it is'
+    : `append ${count === 1 ? 'the entry' : `${count} entries`}`;
+}
+
+/** Figure 13, InstallSnapshot RPC. */
+function install({ message, server, rules, check }: Delivery): string {
+  const index = readField(message, 'lastIncludedIndex');
+  const { commitIndex } = server;
+  const [yes, no] = [
+    `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`,
+    `It has already committed index ${index}`,
+  ];
+  if (!check(index > commitIndex, yes, no, rules.wantsSnapshot(index, commitIndex)))
+    return 'keep its own state';
+  return message.fields.some(({ name, value }) => name === 'done' && value === 'true')
+    ? 'install the snapshot'
+    : 'wait for the rest of the snapshot';
+}
+
+/** Figure 2, Rules for Servers: a later term makes any server a follower, and a reply counts only in the term of its request. */
+function predictReply(delivery: Delivery, count: (delivery: Delivery) => string): string {
+  const { message, server, rules, check } = delivery;
+  const { term, rpc, kind } = message;
+  // A granted pre-vote carries the term that was proposed, which is the next one.
+  const expected = server.currentTerm + (rpc === 'PreVote' && kind === 'accepted' ? 1 : 0);
+  if (term > server.currentTerm && !(rpc === 'PreVote' && kind === 'accepted')) {
+    check(false, '', `The reply’s term ${term} is later than its own term ${server.currentTerm}`);
+    return `${server.role === 'follower' ? 'move to' : 'become a follower in'} term ${term}`;
+  }
+  const [yes, no] = [
+    `The reply is of term ${term}, as expected`,
+    `The reply is of term ${term}, not of term ${expected}`,
+  ];
+  if (!check(term === expected, yes, no, rules.isCurrentReply(term, expected))) return 'ignore the reply';
+  const role = rpc === 'PreVote' ? 'preCandidate' : rpc === 'RequestVote' ? 'candidate' : 'leader';
+  const name = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[role];
+  return check(server.role === role, `It is still ${name}`, `It is no longer ${name}`)
+    ? count(delivery)
+    : 'ignore the reply';
+}
+
+function countVote({ message, server, frame, rules, check }: Delivery): string {
+  if (message.kind === 'rejected') return 'get no vote from this reply';
+  const { from } = message;
+  const toVote = (id: number): { from: number; granted: boolean } => ({ from: id, granted: true });
+  const isNew = !server.votes.includes(from);
+  const countsTwice = rules.electionResult([[1, 2, 3]], [toVote(1), toVote(1)]) === 'won';
+  if (
+    !check(isNew, `It has not counted n${from} yet`, `It has counted n${from} already`, isNew || countsTwice)
+  )
+    return 'ignore the reply';
+  const voters = listVoters(frame);
+  // The frame does not show how often a vote was counted.
+  if (voters === undefined || countsTwice) return 'count the vote';
+  const votes = [...server.votes, from];
+  const tally = `${votes.length} of ${voters.length} votes`;
+  const hasWon = rules.electionResult([voters], votes.map(toVote)) === 'won';
+  if (
+    !check(
+      votes.length >= majority(voters.length),
+      `${tally} are a majority`,
+      `${tally} are no majority`,
+      hasWon,
+    )
+  )
+    return 'count the vote';
+  return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
+}
+
+/** Figure 2, Rules for Servers, Leaders. */
+function trackFollower({ message, server, frame, rules, check }: Delivery): string {
+  const { from, kind, rpc } = message;
+  const progress = server.progress.find(({ id }) => id === from);
+  if (progress === undefined || (kind === 'rejected' && message.fields.length === 2))
+    return 'ignore the reply';
+  if (rpc === 'heartbeat') return `note that n${from} still follows it`;
+  if (kind === 'rejected')
+    return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
+  const matchIndex = readField(message, 'matchIndex');
+  const known = `matchIndex ${progress.matchIndex}`;
+  const isSet = rules.matchAfter(progress.matchIndex, matchIndex) !== progress.matchIndex;
+  if (
+    !check(
+      matchIndex > progress.matchIndex,
+      `Index ${matchIndex} is beyond ${known}`,
+      `Index ${matchIndex} is not beyond ${known}`,
+      isSet,
+    )
+  )
+    return 'ignore the reply';
+  const update = `set matchIndex of n${from} to ${matchIndex}`;
+  const voters = listVoters(frame);
+  if (voters === undefined || matchIndex <= server.commitIndex) return update;
+  const findMatch = (id: number): number =>
+    id === from
+      ? matchIndex
+      : (server.progress.find((each) => each.id === id)?.matchIndex ?? server.log.at(-1)?.index ?? 0);
+  const replicated = rules.replicatedIndex([voters], findMatch);
+  const index = replicated > server.commitIndex ? replicated : matchIndex;
+  const count = voters.filter((id) => findMatch(id) >= index).length;
+  const copies = `Index ${index} is known to be on ${count} of ${voters.length} servers`;
+  if (
+    !check(
+      count >= majority(voters.length),
+      `${copies}, a majority`,
+      `${copies}, no majority`,
+      replicated > server.commitIndex,
+    )
+  )
+    return update;
+  const term = findTerm(server, index) ?? 0;
+  const [yes, no] = [
+    `That entry is of its current term ${term}`,
+    `That entry is of term ${term}, not of its current term`,
+  ];
+  return check(term === server.currentTerm, yes, no, rules.mayCommitByCounting(term, server.currentTerm))
+    ? `commit index ${index}`
+    : update;
+}
+
+function checkTerm(
+  { term }: Message,
+  { currentTerm }: ServerState,
+  check: Delivery['check'],
+  sender: string,
+): boolean {
+  const start = `The ${sender}’s term ${term} is`;
+  return check(
+    term >= currentTerm,
+    `${start} not older than its own`,
+    `${start} older than its own term ${currentTerm}`,
+  );
+}
+
+function describeNewTerm({ term }: Message, { currentTerm, role }: ServerState): string {
+  return term <= currentTerm
+    ? ''
+    : `${role === 'follower' ? 'move to' : 'become a follower in'} term ${term} and `;
+}
+
+/** Returns the voters, or undefined during a membership change, when servers may disagree about them. */
+function listVoters({ servers }: Frame): readonly number[] | undefined {
+  const isChanging = servers.some(({ membership }) => membership !== 'voter');
+  return isChanging ? undefined : servers.map(({ id }) => id);
+}
+
+function readField({ fields }: Message, name: string): number {
+  return Number(fields.find((field) => field.name === name)?.value);
+}

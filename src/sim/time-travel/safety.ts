@@ -1,0 +1,186 @@
+/** Checks the five safety properties of Figure 3 of the paper on the frames of a run, whichever implementation made them. */
+import type { Frame, LogEntry, SafetyProperty, ServerState, Trace, Violation } from './trace.ts';
+
+/** Committed entries, applied entries and leaders are each remembered up to this number. Older ones are no longer checked. */
+const REMEMBERED_MAX = 20_000;
+
+/** An entry, with the first server that committed or applied it, and that server's term at the time. */
+interface Witness {
+  readonly entry: LogEntry;
+  readonly server: number;
+  readonly term: number;
+}
+
+type Finding = Pick<Violation, 'property' | 'servers' | 'entry' | 'text'>;
+
+/** Returns the first violation of a property of Figure 3, or undefined if all five hold in every frame. */
+export function findViolation(trace: Trace): Violation | undefined {
+  const checker = new SafetyChecker();
+  for (const [frameIndex, frame] of trace.entries()) {
+    const [violation] = checker.check(frame, frameIndex);
+    if (violation !== undefined) return violation;
+  }
+  return undefined;
+}
+
+/** Checks a run frame by frame. A server that is the same object as in the frame before costs nothing. */
+export class SafetyChecker {
+  readonly #previous: Map<number, ServerState> = new Map();
+  /** The leader of each term. */
+  readonly #leaders: Map<number, number> = new Map();
+  /** These two are keyed by the index of the entry. */
+  readonly #committed: Map<number, Witness> = new Map();
+  readonly #applied: Map<number, Witness> = new Map();
+
+  /** Takes the next frame, and returns the violations that its step reveals, in the order of Figure 3 for each server. */
+  check({ servers }: Frame, frameIndex: number): readonly Violation[] {
+    const findings: (Finding | undefined)[] = [];
+    for (const server of servers) {
+      const before = this.#previous.get(server.id);
+      if (server === before) continue;
+      this.#previous.set(server.id, server);
+      const keepsLeading = isLeader(server) && isLeader(before) && before?.currentTerm === server.currentTerm;
+      const hasNewLog = server.log !== before?.log;
+      if (isLeader(server) && !keepsLeading) findings.push(this.#checkElection(server));
+      if (keepsLeading && hasNewLog) findings.push(checkAppendOnly(before, server));
+      if (hasNewLog) findings.push(...servers.map((other) => checkLogMatching(server, other)));
+      if (isLeader(server) && !keepsLeading)
+        findings.push(checkCompleteness(server, this.#committed.values()));
+      if (server.status === 'crashed') continue;
+      // commitIndex and lastApplied are volatile, so a server that has restarted is checked from the start of its log.
+      const known = before?.status === 'crashed' ? undefined : before;
+      const committed = this.#noteCommitted(server, known?.commitIndex ?? 0);
+      findings.push(
+        ...servers.filter(isLeader).map((leader) => checkCompleteness(leader, committed, server.id)),
+      );
+      findings.push(this.#checkApplied(server, known?.lastApplied ?? 0));
+    }
+    return findings.flatMap((finding) =>
+      finding === undefined ? [] : [{ ...finding, frameIndex, requests: [] }],
+    );
+  }
+
+  /** Election Safety: at most one leader can be elected in a given term (§5.2). */
+  #checkElection({ id, currentTerm }: ServerState): Finding | undefined {
+    const first = remember(this.#leaders, currentTerm, id);
+    if (first === id) return undefined;
+    const text = `n${first} and n${id} were both elected leader in term ${currentTerm}.`;
+    return { property: 'Election Safety', servers: [id, first], entry: undefined, text };
+  }
+
+  /** Returns the entries that this server is the first to commit. */
+  #noteCommitted(server: ServerState, after: number): readonly Witness[] {
+    return findWitnesses(server, after, server.commitIndex).filter(
+      (witness) => remember(this.#committed, witness.entry.index, witness) === witness,
+    );
+  }
+
+  /** State Machine Safety: if a server has applied an entry at an index, no other server ever applies a different one there (§5.4.3). */
+  #checkApplied(server: ServerState, after: number): Finding | undefined {
+    let finding: Finding | undefined;
+    for (const witness of findWitnesses(server, after, server.lastApplied)) {
+      const { entry } = witness;
+      const first = remember(this.#applied, entry.index, witness);
+      if (isSameEntry(first.entry, entry)) continue;
+      const text = `n${server.id} applied ${describe(entry)} at index ${entry.index}, where n${first.server} had applied ${describe(first.entry)}.`;
+      finding ??= createFinding('State Machine Safety', [server.id, first.server], first.entry, text);
+    }
+    return finding;
+  }
+}
+
+/** Leader Append-Only: a leader never overwrites or deletes entries in its log (§5.3). */
+function checkAppendOnly(before: ServerState, leader: ServerState): Finding | undefined {
+  const entry = before.log.find((each) => !hasEntry(leader, each));
+  if (entry === undefined) return undefined;
+  const text = `n${leader.id} removed ${describe(entry)} at index ${entry.index} from its log while it was the leader.`;
+  return createFinding('Leader Append-Only', [leader.id], entry, text);
+}
+
+/** Log Matching: if two logs contain an entry with the same index and term, they are identical up to that index (§5.3). */
+function checkLogMatching(server: ServerState, other: ServerState): Finding | undefined {
+  if (other === server) return undefined;
+  const shared = server.log.findLast(({ index, term }) => findTerm(other, index) === term);
+  if (shared === undefined) return undefined;
+  const entry = server.log.find((each) => each.index <= shared.index && !hasEntry(other, each));
+  if (entry === undefined) return undefined;
+  const text = `n${server.id} and n${other.id} both have an entry of term ${shared.term} at index ${shared.index}, but their logs differ at index ${entry.index}.`;
+  return createFinding('Log Matching', [server.id, other.id], entry, text);
+}
+
+/**
+ * Leader Completeness: an entry that is committed in a given term is in the logs of the leaders of all higher terms (§5.4).
+ *
+ * @param actor the server that took the step
+ */
+function checkCompleteness(
+  leader: ServerState,
+  committed: Iterable<Witness>,
+  actor = leader.id,
+): Finding | undefined {
+  for (const { entry, server, term } of committed) {
+    if (term >= leader.currentTerm || hasEntry(leader, entry)) continue;
+    const text = `n${leader.id} is the leader of term ${leader.currentTerm} without ${describe(entry)} at index ${entry.index}, which n${server} committed in term ${term}.`;
+    return createFinding('Leader Completeness', [actor, leader.id, server], entry, text);
+  }
+  return undefined;
+}
+
+/** Returns the entry at an index, or undefined if the log has ended there or a snapshot has replaced it. */
+export function findEntry({ log }: ServerState, index: number): LogEntry | undefined {
+  return log[index - (log[0]?.index ?? 0)];
+}
+
+/** Returns the term at an index. It is also known at the end of the snapshot, and is 0 before the first entry of a whole log. */
+export function findTerm(server: ServerState, index: number): number | undefined {
+  const { lastIncludedIndex = 0, lastIncludedTerm = 0 } = server.snapshot ?? {};
+  return index === lastIncludedIndex ? lastIncludedTerm : findEntry(server, index)?.term;
+}
+
+/** Whether two entries at one index are the same. */
+export function isSameEntry(one: LogEntry, other: LogEntry | undefined): boolean {
+  return one.term === other?.term && one.command === other.command;
+}
+
+/** A snapshot counts as having all entries that it replaces, except that the term of its last one can be compared. */
+function hasEntry(server: ServerState, entry: LogEntry): boolean {
+  const { lastIncludedIndex = 0, lastIncludedTerm = 0 } = server.snapshot ?? {};
+  if (entry.index > lastIncludedIndex) return isSameEntry(entry, findEntry(server, entry.index));
+  return entry.index < lastIncludedIndex || entry.term === lastIncludedTerm;
+}
+
+function findWitnesses(
+  { id, log, currentTerm }: ServerState,
+  after: number,
+  upTo: number,
+): readonly Witness[] {
+  const base = (log[0]?.index ?? 1) - 1;
+  const entries = log.slice(Math.max(0, after - base), Math.max(0, upTo - base));
+  return entries.map((entry) => ({ entry, server: id, term: currentTerm }));
+}
+
+/** Stores a value unless the key has one already, and returns the value that the key has now. */
+function remember<T>(map: Map<number, T>, key: number, value: T): T {
+  const known = map.get(key);
+  if (known !== undefined) return known;
+  map.set(key, value);
+  if (map.size > REMEMBERED_MAX) map.delete(map.keys().next().value ?? key);
+  return value;
+}
+
+function isLeader(server: ServerState | undefined): boolean {
+  return server?.role === 'leader' && server.status !== 'crashed';
+}
+
+function createFinding(
+  property: SafetyProperty,
+  servers: readonly number[],
+  entry: LogEntry,
+  text: string,
+): Finding {
+  return { property, servers: [...new Set(servers)], entry, text };
+}
+
+function describe({ command, term }: LogEntry): string {
+  return `${command} of term ${term}`;
+}

@@ -1,0 +1,203 @@
+/** Describes the messages and log entries of our nodes in the names of Figure 2 of the paper, with a note where they differ from it. */
+import { unreachable } from '../../lib/assert.ts';
+import type { Envelope } from '../../net/protocol.ts';
+import { summaryOf } from '../../node/status.ts';
+import type { Entry } from '../../raft/entry.ts';
+import { decodeConfig, isJoint } from '../../raft/membership.ts';
+import type { Message as RaftMessage } from '../../raft/messages.ts';
+import type { LogEntry, Message } from './trace.ts';
+
+/** The parts of a message that do not depend on its way through the network. */
+export type MessageContent = Omit<Message, 'id' | 'from' | 'to' | 'sentMs' | 'dueMs'>;
+
+type Fields = Readonly<Record<string, string | number | boolean>>;
+
+const NOTES = {
+  preVote:
+    'PreVote is not in the paper (thesis §9.6). It asks about the next term, and changes no term and no vote.',
+  transfer:
+    'The leader has handed over to this candidate (thesis §3.10), so voters do not wait for their timeout.',
+  heartbeat:
+    'In Figure 2 a heartbeat is an AppendEntries without entries. Here it also leaves out prevLogIndex and prevLogTerm, so leaderCommit is at most the follower’s matchIndex.',
+  noOp: 'A new leader appends a no-op entry, so that it can commit an entry of its own term (§8).',
+  probe:
+    'This AppendEntries has no entries: the leader only looks for the last index at which the two logs match.',
+  pipeline:
+    'Once a follower’s log matches, this leader advances nextIndex when it sends, without waiting for the reply.',
+  match: 'Figure 2 has no matchIndex in the reply. It tells the leader which request succeeded.',
+  hint: 'Figure 2 decrements nextIndex by one. With the hint, the leader skips a whole term of conflicting entries (§5.3).',
+  read: 'Not in the paper: a follower asks the leader up to which index it must apply before it answers a read (thesis §6.4).',
+  forward: 'In the paper a follower redirects the client to the leader (§8). Here it forwards the request.',
+  snapshot: 'The first chunk has no data: it asks how much of the snapshot the follower has already.',
+  snapshotReply:
+    'In Figure 13 the reply has only the term. Here it also reports the progress of the transfer.',
+  timeoutNow:
+    'Not in the paper: the leader hands over, and the receiver starts an election at once (thesis §3.10).',
+  loss: 'Not in the paper: the follower’s disk has lost entries that it had acknowledged. It does not vote until it has them again.',
+} as const;
+
+/** Converts an entry of the core. The configurations of a membership change have the names of §6. */
+export function describeEntry(entry: Entry): LogEntry {
+  const { index, term } = entry;
+  const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
+  if (config === undefined)
+    return { index, term, command: summaryOf(entry).replace(/^open session$/, 'session') };
+  if (isJoint(config)) return { index, term, command: 'C-old,new' };
+  const learner = config.learners.find((id) => config.since.get(id) === index);
+  return { index, term, command: learner === undefined ? 'C-new' : `add n${learner}` };
+}
+
+/**
+ * Describes a message, or returns undefined for handshakes and other housekeeping.
+ *
+ * @param sender its term stands in for that of a message without one
+ */
+export function describeEnvelope(
+  envelope: Envelope,
+  sender: { readonly id: number; readonly term: number },
+): MessageContent | undefined {
+  switch (envelope.kind) {
+    case 'raft':
+      return describeRaftMessage(envelope.message);
+    case 'snapshotPart': {
+      const { term, position, offset, bytes, totalBytes } = envelope;
+      const last = { lastIncludedIndex: position.index, lastIncludedTerm: position.term };
+      const fields = {
+        leaderId: `n${sender.id}`,
+        ...last,
+        offset,
+        done: offset + bytes.length === totalBytes,
+      };
+      return createContent(
+        'InstallSnapshot',
+        'request',
+        term,
+        fields,
+        bytes.length === 0 ? NOTES.snapshot : undefined,
+      );
+    }
+    case 'snapshotAck':
+      return createContent(
+        'InstallSnapshot',
+        'accepted',
+        envelope.term,
+        { offset: envelope.offset },
+        NOTES.snapshotReply,
+      );
+    case 'snapshotEnd': {
+      const { term, outcome } = envelope;
+      const kind = outcome === 'installed' ? 'accepted' : 'rejected';
+      return createContent('InstallSnapshot', kind, term, { outcome }, NOTES.snapshotReply);
+    }
+    case 'forward':
+      return createOther('Forwarded request', 'request', sender.term, NOTES.forward);
+    case 'forwarded': {
+      const kind = envelope.reply.kind === 'error' ? 'rejected' : 'accepted';
+      return createOther('Forwarded response', kind, sender.term, NOTES.forward);
+    }
+    case 'hello':
+    case 'refusal':
+    case 'alarm':
+    case 'audit':
+      return undefined;
+    default:
+      return unreachable(envelope);
+  }
+}
+
+function describeRaftMessage(message: RaftMessage): MessageContent {
+  const { term } = message;
+  const sender = `n${message.from}`;
+  switch (message.kind) {
+    case 'vote': {
+      const fields = {
+        candidateId: sender,
+        lastLogIndex: message.last.index,
+        lastLogTerm: message.last.term,
+      };
+      if (message.pre) return createContent('PreVote', 'request', term, fields, NOTES.preVote);
+      if (message.transfer === undefined) return createContent('RequestVote', 'request', term, fields);
+      return createContent('RequestVote', 'request', term, { ...fields, transfer: true }, NOTES.transfer);
+    }
+    case 'voteReply': {
+      const { pre, granted } = message;
+      const [rpc, note] = pre ? (['PreVote', NOTES.preVote] as const) : (['RequestVote'] as const);
+      return createContent(rpc, granted ? 'accepted' : 'rejected', term, { voteGranted: granted }, note);
+    }
+    case 'append': {
+      const { prev, entries, commit } = message;
+      const fields = {
+        leaderId: sender,
+        prevLogIndex: prev.index,
+        prevLogTerm: prev.term,
+        leaderCommit: commit,
+      };
+      const hasNoOp = entries.some((entry) => entry.kind === 'noop' && entry.term === term);
+      const note = NOTES[entries.length === 0 ? 'probe' : hasNoOp ? 'noOp' : 'pipeline'];
+      return {
+        ...createContent('AppendEntries', 'request', term, fields, note),
+        entries: entries.map(describeEntry),
+      };
+    }
+    case 'appendReply':
+      return createContent(
+        'AppendEntries',
+        'accepted',
+        term,
+        { success: true, matchIndex: message.match },
+        NOTES.match,
+      );
+    case 'appendReject': {
+      const { rejected, hint } = message;
+      const fields = { success: false, prevLogIndex: rejected, hintIndex: hint.index, hintTerm: hint.term };
+      return createContent('AppendEntries', 'rejected', term, fields, NOTES.hint);
+    }
+    case 'heartbeat':
+      return createContent(
+        'heartbeat',
+        'request',
+        term,
+        { leaderId: sender, leaderCommit: message.commit },
+        NOTES.heartbeat,
+      );
+    case 'heartbeatReply':
+      // The core rejects every AppendEntries of an earlier term with a reply to round 0.
+      if (message.round === 0) return createContent('AppendEntries', 'rejected', term, { success: false });
+      return createContent('heartbeat', 'accepted', term, { success: true });
+    case 'timeoutNow':
+      return createOther('TimeoutNow', 'request', term, NOTES.timeoutNow, { term });
+    case 'readRequest':
+      return createOther('ReadIndex', 'request', term, NOTES.read, { term });
+    case 'readReply':
+      return createOther('ReadIndex reply', 'accepted', term, NOTES.read, { term, readIndex: message.index });
+    case 'lossNotice':
+      return createOther('Loss notice', 'request', term, NOTES.loss, { term, index: message.index });
+    default:
+      return unreachable(message);
+  }
+}
+
+function createContent(
+  rpc: Message['rpc'],
+  kind: Message['kind'],
+  term: number,
+  fields: Fields,
+  note?: string,
+): MessageContent {
+  const name = `${rpc === 'heartbeat' ? 'Heartbeat' : rpc}${kind === 'request' ? '' : ' reply'}`;
+  return { rpc, name, kind, term, fields: listFields({ term, ...fields }), entries: [], note };
+}
+
+function createOther(
+  name: string,
+  kind: Message['kind'],
+  term: number,
+  note: string,
+  fields: Fields = {},
+): MessageContent {
+  return { rpc: 'other', name, kind, term, fields: listFields(fields), entries: [], note };
+}
+
+function listFields(fields: Fields): Message['fields'] {
+  return Object.entries(fields).map(([name, value]) => ({ name, value: String(value) }));
+}

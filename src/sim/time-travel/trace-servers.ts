@@ -1,0 +1,158 @@
+/** Reads the state of each server of a traced run. Whatever has not changed stays the same object. */
+import type { Node } from '../../node/node.ts';
+import { standingOf } from '../../node/status.ts';
+import { type Config, membersOf } from '../../raft/membership.ts';
+import type { InProcessHost } from '../engine/in-process-host.ts';
+import type { ScheduledNode } from '../engine/scheduled-node.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
+import { isSameEntry } from './safety.ts';
+import { describeEntry } from './trace-messages.ts';
+import type { LogEntry, Message, ServerState } from './trace.ts';
+
+interface Reading {
+  readonly state: ServerState;
+  /** The state is read again only if one of these is no longer the same. */
+  readonly sources: readonly unknown[];
+  /** The node's last observation, and its deadline on its own clock. */
+  readonly seen: ScheduledNode['seen'];
+}
+
+const EMPTY = {
+  role: 'follower',
+  currentTerm: 0,
+  votedFor: undefined,
+  votes: [],
+  snapshot: undefined,
+  commitIndex: 0,
+  lastApplied: 0,
+  progress: [],
+} as const;
+
+export class TraceServers {
+  readonly #scheduler: Scheduler;
+  readonly #host: InProcessHost;
+  readonly #readings: Map<number, Reading> = new Map();
+
+  constructor(scheduler: Scheduler, host: InProcessHost) {
+    this.#scheduler = scheduler;
+    this.#host = host;
+  }
+
+  /** Must be called after every turn, because an observation has only that turn's changes of the log. */
+  read(received: readonly Message[]): readonly ServerState[] {
+    const { nodes, config, nowMs } = this.#scheduler;
+    return nodes.map((node) => {
+      const { id, seen, clock, syncMs, pausedUntilMs } = node;
+      const status = seen === undefined ? 'crashed' : pausedUntilMs > nowMs ? 'frozen' : 'running';
+      const membership = findMembership(config ?? node.config, id);
+      const sources = [seen ?? this.#host.node(id).fs, status, membership, clock.rate, syncMs];
+      const before = this.#readings.get(id);
+      if (before?.sources.every((source, i) => source === sources[i]) === true) return before.state;
+      const read = {
+        id,
+        status,
+        membership,
+        faults: listFaults(node),
+        ...this.#readRaft(node, before, received),
+      } as const;
+      const state = share(before?.state, read);
+      this.#readings.set(id, { state, sources, seen });
+      return state;
+    });
+  }
+
+  #readRaft(
+    { id, seen, clock }: ScheduledNode,
+    before: Reading | undefined,
+    received: readonly Message[],
+  ): Omit<ServerState, 'id' | 'status' | 'membership' | 'faults'> {
+    const { nowMs } = this.#scheduler;
+    const machine = this.#host.node(id);
+    const known = before?.state;
+    if (seen === undefined || machine.node === undefined) {
+      const stored = machine.recoverCopy();
+      if (stored === undefined) return { ...EMPTY, log: known?.log ?? [], electionTimer: undefined };
+      const log = stored.tail(Infinity).map(describeEntry);
+      return { ...describeRaft(stored.observe()), lastApplied: 0, log, electionTimer: undefined };
+    }
+    const { role, term, deadlineMs, config, last } = seen.raft;
+    const isVoter = config.voters.includes(id) || config.outgoing.includes(id);
+    const isSameTimer = before?.seen?.raft.deadlineMs === deadlineMs;
+    const startMs = (isSameTimer ? known?.electionTimer?.startMs : undefined) ?? nowMs;
+    const hasTimer = role !== 'leader' && isVoter && Number.isFinite(deadlineMs);
+    const hearsLeader = received.some(
+      (message) => message.to === id && message.term === term && isFromLeader(message),
+    );
+    const heardMs = known?.currentTerm === term ? known.leaderHeardMs : undefined;
+    const changed = seen === before?.seen ? [] : machine.node.tail(seen.appended.length).map(describeEntry);
+    return {
+      ...describeRaft(seen),
+      log: updateLog(known?.log ?? [], seen.base.index, last.index, changed),
+      electionTimer: hasTimer ? { startMs, deadlineMs: clock.whenItShows(deadlineMs) } : undefined,
+      leaderHeardMs: role !== 'follower' ? undefined : hearsLeader ? nowMs : heardMs,
+      isAbstaining: seen.isAbstaining,
+    };
+  }
+}
+
+function describeRaft({ raft, base }: ReturnType<Node['observe']>): Pick<ServerState, keyof typeof EMPTY> {
+  return {
+    role: raft.role,
+    currentTerm: raft.term,
+    votedFor: raft.vote === 0 ? undefined : raft.vote,
+    votes: raft.votes,
+    snapshot: base.index === 0 ? undefined : { lastIncludedIndex: base.index, lastIncludedTerm: base.term },
+    commitIndex: raft.commit,
+    lastApplied: raft.applied,
+    progress: raft.peers.map(({ id, next, match }) => ({ id, nextIndex: next, matchIndex: match })),
+  };
+}
+
+/** Returns the log after `baseIndex` and up to `lastIndex`, which ends with the `changed` entries. */
+function updateLog(
+  log: readonly LogEntry[],
+  baseIndex: number,
+  lastIndex: number,
+  changed: readonly LogEntry[],
+): readonly LogEntry[] {
+  if (
+    changed.length === 0 &&
+    log.length === lastIndex - baseIndex &&
+    (log.at(-1)?.index ?? lastIndex) === lastIndex
+  )
+    return log;
+  return [...log.filter(({ index }) => index > baseIndex && index <= lastIndex - changed.length), ...changed];
+}
+
+/** Keeps the earlier state, or at least its log, if the new one is equal to it. */
+function share(before: ServerState | undefined, state: ServerState): ServerState {
+  if (before === undefined) return state;
+  const isSameLog =
+    before.log === state.log ||
+    (before.log.length === state.log.length &&
+      before.log.every(
+        (entry, i) => entry.index === state.log[i]?.index && isSameEntry(entry, state.log[i]),
+      ));
+  if (!isSameLog) return state;
+  const isSame = JSON.stringify({ ...before, log: 0 }) === JSON.stringify({ ...state, log: 0 });
+  return isSame ? before : { ...state, log: before.log };
+}
+
+function findMembership(config: Config | undefined, id: number): ServerState['membership'] {
+  if (config === undefined || !membersOf(config).includes(id)) return 'none';
+  const standing = standingOf(config, id);
+  return standing === 'promoting' ? 'learner' : standing;
+}
+
+function listFaults({ seen, syncMs, clock }: ScheduledNode): readonly string[] {
+  const storage = seen?.storage ?? 'ok';
+  return [
+    ...(storage === 'ok' ? [] : [storage === 'failed' ? 'failed disk' : 'full disk']),
+    ...(syncMs > 0 ? ['slow disk'] : []),
+    ...(clock.rate === 1 ? [] : [clock.rate > 1 ? 'fast clock' : 'slow clock']),
+  ];
+}
+
+function isFromLeader({ rpc, kind }: Message): boolean {
+  return kind === 'request' && (rpc === 'AppendEntries' || rpc === 'heartbeat' || rpc === 'InstallSnapshot');
+}

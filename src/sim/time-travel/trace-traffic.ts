@@ -1,0 +1,97 @@
+/** Follows each message of a traced run from its sender to its receiver. A message is recognized by the identity of its envelope. */
+import type { Envelope } from '../../net/protocol.ts';
+import { type InFlightMessage, messagesOf } from '../engine/in-flight-message.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
+import { envelopeWord, ordinal } from '../engine/selectors.ts';
+import { describeEnvelope } from './trace-messages.ts';
+import type { Frame, Message, PendingMessage } from './trace.ts';
+
+export class TraceTraffic {
+  readonly #scheduler: Scheduler;
+  /** The latest description of every message that is shown. */
+  readonly #messages: WeakMap<Envelope, Message> = new WeakMap();
+  /** When each message of the core was sent. The envelope of a duplicate is new, but the message in it is not. */
+  readonly #sentMs: WeakMap<object, number> = new WeakMap();
+  #pending: readonly PendingMessage[] = [];
+  /** The ids of the messages that have arrived and wait for a turn of their receiver. */
+  #arrived: ReadonlySet<number> = new Set();
+  #lastId = 0;
+
+  constructor(scheduler: Scheduler) {
+    this.#scheduler = scheduler;
+  }
+
+  /** Returns the traffic since the last call. @param actor the server that has just taken a turn, or 0 */
+  follow(actor: number): Pick<Frame, 'pending' | 'received' | 'sent'> {
+    const { inFlight, lost, messages, nodes, nowMs } = this.#scheduler;
+    const before = new Map(this.#pending.map((pending) => [pending.message.id, pending]));
+    const pending: PendingMessage[] = [];
+    const sent: Message[] = [];
+    const counts = new Map<string, number>();
+    const add = (
+      raw: InFlightMessage,
+      status: PendingMessage['status'],
+      dueMs: number | undefined,
+      canSelect: boolean,
+    ): number => {
+      const isNew = !this.#messages.has(raw.envelope);
+      const message = this.#describe(raw, dueMs);
+      if (message === undefined) return 0;
+      if (isNew) sent.push(message);
+      const selector = canSelect ? createSelector(raw, counts) : undefined;
+      const known = before.get(message.id);
+      before.delete(message.id);
+      const isSame = known?.message === message && known.status === status && known.selector === selector;
+      pending.push(isSame ? known : { message, status, selector });
+      return message.id;
+    };
+    const inboxes = nodes.flatMap(({ id, frames }) =>
+      frames.flatMap((frame) => messagesOf({ ...frame, to: id })),
+    );
+    const arrived = inboxes.map((raw) => {
+      const dueMs = Math.min(nowMs, this.#messages.get(raw.envelope)?.dueMs ?? nowMs);
+      return add(raw, 'inFlight', dueMs, false);
+    });
+    for (const raw of inFlight) add(raw, 'inFlight', raw.atMs, true);
+    for (const raw of messages.inHand) add(raw, 'held', undefined, true);
+    for (const raw of lost) add(raw, 'lost', raw.atMs, false);
+    const received: Message[] = [];
+    for (const gone of before.values()) {
+      const { message, status } = gone;
+      if (message.to === actor && this.#arrived.has(message.id)) received.push(message);
+      else if (status !== 'lost') {
+        const dueMs = message.dueMs ?? nowMs;
+        pending.push({ message: { ...message, dueMs }, status: 'lost', selector: undefined });
+      } else if ((message.dueMs ?? 0) > nowMs) pending.push(gone);
+    }
+    this.#arrived = new Set(arrived);
+    this.#pending = pending;
+    return { pending, received, sent };
+  }
+
+  #describe({ from, to, envelope }: InFlightMessage, dueMs: number | undefined): Message | undefined {
+    let message = this.#messages.get(envelope);
+    if (message === undefined) {
+      const content = describeEnvelope(envelope, {
+        id: from,
+        term: this.#scheduler.node(from).seen?.raft.term ?? 0,
+      });
+      if (content === undefined) return undefined;
+      const original = envelope.kind === 'raft' ? envelope.message : envelope;
+      const sentMs = this.#sentMs.get(original) ?? this.#scheduler.nowMs;
+      this.#sentMs.set(original, sentMs);
+      this.#lastId += 1;
+      message = { id: this.#lastId, from, to, ...content, sentMs, dueMs };
+    } else if (message.dueMs !== dueMs) message = { ...message, dueMs };
+    this.#messages.set(envelope, message);
+    return message;
+  }
+}
+
+/** Selectors count the messages of one kind on one link, those in flight first. @param counts is updated */
+function createSelector({ from, to, envelope }: InFlightMessage, counts: Map<string, number>): string {
+  const name = `${envelopeWord(envelope)} n${from}>n${to}`;
+  const count = (counts.get(name) ?? 0) + 1;
+  counts.set(name, count);
+  return `${count === 1 ? 'next' : ordinal(count)} ${name}`;
+}
