@@ -2,6 +2,7 @@
  * The second step of `npm run build` bundles what must start quickly, because one file loads faster than hundreds. Node.js runs
  * this file directly: `rolldown --config` has no way to leave out its list of every chunk.
  */
+import { createHash } from 'node:crypto';
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, normalize, relative, resolve, sep } from 'node:path';
 import { build } from 'rolldown';
@@ -31,9 +32,52 @@ const entryPoints = await bundle(
 
 const dashboard = await bundleDashboard();
 
-const chunks = [threads, entryPoints, dashboard].flatMap(({ output }) => output);
-const bundledPaths = chunks.flatMap(({ moduleIds = [] }) => moduleIds.map((id) => normalize(id)));
-writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses(bundledPaths));
+const page = await bundlePage();
+
+writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses([threads, entryPoints, dashboard, page]));
+writeFileSync('dist/oxide-kv.html', renderPage(page));
+
+/** Bundles the script of the page, which contains the nodes of the store and the simulator. */
+function bundlePage() {
+  const shims = resolve('src/demo/web/node.ts');
+  // The shims replace the modules of Node.js, directories and ports, and the connection to a real etcd.
+  const replaced = /^node:|\/(?:cluster-directory|virtual-servers|etcd\/connection)\.ts$/;
+  return build({
+    input: 'src/demo/web/main.tsx',
+    platform: 'browser',
+    plugins: [{ name: 'shims', resolveId: (id) => (replaced.test(id) ? shims : null) }],
+    transform: {
+      define: { 'process.env.NODE_ENV': '"production"' },
+      inject: {
+        Buffer: ['buffer', 'Buffer'],
+        setImmediate: [shims, 'setImmediate'],
+        process: [shims, 'process'],
+      },
+    },
+    write: false,
+    output: { format: 'iife', minify: true, codeSplitting: false },
+  });
+}
+
+/** Returns the page as one file that works offline. People pass it on by itself, so it carries its licences. */
+function renderPage(bundled) {
+  const folder = 'src/demo/web';
+  const read = (name) => readFileSync(join(folder, name), 'utf8');
+  const sheets = new Set([
+    'base.css',
+    ...readdirSync(folder)
+      .filter((name) => name.endsWith('.css'))
+      .toSorted(),
+  ]);
+  // In HTML these would end the script, or begin a comment.
+  const script = bundled.output[0].code.replaceAll('</script', '<\\/script').replaceAll('<!--', '<\\x21--');
+  const html = read('index.html')
+    .replace('HASH', () => `sha256-${createHash('sha256').update(script).digest('base64')}`)
+    .replace('<style></style>', () => `<style>${[...sheets].map(read).join('')}</style>`)
+    .replace('<script></script>', () => `<script>${script}</script>`);
+  // The byte order mark overrides a wrong charset from a web server, with which the script would not match its hash.
+  return `\u{feff}${html}<!--\n${collectLicenses([bundled])}-->\n`;
+}
 
 /**
  * Bundles Ink and React into the dashboard, so that it starts quickly and users need not install them. The bundle replaces what tsc
@@ -65,8 +109,10 @@ function bundleDashboard() {
   });
 }
 
-/** Returns the licences of the packages that the given files belong to. */
-function collectLicenses(paths) {
+/** Returns the licences of the packages that the given bundles contain. */
+function collectLicenses(bundles) {
+  const chunks = bundles.flatMap(({ output }) => output);
+  const paths = chunks.flatMap(({ moduleIds = [] }) => moduleIds.map((id) => normalize(id)));
   const packageFolder = /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/;
   const folders = new Set(paths.flatMap((path) => packageFolder.exec(path) ?? []));
   const sections = [...folders].map((folder) => {

@@ -15,7 +15,8 @@ const compiled = {
   resolveId(source: string, importer: string | undefined): string | undefined {
     if (importer === undefined || !source.startsWith('.')) return undefined;
     const path = resolve(dirname(importer), source);
-    if (!path.startsWith(`${ROOT}src/`)) return undefined;
+    // The sources of the page are only bundled, so Vitest compiles them.
+    if (!path.startsWith(`${ROOT}src/`) || dirname(path) === `${ROOT}src/demo/web`) return undefined;
     return `${ROOT}dist/${path.slice(ROOT.length).replace(/\.tsx?$/, '.js')}`;
   },
 } as const;
@@ -38,6 +39,7 @@ class DeepFirst extends BaseSequencer {
 
 export default defineConfig({
   plugins: [compiled],
+  oxc: { jsx: { runtime: 'automatic', development: false } },
   // The build follows the sources: it is no change of its own.
   server: { watch: { ignored: [`${ROOT}dist/**`] } },
   test: {

@@ -31,7 +31,11 @@ const TOP =
   /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
 /** Where programs begin: the package, the pages that browsers load, and the build. All other files are imported. */
-const ENTRIES: ReadonlySet<string> = new Set(['src/index.ts']);
+const ENTRIES: ReadonlySet<string> = new Set([
+  'src/index.ts',
+  'src/demo/web/main.tsx',
+  'src/demo/web/node.ts',
+]);
 
 const root = new URL('..', import.meta.url);
 const read = (path: string): string => readFileSync(new URL(path, root), 'utf8');
