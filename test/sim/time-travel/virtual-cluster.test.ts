@@ -1,11 +1,11 @@
-/** A cluster in virtual time, steered by the keys of the real screen. */
+/** A cluster in virtual time, steered by commands. */
 import { execFileSync } from 'node:child_process';
 import { afterEach, describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
-import { ScreenSession } from '../../../src/demo/old-tui/session.ts';
+import { actIn } from '../../../src/demo/lessons/lesson.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
 import { sleep, until } from '../../cluster/support.ts';
-import { parseKeys } from '../../demo/old-tui/keyboard.ts';
 
 const NODES = [1, 2, 3, 4, 5];
 const open: Student[] = [];
@@ -14,26 +14,17 @@ afterEach(async () => {
   for (const student of open.splice(0)) await student.leave();
 });
 
-/** Somebody at the keys, who waits for each step to end before the next one. */
+/** Somebody who types commands, who waits for each step to end before the next one. */
 class Student {
   readonly events: ClusterEvent[] = [];
   readonly cluster: VirtualCluster;
-  readonly #session: ScreenSession;
+  readonly #stage: Stage;
+  readonly #done: Set<string> = new Set();
 
   private constructor(cluster: VirtualCluster) {
     this.cluster = cluster;
     cluster.onEvent((event) => this.events.push(event));
-    this.#session = new ScreenSession({
-      cluster: Promise.resolve(cluster),
-      nodes: NODES.length,
-      ascii: false,
-      size: { columns: 120, rows: 40 },
-      show: () => undefined,
-      suspend: () => undefined,
-    });
-    void this.#session.run();
-    // Otherwise time runs after each act.
-    this.#session.line('stop');
+    this.#stage = new Stage(cluster);
   }
 
   static async sitDown(seed = 7): Promise<Student> {
@@ -44,16 +35,20 @@ class Student {
     return student;
   }
 
-  /** Types keys. The same one twice without another between them would be a held one, which counts once. */
-  async type(keys: string): Promise<void> {
-    for (const key of parseKeys(keys)) {
-      this.#session.keys([key]);
-      while (this.cluster.view().time?.isRunning === true) await immediate();
+  /** Begins each command. Those that need time end while it runs. */
+  async type(...commands: readonly string[]): Promise<void> {
+    for (const command of commands) {
+      const { answered } = await this.#stage.begin(actIn(command));
+      this.#done.delete(command);
+      answered.then(
+        () => this.#done.add(command),
+        () => undefined,
+      );
       await immediate();
     }
   }
 
-  /** Presses `>` until it is so. */
+  /** Steps from event to event until it is so. */
   async goOnUntil(isSo: () => boolean): Promise<void> {
     for (let steps = 0; !isSo(); steps++) {
       expect(steps, `${this.events.at(-1)?.text}`).toBeLessThan(200);
@@ -67,14 +62,13 @@ class Student {
     await immediate();
   }
 
-  /** Whether the last request began so, whichever node was asked, and is done. */
-  isDone(what: string): boolean {
-    const [last] = this.#session.state.results;
-    return last?.request.startsWith(what) === true && last.verdict === 'ok';
+  /** Whether a command has succeeded. */
+  isDone(command: string): boolean {
+    return this.#done.has(command);
   }
 
   async leave(): Promise<void> {
-    this.#session.close();
+    await this.#stage.close();
     await this.cluster.stop();
   }
 }
@@ -83,28 +77,29 @@ function immediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** An election, a write, the crash of the leader, another write, the old leader's return, and one more node, all by keys. */
+/** An election, a write, the crash of the leader, another write, the old leader's return, and one more node. */
 async function lesson(student: Student): Promise<void> {
   const { cluster } = student;
   await student.goOnUntil(() => cluster.view().leader !== 0);
   const first = cluster.view().leader;
-  await student.type('wcolor red\r');
+  await student.type('write color red');
   await student.goOnUntil(() => student.isDone('write color red'));
-  await student.type(`${first}c`);
-  await student.type('wcolor blue\r');
+  await student.type(`crash n${first}`);
+  await student.type('write color blue');
   await student.goOnUntil(() => student.isDone('write color blue'));
   expect(cluster.view().leader).not.toBe(first);
-  await student.type('r');
-  await student.type('x.');
-  await student.type('h>');
+  await student.type(`restart n${first}`);
+  await student.type(`isolate n${first}`);
+  await student.step('turn');
+  await student.type('heal');
   await student.goOnUntil(() =>
     cluster.view().nodes.every(({ status }) => status?.local.rows[0]?.value === 'blue'),
   );
-  await student.type('ma');
+  await student.type('add');
   await student.goOnUntil(() => student.isDone('add'));
 }
 
-/** Members come, go and take the place of others, and the leader is crashed and started again meanwhile, all by keys. */
+/** Members come, go and take the place of others, and the leader is crashed and started again meanwhile. */
 async function changes(student: Student): Promise<void> {
   const { cluster } = student;
   const standings = (): string =>
@@ -113,27 +108,27 @@ async function changes(student: Student): Promise<void> {
       .nodes.map(({ id, standing }) => `${id} ${standing}`)
       .join(', ');
   await student.goOnUntil(() => cluster.view().leader !== 0);
-  await student.type('ma');
+  await student.type('add');
   expect(cluster.node(6).state).toBe('starting');
   await student.goOnUntil(() => student.isDone('add'));
   expect(standings()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
   expect(cluster.view()).toMatchObject({ quorum: 4, runningCount: 6 });
-  await student.type('ml');
+  await student.type('add learner');
   await student.goOnUntil(() => student.isDone('add learner'));
   expect(standings()).toContain('6 voter, 7 learner');
   const first = cluster.view().leader;
-  await student.type(`${first}c`);
-  await student.type('r');
+  await student.type(`crash n${first}`);
+  await student.type(`restart n${first}`);
   expect(cluster.node(first).state).toBe('starting');
-  await student.type('7mv');
+  await student.type('promote n7');
   await student.goOnUntil(() => student.isDone('promote n7'));
-  await student.type(`${cluster.view().leader}mdy`);
-  await student.goOnUntil(() => student.isDone('remove'));
+  await student.type('remove leader');
+  await student.goOnUntil(() => student.isDone('remove leader'));
   expect(cluster.nodes).toHaveLength(6);
-  await student.type(`${cluster.view().leader}mry`);
-  await student.goOnUntil(() => student.isDone('replace'));
+  await student.type('replace leader');
+  await student.goOnUntil(() => student.isDone('replace leader'));
   expect(standings()).toMatch(/^(\d voter, ){5}8 voter$/);
-  await student.type('wcolor green\r');
+  await student.type('write color green');
   await student.goOnUntil(() => student.isDone('write color green'));
   await student.goOnUntil(() =>
     cluster.view().nodes.every(({ status }) => status?.local.rows[0]?.value === 'green'),
@@ -149,7 +144,7 @@ describe('VirtualCluster', () => {
     const student = await Student.sitDown();
     const { cluster, events } = student;
     await student.goOnUntil(() => cluster.view().leader !== 0);
-    await student.type('wcolor red\r');
+    await student.type('write color red');
     await student.goOnUntil(() => student.isDone('write color red'));
     const lost = cluster.view().leader === 1 ? 2 : 1;
     await cluster.node(lost).wipe();
@@ -159,7 +154,7 @@ describe('VirtualCluster', () => {
     expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
   });
 
-  test('is the same run for the same seed and keys', async () => {
+  test('is the same run for the same seed and commands', async () => {
     const first = await Student.sitDown();
     const second = await Student.sitDown();
     const other = await Student.sitDown(8);
@@ -179,20 +174,20 @@ describe('VirtualCluster', () => {
     const stateOf = (id: number): string | undefined => cluster.view().nodes[id - 1]?.state;
     await student.goOnUntil(() => leader() !== 0);
     const first = leader();
-    await student.type(`${first}z`);
+    await student.type(`freeze n${first}`);
     expect(stateOf(first)).toBe('frozen');
     await student.goOnUntil(() => leader() !== first);
     const second = leader();
-    await student.type(`${first}z`);
+    await student.type(`thaw n${first}`);
     expect(stateOf(first)).toBe('running');
-    await student.type(`${second}x`);
+    await student.type(`isolate n${second}`);
     await student.goOnUntil(() => leader() !== second && leader() !== 0);
-    await student.type('h');
+    await student.type('heal');
     await student.goOnUntil(() => {
       const { nodes, term } = cluster.view();
       return nodes.every(({ status }) => status?.raft.term === term && status.raft.leader === leader());
     });
-    await student.type('wcolor red\r');
+    await student.type('write color red');
     await student.goOnUntil(() => student.isDone('write color red'));
   });
 
@@ -231,12 +226,12 @@ test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and heal
     cluster.view().nodes.find((node) => node.id === id)?.status?.raft.role;
   await student.goOnUntil(() => roleOf(deaf) === 'follower');
   const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[word] ?? '';
-  await student.type(`:${word} n${leader}>n${deaf}${amount}\r`);
+  await student.type(`${word} n${leader}>n${deaf}${amount}`);
   expect(cluster.view().links).toMatchObject([{ from: leader, to: deaf, blocked: word === 'cut' }]);
   // It hears nothing from its leader, and can ask all others.
   await student.goOnUntil(() => roleOf(deaf) === 'preCandidate');
   expect(cluster.view().leader).toBe(leader);
-  await student.type(`:heal n${leader}>n${deaf}\r`);
+  await student.type(`heal n${leader}>n${deaf}`);
   expect(cluster.view().links).toEqual([]);
   await student.goOnUntil(() => roleOf(deaf) === 'follower');
 });
@@ -247,12 +242,12 @@ async function sitDownWithLeader(): Promise<{ student: Student; leader: number }
   return { student, leader: student.cluster.view().leader };
 }
 
-describe('by keys,', () => {
+describe('by commands,', () => {
   test('a leader with a slow clock is followed by another', async () => {
     const { student, leader } = await sitDownWithLeader();
-    await student.type(`${leader}ks`);
+    await student.type(`clock n${leader} slow`);
     await student.goOnUntil(() => student.cluster.view().leader !== leader);
-    await student.type('kr');
+    await student.type(`clock n${leader} right`);
     expect(student.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'right' });
   });
 
@@ -260,7 +255,7 @@ describe('by keys,', () => {
     const { student, leader } = await sitDownWithLeader();
     const hasty = (leader % NODES.length) + 1;
     await student.goOnUntil(() => student.cluster.view().nodes[hasty - 1]?.status?.raft.leader === leader);
-    await student.type(`${hasty}kf`);
+    await student.type(`clock n${hasty} fast`);
     await student.goOnUntil(
       () => student.cluster.view().nodes[hasty - 1]?.status?.raft.role === 'preCandidate',
     );
@@ -269,10 +264,9 @@ describe('by keys,', () => {
 
   test('a disk fails in the next write, once, and the node stops', async () => {
     const { student, leader } = await sitDownWithLeader();
-    await student.type(`${leader}dxwcolor red\r`);
+    await student.type(`disk n${leader} failing`, `write color red via n${leader}`);
     await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
-    await student.type(`${leader}c`);
-    await student.type('r');
+    await student.type(`crash n${leader}`, `restart n${leader}`);
     await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
     expect(student.cluster.view().nodes[leader - 1]?.hardware.disk).toBe('healthy');
   });
@@ -281,22 +275,22 @@ describe('by keys,', () => {
     const { student, leader } = await sitDownWithLeader();
     const crowded = (leader % NODES.length) + 1;
     const status = () => student.cluster.view().nodes[crowded - 1]?.status;
-    await student.type(`${crowded}df`);
-    await student.type(`${leader}wcolor red\r`);
+    await student.type(`disk n${crowded} full`);
+    await student.type('write color red');
     await student.goOnUntil(() => student.isDone('write color red') && status()?.storage === 'full');
     expect(status()?.raft.durable).toBeLessThan(
       student.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0,
     );
-    await student.type(`${crowded}dh`);
+    await student.type(`disk n${crowded} healthy`);
     await student.goOnUntil(() => status()?.local.rows[0]?.value === 'red');
   });
 
   test('a slow disk holds a write up', async () => {
     const { student, leader } = await sitDownWithLeader();
     const { cluster } = student;
-    await student.type(`${leader}ds`);
+    await student.type(`disk n${leader} slow`);
     const startedMs = cluster.time.nowMs();
-    await student.type('wcolor red\r');
+    await student.type('write color red');
     await student.goOnUntil(() => student.isDone('write color red'));
     expect(cluster.time.nowMs() - startedMs).toBeGreaterThan(100);
   });
@@ -305,25 +299,25 @@ describe('by keys,', () => {
     const { student, leader } = await sitDownWithLeader();
     const { cluster } = student;
     const follower = (leader % NODES.length) + 1;
-    await student.type(`:slow n${leader}>n${follower} 500ms\r`);
+    await student.type(`slow n${leader}>n${follower} 500ms`);
     const onLink = () =>
       (cluster.view().time?.messages ?? []).filter(({ from, to }) => from === leader && to === follower);
-    await student.type('wcolor red\r');
+    await student.type('write color red');
     await student.goOnUntil(() => onLink().filter(({ what }) => what === 'heartbeat').length > 3);
     const before = onLink();
     const second = before.filter(({ what }) => what === 'heartbeat')[1];
     expect(second?.selector).toBe(`2nd heartbeat n${leader}>n${follower}`);
-    await student.type(`:hold ${second?.selector}\r`);
+    await student.type(`hold ${second?.selector}`);
     expect(onLink().map(({ atMs }) => atMs)).toEqual([
       ...before.filter((each) => each !== second).map(({ atMs }) => atMs),
       undefined,
     ]);
     const held = onLink().at(-1);
-    await student.type(`:drop ${held?.selector}\r`);
+    await student.type(`drop ${held?.selector}`);
     expect(onLink().map(({ atMs }) => atMs)).toEqual(
       before.filter((each) => each !== second).map(({ atMs }) => atMs),
     );
-    await student.type(`:deliver ${onLink().at(-1)?.selector}\r`);
+    await student.type(`deliver ${onLink().at(-1)?.selector}`);
     expect(onLink()).toHaveLength(before.length - 2);
   });
 });

@@ -1,0 +1,58 @@
+/** `oxide-kv learn`: what it prints, and when it opens a browser. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { run } from '../../src/cli/main.ts';
+import { chooseOpener } from '../../src/cli/open-browser.ts';
+import { type FakeOptions, type MemorySink, fakeContext, runHere } from './fake-context.ts';
+import { Cli } from './processes.ts';
+
+/** Runs the command in this process until the test ends. @returns its output, once it serves */
+async function startLearn(words: readonly string[], options: FakeOptions): Promise<MemorySink> {
+  const context = fakeContext(options);
+  const ended = run(['learn', '--port', '0', ...words], context);
+  onTestFinished(async () => {
+    context.outSink.breakPipe();
+    expect(await ended).toBe(0);
+  });
+  await expect.poll(() => context.outSink.text).toContain('Ctrl-C');
+  return context.outSink;
+}
+
+test('serves the page on loopback until Ctrl-C, and says why a second server cannot start', async () => {
+  const learn = new Cli(['learn', '--port', '0']);
+  const [, address = '', port = ''] = await learn.printed(
+    /^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/,
+  );
+  expect(await (await fetch(address)).text()).toContain('<title>');
+  expect((await runHere(['learn', '--port', port])).err).toMatch(/EADDRINUSE.*another --host or --port/);
+  expect(await learn.stop('SIGINT')).toMatchObject({ end: 0, err: '' });
+});
+
+test("prints a QR code and the teacher's link for a class, also if there is no browser to open", async () => {
+  const env = { DISPLAY: ':0', PATH: join(tmpdir(), 'no-such-folder') };
+  const { text } = await startLearn(['--host', '0.0.0.0'], { isTty: true, env });
+  expect(text).toMatch(/█▀▄|▄▄▄▄▄/);
+  expect(text).toMatch(/^Learners open http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/m);
+  expect(text).toMatch(/^The teacher's view .*\/#teacher=[\da-f]{32}$/m);
+});
+
+test.runIf(process.platform === 'linux')('opens a browser only with a terminal', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-learn-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const env = { DISPLAY: ':0', PATH: folder, OPENED: join(folder, 'opened') };
+  writeFileSync(join(folder, 'xdg-open'), '#!/bin/sh\necho "$1" >> "$OPENED"\n', { mode: 0o755 });
+  await startLearn([], { isTty: false, env });
+  const { text } = await startLearn([], { isTty: true, env });
+  await expect.poll(() => readFileSync(env.OPENED, 'utf8')).toBe(/http:.*\n/.exec(text)?.[0]);
+});
+
+test.each([
+  ['darwin', {}, 'open'],
+  ['win32', {}, 'rundll32'],
+  ['linux', { WAYLAND_DISPLAY: 'wayland-0' }, 'xdg-open'],
+  ['linux', { DISPLAY: '' }, undefined],
+] as const)('on %s with %j, the program that opens a link is %s', (platform, env, program) => {
+  expect(chooseOpener('http://localhost/', platform, env)?.[0]).toBe(program);
+});

@@ -1,0 +1,133 @@
+/** The server of `oxide-kv learn`, with honest and with hostile clients. */
+import { type IncomingMessage, request } from 'node:http';
+import { connect } from 'node:net';
+import { hostname } from 'node:os';
+import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { PLACES } from '../../../src/demo/lessons/address.ts';
+import { Classroom, LEARNERS_MAX, encodeReport, parseReport } from '../../../src/demo/lessons/classroom.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { PageServer } from '../../../src/demo/web/server/page-server.ts';
+import { at } from '../../../src/lib/assert.ts';
+
+const QUESTIONS = [...PLACES].flatMap(([name, { lesson, index }]) => {
+  const choices = lesson.positions[index]?.question?.choices;
+  return choices === undefined ? [] : [{ name, keys: [...choices.keys()] }];
+});
+const { name: STEP, keys } = at(QUESTIONS, 0);
+const [FIRST, SECOND] = [at(keys, 0), at(keys, 1)];
+const LEVEL = at(LEVELS, 0).name;
+const [ANN, BEN] = ['a'.repeat(32), 'b'.repeat(32)];
+let server: PageServer;
+
+beforeEach(async () => {
+  server = await PageServer.start({ host: '127.0.0.1', port: 0, name: 'Hub.school.example' });
+});
+
+afterEach(() => server.close());
+
+function send(method: string, path: string, headers: Record<string, string> = {}): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    request(server.addresses[0] + path, { method, headers, agent: false }, resolve)
+      .on('error', reject)
+      .end();
+  });
+}
+
+async function getStatus(...args: Parameters<typeof send>): Promise<number | undefined> {
+  return (await send(...args)).resume().statusCode;
+}
+
+async function* watchClass(): AsyncGenerator<unknown, void> {
+  const input = await send('GET', `class?token=${server.teacherToken}`);
+  input.on('error', () => undefined);
+  for await (const line of createInterface({ input }))
+    if (line !== '') yield JSON.parse(line.slice('data: '.length));
+}
+
+async function readSummary(): Promise<unknown> {
+  for await (const summary of watchClass()) return summary;
+  return undefined;
+}
+
+test('serves the page, marked as that of a classroom', async () => {
+  expect(await (await fetch(server.addresses[0])).text()).toContain('<html data-classroom');
+});
+
+test('counts only the first answer of each learner, and keeps what is solved', async () => {
+  await getStatus('PUT', `report?learner=${ANN}&place=${STEP}&answer=${STEP}:${FIRST}&solved=${LEVEL}`);
+  await getStatus('PUT', `report?learner=${ANN}&place=free`);
+  await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL}&answer=${STEP}:${SECOND}`);
+  await getStatus(
+    'PUT',
+    `report?learner=${BEN}&place=free&answer=${STEP}:${FIRST}&solved=${LEVEL}&solved=${LEVEL}`,
+  );
+  expect(await readSummary()).toEqual({
+    learnerCount: 2,
+    places: { [LEVEL]: 1, free: 1 },
+    solved: { [LEVEL]: 2 },
+    votes: { [STEP]: { [FIRST]: 2 } },
+  });
+});
+
+test('tells the teacher of a new report', async () => {
+  const summaries = watchClass();
+  expect((await summaries.next()).value).toMatchObject({ learnerCount: 0 });
+  await getStatus('PUT', `report?learner=${ANN}&place=free`);
+  expect((await summaries.next()).value).toMatchObject({ learnerCount: 1 });
+  await summaries.return();
+});
+
+test('accepts the report of a learner who has done everything', async () => {
+  const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
+  const report = { place: LEVEL, solved: [...PLACES.keys()], answers };
+  expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
+  expect(await getStatus('PUT', `report?learner=${ANN}&${encodeReport(report)}`)).toBe(204);
+});
+
+test('rejects hostile requests, which change nothing', async () => {
+  const valid = `report?learner=${ANN}&place=free`;
+  const cases: readonly (readonly [number, ...Parameters<typeof send>])[] = [
+    [400, 'PUT', 'report?learner=__proto__&place=free'],
+    [400, 'PUT', `report?learner=${ANN}&place=__proto__`],
+    [400, 'PUT', `report?learner=${ANN}&place=%ff%00<b>`],
+    [400, 'PUT', `${valid}&solved=constructor`],
+    [400, 'PUT', `${valid}&answer=${STEP}:nonsense`],
+    [400, 'PUT', `${valid}&answer=${STEP}`],
+    [431, 'PUT', `${valid}&x=${'x'.repeat(9000)}`],
+    [413, 'PUT', valid, { 'transfer-encoding': 'chunked' }],
+    [413, 'PUT', valid, { 'content-length': '1000000000' }],
+    [403, 'PUT', valid, { host: 'rebound.example' }],
+    // Another site can send these without the consent of the server.
+    [404, 'GET', valid],
+    [404, 'POST', valid],
+    [404, 'OPTIONS', valid],
+    [404, 'GET', '..%2fpackage.json'],
+    [403, 'GET', 'class'],
+    [403, 'GET', `class?token=${'0'.repeat(32)}`],
+    [403, 'GET', `class?token=${'%C3%A9'.repeat(32)}`],
+  ];
+  for (const [status, ...args] of cases)
+    expect(await getStatus(...args), args.join(' ').slice(0, 99)).toBe(status);
+  const socket = connect(Number(new URL(server.addresses[0]).port), '127.0.0.1');
+  expect(await text(socket.end('\0\u00ff nonsense\r\n\r\n'))).toContain('400');
+  expect(await readSummary()).toMatchObject({ learnerCount: 0 });
+});
+
+test('responds to the names of this machine and to the given one, and to no other', async () => {
+  const own = ['localhost:9080', '[::1]', `${hostname()}:9080`, `${hostname()}.local`, 'hub.school.example'];
+  for (const host of own) expect(await getStatus('GET', '', { host }), host).toBe(200);
+  for (const host of ['rebound.example', '127.0.0.1.rebound.example'])
+    expect(await getStatus('GET', '', { host }), host).toBe(403);
+});
+
+test('a machine that invents learners displaces only its own', () => {
+  const classroom = new Classroom();
+  const honest = { place: STEP, solved: [], answers: new Map() };
+  classroom.record(ANN, '10.0.0.1', honest);
+  for (let i = 0; i < LEARNERS_MAX + 50; i++)
+    classroom.record(String(i), '10.0.0.66', { ...honest, place: 'free' });
+  classroom.record(BEN, '10.0.0.2', honest);
+  expect(classroom.summarize()).toMatchObject({ learnerCount: LEARNERS_MAX, places: { [STEP]: 2 } });
+});
