@@ -1,82 +1,100 @@
-/** The words on the screen, each in a plain sentence. A test checks that every label is here. */
+/** The terms of the Raft paper (Ongaro and Ousterhout, 2014). "Thesis" is Ongaro's dissertation of the same year. */
 
-/** By topic; within one, in the order in which learners meet them. */
+/** The terms by topic, in the order in which learners meet them. */
 export const GLOSSARY: readonly {
   readonly title: string;
   readonly words: ReadonlyMap<string, string>;
-}[] = [
-  {
-    title: 'Who leads',
-    words: new Map([
-      ['term', 'A round of voting, numbered: T4 is the fourth. Each has one leader at most.'],
-      ['leader', 'The node that takes all writes and copies them to the others.'],
-      ['follower', 'A node that copies what the leader sends.'],
-      ['candidate', 'A node that asks the others for their votes.'],
-      ['pre-vote', 'A node that asks whether it would win an election, before it starts one.'],
-      ['vote', 'The node that this one voted for in its term. It has one vote in each.'],
-      ['lead', 'The leader as this node knows it.'],
-      ['quorum', 'More than half of the voters: 3 of 5. Every decision needs so many.'],
-      ['tmo', 'Election timeout: how long the node waits for a leader before it asks for votes.'],
-      ['hb', 'Heartbeat: the time until the leader sends the next one.'],
-      ['lease', 'For a moment, the leader may answer reads without asking the others.'],
-    ]),
+}[] = Object.entries({
+  'Leader election': {
+    server:
+      'One member of the cluster, also called a node. It is a follower, a candidate or a leader (§5.1).',
+    term: 'A numbered period that begins with an election. It has at most one leader, and may have none (§5.1).',
+    follower: 'A server that only responds to leaders and candidates (§5.1).',
+    candidate:
+      'A server that has begun a new term, voted for itself, and asks the others for their votes (§5.2).',
+    leader:
+      'The server that won the election of a term. It appends the commands of clients and replicates them (§5.3).',
+    majority:
+      'More than half of all voting servers, whether they run or not. Any two majorities share a server.',
+    'election timeout':
+      'How long a server waits, without hearing from a leader or granting a vote, before it starts an election. It is randomized (§5.2).',
+    RequestVote:
+      'The request of a candidate. A server grants one candidate per term, whose log must be at least as up-to-date as its own (§5.2, §5.4.1).',
+    'split vote': 'An election in which the votes are divided so that no candidate has a majority (§5.2).',
+    heartbeat:
+      'An AppendEntries without entries, which a leader sends periodically to prevent elections (§5.2).',
+    'up-to-date':
+      'Of two logs, the one whose last entry has the later term is more up-to-date. With equal last terms, the longer one is (§5.4.1).',
   },
-  {
-    title: 'The log',
-    words: new Map([
-      ['log', 'The list of all changes, in one order. It is the same on all nodes in the end.'],
-      ['safe', 'A majority has it on disk: it is not lost, whichever two of five nodes fail.'],
-      ['not safe yet', 'Too few nodes have it, or the leader does not know yet that enough do.'],
-      ['lost', 'Another entry was committed in its place. No client was told that it was safe.'],
-      ['commit', 'Up to here a majority has the entries on disk: they can never be lost.'],
-      ['last', 'The newest entry that the node has.'],
-      ['apply', 'Up to here the node has applied the entries to its keys.'],
-      ['no-op', 'An empty entry with which a leader begins its term.'],
-      ['next', 'The entry that the leader sends this node next.'],
-      ['match', 'Up to here the leader knows that the node has the same log.'],
-      ['repl', 'Replicating: entries are sent as they come.'],
-      ['probe', 'The leader looks for the point where the logs differ, or the node does not answer.'],
-      ['snap', 'The node needs a snapshot: the leader no longer has the entries that it lacks.'],
-      ['command', 'What the entry of this column does.'],
-    ]),
+  'Log replication': {
+    'state machine':
+      'The program that executes the commands of the log in order; here a key-value store (§2).',
+    log: 'The sequence of entries that a server stores. Logs may differ in entries that are not committed (§5.3).',
+    entry: 'A command, with the term in which a leader received it (§5.3).',
+    index: 'The position of an entry in the log, from 1.',
+    AppendEntries:
+      'The request with which a leader replicates entries and announces its `commitIndex` (§5.3).',
+    'consistency check':
+      'A follower rejects an AppendEntries unless it has an entry at `prevLogIndex` whose term is `prevLogTerm` (§5.3).',
+    committed:
+      'An entry is committed once the leader that created it has replicated it on a majority; so are all entries before it. Being on a majority is not enough for an entry of an earlier term (§5.4.2, Figure 8).',
+    applied:
+      'Executed by the state machine. A server applies only committed entries, in the order of the log (§5.3).',
+    overwritten:
+      'Deleted by a follower because it, or an entry before it, conflicts with the log of the leader: same index, different term. Only uncommitted entries can be overwritten (§5.3).',
+    snapshot: 'The state of the state machine at an index. It replaces the log up to that index (§7).',
+    InstallSnapshot:
+      'The request with which a leader sends its snapshot to a follower that needs discarded entries (§7).',
+    'joint consensus':
+      'The phase of a membership change in which elections and commitment need a majority of the old configuration and one of the new (§6).',
+    learner: 'A non-voting member: it receives the log, and counts towards no majority (§6).',
   },
-  {
-    title: 'Nodes and links',
-    words: new Map([
-      ['frozen', 'Its thread is paused, and does not notice how time passes.'],
-      ['crashed', 'Its thread has ended. Its memory is lost, its disk is not.'],
-      ['learner', 'It receives the log and does not vote.'],
-      ['joining', 'It becomes a voter as soon as the old and the new majority agree.'],
-      ['leaving', 'It stops being a voter as soon as both majorities agree.'],
-      ['grp', 'Nodes with the same letter can reach each other.'],
-      ['cut', 'No message passes this link, or any link of this node.'],
-    ]),
+  'Server state (Figure 2)': {
+    currentTerm: 'The latest term that the server has seen. It is kept on stable storage, like the log.',
+    votedFor:
+      'The candidate that received its vote in the current term, if any. It is kept on stable storage.',
+    commitIndex: 'The highest index that the server knows to be committed.',
+    lastApplied: 'The highest index that the server has applied.',
+    nextIndex:
+      'On a leader, for each follower: the index of the next entry to send. It begins just after the last entry of the leader.',
+    matchIndex:
+      'On a leader, for each follower: the highest index known to be replicated there. It begins at 0.',
   },
-  {
-    title: 'Storage',
-    words: new Map([
-      ['wal', 'Write-ahead log: entries are on disk there before they are acknowledged.'],
-      ['disk', 'Whether the node can write.'],
-      ['snapshot', 'The whole state in one file, so that the log before it can be deleted.'],
-      ['checkpoint', 'The index up to which the state is on disk without the log.'],
-      ['revision', 'A number that grows with each write. Old values can be read at old revisions.'],
-      ['memtable', 'New writes in memory, sorted. When it is full it becomes a table on disk.'],
-      ['flushes', 'How often the memtable was written to disk.'],
-      ['level', 'Tables on disk. Each level is merged into the next, larger one.'],
-      ['compacting', 'Tables that are being merged, so that a read has fewer to search.'],
-      ['cache', 'Blocks of tables that are kept in memory.'],
-    ]),
+  'Safety properties (Figure 3)': {
+    'Election Safety': 'At most one leader can be elected in a given term (§5.2).',
+    'Leader Append-Only':
+      'A leader never overwrites or deletes entries in its log; it only appends new ones (§5.3).',
+    'Log Matching':
+      'If two logs contain an entry with the same index and term, they are identical in all entries up through that index (§5.3).',
+    'Leader Completeness':
+      'An entry that is committed in a term is in the logs of the leaders of all higher terms (§5.4).',
+    'State Machine Safety':
+      'If a server has applied an entry at an index, no other server ever applies a different entry at that index (§5.4.3).',
   },
-  {
-    title: 'Answers',
-    words: new Map([
-      ['ok', 'It was done, and cannot be lost.'],
-      ['refused', 'It was certainly not done.'],
-      ['unknown', 'It may have been done or not: the answer was lost, or the node that should send it.'],
-      ['waiting', 'There is no answer yet.'],
-      ['linearizable', 'All answers are as if one node did one request after the other.'],
-      ['behind', 'These nodes have applied fewer entries than others.'],
-      ['p50', 'Half of the answers came at least as quickly.'],
-    ]),
+  Clients: {
+    linearizability:
+      'Each operation appears to execute instantaneously, exactly once, at some point between its request and its response (§8).',
+    'acknowledged write':
+      'A write for which the client was told that it succeeded. It has been committed and applied.',
+    'unknown outcome':
+      'The client got no definite response. Its write may have taken effect, may still do so, or may never (§8).',
   },
-];
+  'Extensions, off unless a level says so': {
+    'pre-vote':
+      'Before it begins a new term, a server asks whether a majority would vote for it (thesis §9.6).',
+    'check-quorum':
+      'A leader steps down if no majority has responded to it for an election timeout (thesis §6.2).',
+    'leader stickiness':
+      'A server that has heard from a leader within the minimum election timeout neither grants a vote nor adopts the term of the candidate (§6, thesis §4.2.3).',
+  },
+  'Where our servers differ from Figure 2': {
+    'no-op':
+      'An empty entry that each new leader appends. Committing it commits all earlier entries, and tells the leader which those are (§8).',
+    'short heartbeats':
+      'Our heartbeats have no `prevLogIndex` and `prevLogTerm`. A follower therefore commits only entries that an AppendEntries of the same leader has checked.',
+    'faster log repair':
+      'A rejection says where the logs may agree, so that the leader can lower `nextIndex` by more than one (end of §5.3).',
+    pipelining:
+      'Once a follower has accepted an AppendEntries, the leader raises `nextIndex` when it sends entries, without waiting for the reply (thesis §10.2.2).',
+  },
+}).map(([title, words]) => ({ title, words: new Map(Object.entries(words)) }));

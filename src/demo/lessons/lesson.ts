@@ -36,34 +36,20 @@ export interface Question {
   readonly right: string;
 }
 
-/** An act that a position offers, with a key or button of its own. */
-export interface Offered {
-  readonly key: string;
-  readonly says: string;
-  /** A command; or the name of the position to which it leads. */
-  readonly does: { readonly command: string } | { readonly place: string };
-  /** Offered after this number of acts, or when the position is solved. Default: 0. */
-  readonly after?: number | 'solved';
-  /** Shown with it. Default: nothing. */
-  readonly text?: string;
-}
-
 /** A task or a page: a state of a cluster, with goals to reach from there. */
 export interface Position extends Beginning {
   /** Its name in links and commands. Default: the lesson's name and the position's number, as in `tour-7`. */
   readonly name?: string;
+  /** The heading, which names the topic. */
+  readonly title: string;
   /** The slot of its mark in links, from 1. Never reused for another position. Default: links do not store its mark. */
   readonly number?: number;
   /** Time runs at the start. Default: it is stopped. */
   readonly isRunning?: true;
-  /** Acts with keys of their own. Default: only the general keys. */
-  readonly offers?: readonly Offered[];
   /** The prelude: lines of a script that run before the learner can act. */
   readonly before: readonly string[];
-  /** At most four lines of 80 cells. It is shown in a terminal or beside a picture, or read aloud. */
+  /** The text beside the picture, of at most 320 characters. It may contain `code` and **bold** terms. */
   readonly text: string;
-  /** An ASCII drawing above the text. The text must make sense without the drawing. */
-  readonly sketch?: readonly string[];
   readonly question?: Question;
   /** Conditions, in script syntax. The position is solved as soon as all of them hold. */
   readonly goals: readonly string[];

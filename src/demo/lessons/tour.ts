@@ -1,189 +1,179 @@
-/** The tour, and the start of the demo. They are needed before the first frame, so this file imports little. */
-import type { Lesson, Place, Position, Question } from './lesson.ts';
-import { OPENING } from './opening.ts';
+/** The guided tour. A test plays each page, and compares what its texts say with the servers' state. */
+import type { Lesson, Position, Question } from './lesson.ts';
 
-/** n3 leads first, and n1 as soon as n3 cannot. */
-const FIVE = { nodes: 5, seed: 27, eager: [3, 1], hints: [] } as const;
-const N3_LEADS = ['run until leader n3', 'run 100ms'];
-const RED_IS_SAFE = [...N3_LEADS, 'write color red via n3', 'run 100ms'];
-const BLUE_IS_ALONE = [...RED_IS_SAFE, 'cut n3', 'write color blue via n3', 'run until copies 1'];
+/** n1 has the shortest election timeout, and n2 the next. */
+const CLUSTER = { nodes: 5, seed: 27, eager: [1, 2], extensions: [], hints: [] } as const;
+const N1_LEADS = ['run until leader n1', 'run until equal'];
+const X_IS_APPLIED = [...N1_LEADS, 'set x 1 via n1', 'run until ok', 'run until equal'];
+const BOTH_ARE_APPLIED = [...X_IS_APPLIED, 'set y 2 via n1', 'run until ok', 'run until equal'];
+const X_IS_SENT = [...N1_LEADS, 'slow n1>n4 80ms', 'slow n1>n5 80ms', 'set x 1 via n1', 'run until copies 1'];
+const N1_IS_REPLACED = ['run until leader n2', 'run until committed 3'];
 
-/** A page without a question or a task. */
-function words(text: string, before: readonly string[] = []): Position {
-  return { ...FIVE, before, text, goals: [], why: '', solution: [] };
-}
-
-/** @param choices the answers, by their keys; the right one begins with `=` */
-function ask(text: string, choices: Readonly<Record<string, string>>): Question {
-  const all = Object.entries(choices);
-  const right = all.find(([, word]) => word.startsWith('='))?.[0] ?? '';
-  return { text, choices: new Map(all.map(([key, word]) => [key, word.replace(/^=/, '')])), right };
+/** Creates a question whose choices have the keys 1, 2, and so on. The right choice begins with `=`. */
+function createQuestion(text: string, ...choices: readonly string[]): Question {
+  return {
+    text,
+    choices: new Map(choices.map((choice, i) => [String(i + 1), choice.replace(/^=/, '')])),
+    right: String(choices.findIndex((choice) => choice.startsWith('=')) + 1),
+  };
 }
 
 const PAGES: readonly Position[] = [
-  words(
-    'Five computers, called nodes, form a cluster: all keep the same list of writes. Any two of them may fail, and nothing is lost. How do they agree, when any message may be late or lost? Raft is the answer. Time is stopped while you read.',
-  ),
   {
-    ...FIVE,
-    before: [],
-    text: 'One node has to lead, so that all lists have the same order. None does yet: each waits for a leader, and shows how much of its time is left. A node whose time is up asks for votes.',
-    question: ask('Which node will be the first to ask?', {
-      1: 'n1',
-      2: 'n2',
-      3: '=n3',
-      4: 'n4',
-      5: 'n5',
-    }),
-    goals: ['candidate'],
-    why: 'n3 had the shortest wait. It begins term 1, and asks the others for their votes. A term is a round of voting, with a number.',
-    solution: ['run until candidate'],
-  },
-  {
-    ...FIVE,
-    before: ['run until candidate'],
-    text: 'n3 has one vote, its own. It asks the other four, and each of them has one vote to give in this term.',
-    question: ask('How many of the five votes does n3 need to lead?', {
-      2: 'two',
-      3: '=three',
-      5: 'all five',
-    }),
-    goals: ['leader n3'],
-    why: 'Three of five are more than half: a majority. n3 need not wait for the last two, which might be broken. It leads term 1 now. "I would" was the answer in a trial before the vote, the "pre-vote": a node that cannot win begins no term.',
-    solution: ['run until leader n3'],
-  },
-  {
-    ...FIVE,
-    before: N3_LEADS,
-    sketch: [
-      'n1   n2   n3   n4   n5',
-      '          ✓────✓────✓    three votes for n3',
-      '✓────✓────✓              three votes for n1?',
-    ],
-    text: 'Three votes were enough for n3. Suppose that n1 had asked as well, and that n1 and n2 had voted for n1. Then n1 would need one more.',
-    question: ask('Could n1 win term 1 as well?', { y: 'yes', n: '=no' }),
+    ...CLUSTER,
+    title: 'Replicated state machines',
+    before: BOTH_ARE_APPLIED,
+    text: 'These five **servers** act as one key-value store. Each has a **log**, a sequence of commands such as `x=1`, and a **state machine**, which executes them in order. Equal logs give equal states. Raft keeps the logs equal, even if servers crash and messages are lost or late (§2).',
     goals: [],
-    why: 'Any two groups of three share a node, here n3, and it votes only once in a term. So a term never has two leaders: that is why it takes a majority.',
+    why: '',
     solution: [],
   },
   {
-    ...FIVE,
-    before: N3_LEADS,
-    text: 'A program that uses the cluster is a client. It writes to the leader, which copies each write to the others. Now you are the client: set color to red.',
-    goals: ['copies 1'],
-    why: 'n3 has red on its disk, marked with the number of the term. No other node has it, so red is not safe yet: if n3 burned down now, it would be gone.',
-    solution: ['write color red via n3', 'run until copies 1'],
+    ...CLUSTER,
+    title: 'The election timeout',
+    before: [],
+    text: 'One server, the **leader**, decides the order of the log. All servers start as **followers**, which only respond. A follower that hears from no leader for its **election timeout** starts an election. Each timeout is random; the arc shows what is left of it.',
+    question: createQuestion('Which server starts an election?', '=n1', 'n3', 'All five at once'),
+    goals: ['candidate'],
+    why: 'The timeout of n1 elapsed first. n1 became a **candidate**, began term 1 and voted for itself. Raft divides time into **terms**, which are numbered consecutively. Each begins with an election (§5.1).',
+    solution: ['run until candidate'],
   },
   {
-    ...FIVE,
-    before: [
-      ...N3_LEADS,
-      'slow n3>n4 80ms',
-      'slow n3>n5 80ms',
-      'write color red via n3',
-      'run until copies 1',
-    ],
-    text: 'The client waits for "ok", a promise that red will never be lost. Red is on its way to the others, and n4 and n5 are far away.',
-    question: ask('When may n3 say "ok"?', {
-      1: 'at once',
-      2: '=when three have it',
-      3: 'when all five have it',
-    }),
-    goals: ['ok'],
-    why: 'Three of five have it: red is safe, since one of them is left even if two fail. To wait for all five takes as long as the slowest, and for ever if one is broken.',
-    solution: ['run until ok'],
+    ...CLUSTER,
+    title: 'RequestVote',
+    before: ['run until candidate'],
+    text: 'The candidate n1 sends a **RequestVote** to every other server. A server votes for at most one candidate per term, first come, first served. So far n1 has only its own vote.',
+    question: createQuestion('How many votes does n1 need, with its own?', 'Two', '=Three', 'All five'),
+    goals: ['leader n1'],
+    why: 'Three of five are a **majority**: more than half of all servers, whether they run or not. n1 is now the leader of term 1. It need not wait for the other two, which might have crashed (§5.2).',
+    solution: ['run until leader n1'],
   },
   {
-    ...FIVE,
-    eager: [3, 4],
-    before: [...N3_LEADS, 'partition n1 n2 n3 | n4 n5', 'write color red via n3', 'run until ok', 'heal'],
-    text: 'Red is safe: n1, n2 and n3 have it. n4 and n5 were cut off for a moment, and lack it. Next, you crash n3: its memory is gone, and only its disk stays. Then n4 will be the first to ask for votes.',
-    question: ask('Will n4 be the next leader?', { y: 'yes', n: '=no' }),
-    goals: ['leader n2'],
-    why: 'n1 and n2 have red, and vote for no node without it. So n2 leads, and red is there. A safe value is always on three nodes, and a leader needs three votes: at least one voter has the value.',
-    solution: ['crash n3', 'run until leader n2'],
+    ...CLUSTER,
+    title: 'One leader per term',
+    before: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
+    text: 'In this run, the timeout of n2 elapsed before the RequestVote of n1 arrived. Now n1 and n2 are both candidates in term 1, and compete for the other three votes.',
+    question: createQuestion('Can both become leader of term 1?', 'Yes, if messages are late', '=No, never'),
+    goals: ['leader', 'equal'],
+    why: 'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader: this is **Election Safety**. The loser became a follower when it heard from the winner (§5.2).',
+    solution: ['run until leader', 'run until equal'],
   },
   {
-    ...FIVE,
-    before: [...RED_IS_SAFE, 'freeze n3', 'run until leader n1', 'run 100ms', 'thaw n3'],
-    text: 'Another run: this time n3 did not crash. It only stood still for a moment, as computers do, and noticed nothing. Meanwhile the others elected n1 in term 2. Now two nodes believe that they lead.',
-    question: ask('Which of them gives way?', { 1: 'n1', 3: '=n3' }),
+    ...CLUSTER,
+    title: 'Heartbeats',
+    before: ['run until leader n1', 'run until committed 1', 'run 20ms'],
+    text: 'n1 leads, and no client has anything to write. The election timers of the followers keep running.',
+    question: createQuestion(
+      'What prevents another election?',
+      'A leader is elected for a fixed time',
+      '=The leader keeps sending messages',
+    ),
     goals: ['equal'],
-    why: 'The higher term wins. Every message carries the term of its sender: n3 hears of term 2, knows that its own is over, and follows n1. That is what a term is for: an old leader learns that it is old.',
+    why: 'The leader sends **heartbeats**, and each restarts the election timer of a follower (§5.2). In the paper, a heartbeat is an ordinary replication message without entries. Our servers send a shorter one, which omits the position in the log (`prevLogIndex` and `prevLogTerm`).',
     solution: ['run until equal'],
   },
   {
-    ...FIVE,
-    before: [...RED_IS_SAFE, 'cut n3'],
-    text: 'Back to when n3 was the only leader. Somebody has cut the cable of n3. It leads, and does not know yet that it reaches nobody. You are a client on its side of the cut: set color to blue.',
+    ...CLUSTER,
+    title: 'Log entries',
+    before: N1_LEADS,
+    text: 'A log consists of **entries**. Each has an **index**, its position, and holds a command and the term in which a leader created it. Index 1 is a **no-op**, an empty entry with which our leaders begin their term; Figure 2 omits it, and §8 adds it. Now you are a client: write `x=1`.',
     goals: ['copies 1'],
-    why: 'n3 took the write, as a leader does. Blue is on one node of five, so it is not safe yet. While the cable is cut, no other node can get it.',
-    solution: ['write color blue via n3', 'run until copies 1'],
+    why: 'n1 appended `x=1` to its log, at index 2 with term 1. It sends the entry to each follower in an **AppendEntries** message. Entries only ever flow from the leader to the followers (§5.3).',
+    solution: ['set x 1 via n1', 'run until copies 1'],
   },
   {
-    ...FIVE,
-    before: BLUE_IS_ALONE,
-    text: 'The client waits, and n3 hears from nobody. A leader that no majority answers gives up after a quarter of a second.',
-    question: ask('What should n3 tell the client about blue?', {
-      1: 'ok',
-      2: 'it failed',
-      3: '=unknown',
-    }),
-    goals: ['unknown'],
-    why: '"Ok" might be wrong, since blue may get lost. "It failed" might be wrong, too: n3 still has blue, and may copy it later. So the honest answer is "unknown".',
-    solution: ['run until unknown'],
+    ...CLUSTER,
+    title: 'Committing an entry',
+    before: X_IS_SENT,
+    text: 'Only n1 has `x=1`, so the entry could still be lost. The client waits for its response. The AppendEntries are on their way, and those to n4 and n5 are slow.',
+    question: createQuestion(
+      'When may n1 report success?',
+      'At once',
+      '=When three servers store the entry',
+      'When all five store it',
+    ),
+    goals: ['ok'],
+    why: 'An entry is **committed** once the leader that created it has replicated it on a majority, here n1, n2 and n3. That also commits all entries before it. A committed entry is never lost, and a slow minority delays nothing (§5.3).',
+    solution: ['run until ok'],
   },
   {
-    ...FIVE,
-    before: [...BLUE_IS_ALONE, 'run until leader n1'],
-    text: 'The other four are a majority, and elected n1. It never heard of blue, and has an empty entry in its place, the "no-op" with which each leader begins. Next, you heal the cable.',
-    question: ask('What becomes of blue?', { 1: 'all nodes get it', 2: '=it is lost' }),
+    ...CLUSTER,
+    title: 'Applying an entry',
+    before: [...X_IS_SENT, 'run until ok'],
+    text: 'A server **applies** an entry by executing its command in the state machine. That cannot be undone. n1 has applied `x=1`: its `commitIndex`, the highest index that it knows to be committed, is 2. n2 stores the entry too.',
+    question: createQuestion('Has n2 applied `x=1`?', 'Yes, when it stored the entry', '=Not yet'),
+    goals: ['x = 1 on n2'],
+    why: 'n2 did not know that the entry was committed. The leader includes its `commitIndex` in every AppendEntries and heartbeat. Only when that arrived did n2 apply `x=1`, and raise its `lastApplied` to 2 (§5.3).',
+    solution: ['run until x = 1 on n2'],
+  },
+  {
+    ...CLUSTER,
+    title: 'When the leader crashes',
+    before: X_IS_APPLIED,
+    text: 'Next, n1 crashes. It loses its memory, and keeps only what it has on stable storage: its current term, its vote and its log.',
+    question: createQuestion(
+      'How do the followers find out?',
+      'n1 tells them',
+      'A client tells them',
+      '=The heartbeats stop',
+    ),
+    goals: ['leader n2'],
+    why: 'No heartbeat restarted the election timers. The timeout of n2 elapsed first, and n2 won the election for term 2. Five servers keep working with any two of them down, because three are still a majority.',
+    solution: ['crash n1', 'run until leader n2'],
+  },
+  {
+    ...CLUSTER,
+    title: 'Up-to-date logs',
+    before: [
+      ...N1_LEADS,
+      'partition n1 n2 n3 | n4 n5',
+      'set x 1 via n1',
+      'run until ok',
+      'run 20ms',
+      'crash n1',
+      'heal',
+    ],
+    text: '`x=1` was committed on n1, n2 and n3, while n4 and n5 were unreachable. Then n1 crashed. Next, the election timeout of n5 elapses first.',
+    question: createQuestion('Will n5 become leader?', 'Yes, it asks first', '=No'),
+    goals: ['leader n2'],
+    why: 'n2 and n3 refused, because their logs are more **up-to-date**: the later last term wins, and with equal last terms the longer log. Every majority includes a server with `x=1`, so no server without it can win. n2 won term 3 instead (§5.4.1).',
+    solution: ['timeout n5', 'run until leader n2'],
+  },
+  {
+    ...CLUSTER,
+    title: 'A stale leader',
+    before: [...X_IS_APPLIED, 'isolate n1', ...N1_IS_REPLACED],
+    text: 'In this run n1 did not crash, but was isolated by the network. It still acts as the leader of term 1, while the others have elected n2 in term 2. Next, the network heals.',
+    question: createQuestion('Which leader steps down?', '=n1', 'n2', 'Both'),
     goals: ['equal'],
-    why: 'Blue is lost: only n3 had it. Now n3 has heard of the higher term, follows n1, and takes over its list. No promise was broken, since nobody was told that blue was safe.',
+    why: 'Every message carries the term of its sender. A server rejects requests with an older term, and when it sees a newer one, it adopts that term and becomes a follower. So n1 now follows n2 in term 2 (§5.1).',
     solution: ['heal', 'run until equal'],
   },
   {
-    ...FIVE,
-    before: [...RED_IS_SAFE, 'cut n3', 'write color gold via n3', 'run until copies 1'],
-    text: 'The same again, with gold: n3 was cut off, and took it alone. But this time you heal the cable at once, before the others elect a new leader.',
-    question: ask('What becomes of gold?', { 1: '=it becomes safe', 2: 'it is lost' }),
-    goals: ['ok'],
-    why: 'n3 still led, and copied gold to the others: gold is safe. It began just like blue, and ended otherwise. So a client that hears "unknown" has to read, to see what became of its write.',
-    solution: ['heal', 'run until ok'],
+    ...CLUSTER,
+    title: 'Overwriting an entry',
+    before: [...X_IS_APPLIED, 'isolate n1', 'set y 2 via n1', ...N1_IS_REPLACED],
+    text: 'The same again, but a client sent `y=2` to n1 while it was isolated. n1 has it at index 3, uncommitted. At that index, the new leader n2 has its no-op of term 2. Next, the network heals.',
+    question: createQuestion(
+      'What becomes of `y=2`?',
+      'All servers get it',
+      'It moves to index 4',
+      '=It is overwritten',
+    ),
+    goals: ['equal'],
+    why: 'Two entries **conflict** if they have the same index and different terms. The follower deletes its own, with all that follow it, and takes those of the leader (§5.3). `y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
+    solution: ['heal', 'run until equal'],
   },
   {
-    ...FIVE,
-    before: [...RED_IS_SAFE, 'crash n2', 'crash n4', 'crash n5', 'write color pink', 'run 1s'],
-    text: 'Three of five nodes have crashed. A client has written pink, and waits. n1 and n3 are no majority: they ask each other for votes, and neither can win.',
-    question: ask('How many nodes must come back before the client gets its answer?', {
-      1: '=one',
-      2: 'two',
-      3: 'all three',
-    }),
-    goals: ['ok'],
-    why: 'With n4 there are three of five again: a majority. They elect a leader, and pink is safe. A cluster can answer only while a majority of its nodes reach each other. No answer is better than a wrong one.',
-    solution: ['restart n4', 'run until ok'],
+    ...CLUSTER,
+    title: 'The safety properties',
+    before: BOTH_ARE_APPLIED,
+    text: 'Together, these rules guarantee the five **safety properties** of Figure 3. The last is the purpose of the others: no two servers ever apply different entries at the same index. This page checks all five after every step. In the levels you put them to the test, and see what fails when a rule is switched off.',
+    goals: [],
+    why: '',
+    solution: [],
   },
-  words(
-    'That was Raft: one vote in each term, a majority for every decision, and no promise that cannot be kept. Now it is your turn: crash nodes, cut cables, write. For levels to solve, choose "go to" (g), then "levels" (t).',
-    RED_IS_SAFE,
-  ),
 ];
 
-/** The guided tour, which explains Raft. */
+/** The guided tour, which introduces the terms of the paper. */
 export const TOUR: Lesson = { name: 'tour', title: 'Tour', isGuided: true, positions: PAGES };
-
-const FIRST: Lesson = {
-  name: 'opening',
-  title: 'Try to make it lose a promise',
-  isGuided: false,
-  positions: OPENING,
-};
-
-/** The default start of the demo. */
-export const START: Place = { lesson: FIRST, index: 0 };
-
-/** Whether the text of this position can be read while the cluster starts. */
-export function isStart({ lesson, index }: Place): boolean {
-  return index === 0 && (lesson === TOUR || lesson === FIRST);
-}
