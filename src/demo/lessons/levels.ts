@@ -1,14 +1,22 @@
 /** The levels, read from their texts. */
 import { type Level, readLevel } from './level.ts';
-import { FIRST_LEVELS } from './levels/first.ts';
+import { FINAL_LEVEL } from './levels/complete-algorithm.ts';
+import { EXTENSION_LEVELS } from './levels/extensions.ts';
+import { ELECTION_LEVELS } from './levels/leader-election.ts';
+import { REPLICATION_LEVELS } from './levels/log-replication.ts';
 import { MAJORITY_LEVELS } from './levels/majority.ts';
 import { MEMORY_LEVELS } from './levels/memory.ts';
 import { MESSAGE_LEVELS } from './levels/messages.ts';
+import { SNAPSHOT_AND_MEMBERSHIP_LEVELS } from './levels/snapshots-and-membership.ts';
 
 /** The order is fixed: a level's number is the slot of its mark in links. */
 export const LEVELS: readonly (Level & Required<Pick<Level, 'number'>>)[] = [
-  ...FIRST_LEVELS,
+  ...ELECTION_LEVELS,
+  ...REPLICATION_LEVELS,
   ...MAJORITY_LEVELS,
   ...MEMORY_LEVELS,
   ...MESSAGE_LEVELS,
+  ...SNAPSHOT_AND_MEMBERSHIP_LEVELS,
+  ...EXTENSION_LEVELS,
+  FINAL_LEVEL,
 ].map((text, i) => ({ ...readLevel(text), number: i + 1 }));

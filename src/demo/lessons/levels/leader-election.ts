@@ -1,0 +1,93 @@
+/** Levels on leader election (§5.1, §5.2), with all rules on. See level.ts for the format. */
+
+export const ELECTION_LEVELS: readonly string[] = [
+  `# Crash the leader
+# chapter: Leader election
+# teaches: a follower that hears no heartbeat starts an election
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: crash, restart
+# text: n1 is the leader of term 1, and its **heartbeats** keep restarting the election timers of the followers. Of these, n2 has the shortest **election timeout**. Make n2 the leader.
+# goal: leader n2
+# hint: A follower starts an election only when its election timeout elapses.
+# hint: The heartbeats of n1 have to stop.
+# hint: Select n1, crash it, and let time run.
+# try: crash n2 => n1 still leads: it needs only a majority. And a crashed server cannot become a candidate.
+# try: crash n3 => A crashed follower causes no election. The others still get their heartbeats.
+# why: No server saw the crash. n2 only noticed that the heartbeats had stopped. It became a **candidate**, began a new term, and won the votes of a **majority**.
+# rule: Raft §5.2
+run until leader n1
+run 100ms
+# you
+crash n1
+run until leader n2`,
+  `# Two leaders, two terms
+# chapter: Leader election
+# teaches: at most one leader per term, not one at a time
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: crash, restart, isolate, heal
+# text: It is often said that Raft has only one leader at a time. That is not what it guarantees. Make two servers act as leaders at the same moment.
+# goal: two leaders
+# hint: A leader steps down when it sees a higher term.
+# hint: n1 must keep running, but must not hear of the next election.
+# hint: Isolate n1, and let time run.
+# try: crash n1 => n2 leads now, but a crashed server is no leader. It will restart as a follower.
+# try: isolate n2 => n2 becomes a candidate, but gets no vote except its own.
+# why: n1 still leads term 1, because no message has told it of a later term. **Election Safety** holds: it allows one leader per term. The stale leader does no harm, since it cannot commit anything without a majority.
+# rule: Raft §5.2
+run until leader n1
+run 100ms
+# you
+isolate n1
+run until two leaders`,
+  `# No majority
+# chapter: Leader election
+# teaches: a majority is more than half of all servers, not of those that run
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: crash
+# text: After each crash of a leader, the others elect a new one. Make the elections fail for good, with as few crashes as possible: reach term 5 without a leader.
+# goal: no leader
+# goal: term 5
+# hint: A candidate needs votes from a majority of all five servers.
+# hint: Three running servers can still elect a leader, and two cannot.
+# hint: Crash n1 and two other servers, and let time run.
+# try: crash n1; crash n2 => The other three are still a majority, and elect a leader.
+# try: crash n3; crash n4; crash n5 => n1 can commit nothing now, but n2 still gets its heartbeats, so no election begins.
+# why: The last two servers start one election after another, and never get a third vote. They cannot tell a crash from a partition: the other three might have a leader of their own. Without a majority, Raft stays safe but is **unavailable**.
+# rule: Raft §5.2
+run until leader n1
+run 100ms
+# you
+crash n1
+crash n4
+crash n5
+run until term 5`,
+  `# Split vote
+# chapter: Leader election
+# teaches: why election timeouts are randomized
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: timeout
+# text: The leader n1 has just crashed. In this network, n3 is close to n2, and n4 is close to n5. You decide whose election timeout elapses, and when. Divide the four votes so that no candidate wins.
+# goal: split vote
+# hint: A candidate votes for itself, and every server votes only once per term.
+# hint: You need a second candidate before the RequestVote of the first one reaches it.
+# hint: While time is stopped, make n2 and n5 time out. Then let time run.
+# try: timeout n2 => A single candidate gets every vote.
+# why: Each server has voted, and no candidate has three votes: this term will have no leader. With equal timeouts, that could repeat for ever. This is why election timeouts are **randomized**: most likely one server will now time out well before the others, and win the next term.
+# rule: Raft §5.2
+run until leader n1
+run 100ms
+slow n2>n4 40ms
+slow n2>n5 40ms
+slow n3>n4 40ms
+slow n3>n5 40ms
+slow n4>n2 40ms
+slow n4>n3 40ms
+slow n5>n2 40ms
+slow n5>n3 40ms
+crash n1
+run 10ms
+# you
+timeout n2
+timeout n5
+run until split vote`,
+];

@@ -1,0 +1,124 @@
+/** Levels on log replication and clients (§5.3, §5.4.1, §8), with all rules on. See level.ts for the format. */
+
+export const REPLICATION_LEVELS: readonly string[] = [
+  `# An overwritten write
+# chapter: Log replication
+# teaches: an uncommitted entry may be overwritten
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: isolate, heal, set
+# text: Now you are a client, too. Get a write into the log of the leader n1, and then make it disappear from every log.
+# goal: lost
+# hint: A committed entry stays for ever. So the write must not reach the followers.
+# hint: An isolated leader still appends entries. The next leader will put one of its own at the same index.
+# hint: Isolate n1 and write to it. Wait until n2 leads, then heal the network.
+# try: set x 1 via n1; run until ok; isolate n1 => The entry was committed before you isolated n1. Every later leader has it.
+# try: isolate n1; set x 1 via n1; heal => n1 was still the leader when the network healed, so it replicated the entry and committed it.
+# why: The new leader put its **no-op**, the empty entry with which our leaders begin a term (§8), at the same index. The two entries conflicted, so n1 deleted its own. Your write was never committed, and you were never told that it succeeded.
+# rule: Raft §5.3
+run until leader n1
+run 100ms
+# you
+isolate n1
+set x 1 via n1
+run until leader n2
+heal
+run until lost`,
+  `# An unknown outcome
+# chapter: Log replication
+# teaches: a write without a response may still be committed
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: set, crash
+# text: A client that gets no response often assumes that its write failed. Show that this is wrong: make the outcome of a write unknown to the client, and have it committed anyway. The replies of the followers to n1 are slow.
+# goal: unknown
+# goal: write committed
+# hint: n1 responds only when a majority has confirmed the entry.
+# hint: The entry must survive, and n1 must not.
+# hint: Write to n1. When the followers have the entry, crash n1 before their replies arrive.
+# try: set x 1 via n1 => The replies arrived, n1 committed the entry, and the client was told so.
+# try: set x 1 via n1; crash n1 => n1 crashed before it sent the entry to any follower, so no later leader has it.
+# why: The new leader had the entry, and committed it together with the no-op of its own term. Only the response was lost. A client that simply retries might have its command applied twice, so clients give each command a serial number.
+# rule: Raft §8
+run until leader n1
+run 100ms
+slow n2>n1 200ms
+slow n3>n1 200ms
+slow n4>n1 200ms
+slow n5>n1 200ms
+# you
+set x 1 via n1
+run until copies 5
+crash n1
+run until write committed`,
+  `# The consistency check
+# chapter: Log replication
+# teaches: Log Matching, and how a leader repairs a log
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: timeout, heal
+# text: The log of the isolated n1 conflicts with the others from index 3. Each AppendEntries names the entry just before the new ones, by \`prevLogIndex\` and \`prevLogTerm\`. A follower that lacks that entry rejects it. Make n1 reject one, and then get its log repaired.
+# goal: AppendEntries rejected
+# goal: equal
+# hint: The nextIndex of n2 for n1 is 3. So n2 will name the entry at index 2, which n1 has.
+# hint: A new leader assumes that all logs equal its own: it sets each nextIndex just after its last entry.
+# hint: Make n3 time out, and wait until it leads. Then heal the network.
+# try: heal => The log is repaired, but without a rejection: n2 named index 2 with term 1, and there the logs agree.
+# why: n1 had no entry with the index and term that the leader named. The leader lowered \`nextIndex\` until the check passed (ours skips several entries at once), and n1 replaced the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
+# rule: Raft §5.3
+run until leader n1
+set x 1 via n1
+run 100ms
+isolate n1
+set y 2 via n1
+set y 3 via n1
+run until leader n2
+set x 4 via n2
+run 100ms
+# you
+timeout n3
+run until leader n3
+heal
+run until equal`,
+  `# The election restriction
+# chapter: Log replication
+# teaches: a server votes only for a log that is at least as up-to-date as its own
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: timeout, heal
+# text: \`x=1\` was committed while n5 was isolated. You decide whose election timeout elapses, and when. Make n5 the leader.
+# goal: leader n5
+# hint: A RequestVote carries the index and term of the last entry of the candidate. Voters compare them with their own.
+# hint: n5 has to catch up before it becomes a candidate.
+# hint: Heal the network, wait until n5 has the entry, and then make n5 time out.
+# try: heal; timeout n5 => All four refused: their logs end with the same term as that of n5, and are longer.
+# try: timeout n5 => The RequestVotes of n5 reach nobody while it is isolated.
+# why: n5 could win only when its log was at least as **up-to-date** as those of a majority. Every majority includes a server with each committed entry. So a new leader already has all of them: this is **Leader Completeness**.
+# rule: Raft §5.4.1
+run until leader n1
+run 100ms
+isolate n5
+set x 1 via n1
+run until ok
+# you
+heal
+run until copies 5
+timeout n5
+run until leader n5`,
+  `# Reads need a majority
+# chapter: Log replication
+# teaches: a leader confirms that it still leads before it responds to a read
+# cluster: 5 nodes, seed 27, n1 n2 first
+# tools: isolate, heal, get
+# text: \`x=1\` is committed, and all five servers have applied it. A read adds nothing to the log. Still, make the leader n1 fail to serve a read of \`x\`.
+# goal: refused
+# hint: When can n1 no longer be sure that its value is the latest?
+# hint: Another leader might have been elected without n1 knowing.
+# hint: Isolate n1, read from it, and let time run until the client gives up.
+# try: get x via n1 => n1 exchanged heartbeats with a majority, which proved that it still led. Then it returned 1.
+# why: The others might have elected a leader and committed \`x=2\`. Returning 1 would then violate **linearizability**: a read must see every write that completed before it began. So a leader exchanges heartbeats with a majority before it responds to a read.
+# rule: Raft §8
+run until leader n1
+set x 1 via n1
+run 100ms
+# you
+isolate n1
+get x via n1
+run until refused`,
+];
