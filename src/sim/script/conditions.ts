@@ -2,7 +2,7 @@
 import type { NodeView } from '../../cluster/view.ts';
 import type { TimeControl } from '../time-travel/api.ts';
 import { findEntry, isSameEntry } from '../time-travel/safety.ts';
-import type { SafetyProperty } from '../time-travel/trace.ts';
+import type { Message, SafetyProperty } from '../time-travel/trace.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import type { HistoryVerdict } from '../linearizability/client-history.ts';
 import { nodeOf } from '../engine/selectors.ts';
@@ -228,6 +228,32 @@ const FORMS: readonly Form[] = [
     'the leader uses the configuration C-old,new',
     ({ config }) => config.outgoing.length > 0,
   ),
+  {
+    form: 'term 4',
+    says: 'a server has reached term 4',
+    check: ({ view }, term) => (findHighestTerm(view) >= term ? undefined : `term ${findHighestTerm(view)}`),
+  },
+  proven(
+    'split vote',
+    'all running servers have voted, and nobody has a majority',
+    'no split vote',
+    findSplitVote,
+  ),
+  {
+    form: 'write committed',
+    says: 'the last write is committed',
+    check: ({ write }) => (write?.fate?.kind === 'committed' ? undefined : 'no committed write'),
+  },
+  onMessage(
+    'n1 rejected AppendEntries',
+    'n1 has rejected an AppendEntries',
+    ({ rpc, kind, from }, id) => rpc === 'AppendEntries' && kind === 'rejected' && from === id,
+  ),
+  onMessage(
+    'n1 received InstallSnapshot',
+    'n1 has received InstallSnapshot',
+    ({ rpc, kind, to }, id) => rpc === 'InstallSnapshot' && kind === 'request' && to === id,
+  ),
   answered('ok', 'the last request was done'),
   answered('refused', 'the last request was refused'),
   answered('unknown', 'the last request ended as "unknown"'),
@@ -277,6 +303,34 @@ function onLeader(form: string, says: string, holds: (raft: RaftState, number: n
     check: (situation, number) =>
       situation.view.leader === 0 ? 'no leader' : check(situation, situation.view.leader, number, 0),
   };
+}
+
+/** A condition that holds once such a message has arrived. */
+function onMessage(form: string, says: string, matches: (message: Message, id: number) => boolean): Form {
+  const check: Check = ({ time, view }, id) =>
+    time
+      ?.trace()
+      .some(({ atMs, received }) => atMs <= view.atMs && received.some((each) => matches(each, id))) === true
+      ? undefined
+      : 'no such message';
+  return { form, says, check };
+}
+
+function findHighestTerm({ nodes }: ShownView): number {
+  return Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0));
+}
+
+/** Describes the latest election if all running nodes have voted in it, for several candidates of which none can win. */
+function findSplitVote({ view }: Situation): string | undefined {
+  const term = findHighestTerm(view);
+  const counts = new Map<number, number>();
+  for (const { state, status } of view.nodes) {
+    const vote = status?.raft.term === term ? status.raft.vote : 0;
+    if (vote !== 0) counts.set(vote, (counts.get(vote) ?? 0) + 1);
+    else if (state === 'running') return undefined;
+  }
+  if (counts.size < 2 || Math.max(...counts.values()) >= view.quorum) return undefined;
+  return `the votes of term ${term} are split ${[...counts.values()].join('–')}`;
 }
 
 /** The term of an entry in the log of a node. For a crashed node, it is that of the log before the crash. */

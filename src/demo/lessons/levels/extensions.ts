@@ -68,15 +68,14 @@ run until follower n1`,
 # chapter: Extensions
 # teaches: one follower that misses its heartbeats can depose a healthy leader
 # cluster: 5 nodes, seed 27, n1 n2 first
-# extensions: pre-vote
 # tools: cut n1>n2
-# text: Pre-vote is on, but here a server grants a PreVote to any log that is up-to-date. All five logs are equal. Make n2 the leader by cutting a single link, in one direction.
+# text: No extension is on. n1 is a healthy leader, and all five logs are equal. Make n2 the leader by cutting a single link, in one direction.
 # goal: leader n2
 # hint: n2 must miss its heartbeats, and still reach a majority.
 # hint: Cut the link from n1 to n2, and let time run.
 # try: cut n2>n1 => n1 misses the replies of n2, but n2 still gets its heartbeats.
-# why: The others voted for n2, although they had just heard from a working leader. One bad link was enough to force an election. A server that was removed from the cluster, and so gets no heartbeats, can disrupt it in a similar way (§6).
-# rule: Ongaro's thesis §4.2.3
+# why: The others voted for n2, although they had just heard from a working leader. A server that was removed from the cluster gets no heartbeats either, and can depose one leader after another in this way. The next level prevents this.
+# rule: Raft §6
 run until leader n1
 run 100ms
 # you
@@ -84,20 +83,23 @@ cut n1>n2
 run until leader n2`,
   `# Leader stickiness
 # chapter: Extensions
-# teaches: a server that hears from a leader supports no other candidate
+# teaches: a server that hears from a leader ignores candidates
 # cluster: 5 nodes, seed 27, n1 n2 first
-# extensions: pre-vote, stickiness
+# extensions: stickiness
 # tools: cut n1>n2
-# text: The same run with **leader stickiness**: a server supports no candidate within the minimum election timeout of hearing from a leader. Cut the same link, and watch the replies to n2.
-# goal: PreVote rejected
-# goal: leader n1
+# text: The same run with **leader stickiness**: a server ignores a RequestVote that arrives within the minimum election timeout of hearing from a leader. Cut the same link, and let n2 try two elections.
+# question: Which term will n3 be in afterwards?
+# answer: Still its first (right)
+# answer: The same as n2
+# goal: n2 in term 3
+# goal: leader n1 in term 1
 # hint: n2 must miss its heartbeats, while the others still get theirs.
 # hint: Cut the link from n1 to n2, and let time run.
-# why: The log of the server that asked is up-to-date, but the others still hear from n1, so they refuse. If n1 really fails, they stop refusing after the minimum election timeout, before which no election would begin anyway. The real store uses all three extensions.
+# why: The others neither voted for n2 nor adopted its term. If n1 really fails, they vote as usual, since no election begins before the minimum timeout. But n2 would still depose n1 with its reply to a heartbeat, once the link heals. So the real store combines this with pre-vote and check-quorum.
 # rule: Raft §6, thesis §4.2.3
 run until leader n1
 run 100ms
 # you
 cut n1>n2
-run until PreVote rejected`,
+run until n2 in term 3`,
 ];

@@ -55,7 +55,7 @@ run until write committed`,
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: timeout, heal
 # text: The log of the isolated n1 conflicts with the others from index 3. Each AppendEntries names the entry just before the new ones, by \`prevLogIndex\` and \`prevLogTerm\`. A follower that lacks that entry rejects it. Make n1 reject one, and then get its log repaired.
-# goal: AppendEntries rejected
+# goal: n1 rejected AppendEntries
 # goal: equal
 # hint: The nextIndex of n2 for n1 is 3. So n2 will name the entry at index 2, which n1 has.
 # hint: A new leader assumes that all logs equal its own: it sets each nextIndex just after its last entry.

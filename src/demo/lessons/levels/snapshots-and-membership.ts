@@ -7,7 +7,7 @@ export const SNAPSHOT_AND_MEMBERSHIP_LEVELS: readonly string[] = [
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: snapshot, restart
 # text: A log cannot grow for ever. Each server may save its state machine as a **snapshot**, and discard the entries that it covers. n5 has crashed and missed three writes. Make it catch up without ever receiving their entries.
-# goal: InstallSnapshot received
+# goal: n5 received InstallSnapshot
 # goal: equal
 # hint: The leader sends entries as long as it has them.
 # hint: Servers take snapshots independently. Only the log of the leader matters here.
@@ -29,7 +29,7 @@ run 100ms
 snapshot n1
 run 100ms
 restart n5
-run until InstallSnapshot received
+run until n5 received InstallSnapshot
 run until equal`,
   `# Joint consensus
 # chapter: Snapshots and membership
