@@ -24,6 +24,13 @@ const STEPS = [...PLACES].flatMap(([name, { lesson, index }]) => {
 });
 const TOUR_STEPS: readonly Step[] = STEPS.filter(({ lesson }) => lesson === 'tour');
 const LEVEL_STEPS: readonly Step[] = STEPS.filter(({ position }) => isLevel(position));
+const QUESTION_STEPS = [...TOUR_STEPS, ...LEVEL_STEPS].filter(
+  ({ position }) => position.question !== undefined,
+);
+
+function describeStep({ number, position }: Step): string {
+  return `${isLevel(position) ? 'Level' : 'Tour'} ${number}: ${position.title}`;
+}
 
 /** Whether `oxide-kv learn` has served this page. A copy from anywhere else makes no request. */
 function hasServer(): boolean {
@@ -134,17 +141,18 @@ export function TeacherView(): ReactNode {
           <button aria-pressed={chosen === undefined} onClick={() => setChosen(undefined)}>
             Progress
           </button>
-          <small>Votes in step</small>
-          {TOUR_STEPS.filter(({ position }) => position.question !== undefined).map((step) => (
-            <button
-              key={step.name}
-              aria-label={`Votes in step ${step.number}`}
-              aria-pressed={step === chosen}
-              onClick={() => setChosen(step)}
-            >
-              {step.number}
-            </button>
-          ))}
+          <select
+            aria-label="Question"
+            value={chosen?.name ?? ''}
+            onChange={({ target }) => setChosen(QUESTION_STEPS.find(({ name }) => name === target.value))}
+          >
+            <option value="">Show the votes on a question…</option>
+            {QUESTION_STEPS.map((step) => (
+              <option key={step.name} value={step.name}>
+                {describeStep(step)}
+              </option>
+            ))}
+          </select>
         </nav>
         {chosen === undefined || question === undefined ? (
           <div className="teacher-progress">
@@ -227,7 +235,7 @@ function Poll(props: {
   return (
     <section className="teacher-poll" aria-label="Votes">
       <small>
-        Step {step.number} · {step.position.title} · {total} of {summary.learnerCount} have answered
+        {describeStep(step)} · {total} of {summary.learnerCount} have answered
       </small>
       <h2>
         <Prose text={question.text} />
@@ -252,7 +260,7 @@ function Poll(props: {
           {isRevealed ? 'Hide the answer' : 'Reveal the answer'}
         </button>
         <a className="button" href={`#${step.name}`} target="_blank" rel="noreferrer">
-          Open this step
+          Open the cluster
         </a>
       </div>
     </section>
