@@ -146,8 +146,8 @@ describe('the pages for people', () => {
 
   test('the script in it tells what it says', async () => {
     const [story = ''] = blocks('script');
-    writeFileSync(join(folder, 'cut-off.txt'), story);
-    const options = ['--nodes', '3', '--seed', '1', '--script', join(folder, 'cut-off.txt')];
+    writeFileSync(join(folder, 'isolated.txt'), story);
+    const options = ['--nodes', '3', '--seed', '1', '--script', join(folder, 'isolated.txt')];
     const { out } = await runHere(['demo', ...options]);
     expect(anyNumbers(out)).toBe(anyNumbers(story));
   });

@@ -24,6 +24,16 @@ test('prints what happened, and that it was the same', async () => {
   expect(err).toMatch(/^The same run up to 0\.400 s: its hash is [0-9a-f]{16}\n$/);
 });
 
+test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8/'])(
+  'takes a link that begins with %s',
+  async (page) => {
+    expect(await runHere(['replay', page + text, '--plain'])).toMatchObject({
+      code: 0,
+      err: expect.stringContaining('The same run'),
+    });
+  },
+);
+
 test('ends with 1 when it is another run, and names the version that plays it', async () => {
   const other = await runOfText(text);
   const position = { ...other.position, hash: '0123456789abcdef' };

@@ -55,5 +55,5 @@ test('the texts of a level cannot act on a terminal or reverse the text around t
   const level = readLevel(
     LEVEL.replace('Away with n1', 'Two kings \u001b]0;x\u0007 👑').replace('Who', '\u202eWho'),
   );
-  expect(level).toMatchObject({ title: 'Two kings ␛]0;x␇ ⟨U+1F451⟩', hints: ['⟨U+202E⟩Who is in the way?'] });
+  expect(level).toMatchObject({ title: 'Two kings ␛]0;x␇ 👑', hints: ['⟨U+202E⟩Who is in the way?'] });
 });

@@ -41,9 +41,13 @@ async function getStatus(...args: Parameters<typeof send>): Promise<number | und
 
 async function* watchClass(): AsyncGenerator<unknown, void> {
   const input = await send('GET', `class?token=${server.teacherToken}`);
-  input.on('error', () => undefined);
-  for await (const line of createInterface({ input }))
-    if (line !== '') yield JSON.parse(line.slice('data: '.length));
+  const lines = createInterface({ input });
+  try {
+    for await (const line of lines) if (line !== '') yield JSON.parse(line.slice('data: '.length));
+  } finally {
+    lines.close();
+    input.destroy();
+  }
 }
 
 async function readSummary(): Promise<unknown> {
