@@ -1,0 +1,87 @@
+/** Compares the logs on the page with the logs inside the nodes, at every step of the solution of every level. */
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { playLevel } from '../../../src/demo/lessons/level-play.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import type { Node } from '../../../src/node/node.ts';
+import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
+import { describeEntry } from '../../../src/sim/time-travel/trace-messages.ts';
+import type { Frame } from '../../../src/sim/time-travel/trace.ts';
+import { newStage } from '../lessons/new-stage.ts';
+import { type DrawnLog, drawLogs } from './drawn-logs.ts';
+
+function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'bar'> {
+  const bar = node?.observe().raft.commit ?? 0;
+  const entries = (node?.tail(100_000) ?? []).map((entry) => ({
+    index: entry.index,
+    term: entry.term,
+    command: describeEntry(entry).command,
+    isFilled: entry.index <= bar,
+  }));
+  return { entries, bar };
+}
+
+test.each(LEVELS.map((level) => [level.name, level] as const))(
+  'the page draws the real logs in %s',
+  async (_, level) => {
+    const calls = vi.spyOn(InProcessHost.prototype, 'call');
+    const stage = await newStage();
+    onTestFinished(async () => {
+      vi.restoreAllMocks();
+      await stage.close();
+      await stage.cluster.stop();
+    });
+    let drawn:
+      | { servers: Frame['servers']; full: ReturnType<typeof drawLogs>; folded: ReturnType<typeof drawLogs> }
+      | undefined;
+    const compared = new Set<string>();
+    const compare = (): void => {
+      const host = calls.mock.contexts.at(-1);
+      const trace = stage.time.trace();
+      const frame = trace.at(-1);
+      if (frame === undefined || !(host instanceof InProcessHost)) return;
+      const { servers, atMs } = frame;
+      if (drawn?.servers !== servers)
+        drawn = {
+          servers,
+          full: drawLogs(trace, trace.length - 1, true),
+          folded: drawLogs(trace, trace.length - 1),
+        };
+      for (const { id } of stage.cluster.view().nodes) {
+        // A crashed node is compared with what a restart would find on its disk.
+        const { node } = host.node(id);
+        const real = readRealLog(node ?? host.node(id).recoverCopy());
+        const [full, folded] = [drawn.full.get(id), drawn.folded.get(id)];
+        const key = JSON.stringify([real, full, folded, node === undefined]);
+        if (compared.has(key)) continue;
+        compared.add(key);
+        const where = `n${id} at ${atMs} ms`;
+        expect(full?.entries ?? [], where).toEqual(
+          node === undefined
+            ? real.entries.map((entry) => ({ ...entry, isFilled: expect.any(Boolean) }))
+            : real.entries,
+        );
+        if (node !== undefined) expect([full?.bar, folded?.bar], where).toEqual([real.bar, real.bar]);
+        const visible = full?.entries.filter(
+          ({ index }) => !folded?.folds.some(([first, last]) => index >= first && index <= last),
+        );
+        expect(folded?.entries, where).toEqual(visible);
+        expect(folded?.entries.at(-1), where).toEqual(full?.entries.at(-1));
+      }
+    };
+    // The clock asks after every step whether it should stop.
+    const runFor = stage.time.runFor.bind(stage.time);
+    vi.spyOn(stage.time, 'runFor').mockImplementation((ms, isDone, options) =>
+      runFor(
+        ms,
+        () => {
+          compare();
+          return isDone();
+        },
+        options,
+      ),
+    );
+    await playLevel(level, level.solution, stage);
+    compare();
+    expect(compared.size).toBeGreaterThan(2);
+  },
+);

@@ -1,0 +1,131 @@
+/** The rules of the pictures, on traces that are written by hand. */
+import { expect, test } from 'vitest';
+import { layOutRing, PITCH, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
+import { findSplitVote } from '../../../src/demo/web/votes.tsx';
+import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
+import { drawLogs } from './drawn-logs.ts';
+
+/** Creates a follower whose log has entries of these terms. */
+function createServer(id: number, terms: readonly number[], more: Partial<ServerState> = {}): ServerState {
+  const log = terms.map((term, i) => ({ index: i + 1, term, command: `x=${term}` }));
+  const state = {
+    currentTerm: 1,
+    votedFor: undefined,
+    votes: [],
+    commitIndex: 0,
+    lastApplied: 0,
+    progress: [],
+  };
+  const rest = { snapshot: undefined, electionTimer: undefined, faults: [] };
+  return { id, status: 'running', role: 'follower', membership: 'voter', log, ...state, ...rest, ...more };
+}
+
+function createFrame(atMs: number, ...servers: ServerState[]): Frame {
+  return { atMs, servers, links: [], pending: [], received: [], sent: [], occurrences: [] };
+}
+
+function createHeld(id: number, from: number, to: number): PendingMessage {
+  const content = {
+    rpc: 'RequestVote',
+    name: 'RequestVote',
+    kind: 'request',
+    term: 1,
+    fields: [],
+    entries: [],
+  } as const;
+  return {
+    message: { id, from, to, ...content, note: undefined, sentMs: 0, dueMs: undefined },
+    status: 'held',
+    selector: undefined,
+  };
+}
+
+const repeat = (term: number, length: number): number[] => Array.from({ length }, () => term);
+
+test('long logs keep their ends and their first conflict in view, and mark all that they hide', () => {
+  const servers = [
+    createServer(1, [...repeat(1, 10), ...repeat(3, 40)]),
+    createServer(2, [...repeat(1, 10), ...repeat(2, 15)]),
+    createServer(3, repeat(1, 4)),
+  ];
+  const rows = drawLogs([createFrame(0, ...servers)], 0);
+  for (const { id, log } of servers) {
+    const { entries = [], folds = [] } = rows.get(id) ?? {};
+    const unmarked = log.filter(
+      ({ index }) => !folds.some(([first, last]) => index >= first && index <= last),
+    );
+    expect(entries).toMatchObject(unmarked);
+    expect(entries.at(-1)?.index).toBe(log.length);
+    expect(entries.length).toBeLessThan(8);
+  }
+  expect([1, 2].map((id) => rows.get(id)?.entries.find(({ index }) => index === 11)?.term)).toEqual([3, 2]);
+});
+
+test('overwritten entries are struck out for a while, and the entry that replaces them is not', () => {
+  const after = createServer(1, [1, 3]);
+  const trace = [
+    createFrame(0, createServer(1, [1, 2, 2])),
+    ...[10, 500, 9000].map((ms) => createFrame(ms, after)),
+  ];
+  const struckOut = trace.map((_, i) =>
+    drawLogs(trace, i)
+      .get(1)
+      ?.struckOut.map(({ index, term }) => `${index}/${term}`),
+  );
+  expect(struckOut).toEqual([[], ['2/2', '3/2'], ['2/2', '3/2'], []]);
+  expect(
+    drawLogs(trace, 1)
+      .get(1)
+      ?.entries.map(({ term }) => term),
+  ).toEqual([1, 3]);
+});
+
+test('entries that a snapshot replaces are drawn as a snapshot, and are not struck out', () => {
+  const snapshot = { lastIncludedIndex: 3, lastIncludedTerm: 1 };
+  const trace = [
+    createFrame(0, createServer(1, [1, 1, 1])),
+    createFrame(1, createServer(1, [], { snapshot, commitIndex: 3 })),
+  ];
+  expect(drawLogs(trace, 1).get(1)).toMatchObject({ entries: [], struckOut: [], snapshotEnd: 3, bar: 3 });
+});
+
+test('votes are shown while candidates compete, and no longer once one of them has won', () => {
+  const voters = [1, 2, 1].map((votedFor, i) => createServer(i + 1, [], { votedFor }));
+  const trace = [
+    createFrame(0, ...voters),
+    createFrame(1, ...voters.with(0, createServer(1, [], { votedFor: 1, role: 'leader' }))),
+  ];
+  expect(findSplitVote(trace, 0).map((ballot) => [...ballot.voters])).toEqual([[1, 3], [2]]);
+  expect(findSplitVote(trace, 1)).toEqual([]);
+});
+
+test.each([2, 3, 5, 7, 9])('messages between %i servers do not cover each other', (count) => {
+  const ids = Array.from({ length: count }, (_, i) => i + 1);
+  const pending = ids
+    .slice(1)
+    .flatMap((id) => [
+      createHeld(3 * id, 1, id),
+      createHeld(3 * id + 1, 1, id),
+      createHeld(3 * id + 2, id, 1),
+    ]);
+  for (const isPhone of [false, true]) {
+    const points = placeMessages(pending, layOutRing(ids, isPhone), 0, undefined).map(({ point }) => point);
+    expect(points).toHaveLength(pending.length);
+    const distances = points.flatMap(([x, y], i) =>
+      points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)),
+    );
+    expect(Math.min(...distances)).toBeGreaterThan(PITCH - 0.01);
+  }
+});
+
+test('every message of a crowded link can be reached', () => {
+  const pending = Array.from({ length: 20 }, (_, id) => createHeld(id, 1, 2));
+  const seen = new Set<number>();
+  let selectedId: number | undefined;
+  for (const _ of pending) {
+    const placed = placeMessages(pending, layOutRing([1, 2, 3], false), 0, selectedId);
+    for (const { message } of placed) seen.add(message.id);
+    [selectedId] = placed.flatMap(({ hiddenIds }) => hiddenIds);
+  }
+  expect(seen.size).toBe(pending.length);
+});
