@@ -4,6 +4,7 @@ import type { Frame, PendingMessage, Reception, ServerState } from '../../sim/ti
 import { describeRole } from './cluster.tsx';
 import { Glyph, Icon, Sample, type Selection, Term } from './glyphs.tsx';
 import { findLogEnd } from './log-columns.ts';
+import { Prose } from './prose.tsx';
 
 /** A button that carries out a command. */
 export interface Action {
@@ -85,7 +86,9 @@ function ServerDetails({ server, frame }: { server: ServerState; frame: Frame })
         <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
       </h2>
       <Fields fields={Object.entries(state).map(([name, value]) => ({ name, value }))} />
-      <p>{describeSituation(server, frame)}</p>
+      <p>
+        <Prose text={describeSituation(server, frame)} />
+      </p>
     </>
   );
 }
@@ -141,18 +144,26 @@ function MessageDetails(props: { pending: PendingMessage; reception: Reception |
       <Fields fields={fields} />
       {status !== 'lost' && props.reception !== undefined && (
         <div className="checks">
-          <small>{props.reception.summary}</small>
+          <small>
+            <Prose text={props.reception.summary} />
+          </small>
           {props.reception.checks.map(({ holds, text }) => (
             <p key={text} className={holds ? undefined : 'no'}>
               <span role="img" aria-label={holds ? 'Yes:' : 'No:'}>
                 <Icon name={holds ? 'check' : 'crash'} />
               </span>
-              <span>{text}</span>
+              <span>
+                <Prose text={text} />
+              </span>
             </p>
           ))}
         </div>
       )}
-      {note !== undefined && <small>{note}</small>}
+      {note !== undefined && (
+        <small>
+          <Prose text={note} />
+        </small>
+      )}
     </>
   );
 }

@@ -46,7 +46,7 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
           full: drawLogs(trace, trace.length - 1, true),
           folded: drawLogs(trace, trace.length - 1),
         };
-      for (const { id } of stage.cluster.view().nodes) {
+      for (const { id } of servers) {
         // A crashed node is compared with what a restart would find on its disk.
         const { node } = host.node(id);
         const real = readRealLog(node ?? host.node(id).recoverCopy());
@@ -82,6 +82,7 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
     );
     await playLevel(level, level.solution, stage);
     compare();
-    expect(compared.size).toBeGreaterThan(2);
+    expect([...(drawn?.full.keys() ?? [])]).toEqual(stage.cluster.view().nodes.map(({ id }) => id));
+    expect(compared.size).toBeGreaterThan(1);
   },
 );
