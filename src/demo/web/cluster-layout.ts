@@ -33,7 +33,7 @@ const DETOURS: readonly Point[] = [0, 11, 22, 33, 44]
 export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   const isCrowded = ids.length > 6;
   const [width, rx, ry] = isPhone ? [390, 150, ids.length > 5 ? 160 : 120] : [480, 186, 196];
-  const radius = (isPhone ? 30 : 35) - (isCrowded ? 4 : 0);
+  const radius = isPhone ? (isCrowded ? 28 : 30) : isCrowded ? 31 : 35;
   const height = isPhone ? 2 * ry + (ids.length > 5 ? 130 : 116) : 540;
   const step = (2 * Math.PI) / ids.length;
   // A ring with an odd number of servers has none at the bottom, so it moves down to look centred.
@@ -56,7 +56,9 @@ export function placeMessages(
   selectedId: number | undefined,
 ): readonly PlacedMessage[] {
   const taken: Point[] = [];
+  const servers = [...ring.places.values()];
   const isFree = ([x, y]: Point): boolean =>
+    servers.every(([u, v]) => Math.hypot(x - u, y - v) > ring.radius + 12) &&
     taken.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= PITCH ** 2);
   return thinOut(pending, selectedId).flatMap((each) => {
     const [from, to] = [ring.places.get(each.message.from), ring.places.get(each.message.to)];
@@ -64,7 +66,7 @@ export function placeMessages(
     const length = Math.hypot(to[0] - from[0], to[1] - from[1]);
     const [dx, dy] = [(to[0] - from[0]) / length, (to[1] - from[1]) / length];
     const clearance = ring.radius + 17;
-    const room = Math.max(1, Math.floor((length - 2 * clearance) / PITCH) - 1);
+    const room = Math.max(0, Math.floor((length - 2 * clearance) / PITCH) - 1);
     const cargoCount = Math.min(each.message.entries.length, 3, room);
     const last = length - clearance - 4;
     const first = Math.min(last, clearance + cargoCount * PITCH);

@@ -82,7 +82,7 @@ function makeButton(label: string, isSelected: boolean, onPress: () => void): SV
   };
 }
 
-/** A link that is cut in one direction keeps the half that ends at the server that still receives, with an arrowhead. */
+/** A cut is marked near the server that has lost more links. If one direction still works, an arrowhead shows which. */
 function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring: Ring }): ReactNode {
   const [[ax, ay], [bx, by]] = [ring.places.get(a) ?? [0, 0], ring.places.get(b) ?? [0, 0]];
   const faults = frame.links.filter(({ from, to }) => (from === a && to === b) || (from === b && to === a));
@@ -90,6 +90,10 @@ function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring:
   const isDown = frame.servers.some(({ id, status }) => (id === a || id === b) && status === 'crashed');
   const half = Math.hypot(bx - ax, by - ay) / 2 - ring.radius - 12;
   const angle = (Math.atan2(by - ay, bx - ax) * 180) / Math.PI + (cuts[0]?.from === a ? 180 : 0);
+  const countCuts = (id: number): number =>
+    frame.links.filter(({ from, to }) => from === id || to === id).length;
+  const cutAt =
+    Math.sign(countCuts(b) - countCuts(a)) * (cuts[0]?.from === a ? -1 : 1) * Math.max(0, half - 24);
   const dashes = isDown || cuts.length > 1 ? '2 6' : undefined;
   return (
     <At point={[(ax + bx) / 2, (ay + by) / 2]}>
@@ -98,10 +102,12 @@ function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring:
       )}
       <g transform={`rotate(${angle})`} stroke="var(--wire)" strokeWidth={1.2}>
         <Stroke
-          d={cuts.length > 0 ? `M${-half} 0H-7M7 0H${half}` : `M${-half} 0H${half}`}
+          d={cuts.length > 0 ? `M${-half} 0H${cutAt - 7}m14 0H${half}` : `M${-half} 0H${half}`}
           strokeDasharray={dashes}
         />
-        {cuts.length > 0 && <Stroke d="M-1-6L-5 6M5-6L1 6" stroke="var(--bad)" strokeWidth={1.7} />}
+        {cuts.length > 0 && (
+          <Stroke d={`M${cutAt - 1}-6l-4 12m6 0l4-12`} stroke="var(--bad)" strokeWidth={1.7} />
+        )}
         {cuts.length === 1 && <Stroke d={`M${half - 7}-5l7 5-7 5`} stroke="var(--muted)" strokeWidth={1.7} />}
       </g>
       {cuts.length === 0 && faults[0] !== undefined && <text className="halo">{faults[0].fault}</text>}
@@ -144,7 +150,7 @@ function Server(props: {
   const side = point[1] > ring.height * 0.56 ? 1 : -1;
   const y = side * (ring.radius + 22);
   // A label leans away from the ring, where the links and the neighbours are, as far as the picture allows.
-  const reach = word.length * 4 + (badge === undefined ? 4 : 14);
+  const reach = word.length * 4.4 + (badge === undefined ? 4 : 15);
   const lean = ring.places.size > 6 ? (point[0] - ring.width / 2) / 6 : 0;
   const x = Math.max(reach, Math.min(ring.width - reach, point[0] + lean)) - point[0];
   const left =

@@ -90,14 +90,10 @@ export function Logs({
                 </th>
               ))}
               <th scope="col" className="known">
-                next
-                <wbr />
-                Index
+                next<span>Index</span>
               </th>
               <th scope="col" className="known">
-                match
-                <wbr />
-                Index
+                match<span>Index</span>
               </th>
             </tr>
           </thead>
