@@ -286,8 +286,12 @@ function listOperations({ trace }: History): readonly Operation[] {
   const requests = new Map<number, Pick<Operation, 'command' | 'sentAt'>>();
   return trace.flatMap(({ occurrences }, at) =>
     occurrences.flatMap((each) => {
-      if (each.kind === 'request' && !requests.has(each.id))
-        requests.set(each.id, { command: each.text, sentAt: at });
+      if (each.kind === 'request') {
+        // An operation begins with its first attempt.
+        const command = each.text.replace(/ \(retry\)$/, '');
+        const first = command === each.text ? undefined : [...requests.values()].findLast((other) => other.command === command);
+        requests.set(each.id, first ?? { command, sentAt: at });
+      }
       if (each.kind !== 'response') return [];
       const [request, server] = [requests.get(each.id), findServer(trace, at, each.server)];
       return request === undefined || server === undefined
@@ -343,9 +347,7 @@ const plotContradiction: Plotter = (history, _servers, { requests }) => {
 /** Returns the two applied entries of a command that clients have requested only once. */
 function findRepetition(history: History, operations: readonly Operation[]): readonly LogEntry[] {
   for (const { command, sentAt, server, response } of operations.toReversed()) {
-    const isOnly = !history.trace.some(({ occurrences }) =>
-      occurrences.some((each) => each.kind === 'request' && each.text === command && each.id !== response.id),
-    );
+    const isOnly = !history.trace.some(({ occurrences }, at) => at !== sentAt && occurrences.some((each) => each.kind === 'request' && each.text === command));
     const entries = server.log.filter(
       (entry) =>
         entry.command === response.entry?.command &&

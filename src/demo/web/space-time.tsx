@@ -161,7 +161,7 @@ export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
 /** The lettered steps of a story, as a list. */
 export function StorySteps({ story }: { readonly story: Story }): ReactNode {
   return (
-    <ol className={`story-steps ${story.property === undefined ? '' : 'is-violated'}`}>
+    <ol className={`steps prose ${story.property === undefined ? '' : 'is-violated'}`}>
       {story.steps.map(({ text }, i) => (
         <li key={i}>
           <i>{STEP_LETTERS[i]}</i>
@@ -178,18 +178,18 @@ function Evidence({ story: { property, cause, steps } }: { readonly story: Story
   if (property === undefined) return undefined;
   const letter = STEP_LETTERS[steps.findIndex(({ isFaulty }) => isFaulty)];
   return (
-    <div className="space-time-evidence">
-      <div>
+    <div className="evidence">
+      <p>
         <small>The property ({property.name === 'Linearizability' ? property.section : 'Figure 3'})</small>
         <Prose text={`**${property.name}.** ${property.text}`} />
-      </div>
+      </p>
       {cause !== undefined && (
-        <div>
+        <p>
           <small>
             The cause{letter === undefined ? '' : `, at (${letter})`}: this rule is off ({cause.section})
           </small>
           <Prose text={cause.text} />
-        </div>
+        </p>
       )}
     </div>
   );
