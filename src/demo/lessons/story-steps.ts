@@ -68,13 +68,14 @@ function listVotes(history: History, election: RunEvent | undefined): readonly D
   return listReplies(history, 'RequestVote', election).flatMap((reply) => addRequest(history, reply));
 }
 
+/** Returns the position of the last entry, which may be in the snapshot. */
+function findLast(server: ServerState | undefined): Omit<LogEntry, 'command'> {
+  const { lastIncludedIndex: index = 0, lastIncludedTerm: term = 0 } = server?.snapshot ?? {};
+  return server?.log.at(-1) ?? { index, term };
+}
+
 /** Returns a positive number if log `a` is more up-to-date than log `b` (§5.4.1). */
 function compareLogs(a: ServerState | undefined, b: ServerState): number {
-  const findLast = (server: ServerState | undefined): Omit<LogEntry, 'command'> =>
-    server?.log.at(-1) ?? {
-      index: server?.snapshot?.lastIncludedIndex ?? 0,
-      term: server?.snapshot?.lastIncludedTerm ?? 0,
-    };
   return findLast(a).term - findLast(b).term || findLast(a).index - findLast(b).index;
 }
 
@@ -89,19 +90,20 @@ export function tellElection(history: History, leader: ServerState | undefined):
     return [createStep(election, `n${id} leads`, `n${id} leads term ${currentTerm}.`)];
   const voters = new Set(replies.map(({ message }) => message.from));
   const candidate = findServer(history.trace, election.at - 1, id) ?? election.server;
-  const better = replies
-    .filter(
-      ({ message, sentAt }) => compareLogs(findServer(history.trace, sentAt, message.from), candidate) > 0,
-    )
-    .map(({ message }) => message.from);
+  const ballots = replies.map(({ message: { from }, sentAt }) => ({
+    from,
+    voter: findServer(history.trace, sentAt, from),
+  }));
+  const better = ballots.filter(({ voter }) => compareLogs(voter, candidate) > 0).map(({ from }) => from);
   const size = countVoters(history);
   const isMinority = size !== undefined && (voters.size + 1) * 2 <= size;
-  const votes = `${voters.size === 1 ? 'the vote' : 'the votes'} of ${formatServers([...voters])}`;
+  const votes = `votes from itself${voters.size === 1 ? ' and' : ','} ${formatServers([...voters])}`;
   let text = `${label} with ${votes}.`;
-  if (isMinority)
-    text = `${label} with its own vote and ${votes}: only ${voters.size + 1} of ${size} servers.`;
+  if (isMinority) text = `${label} with ${votes}: only ${voters.size + 1} of ${size} servers.`;
   else if (better.length > 0)
     text = `${label} with ${votes}, although the log of n${better[0]} is more up-to-date.`;
+  else if (ballots.every(({ voter }) => findLast(voter).term < findLast(candidate).term))
+    text = `${label}: its last entry has a later term than that of ${formatServers([...voters]).replace(' and ', ' or ')}.`;
   return [createStep(election, label, text, listVotes(history, election), isMinority || better.length > 0)];
 }
 
@@ -140,7 +142,15 @@ export function tellOrigins(history: History, entries: readonly (LogEntry | unde
       ...(isNew ? listVotes(history, election) : []),
       ...copies.flatMap((copy) => listCauses(history, copy)),
     ];
-    return [createStep(origin, label, `${subject} ${predicate}.`, deliveries)];
+    const isAlone = clauses.length < 3 && listEvents(history, 'appended', entry).length === 1;
+    return [
+      createStep(
+        origin,
+        label,
+        `${subject} ${predicate}.${isAlone ? ' No other server has it.' : ''}`,
+        deliveries,
+      ),
+    ];
   });
 }
 
@@ -150,7 +160,7 @@ export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
   if (commit === undefined) return [];
   const { at, server } = commit;
   const [name, command] = [`n${server.id}`, quote(entry.command)];
-  const label = `${name} commits ${entry.command}`;
+  const label = `commits ${entry.command}`;
   const followers = server.progress.filter(
     ({ id, matchIndex }) => id !== server.id && matchIndex >= entry.index,
   );
@@ -165,7 +175,7 @@ export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
   });
   const size = countVoters(history);
   const isMinority = size !== undefined && (followers.length + 1) * 2 <= size;
-  const count = `counts ${isMinority ? `only ${followers.length + 1} replicas on ${size} servers` : `${followers.length + 1} replicas`}`;
+  const count = `counts ${isMinority ? `replicas on only ${followers.length + 1} of ${size} servers` : `${followers.length + 1} replicas`}`;
   const crash = findInTerm(history, 'crashed', server) === undefined ? '' : ' Later it crashes.';
   if (entry.term === server.currentTerm)
     return [
@@ -212,17 +222,20 @@ export function tellLoss(history: History, entry: LogEntry): readonly Step[] {
   if (isFromDisk(loss)) {
     const ids = [...new Set(losses.filter(isFromDisk).map(({ server }) => server.id))];
     const text = `${formatServers(ids)} ${ids.length > 1 ? 'go' : 'goes'} down, and ${command} is **missing** from ${ids.length > 1 ? 'their' : 'its'} stable storage afterwards.`;
-    return [createStep(loss, `${name} loses ${entry.command}`, text, [], true)];
+    return [createStep(loss, `loses ${entry.command}`, text, [], true)];
   }
   const causes = listCauses(history, loss);
   const message = causes.at(-1)?.message;
   const before = findServer(history.trace, loss.at - 1, loss.server.id);
+  const isDelayed = causes.some(
+    ({ sentAt }) => sentAt < (listEvents(history, 'appended', entry)[0]?.at ?? 0),
+  );
   const isNeedless = message?.entries.every((each) => hasEntry(before, each)) ?? false;
   const text =
     message === undefined
       ? `${name} **deletes** ${command}.`
-      : `${name} receives an AppendEntries from n${message.from} and **deletes** ${command}${isNeedless ? ', although no entry conflicts' : ''}.`;
-  return [createStep(loss, `${name} deletes ${entry.command}`, text, causes, isNeedless)];
+      : `${name} receives ${isDelayed ? 'a delayed' : 'an'} AppendEntries from n${message.from} and **deletes** ${command}${isNeedless ? ', although no entry conflicts' : ''}.`;
+  return [createStep(loss, `deletes ${entry.command}`, text, causes, isNeedless)];
 }
 
 /** Tells of a server whose vote counted twice in one term: for both leaders, or twice for one. */
@@ -250,7 +263,7 @@ export function tellDoubleVote(
         serverId: to,
         at: second.receivedAt,
         label: `the vote of n${from} again`,
-        text: `n${to} receives the vote of n${from} a second time.`,
+        text: `n${to} receives the one vote of n${from} ${replies.filter(({ message }) => message.from === from && message.to === to).length} times.`,
       },
     ];
   const forgotAt = history.trace.findIndex((_, at) => {
@@ -278,7 +291,5 @@ export function tellApply(history: History, event: RunEvent | undefined): readon
   const { server, entry } = event;
   const text = `n${server.id} **applies** ${quote(entry.command)} at index ${entry.index} to its state machine.`;
   const commit = listEvents(history, 'committed', entry).find((each) => each.server.id === server.id);
-  return [
-    createStep(event, `n${server.id} applies ${entry.command}`, text, listCauses(history, commit ?? event)),
-  ];
+  return [createStep(event, `applies ${entry.command}`, text, listCauses(history, commit ?? event))];
 }

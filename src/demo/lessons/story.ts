@@ -166,7 +166,7 @@ const plotTwoLeaders: Plotter = (history, [second]) => {
       ...tellElection(history, first),
       ...tellElection(history, second),
     ],
-    conclusion: `**The same term now has a second leader.**`,
+    conclusion: '**The term now has two leaders.**',
     label: `second leader of term ${first.currentTerm}`,
     entries: [],
   };
@@ -221,7 +221,7 @@ const plotDivergedLogs: Plotter = (history, [server, other], { frameIndex: at })
     causes.length > 0 ? `accepts an AppendEntries from n${causes[0]?.message.from}. It now has` : 'now has';
   const text = `n${server.id} ${verb} an entry of term ${shared.term} at index ${shared.index}, like n${other.id}.`;
   return {
-    title: 'Two logs agree on an entry, but not on what precedes it',
+    title: 'Two logs differ before a shared entry',
     steps: [
       ...tellOrigins(history, [own, theirs]),
       createStep({ at, server }, '', text, causes, causes.length > 0),
@@ -240,14 +240,14 @@ const plotIncompleteLeader: Plotter = (history, servers, { entry }) => {
   const other = findEntry(findServer(history.trace, (election?.at ?? 0) - 1, leader.id), entry.index);
   const rival = isSameEntry(other, entry) ? undefined : other;
   return {
-    title: 'A leader is missing a committed entry',
+    title: 'A leader lacks a committed entry',
     steps: [
       ...tellOrigins(history, [entry, rival]),
       ...tellLoss(history, entry),
       ...tellCommit(history, entry),
       ...tellElection(history, leader),
     ],
-    conclusion: `**The log of n${leader.id} lacks the committed entry** ${quote(entry.command)}.`,
+    conclusion: `**n${leader.id} lacks the committed** ${quote(entry.command)}.`,
     label: `leader without ${entry.command}`,
     entries: [entry, rival],
   };
@@ -261,14 +261,14 @@ const plotDivergedStates: Plotter = (history, [server], { entry, frameIndex }) =
   const first = applied.find((event) => !isSameEntry(event.entry, second?.entry));
   if (first?.entry === undefined || second?.entry === undefined) return undefined;
   return {
-    title: 'Two different entries were applied at one index',
+    title: 'Two entries applied at one index',
     steps: [
       ...tellOrigins(history, [first.entry, second.entry]),
       ...tellApply(history, first),
       ...tellApply(history, second),
     ],
     conclusion: `**n${first.server.id} has applied a different entry there.**`,
-    label: `n${second.server.id} applies ${second.entry.command}`,
+    label: `applies ${second.entry.command}`,
     entries: [first.entry, second.entry],
   };
 };
@@ -289,7 +289,10 @@ function listOperations({ trace }: History): readonly Operation[] {
       if (each.kind === 'request') {
         // An operation begins with its first attempt.
         const command = each.text.replace(/ \(retry\)$/, '');
-        const first = command === each.text ? undefined : [...requests.values()].findLast((other) => other.command === command);
+        const first =
+          command === each.text
+            ? undefined
+            : [...requests.values()].findLast((other) => other.command === command);
         requests.set(each.id, first ?? { command, sentAt: at });
       }
       if (each.kind !== 'response') return [];
@@ -347,7 +350,10 @@ const plotContradiction: Plotter = (history, _servers, { requests }) => {
 /** Returns the two applied entries of a command that clients have requested only once. */
 function findRepetition(history: History, operations: readonly Operation[]): readonly LogEntry[] {
   for (const { command, sentAt, server, response } of operations.toReversed()) {
-    const isOnly = !history.trace.some(({ occurrences }, at) => at !== sentAt && occurrences.some((each) => each.kind === 'request' && each.text === command));
+    const isOnly = !history.trace.some(
+      ({ occurrences }, at) =>
+        at !== sentAt && occurrences.some((each) => each.kind === 'request' && each.text === command),
+    );
     const entries = server.log.filter(
       (entry) =>
         entry.command === response.entry?.command &&
@@ -409,7 +415,7 @@ function plotMissedWrite(
         isFaulty: reason !== '',
       },
     ],
-    conclusion: '**The request began after the write was acknowledged.**',
+    conclusion: '**That misses the acknowledged write.**',
   };
 }
 

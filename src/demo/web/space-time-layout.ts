@@ -28,18 +28,16 @@ export interface Layout {
   readonly pins: readonly number[];
 }
 
-const COMMAND_CHARACTERS_MAX = 9;
+const COMMAND_CHARACTERS_MAX = 7;
 
-/** Shortens a command to what fits into an entry. */
+/** Shortens a command to what fits into an entry. It keeps the end, where the value is. */
 export function shortenCommand(command: string): string {
-  return command.length > COMMAND_CHARACTERS_MAX
-    ? `${command.slice(0, COMMAND_CHARACTERS_MAX - 1)}…`
-    : command;
+  return command.length > COMMAND_CHARACTERS_MAX ? `…${command.slice(2 - COMMAND_CHARACTERS_MAX)}` : command;
 }
 
 /** Estimates the width of a box around a command. */
 export function measureCommand(command: string): number {
-  return shortenCommand(command).length * 7.2 + 14;
+  return shortenCommand(command).length * 7.6 + 12;
 }
 
 /** Formats the terms of a band, as in `3` or `3–9`. */
@@ -175,33 +173,44 @@ export function layOut(
   return { ...layout, length: Math.max(length, layout.length) };
 }
 
-/** Where the letter of a step stands: before the first lane (-1) or after the last (1), with its label to the left (-1) or right (1). */
+/** The letter of a step stands before the first lane (rail -1) or after the last (1). Its label is on the left (side -1), right (1), or left out (0). */
 export interface Callout {
   readonly rail: number;
   readonly side: number;
+  /** The stretch of the rail that it takes. */
+  readonly from: number;
+  readonly to: number;
+  readonly cost: number;
 }
 
-/** Chooses rails and sides so that no labels overlap. Returns undefined if they cannot all fit. */
+/**
+ * Chooses rails and sides so that nothing overlaps, few labels are left out, and few lanes are crossed.
+ *
+ * @param pins `offset` is the number of lanes by which the step lies after the middle of the diagram
+ */
 export function placeCallouts(
-  pins: readonly { readonly time: number; readonly width: number; readonly rail: number }[],
+  pins: readonly { readonly time: number; readonly width: number; readonly offset: number }[],
   length: number,
-  taken: readonly (Callout & { readonly from: number; readonly to: number })[] = [],
-): readonly Callout[] | undefined {
-  const pin = pins[taken.length];
-  if (pin === undefined) return taken;
-  for (const rail of [pin.rail, -pin.rail]) {
-    for (const side of [1, -1]) {
-      const [from, to] = [
-        pin.time - 12 - (side < 0 ? pin.width : 0),
-        pin.time + 12 + (side > 0 ? pin.width : 0),
-      ];
-      const isFree =
-        from > -50 &&
-        to < length + 10 &&
-        taken.every((other) => other.rail !== rail || other.to < from || other.from > to);
-      const rest = isFree ? placeCallouts(pins, length, [...taken, { rail, side, from, to }]) : undefined;
-      if (rest !== undefined) return rest;
-    }
+): readonly Callout[] {
+  let plans: (readonly Callout[])[] = [[]];
+  for (const { time, width, offset } of pins) {
+    const choices = [-1, 1]
+      .flatMap((rail) =>
+        [1, -1, 0].map((side) => {
+          const [from, to] = [time - 12 - (side < 0 ? width : 0), time + 12 + (side > 0 ? width : 0)];
+          return { rail, side, from, to, cost: (side === 0 ? 10 : 0) - rail * offset };
+        }),
+      )
+      // The second rail goes on below the logs.
+      .filter(({ rail, from, to }) => from > -50 && to < length + (rail < 0 ? 20 : 90));
+    plans = plans.flatMap((plan) =>
+      choices
+        .filter(({ rail, from, to }) =>
+          plan.every((other) => other.rail !== rail || other.to < from || other.from > to),
+        )
+        .map((choice) => [...plan, choice]),
+    );
   }
-  return undefined;
+  const sumCosts = (plan: readonly Callout[]): number => plan.reduce((sum, { cost }) => sum + cost, 0);
+  return plans.toSorted((a, b) => sumCosts(a) - sumCosts(b))[0] ?? [];
 }

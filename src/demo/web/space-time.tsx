@@ -75,7 +75,7 @@ function createScene(story: Story, deliveries: Story['deliveries'], isPhone: boo
   const widths = servers.flatMap((server) =>
     indexes.map((index) => measureCommand(findEntry(server, index)?.command ?? '')),
   );
-  const cellLength = isPhone ? 46 : Math.max(52, ...widths) + 2;
+  const cellLength = isPhone ? 46 : Math.max(52, ...widths) + 4;
   const logsLength = count * cellLength + 52;
   const layout = layOut(story, deliveries, isPhone ? PHONE.length : WIDE.width - 56 - logsLength, isPhone);
   const gaps = Math.max(1, ids.length - 1);
@@ -237,7 +237,7 @@ function Legend({
         <Sample>
           <Box width={20} height={14} rx={4} className="chip" />
         </Sample>
-        entry appended
+        new entry
       </span>
       <span>{children}</span>
     </div>
@@ -367,7 +367,7 @@ function LaneBand({
         at={place(id, time + offset + (isPhone ? 4 : 0))}
         className={`${isPhone ? '' : 'start'} ${isLeader ? 'on-fill' : 'in-color'}`}
       >
-        {!isPhone && room > offset + words.length * 7.4 + 4 ? words : terms}
+        {!isPhone && room > offset + words.length * 7.8 + 6 ? words : terms}
       </Label>
     </g>
   );
@@ -410,13 +410,14 @@ function Callouts({ scene: { story, layout, ids, place, isPhone } }: Part): Reac
   const pins = story.steps.map((step, i) => ({
     ...step,
     time: layout.pins[i] ?? 0,
-    width: isPhone ? 0 : step.label.length * 8 + 10,
-    rail: ids.indexOf(step.serverId) < ids.length / 2 ? -1 : 1,
+    width: isPhone ? 0 : step.label.length * 9 + 10,
+    offset: ids.indexOf(step.serverId) - (ids.length - 1) / 2,
   }));
   const callouts = placeCallouts(pins, layout.length);
-  return pins.map(({ time, serverId, label, rail: nearest }, i) => {
-    const { rail, side } = callouts?.[i] ?? { rail: nearest, side: 0 };
+  return pins.map(({ time, serverId, label }, i) => {
+    const { rail, side } = callouts[i] ?? { rail: -1, side: 0 };
     const isFailure = story.property !== undefined && i === pins.length - 1;
+    const [dotX, dotY] = place(serverId, time, rail * 14);
     const [x, y] = place(ids.at(rail < 0 ? 0 : -1), time, rail * 42);
     return (
       <g key={i} className={`callout ${isFailure ? 'is-failure' : ''}`}>
@@ -424,7 +425,7 @@ function Callouts({ scene: { story, layout, ids, place, isPhone } }: Part): Reac
           <Area from={place(ids[0], time, -26)} to={place(ids.at(-1), layout.length, 26)} className="after" />
         )}
         <path d={`M${place(serverId, time).join()}L${x} ${y}`} />
-        <circle cx={place(serverId, time, rail * 14)[0]} cy={place(serverId, time, rail * 14)[1]} r={4} />
+        <circle cx={dotX} cy={dotY} r={4} />
         <circle cx={x} cy={y} r={11} />
         <Label at={[x, y - 0.5]} className="on-fill">
           {STEP_LETTERS[i]}
@@ -452,7 +453,7 @@ function FinalLogs({
   const { trace } = story.history;
   const [first = 1, last = 0] = [indexes[0], indexes.at(-1)];
   const toTime = (index: number): number => layout.length + 26 + (index - first + 0.5) * cellLength;
-  const cellWidth = isPhone ? Math.min(72, pitch - 8) : cellLength - 8;
+  const cellWidth = isPhone ? Math.min(60, pitch - 6) : cellLength - 8;
   const pad = isPhone ? cellWidth / 2 + 4 : 24;
   const caption =
     story.property === undefined ? 'logs now' : `logs at (${STEP_LETTERS[story.steps.length - 1]})`;
