@@ -94,7 +94,8 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
       )
     : checkTerm(message, server, check, 'candidate');
   if (!isTimely) return refusal;
-  if (isSticky && term > currentTerm && !message.fields.some(({ name }) => name === 'transfer')) {
+  // A pre-vote always looks for a live leader (thesis §9.6).
+  if ((isSticky || isPre) && term > currentTerm && !message.fields.some(({ name }) => name === 'transfer')) {
     const state = {
       nowMs: frame.atMs,
       heardMs: server.role === 'leader' ? frame.atMs : leaderHeardMs,

@@ -83,9 +83,7 @@ export interface TimeControl extends Clock {
   /** Carries out an act that only virtual time allows, such as a power cut. @throws OxideError if there is no such node */
   act(act: VirtualAct): void;
   steer(act: TimeAct): void;
-  /** The times at which something changed, on the cluster's clock, oldest first. The list is bounded. */
-  moments(): readonly number[];
-  /** Stops time, and shows the cluster as it was then. */
+  /** Stops time, and shows the cluster as it was then. The next command branches off at exactly that time. */
   lookAt(atMs: number): void;
   /** Resolves when a step that `steer` has begun is complete or interrupted. */
   arrived(): Promise<void>;

@@ -11,35 +11,26 @@ interface StoredView {
   readonly position: Position;
   /** Whether an important event has happened since the previous view. */
   readonly isEvent: boolean;
-  /** See {@link factsOf}. */
-  readonly facts: string;
 }
 
 export class PastViews {
   #views: StoredView[] = [];
-  /** The index of the view that is shown; undefined: the present. */
-  #shownIndex: number | undefined;
+  /** The index of the view that is shown, and the position that it stands for, which may be a little later. Undefined: the present. */
+  #shown: { readonly index: number; readonly position: Position } | undefined;
 
   /** The view that is shown; undefined for the present. */
   get shown(): ShownView | undefined {
-    if (this.#shownIndex === undefined) return undefined;
-    const { view } = at(this.#views, this.#shownIndex);
-    const endMs = this.#views.at(-1)?.view.atMs ?? view.atMs;
+    if (this.#shown === undefined) return undefined;
+    const { view } = at(this.#views, this.#shown.index);
+    const { atMs } = this.#shown.position;
     return view.time === undefined
       ? view
-      : { ...view, time: { ...view.time, isRunning: false, isPast: true, endMs } };
+      : { ...view, atMs, time: { ...view.time, isRunning: false, isPast: true } };
   }
 
   /** The position in the run that is shown; undefined for the present. */
   get position(): Position | undefined {
-    return this.#shownIndex === undefined ? undefined : at(this.#views, this.#shownIndex).position;
-  }
-
-  /** The times at which the cluster's state changed, oldest first, followed by the present time. */
-  get moments(): readonly number[] {
-    const all = this.#views;
-    const changed = all.filter(({ facts }, i) => facts !== all[i - 1]?.facts || i === all.length - 1);
-    return changed.map(({ view }) => view.atMs);
+    return this.#shown?.position;
   }
 
   /** Adds the newest view. A second one of the same moment replaces the first. */
@@ -52,7 +43,6 @@ export class PastViews {
       view: { ...view, nodes },
       position,
       isEvent: isEvent || (isAgain && last.isEvent),
-      facts: factsOf(view),
     });
     if (this.#views.length > VIEWS_MAX) this.#views = this.#views.slice(VIEWS_MAX / 10);
   }
@@ -60,59 +50,47 @@ export class PastViews {
   /** Shows the previous view, or the previous event. Stops at the oldest. */
   back(to: 'turn' | 'event'): void {
     if (this.#views.length < 2) return;
-    const from = this.#shownIndex ?? this.#views.length - 1;
+    const from = this.#shown?.index ?? this.#views.length - 1;
     const index = this.#views.findLastIndex(({ isEvent }, i) => i < from && (isEvent || to === 'turn'));
-    this.#shownIndex = Math.max(0, index);
+    this.#show(Math.max(0, index));
   }
 
   /** Shows the next view, or the next event. After the last one it returns to the present. */
   forward(to: 'turn' | 'event'): void {
-    const from = this.#shownIndex ?? this.#views.length;
+    const from = this.#shown?.index ?? this.#views.length;
     const index = this.#views.findIndex(({ isEvent }, i) => i > from && (isEvent || to === 'turn'));
-    this.#shownIndex = index === -1 || index === this.#views.length - 1 ? undefined : index;
+    if (index === -1 || index === this.#views.length - 1) this.leave();
+    else this.#show(index);
   }
 
-  /** Shows the last view at or before a time. */
-  lookAtTime(atMs: number): void {
-    const index = Math.max(
-      0,
-      this.#views.findLastIndex(({ view }) => view.atMs <= atMs),
-    );
-    this.#shownIndex = index >= this.#views.length - 1 ? undefined : index;
-  }
-
-  /** Shows the last view at or before a position. */
-  lookAt({ step, actCount }: Position): void {
+  /** Shows a position, with the last view at or before it. */
+  lookAt(position: Position): void {
+    const { step, atMs, actCount } = position;
     const index = this.#views.findLastIndex(
-      (stored) => stored.position.step <= step && stored.position.actCount <= actCount,
+      ({ position: stored }) => stored.step <= step && stored.atMs <= atMs && stored.actCount <= actCount,
     );
-    this.#shownIndex = Math.max(0, index);
+    this.#shown = { index: Math.max(0, index), position };
   }
 
   /** Drops all views after the one that is shown: the run continues from there. */
   forget(): void {
-    if (this.#shownIndex !== undefined) this.#views = this.#views.slice(0, this.#shownIndex + 1);
-    this.#shownIndex = undefined;
+    if (this.#shown !== undefined) this.#views = this.#views.slice(0, this.#shown.index + 1);
+    this.#shown = undefined;
   }
 
   /** Drops all views: another run begins. */
   clear(): void {
     this.#views = [];
-    this.#shownIndex = undefined;
+    this.#shown = undefined;
+  }
+
+  #show(index: number): void {
+    this.#shown = { index, position: at(this.#views, index).position };
   }
 
   leave(): void {
-    this.#shownIndex = undefined;
+    this.#shown = undefined;
   }
-}
-
-/** All that changes only when something happens, as a text to compare. */
-function factsOf({ nodes, links }: ShownView): string {
-  const facts = nodes.map(({ id, state, cut, group, status }) => {
-    const { role, term, vote, votes, leader, commit, last, durable, peers } = status?.raft ?? {};
-    return [id, state, cut, group, role, term, vote, votes, leader, commit, last, durable, peers];
-  });
-  return JSON.stringify([facts, links]);
 }
 
 /** Reuses the large parts of the last view that did not change. */

@@ -7,7 +7,6 @@ import type { PastViews } from './past-views.ts';
 import { BEGINNING, type Position } from './recording.ts';
 import { undoText } from './time-news.ts';
 import type { SharedRun } from './run-text.ts';
-import type { ShownView } from './view.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualRun } from './virtual-run.ts';
 import type { VirtualTime } from './virtual-time.ts';
@@ -37,8 +36,7 @@ interface Rewind {
 export class TimeTravel {
   readonly #parts: Parts;
   #isRewinding = false;
-  /** The end of the shared run in replay; undefined for none. */
-  #playsUntilMs: number | undefined;
+  #isPlaying = false;
   #rewinding: Promise<unknown> = Promise.resolve();
 
   constructor(parts: Parts) {
@@ -52,20 +50,12 @@ export class TimeTravel {
 
   /** Whether a shared run is being replayed, whose events are new to this user. */
   get isPlaying(): boolean {
-    return this.#playsUntilMs !== undefined;
+    return this.#isPlaying;
   }
 
   /** Whether the present events repeat ones that the user has already seen. */
   get isAlreadyShown(): boolean {
     return this.#parts.run.isReplaying && !this.isPlaying;
-  }
-
-  /** Adds the progress of a replay to a view. */
-  mark(view: ShownView): ShownView {
-    if (!this.isUnderWay || view.time === undefined) return view;
-    const atMs = this.#parts.run.isReplaying ? this.#parts.clock.nowMs() : 0;
-    const repeated = Math.min(1, atMs / Math.max(1, this.#playsUntilMs ?? view.atMs));
-    return { ...view, time: { ...view.time, repeated } };
   }
 
   /** See `TimeControl.steer`. Steps through the past first, then advances the present. */
@@ -98,9 +88,11 @@ export class TimeTravel {
   /** See `TimeControl.lookAt`. */
   lookAt(atMs: number): void {
     if (this.isUnderWay) return;
-    this.#parts.clock.steer('stop');
-    this.#parts.past.lookAtTime(atMs);
-    this.#parts.changed();
+    const { run, past, clock, changed } = this.#parts;
+    clock.steer('stop');
+    if (atMs >= clock.nowMs()) past.leave();
+    else past.lookAt(run.findPosition(Math.max(0, atMs)));
+    changed();
   }
 
   /** See `TimeControl.begin`. */
@@ -136,13 +128,13 @@ export class TimeTravel {
   /** Replays a shared run to its end. The present run must be empty. */
   async play({ acts, position }: SharedRun, host: NodeHost): Promise<void> {
     const { run, clock, changed } = this.#parts;
-    this.#playsUntilMs = position.atMs;
+    this.#isPlaying = true;
     const playing = run.replay(host, position, acts);
     this.#rewinding = playing.catch(() => undefined);
     try {
       await playing;
     } finally {
-      this.#playsUntilMs = undefined;
+      this.#isPlaying = false;
       clock.adopt();
       changed();
     }

@@ -29,13 +29,13 @@ import { noNode } from '../../cluster/options.ts';
 import { Members } from '../../cluster/members.ts';
 import { KeptLeases } from './kept-leases.ts';
 import { type ClusterData, createMemoryData } from './cluster-data.ts';
-import { groupMessages, trafficOf } from './message-views.ts';
 import { PastViews } from './past-views.ts';
 import { removalText } from '../../cluster/node-news.ts';
 import { MESSAGE_NEWS } from './time-news.ts';
 import { newestMembers, viewOf } from '../../cluster/cluster-view.ts';
 import type { SharedRun } from './run-text.ts';
 import { timeControls } from './time-controls.ts';
+import { describeEnvelope } from './trace-messages.ts';
 import { TimeTravel } from './time-travel.ts';
 import type { ActionDetail, ClusterEvent, NodeStatus, LinkFaults } from '../../cluster/view.ts';
 import type { ShownView } from './view.ts';
@@ -280,9 +280,11 @@ export class VirtualCluster implements ShownCluster {
     if (found.length === 0 && act !== 'hold' && act !== 'release')
       throw new OxideError('bad_request', 'No such message is in flight');
     this.#run.act({ kind: 'message', act, which });
-    for (const { from, to, what } of groupMessages(found)) {
-      const text = `${MESSAGE_NEWS[act]} ${to.map((id) => `n${id}`).join(' ')}: ${what}`;
-      for (const node of from) this.#log({ atMs: this.time.nowMs(), node, level: 1, kind: act, text });
+    for (const { from, to, envelope } of found) {
+      const name = describeEnvelope(envelope, { id: from, term: 0 })?.name;
+      if (name === undefined) continue;
+      const text = `${MESSAGE_NEWS[act]} n${to}: ${name}`;
+      this.#log({ atMs: this.time.nowMs(), node: from, level: 1, kind: act, text });
     }
     this.#show();
   }
@@ -303,7 +305,7 @@ export class VirtualCluster implements ShownCluster {
 
   /** The view of the moment that is shown, in the present or the past. */
   view(): ShownView {
-    return this.#travel.mark(this.#past.shown ?? this.#present());
+    return this.#past.shown ?? this.#present();
   }
 
   #find(id: number): VirtualNode {
@@ -325,7 +327,6 @@ export class VirtualCluster implements ShownCluster {
         isRunning: this.#clock.isRunning,
         isPast: false,
         speed: this.#clock.speed,
-        ...trafficOf(scheduler),
       },
     };
   }
@@ -585,6 +586,6 @@ export class VirtualCluster implements ShownCluster {
     const view = past ?? this.#present();
     if (past === undefined)
       this.#past.add(view, { position: this.#run.position, isEvent: this.#clock.takeNews() });
-    this.#viewListeners.notify(this.#travel.mark(view));
+    this.#viewListeners.notify(view);
   }
 }

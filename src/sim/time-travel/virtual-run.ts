@@ -135,6 +135,11 @@ export class VirtualRun {
     return { step: steps, atMs: nowMs, actCount: this.#recording.count, hash: hash.hex() };
   }
 
+  /** The position after everything that has happened up to a past time. Its `step` is only an upper bound, and it has no hash. */
+  findPosition(atMs: number): Position {
+    return { step: this.#scheduler.steps, atMs, actCount: this.#recording.countUntil(atMs), hash: '' };
+  }
+
   /** Carries out an act now. @throws OxideError during a replay */
   act(act: VirtualAct): void {
     if (this.#isReplaying) throw new OxideError('paused', 'The run is being replayed: wait a moment');

@@ -4,7 +4,7 @@ import type { Position } from '../../../src/sim/time-travel/recording.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import { FakeCluster } from '../../support/fake-cluster.ts';
 
-const TIME = { isRunning: true, isPast: false, speed: 1, messageGroups: [], messages: [], lost: [] };
+const TIME = { isRunning: true, isPast: false, speed: 1 };
 
 /** A view of its own, as from another thread. */
 function viewAt(cluster: FakeCluster, atMs: number): ShownView {
@@ -50,22 +50,13 @@ describe('PastViews', () => {
     expect(past.shown?.atMs).toBe(5);
   });
 
-  test('knows the moments at which something changed, and shows each', () => {
-    const cluster = new FakeCluster(3);
-    const past = new PastViews();
-    for (let atMs = 0; atMs < 10; atMs++) {
-      if (atMs === 4) void cluster.node(2).crash();
-      if (atMs === 7) cluster.isolate(3);
-      past.add(viewAt(cluster, atMs), { position: positionAt(atMs), isEvent: false });
-    }
-    expect(past.moments).toEqual([0, 4, 7, 9]);
-    const shown = [0, 4, 6.5, 7].map((atMs) => {
-      past.lookAtTime(atMs);
-      return past.shown?.atMs;
-    });
-    expect(shown).toEqual([0, 4, 6, 7]);
-    past.lookAtTime(9);
-    expect(past.shown).toBeUndefined();
+  test('shows a position between two views with the earlier one', () => {
+    const past = filled(10, []);
+    const position = { step: 9, atMs: 6.5, actCount: 3, hash: '' };
+    past.lookAt(position);
+    expect([past.position, past.shown?.atMs]).toEqual([position, 6.5]);
+    past.back('turn');
+    expect(past.shown?.atMs).toBe(5);
   });
 
   test('keeps what did not change once', () => {

@@ -294,32 +294,6 @@ describe('by commands,', () => {
     await student.goOnUntil(() => student.isDone('write color red'));
     expect(cluster.time.nowMs() - startedMs).toBeGreaterThan(100);
   });
-
-  test('a single message is held back, lost or handed over, and no other like it', async () => {
-    const { student, leader } = await sitDownWithLeader();
-    const { cluster } = student;
-    const follower = (leader % NODES.length) + 1;
-    await student.type(`slow n${leader}>n${follower} 500ms`);
-    const onLink = () =>
-      (cluster.view().time?.messages ?? []).filter(({ from, to }) => from === leader && to === follower);
-    await student.type('write color red');
-    await student.goOnUntil(() => onLink().filter(({ what }) => what === 'heartbeat').length > 3);
-    const before = onLink();
-    const second = before.filter(({ what }) => what === 'heartbeat')[1];
-    expect(second?.selector).toBe(`2nd heartbeat n${leader}>n${follower}`);
-    await student.type(`hold ${second?.selector}`);
-    expect(onLink().map(({ atMs }) => atMs)).toEqual([
-      ...before.filter((each) => each !== second).map(({ atMs }) => atMs),
-      undefined,
-    ]);
-    const held = onLink().at(-1);
-    await student.type(`drop ${held?.selector}`);
-    expect(onLink().map(({ atMs }) => atMs)).toEqual(
-      before.filter((each) => each !== second).map(({ atMs }) => atMs),
-    );
-    await student.type(`deliver ${onLink().at(-1)?.selector}`);
-    expect(onLink()).toHaveLength(before.length - 2);
-  });
 });
 
 test('time goes on at its own pace under a load, and is slow for the first request alone', async () => {
