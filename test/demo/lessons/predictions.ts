@@ -1,0 +1,105 @@
+/** Compares the predicted reception of messages with what the real nodes then do, in runs with random faults. */
+import { expect } from 'vitest';
+import { explainReception } from '../../../src/demo/lessons/reception.ts';
+import { at } from '../../../src/lib/assert.ts';
+import type { Beginning } from '../../../src/sim/time-travel/api.ts';
+import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';
+import { playRandomly, withStage } from '../../sim/time-travel/traced-stage.ts';
+
+interface Step {
+  readonly message: Message;
+  readonly before: ServerState;
+  readonly after: ServerState;
+  /** The kind of the receiver's reply, if it has sent one in this step. */
+  readonly reply: Message['kind'] | undefined;
+}
+
+function findMatchIndex({ progress }: ServerState, { from }: Message): number | undefined {
+  return progress.find(({ id }) => id === from)?.matchIndex;
+}
+
+/** The end of each summary, and what must then be seen. */
+const EFFECTS: readonly (readonly [RegExp, (step: Step, number: number) => boolean])[] = [
+  [/grant (its vote|the pre-vote)$/, ({ reply }) => reply === 'accepted'],
+  [/refuse (its vote|the pre-vote)$|reject it$/, ({ reply }) => reply === 'rejected'],
+  [
+    /ignore the request$/,
+    ({ reply, before, after }) => reply === undefined && after.currentTerm === before.currentTerm,
+  ],
+  [
+    /ignore the reply$/,
+    ({ before, after, message }) =>
+      after.votes.length === before.votes.length &&
+      findMatchIndex(after, message) === findMatchIndex(before, message),
+  ],
+  [
+    /append (the entry|\d+ entries)$/,
+    ({ reply, before, after }) => reply === 'accepted' && after.log.length > before.log.length,
+  ],
+  [
+    /replace its entries from index \d+ on$/,
+    ({ after, message }) => after.log.at(-1)?.index === message.entries.at(-1)?.index,
+  ],
+  [/leave its log as it is$/, ({ reply, before, after }) => reply === 'accepted' && after.log === before.log],
+  [/reset its election timer$/, ({ reply, after }) => reply !== 'rejected' && after.role === 'follower'],
+  [/become the leader$/, ({ after }) => after.role === 'leader'],
+  [/become a candidate$/, ({ after }) => after.role === 'candidate'],
+  [/commit index \d+$/, ({ after }, index) => after.commitIndex === index],
+  [
+    /set matchIndex of n\d+ to \d+$/,
+    ({ after, message }, index) => after.role !== 'leader' || findMatchIndex(after, message) === index,
+  ],
+  [
+    /(move to|follower in) term \d+$/,
+    ({ after }, term) => after.role === 'follower' && after.currentTerm === term,
+  ],
+  [/install the snapshot$/, ({ after }) => after.snapshot !== undefined],
+];
+
+/** Returns the step of a frame in which one server has received exactly one message, and nothing else could have moved it. */
+function findStep(previous: Frame, { atMs, received, sent, servers }: Frame): Step | undefined {
+  const [message, ...others] = received;
+  const before = previous.servers.find(({ id }) => id === message?.to);
+  const after = servers.find(({ id }) => id === message?.to);
+  if (message === undefined || others.length > 0 || before === undefined || after === undefined)
+    return undefined;
+  // A faulty disk delays the reply, and a timer may fire in the same turn.
+  const hasDiskFault = [...before.faults, ...after.faults].some((fault) => fault.endsWith('disk'));
+  if (hasDiskFault || (before.electionTimer?.deadlineMs ?? Infinity) <= atMs) return undefined;
+  const reply = sent.find(
+    ({ to, kind, rpc }) => to === message.from && kind !== 'request' && rpc !== 'other',
+  )?.kind;
+  return { message, before, after, reply };
+}
+
+/** Plays one run. With all rules on, it must not violate a safety property either. @returns the patterns that were checked */
+export function expectTruePredictions(
+  seed: number,
+  context: Pick<Beginning, 'broken' | 'extensions'>,
+): Promise<ReadonlySet<RegExp>> {
+  return withStage({ nodes: 5, seed, ...context }, async (stage) => {
+    await playRandomly(stage, seed, 30);
+    if (context.broken === undefined) expect(stage.time.violation(), `seed ${seed}`).toBeUndefined();
+    const trace = stage.time.trace();
+    const checked = new Set<RegExp>();
+    for (let i = 1; i < trace.length; i++) {
+      const [previous, frame] = [at(trace, i - 1), at(trace, i)];
+      const step = findStep(previous, frame);
+      if (step === undefined) continue;
+      const { summary } = explainReception(
+        step.message,
+        { ...previous, links: [], atMs: frame.atMs },
+        context,
+      );
+      const [pattern, isSeen] = EFFECTS.find(([each]) => each.test(summary)) ?? [];
+      if (pattern === undefined || isSeen === undefined) continue;
+      checked.add(pattern);
+      if (!isSeen(step, Number(/\d+$/.exec(summary)?.[0])))
+        expect.fail(`Seed ${seed}: "${summary}", but ${JSON.stringify(step)}`);
+    }
+    return checked;
+  });
+}
+
+/** The number of different effects that can be checked. */
+export const EFFECT_COUNT: number = EFFECTS.length;

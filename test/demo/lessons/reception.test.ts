@@ -1,0 +1,37 @@
+/** Why a server accepts or rejects a message. */
+import { expect, test } from 'vitest';
+import { explainReception } from '../../../src/demo/lessons/reception.ts';
+import { defined } from '../../../src/lib/assert.ts';
+import { play, withStage } from '../../sim/time-travel/traced-stage.ts';
+import { expectTruePredictions } from './predictions.ts';
+
+const BEHIND =
+  'run until leader n1; run 20ms; isolate n2; set x 1; run 20ms; heal; crash n1; timeout n2; run 1ms';
+const OLDER = 'The candidate’s log is less up-to-date: the same last term, and last index 1 against 2';
+
+test.each([
+  [{}, BEHIND, 'On delivery, n3 will move to term 2 and refuse its vote', OLDER],
+  [
+    { broken: 'any-log-wins' },
+    BEHIND,
+    'On delivery, n3 will move to term 2 and grant its vote',
+    `${OLDER}, but this rule is off`,
+  ],
+  [{}, `${BEHIND}; freeze n3`, 'Once it is thawed, n3 will move to term 2 and refuse its vote', OLDER],
+  [{}, `${BEHIND}; crash n3`, 'n3 will not receive it', 'n3 is down'],
+  [{}, `${BEHIND}; cut n2>n3`, 'n3 will not receive it', 'The link from n2 to n3 is cut'],
+])('explains a RequestVote: %j, %s', (rule, script, summary, text) => {
+  const context = { ...rule, extensions: [] };
+  return withStage({ ...context, eager: [1] }, async (stage) => {
+    await play(stage, script);
+    const frame = defined(stage.time.trace().at(-1), 'frame');
+    const pending = frame.pending.find(({ selector }) => selector === 'next vote n2>n3');
+    const reception = explainReception(defined(pending, 'request').message, frame, context);
+    expect(reception.summary).toBe(summary);
+    expect(reception.checks.filter(({ holds }) => !holds)).toEqual([{ holds: false, text }]);
+  });
+});
+
+test.each([{}, { extensions: [] }])('predicts what the real nodes do, with %j', async (context) => {
+  expect((await expectTruePredictions(7, context)).size).toBeGreaterThan(4);
+});

@@ -1,0 +1,173 @@
+/** The safety properties: on frames that are made by hand, and on real nodes with one rule switched off. */
+import { describe, expect, test } from 'vitest';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { findViolation } from '../../../src/sim/time-travel/safety.ts';
+import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
+import { play, withStage } from './traced-stage.ts';
+
+/** Parses servers such as `L2 1a 2b c1 a1`: the role and term, entries of a term and a command, commitIndex and lastApplied. */
+function parseFrame(text: string): Frame {
+  const servers = text.split(' | ').map((server, i): ServerState => {
+    const [head = '', ...words] = server.split(' ');
+    const readNumber = (letter: string): number =>
+      Number(words.find((word) => word.startsWith(letter))?.slice(1) ?? 0);
+    const entries = words.filter((word) => /^\d/.test(word));
+    const base = readNumber('s');
+    return {
+      id: i + 1,
+      status: head.startsWith('X') ? 'crashed' : 'running',
+      role: head.startsWith('L') ? 'leader' : 'follower',
+      membership: 'voter',
+      currentTerm: Number(head.slice(1)),
+      votedFor: undefined,
+      votes: [],
+      snapshot: base === 0 ? undefined : { lastIncludedIndex: base, lastIncludedTerm: 1 },
+      log: entries.map((word, k) => ({ index: base + k + 1, term: Number(word[0]), command: word.slice(1) })),
+      commitIndex: readNumber('c'),
+      lastApplied: readNumber('a'),
+      progress: [],
+      electionTimer: undefined,
+      faults: [],
+    };
+  });
+  return { atMs: 0, servers, links: [], pending: [], received: [], sent: [], occurrences: [] };
+}
+
+describe('findViolation()', () => {
+  test.each([
+    ['Election Safety', 'L1 | F0', 'X1 | F1', 'X1 | L1'],
+    ['Leader Append-Only', 'L1 1a 1b', 'L1 1a'],
+    ['Leader Append-Only', 'L2 1a', 'L2 2b'],
+    ['Log Matching', 'F2 1a 2c | F2 2b', 'F2 1a 2c | F2 2b 2c'],
+    ['Log Matching', 'F1 1a | F1', 'F1 1a | F1 1b'],
+    ['Leader Completeness', 'L1 1a c1 | F1', 'X1 1a | L2 2b'],
+    ['Leader Completeness', 'L1 1a | L2 2b', 'L1 1a c1 | L2 2b'],
+    ['State Machine Safety', 'F1 1a a1 | F2 2b', 'X1 1a | F2 2b a1'],
+  ])('finds %s in the last frame of: %s, %s', (property, ...frames) => {
+    expect(findViolation(frames.map(parseFrame))).toMatchObject({ property, frameIndex: frames.length - 1 });
+  });
+
+  test.each([
+    ['two leaders of different terms', 'L1 | L2'],
+    ['a leader that takes a snapshot', 'L1 1a 1b c2', 'L1 s2 c2'],
+    ['a leader that loses an unsynced entry in a crash', 'L1 1a 1b | F1 1a 1b', 'X1 1a | F1 1a 1b'],
+    ['an old leader without a later commit', 'L1 1a | L2 2b c1'],
+    ['an old entry that is committed after an earlier leader lacked it', 'L4 2a 4c c2 | L3 3b'],
+    ['a new leader with the entry in its snapshot', 'L1 1a 1b c2 | F1', 'X1 1a 1b | L2 s2 2c'],
+    ['an uncommitted entry that is overwritten', 'F1 1a | L2 2b', 'F2 2b c1 a1 | L2 2b c1 a1'],
+  ])('accepts %s', (_, ...frames) => expect(findViolation(frames.map(parseFrame))).toBeUndefined());
+});
+
+const ELECTED = 'run until leader n1; run 20ms';
+const WRITTEN = `${ELECTED}; set x 1; run 80ms`;
+const DIVERGED = `${ELECTED}; isolate n1; set x 1 via n1; run until leader n2; run 20ms`;
+
+describe('a rule that is switched off', () => {
+  test.each([
+    ['half-is-a-majority', 'Election Safety', 4, 'partition n1 n3 | n2 n4', 'RequestVote reply'],
+    [
+      'forgets-its-vote',
+      'Election Safety',
+      3,
+      'run 20ms; hold votes; timeout n1; timeout n2; run 9ms; deliver vote n1>n3; run 9ms; deliver voteReply n3>n1; hold append; hold heartbeat; restart n3; run 80ms; deliver vote n2>n3; run 9ms; deliver voteReply n3>n2',
+      'RequestVote reply',
+    ],
+    [
+      'commits-one-short',
+      'Leader Completeness',
+      5,
+      `${ELECTED}; partition n1 n3 | n2 n4 n5; set x 1 via n1`,
+      'RequestVote reply',
+    ],
+    [
+      'any-log-wins',
+      'Leader Completeness',
+      3,
+      `${ELECTED}; isolate n2; set x 1; run 20ms; crash n1; heal`,
+      'RequestVote reply',
+    ],
+    [
+      'log-without-sync',
+      'Linearizability',
+      3,
+      `${WRITTEN}; power cut; restart all; run until leader; get x`,
+      undefined,
+    ],
+    [
+      'looks-only-at-the-index',
+      'Log Matching',
+      3,
+      `${DIVERGED}; crash n2; heal; timeout n3`,
+      'AppendEntries',
+    ],
+    [
+      'looks-only-at-the-index',
+      'State Machine Safety',
+      3,
+      `${DIVERGED}; timeout n3; run until leader n3; heal`,
+      'AppendEntries',
+    ],
+    [
+      'trusts-one-peer',
+      'Linearizability',
+      5,
+      `${WRITTEN}; partition n1 n3 | n2 n4 n5; run until two leaders; set x 2 via n2; run 50ms; get x via n1`,
+      undefined,
+    ],
+    [
+      'repeats-retries',
+      'Linearizability',
+      3,
+      `${WRITTEN}; del y; run 50ms; slow n2>n1 80ms; slow n3>n1 80ms; del x; run 20ms; crash n1`,
+      undefined,
+    ],
+  ])(
+    '%s violates %s, and the same run with the rule on does not',
+    async (broken, property, nodes, script, cause) => {
+      const beginning = { nodes, eager: [1, 2], extensions: [] };
+      await withStage({ ...beginning, broken }, async (stage) => {
+        await play(stage, `${script}; run until violated ${property}`);
+        const violation = defined(stage.time.violation(), 'violation');
+        const trace = stage.time.trace();
+        const { received, occurrences } = at(trace, violation.frameIndex);
+        expect(violation.property).toBe(property);
+        if (cause === undefined)
+          expect(violation.requests).toContain(occurrences.find((each) => each.kind === 'response')?.id);
+        else
+          expect(received).toContainEqual(expect.objectContaining({ name: cause, to: violation.servers[0] }));
+        expect(findViolation(trace)).toEqual(cause === undefined ? undefined : violation);
+      });
+      await withStage(beginning, async (stage) => {
+        await play(stage, `${script}; run 2s`);
+        expect(stage.time.violation()).toBeUndefined();
+      });
+    },
+  );
+});
+
+test('conditions speak of logs and terms', () =>
+  withStage({ eager: [1, 2], extensions: [] }, async (stage) => {
+    await play(stage, `${ELECTED}; isolate n1; set x 1 via n1; run 20ms`);
+    const before = [
+      'leader n1 in term 1',
+      'n1 has entry 2 of term 1',
+      'n2 voted for n1',
+      'n1 lacks entry 2 of term 2',
+    ];
+    const after = [
+      'leader n2 in term 2',
+      '2 copies of entry 2 of term 2',
+      'overwritten',
+      'n1 committed 2',
+      'snapshot on n3',
+      'follower n1',
+    ];
+    const check = async (holding: readonly string[], others: readonly string[]): Promise<void> => {
+      for (const text of holding) await play(stage, `expect ${text}`);
+      for (const text of [...others, 'violated'])
+        await expect(play(stage, `expect ${text}`)).rejects.toThrow(`Expected ${text}`);
+    };
+    await check(before, after);
+    await play(stage, 'run until leader n2; heal; run 200ms; snapshot n3; run 20ms');
+    await check(after, before);
+  }));

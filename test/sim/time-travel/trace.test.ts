@@ -1,0 +1,141 @@
+/** The trace of a simulated cluster tells the truth about its run, and does not change it. */
+import { describe, expect, test } from 'vitest';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import type { Stage } from '../../../src/sim/script/executor.ts';
+import type { Frame } from '../../../src/sim/time-travel/trace.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { play, playRandomly, withStage } from './traced-stage.ts';
+
+const PAPER = { eager: [1, 2], extensions: [] };
+const ELECTED = 'run until leader n1; run 20ms';
+
+function readPresent({ time }: Stage): Frame {
+  return defined(time.trace().at(-1), 'frame');
+}
+
+function listLogs({ servers }: Frame): readonly string[] {
+  return servers.map(({ log }) => log.map(({ command }) => command).join(' '));
+}
+
+describe('a trace', () => {
+  test('is empty unless it is asked for, and does not change the hash of the run', async () => {
+    const script = `${ELECTED}; hold append to n3; set x 1 via n2; run 30ms; duplicate next append to n3; crash n2; run 90ms; release;
+      power cut; restart all; run 1s`;
+    const runs = [false, true].map((isTraced) =>
+      withStage({ ...PAPER, isTraced }, async (stage, cluster) => {
+        await play(stage, script);
+        return { hash: cluster.hash, hasFrames: stage.time.trace().length > 0 };
+      }),
+    );
+    const [plain, traced] = await Promise.all(runs);
+    expect(plain?.hasFrames).toBe(false);
+    expect(traced).toEqual({ hash: plain?.hash, hasFrames: true });
+  });
+
+  test('has whole logs without sessions, and shares what has not changed', () =>
+    withStage(PAPER, async (stage) => {
+      await play(stage, ELECTED);
+      const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
+      for (const write of writes) await play(stage, `set ${write.replace('=', ' ')}; run 20ms`);
+      const before = readPresent(stage);
+      expect(new Set(listLogs(before))).toEqual(new Set([['no-op', ...writes].join(' ')]));
+      await play(stage, 'run 200ms');
+      for (const [i, { log }] of readPresent(stage).servers.entries())
+        expect(log).toBe(at(before.servers, i).log);
+      expect(stage.time.trace()).toBe(stage.time.trace());
+    }));
+
+  test('names the entries of a membership change as the paper does', () =>
+    withStage(PAPER, async (stage) => {
+      await play(stage, `${ELECTED}; add; run until joint consensus; run until 4 voters`);
+      expect(at(listLogs(readPresent(stage)), 0)).toBe('no-op add n4 C-old,new C-new');
+    }));
+
+  test.each([
+    [{}, 'no-op x=1'],
+    [{ broken: 'log-without-sync' }, ''],
+  ])('shows what the disk of a crashed server really has, with %j', (rule, log) =>
+    withStage({ ...PAPER, ...rule }, async (stage) => {
+      await play(stage, `${ELECTED}; set x 1; run 30ms; power cut; wipe n3`);
+      expect(listLogs(readPresent(stage))).toEqual([log, log, '']);
+    }),
+  );
+
+  test('follows a single message that is held, duplicated and dropped by its selector', () =>
+    withStage(PAPER, async (stage) => {
+      await play(stage, `${ELECTED}; slow n1>n2 200ms; run 150ms`);
+      const listOnLink = () => readPresent(stage).pending.filter(({ message }) => message.to === 2);
+      const { message, selector } = at(listOnLink(), 1);
+      const find = () => listOnLink().find((each) => each.message.id === message.id);
+      expect(selector).toBe('2nd heartbeat n1>n2');
+      await play(stage, `hold ${selector}`);
+      expect(listOnLink().filter(({ status }) => status === 'held')).toEqual([find()]);
+      expect(find()?.message).toEqual({ ...message, dueMs: undefined });
+      await play(stage, `duplicate ${find()?.selector}; run 1ms`);
+      const copy = stage.time
+        .trace()
+        .flatMap(({ received }) => received)
+        .findLast(({ to }) => to === 2);
+      expect(copy).toMatchObject({ sentMs: message.sentMs, fields: message.fields });
+      expect(copy?.id).not.toBe(message.id);
+      await play(stage, `drop ${find()?.selector}`);
+      expect(find()).toMatchObject({ status: 'lost', selector: undefined });
+    }));
+
+  test.each([1, 2])(
+    'agrees with the nodes and accounts for every message, under the faults of seed %i',
+    (seed) =>
+      withStage({ nodes: 5, seed, extensions: [] }, async (stage) => {
+        await playRandomly(stage, seed, 25, () => {
+          const { servers } = readPresent(stage);
+          for (const { id, state, status } of stage.cluster.view().nodes) {
+            if (state !== 'running' || status === undefined) continue;
+            const { log, currentTerm, commitIndex } = defined(
+              servers.find((server) => server.id === id),
+              'server',
+            );
+            const { term, commit, first, last } = status.raft;
+            expect([currentTerm, commitIndex, log.length]).toEqual([term, commit, last.index - first + 1]);
+            expect(log.slice(-16)).toMatchObject(
+              status.local.log.map((cell) => ({ index: cell.index, term: cell.term })),
+            );
+          }
+        });
+        const open = new Set<number>();
+        for (const { sent, received, pending } of stage.time.trace()) {
+          for (const { id } of sent) open.add(id);
+          expect(received.filter(({ id }) => !open.delete(id))).toEqual([]);
+          for (const { message, status } of pending) if (status === 'lost') open.delete(message.id);
+          expect(
+            new Set(pending.filter(({ status }) => status !== 'lost').map(({ message }) => message.id)),
+          ).toEqual(open);
+        }
+      }),
+  );
+
+  test('follows undo, an act in the past, a shared run and a restart', () =>
+    withStage(PAPER, async (stage) => {
+      const { time } = stage;
+      await play(stage, `${ELECTED}; set x 1; run 170ms`);
+      const before = time.trace();
+      await play(stage, 'crash n1; run 1s; undo');
+      expect(time.trace()).toEqual(before);
+
+      const index = before.findLastIndex(({ received }) => received.some(({ to }) => to === 3));
+      const { atMs } = at(before, index);
+      time.lookAt(atMs);
+      await stage.perform({ kind: 'crash', node: 3 });
+      expect(time.trace().slice(0, -2)).toEqual(before.slice(0, index + 1));
+      expect(readPresent(stage).atMs).toBe(atMs);
+
+      await play(stage, 'run 100ms');
+      const run = await runOfText(await time.share());
+      const copy = await VirtualCluster.start({ ...run, isToPlay: true, isTraced: true });
+      await copy.play(run).finally(() => copy.stop());
+      expect(copy.time.trace()).toEqual(time.trace());
+
+      await time.restart({ nodes: 5, seed: 2, eager: [], isTraced: true });
+      expect(time.trace().map(({ servers }) => servers.length)).toEqual([5]);
+    }));
+});

@@ -1,0 +1,59 @@
+/** A traced cluster for tests, driven by the lines of a script or by random faults. */
+import { OxideError } from '../../../src/lib/errors.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { breaker } from '../../../src/sim/mutants/index.ts';
+import { parseCommand } from '../../../src/sim/script/commands.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import type { Beginning } from '../../../src/sim/time-travel/api.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+
+/** Runs `use` on a new cluster, and stops the cluster afterwards. */
+export async function withStage<T>(
+  beginning: Partial<Beginning>,
+  use: (stage: Stage, cluster: VirtualCluster) => Promise<T>,
+): Promise<T> {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, isTraced: true, breaker, ...beginning });
+  const stage = new Stage(cluster);
+  try {
+    return await use(stage, cluster);
+  } finally {
+    await stage.close();
+    await cluster.stop();
+  }
+}
+
+/** Carries out commands that are separated by semicolons. */
+export async function play(stage: Stage, script: string): Promise<void> {
+  for (const line of script.split(';')) {
+    const parsed = parseCommand(line);
+    if (parsed.kind === 'error') throw new Error(parsed.why);
+    await nextLineAfter(parsed.act, stage.perform(parsed.act));
+  }
+}
+
+const ACTS =
+  `set x V; set y V via A; set x V; get x; get x via A; del x; crash A; crash leader; restart all; restart all; freeze A; thaw A;
+  isolate A; isolate leader; heal; heal; slow A>B 60ms; lossy A>B 50%; power cut; snapshot A; snapshot leader; add; remove A; transfer A;
+  hold append from A; hold votes from A; release; duplicate next; deliver last; drop next; disk A slow; disk A full; disk A healthy;
+  clock A fast; clock A right; wipe n2`.split(';');
+
+/** Plays random requests and faults on five servers. Acts that are impossible at their moment are left out. */
+export async function playRandomly(
+  stage: Stage,
+  seed: number,
+  actCount: number,
+  afterAct?: () => void,
+): Promise<void> {
+  const random = new Random(`trace/${seed}`);
+  await play(stage, 'run until leader');
+  for (let i = 0; i < actCount; i++) {
+    const [a = '', b = ''] = random.shuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
+    const line = random.pick(ACTS).replace('A', a).replace('B', b).replace('V', String(i));
+    await play(stage, line).catch((error: unknown) => {
+      if (!(error instanceof OxideError)) throw error;
+    });
+    await play(stage, `run ${random.pick([3, 8, 60, 400])}ms`);
+    afterAct?.();
+  }
+}
