@@ -1,0 +1,117 @@
+/** The optional headers of a level, and what `lesson check` says about a level that does not work. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
+import { playLevel } from '../../../src/demo/lessons/level-play.ts';
+import { findNearMiss } from '../../../src/demo/lessons/level-steps.ts';
+import { readLevel } from '../../../src/demo/lessons/level.ts';
+import { Stage } from '../../../src/sim/script/executor.ts';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+
+const TEXT = `# A new leader
+# cluster: 3 nodes, n1 n3 first
+# tools: crash, timeout, set
+# text: Make n2 the leader.
+# goal: leader n2
+# hint: Fire a timer.
+# try: crash n3 => n1 still leads.
+# close: leader n3; x = 1 => n3 timed out first.
+# question: Who leads term 2?
+# answer: n1
+# answer: n2 (right)
+# why: It had the highest term.
+run until leader n1
+run 70ms
+# you
+timeout n2
+run 50ms
+`;
+
+let stage: Stage;
+
+beforeAll(async () => {
+  stage = new Stage(await VirtualCluster.start({ nodes: 3, seed: 1 }));
+});
+
+afterAll(async () => {
+  await stage.close();
+  await stage.cluster.stop();
+});
+
+async function findProblems(text: string): Promise<readonly string[]> {
+  const problems: string[] = [];
+  for await (const finding of checkLevel(readLevel(text), stage))
+    if (!finding.isGood) problems.push(finding.text);
+  return problems;
+}
+
+test('reads the extensions and the prediction, and needs no seed', () => {
+  const question = {
+    text: 'Who leads term 2?',
+    choices: new Map([
+      ['1', 'n1'],
+      ['2', 'n2'],
+    ]),
+    right: '2',
+  };
+  expect(readLevel(TEXT)).toMatchObject({ seed: 1, eager: [1, 3], extensions: [], question });
+  expect(readLevel(`${TEXT}# extensions: pre-vote, stickiness`).extensions).toEqual([
+    'pre-vote',
+    'stickiness',
+  ]);
+});
+
+test.each([
+  [
+    '# hint: Fire',
+    '# extensions: prevote\n# hint: Fire',
+    'line 6: There is no extension "prevote": did you mean "pre-vote"?',
+  ],
+  ['n1 n3 first', 'n1 n1 first', 'line 2: Write it like this'],
+  ['leader n3;', 'leder n3;', 'line 8: There is no condition "leder n3"'],
+  [' => n3 timed out first.', '', 'line 8: Write it like this: # close'],
+  [' (right)', '', 'line 9: A prediction needs'],
+  ['answer: n1', 'answer: n1 (right)', 'line 9: A prediction needs'],
+  ['# question: Who leads term 2?', '', 'line 10: A prediction needs'],
+])('rejects %j as %j', (right, wrong, why) => {
+  expect(() => readLevel(TEXT.replace(right, wrong))).toThrow(why);
+});
+
+test('finds a near miss only while all its conditions hold', async () => {
+  const level = readLevel(TEXT);
+  await playLevel(level, ['crash n1'], stage);
+  expect(findNearMiss(level, stage)).toBeUndefined();
+  await playLevel(level, ['crash n1', 'set x 1'], stage);
+  expect(findNearMiss(level, stage)).toBe('n3 timed out first.');
+});
+
+test('finds no problem in a level that works', async () => {
+  expect(await findProblems(TEXT)).toEqual([]);
+});
+
+test.each([
+  ['run 70ms', 'crash n7', 'The level cannot be played: line 14: "crash n7": there is no n7'],
+  [
+    'run 70ms',
+    'run until leader n3 within 1s',
+    'line 14: "run until leader n3 within 1s": Expected leader n3',
+  ],
+  [
+    'run 70ms',
+    'run 70ms\ntimeout n2\nrun 50ms',
+    'the goals (line 5) are met before the learner does anything',
+  ],
+  ['# you', '# you\nset x 1 via n7', 'The solution fails: line 16: "set x 1 via n7": there is no n7'],
+  ['# you', '# you\ntimeout n1', 'The solution fails: line 16: "timeout n1": n1 is a leader'],
+  ['timeout n2', 'crash n3', 'The solution fails: goal "leader n2" (line 5) is not met: n1 leads term 1'],
+  [
+    'timeout n2',
+    'run until candidate within 1s',
+    'line 16: "run until candidate within 1s": after 1000 ms, found no candidate',
+  ],
+  ['# you', '# you\nheal', 'line 16: "heal": "# tools" does not offer this command'],
+  ['# you', '# you\ncrash n3', 'Without "crash n3" (line 16), the solution solves the level'],
+  ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
+  ['try: crash n3', 'try: timeout n2', 'The try "timeout n2" (line 7) solves the level'],
+])('names what fails with %j as %j', async (right, wrong, why) => {
+  expect(await findProblems(TEXT.replace(right, wrong))).toContainEqual(expect.stringContaining(why));
+});
