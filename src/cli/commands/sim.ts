@@ -18,7 +18,17 @@ import { appendFileSync } from 'node:fs';
 /** The limit of runs to shrink a failure. */
 const SHRINK_RUNS_MAX = 300;
 /** The seeds of a job. Jobs should take seconds, so that progress is visible, and Ctrl-C works. */
-const BATCH = { core: 50, log: 20, full: 5, membership: 5, disk: 5, lease: 5, damage: 5 } as const;
+const BATCH = {
+  core: 50,
+  log: 20,
+  full: 5,
+  membership: 5,
+  disk: 5,
+  lease: 5,
+  damage: 5,
+  'paper-core': 50,
+  paper: 5,
+} as const;
 
 interface Campaign {
   readonly profile: ProfileName;
@@ -35,7 +45,7 @@ export const command: CliCommand = {
   positionals: [],
   description: [
     'Runs a cluster in virtual time for each seed, with crashes, power cuts, partitions, lost and duplicated messages, slow and failing disks, pauses and clock drift, and checks the invariants of Raft and of the store after every event. A seed gives exactly the same run on every machine.',
-    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (whole nodes); membership, disk, lease and damage run whole nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs. A violation is reported with its seed, and with the shortest script that reproduces it.',
+    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (whole nodes); membership, disk, lease and damage run whole nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper run cores and whole nodes without pre-vote, check-quorum and leader stickiness. A violation is reported with its seed, and with the shortest script that reproduces it.',
   ],
   options: {
     '--seeds LIST': 'Seeds to run, as 1..1000 or 7,9 (default 1..1000)',

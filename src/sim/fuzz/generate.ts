@@ -3,7 +3,7 @@
  * testing (Groce and others, 2012): runs that each omit some kinds of faults reach more states than runs with a little of all kinds.
  */
 import { Random } from '../../lib/random.ts';
-import { PRIORITY_MAX, type RaftConfig } from '../../raft/config.ts';
+import { PRIORITY_MAX, type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { LsmOptions } from '../../storage/lsm/table-format.ts';
 import { clockSpread } from '../engine/clock.ts';
@@ -80,7 +80,7 @@ export interface RunPlan {
 }
 
 /** Faults that a profile excludes. No run has both lost disks and membership changes, which determine how many disks may be lost. */
-const EXCLUDED: Readonly<Record<NodeProfile, readonly FaultKind[]>> = {
+const EXCLUDED: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKind[]>> = {
   full: ['members', 'replace'],
   membership: ['wipe', 'lyingDisk', 'bitRot'],
   disk: ['members', 'replace'],
@@ -117,6 +117,10 @@ const SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 
 /** Draws a run. Equal seeds give equal runs. */
 export function drawRun(profile: NodeProfile, seed: number, broken: string | undefined): RunPlan {
+  if (profile === 'paper') {
+    const plan = drawRun(seed % 3 === 0 ? 'membership' : 'full', seed, broken);
+    return { ...plan, node: { ...plan.node, raft: { ...plan.node.raft, ...WITHOUT_EXTENSIONS } } };
+  }
   const name = `${profile}/${seed}`;
   const random = new Random(`${name}/plan`);
   // Only a minority of the logs may be damaged, and fewer than three nodes have none.

@@ -99,7 +99,9 @@ function healMajority(run: RunState, core: readonly NodeId[], random: Random): H
     if (isUp) scheduler.resume(id);
     if (core.includes(id)) revive(run, id, random.ratio() * 20);
     else {
-      const fate = random.pick(MINORITY_FAULTS);
+      const drawn = random.pick(MINORITY_FAULTS);
+      // Without the extensions, a node that sends and cannot receive blocks the majority for ever (thesis §6.2, §9.6).
+      const fate = drawn === 'deaf' && plan.node.raft.preVote === false ? 'away' : drawn;
       injectFault(run, id, fate, random);
       if (fate === 'slow') slow.push(id);
       fates.push(`n${id} ${fate}`);

@@ -9,12 +9,25 @@ import type { Breaker } from '../engine/host.ts';
 import type { RunHash } from '../engine/run-hash.ts';
 import { InvariantViolation } from './violation.ts';
 
-/** The kinds of runs. `core` runs only Raft cores on modelled disks, `log` the same with the real log; the others run whole nodes. */
-export const PROFILES = ['core', 'log', 'full', 'membership', 'disk', 'lease', 'damage'] as const;
+/**
+ * The kinds of runs. `core` runs only Raft cores on modelled disks, `log` the same with the real log; the others run whole nodes.
+ * `paper-core` and `paper` run cores and whole nodes without pre-vote, check-quorum and leader stickiness, as lessons do.
+ */
+export const PROFILES = [
+  'core',
+  'log',
+  'full',
+  'membership',
+  'disk',
+  'lease',
+  'damage',
+  'paper-core',
+  'paper',
+] as const;
 
 export type ProfileName = (typeof PROFILES)[number];
 /** The profiles that run whole nodes. */
-export type NodeProfile = Exclude<ProfileName, 'core' | 'log'>;
+export type NodeProfile = Exclude<ProfileName, 'core' | 'log' | 'paper-core'>;
 
 export interface RunOptions {
   readonly seed: number;

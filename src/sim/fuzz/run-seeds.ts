@@ -1,5 +1,5 @@
 /** Runs the seeds of a profile: one, or a batch with totals; and shrinks a failing run. */
-import { runCore, runLog } from './core/run.ts';
+import { runCore, runLog, runPaperCore } from './core/run.ts';
 import type { ProfileName, RunFailure, RunOptions, RunResult } from './report.ts';
 import type { SeedRange } from './seeds.ts';
 import { type Shrunk, shrink } from './shrink.ts';
@@ -24,6 +24,7 @@ export interface Batch {
 export function simulate(profile: ProfileName, options: RunOptions): RunResult {
   if (profile === 'core') return runCore(options, breaker);
   if (profile === 'log') return runLog(options, breaker);
+  if (profile === 'paper-core') return runPaperCore(options, breaker);
   return runNodes(profile)(options, breaker);
 }
 

@@ -1,5 +1,6 @@
 /** Runs one seed with Raft cores on modelled disks, links and clocks. */
 import { Random } from '../../../lib/random.ts';
+import { WITHOUT_EXTENSIONS } from '../../../raft/config.ts';
 import { Disturbances } from '../fault-schedule.ts';
 import type { Breaker } from '../../engine/host.ts';
 import { type RunOptions, type RunResult, type RunSeed, resultOf } from '../report.ts';
@@ -27,6 +28,13 @@ export const runCore: RunSeed = (options: RunOptions, breaker: Breaker): RunResu
 /** Runs one seed of the profile `log`: the same with the real log on simulated disks. */
 export const runLog: RunSeed = (options: RunOptions, breaker: Breaker): RunResult =>
   runPlan(planLog(options.seed), options, breaker);
+
+/** Runs one seed of the profile `paper-core`: like `core`, with the elections of the paper. */
+export const runPaperCore: RunSeed = (options: RunOptions, breaker: Breaker): RunResult => {
+  const plan = planCore(options.seed, `paper-core/${options.seed}`);
+  const result = runPlan({ ...plan, raft: { ...plan.raft, ...WITHOUT_EXTENSIONS } }, options, breaker);
+  return { ...result, report: { ...result.report, profile: 'paper-core' } };
+};
 
 /** Runs a plan: that of a seed, or a changed one. */
 export function runPlan(plan: CorePlan, options: RunOptions, breaker: Breaker): RunResult {

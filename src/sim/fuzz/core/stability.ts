@@ -113,6 +113,7 @@ export class Stability {
     if (node.role !== 'leader' || node.isPaused) return;
     // With a full disk it stays leader as long as no majority could write without it.
     if (!node.isShort) this.#checkDisk(node, nowMs, config, lateMs);
+    if (config.checkQuorum === false) return;
     const { repliedMs, excusedMs } = this.#of(node.id);
     const allowedMs = config.electionMs + SLACK_HEARTBEATS * (config.heartbeatMs + lateMs);
     const hasReplied = (id: NodeId): boolean =>
