@@ -1,6 +1,7 @@
 /** The picture of the cluster: servers, links, election timers, and the messages on their way. */
 import type { ReactNode, SVGProps } from 'react';
-import type { Frame, Message, ServerState } from '../../sim/time-travel/trace.ts';
+import type { Frame, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import { Client } from './client.tsx';
 import { layOutRing, PITCH, type PlacedMessage, placeMessages, type Ring } from './cluster-layout.ts';
 import {
   At,
@@ -19,6 +20,8 @@ import {
 
 export interface ClusterProps {
   readonly frame: Frame;
+  /** The run that the frame belongs to. Without it, the client is not drawn. */
+  readonly trace?: Trace;
   /** The moment to draw, at or after the time of the frame. */
   readonly nowMs: number;
   readonly selection: Selection;
@@ -26,7 +29,7 @@ export interface ClusterProps {
 }
 
 /** Draws the cluster and its legend. With reduced motion, the picture changes only from frame to frame. */
-export function Cluster({ frame, nowMs, selection, onSelect }: ClusterProps): ReactNode {
+export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterProps): ReactNode {
   const isStill = useMedia('(prefers-reduced-motion: reduce)');
   const ids = frame.servers.map(({ id }) => id);
   const ring = layOutRing(ids, useIsPhone());
@@ -49,6 +52,7 @@ export function Cluster({ frame, nowMs, selection, onSelect }: ClusterProps): Re
             isSelected={selection?.kind === 'server' && selection.id === server.id}
           />
         ))}
+        {trace !== undefined && <Client trace={trace} frame={frame} />}
         {messages.map((placed) => (
           <InFlight
             key={placed.message.id}
