@@ -35,14 +35,16 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   const [width, rx, ry] = isPhone ? [390, 150, ids.length > 5 ? 160 : 120] : [480, 186, 196];
   const radius = isPhone ? (isCrowded ? 28 : 30) : isCrowded ? 31 : 35;
   const height = isPhone ? 2 * ry + (ids.length > 5 ? 130 : 116) : 540;
+  // On a phone, a crowded ring leaves room for the client above it.
+  const top = isPhone && isCrowded ? 20 : 0;
   const step = (2 * Math.PI) / ids.length;
   // A ring with an odd number of servers has none at the bottom, so it moves down to look centred.
   const shift = (1 + Math.cos(Math.floor(ids.length / 2) * step)) / 2;
   const places = ids.map((id, i): [number, Point] => [
     id,
-    [width / 2 + rx * Math.sin(i * step), height / 2 + ry * (shift - Math.cos(i * step))],
+    [width / 2 + rx * Math.sin(i * step), top + height / 2 + ry * (shift - Math.cos(i * step))],
   ]);
-  return { width, height, radius, places: new Map(places) };
+  return { width, height: top + height, radius, places: new Map(places) };
 }
 
 /**
@@ -58,7 +60,7 @@ export function placeMessages(
   const taken: Point[] = [];
   const servers = [...ring.places.values()];
   const isFree = ([x, y]: Point): boolean =>
-    servers.every(([u, v]) => Math.hypot(x - u, y - v) > ring.radius + 12) &&
+    servers.every(([u, v]) => Math.hypot(x - u, y - v) > ring.radius + 8) &&
     taken.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= PITCH ** 2);
   return thinOut(pending, selectedId).flatMap((each) => {
     const [from, to] = [ring.places.get(each.message.from), ring.places.get(each.message.to)];
@@ -75,7 +77,8 @@ export function placeMessages(
       const [along, right] = [wanted + ahead - car * PITCH, 8 + aside];
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
-    const cars = Array.from({ length: cargoCount + 1 }, (_, car) => car);
+    // The first place keeps the arrowhead free, and the others are those of the message and its entries.
+    const cars = [-0.45, ...Array.from({ length: cargoCount + 1 }, (_, car) => car)];
     const fits = (detour: Point): boolean =>
       wanted + detour[0] >= first &&
       wanted + detour[0] <= last &&

@@ -55,7 +55,7 @@ export function Logs({
     [...new Set([...marked, ...everything]), ...removed.slice(-1).map(({ index }) => index)],
     capacity,
   );
-  const size = ballots.length > 0 ? 'flat' : servers.length > 6 ? 'low' : '';
+  const size = ballots.length > 0 ? 'flat' : servers.length > 5 ? 'low' : '';
   return (
     <>
       <h2 className="logs-title">
@@ -159,7 +159,7 @@ function Row(props: RowProps): ReactNode {
       {compactedCount > 0 && (
         <td colSpan={compactedCount} className={mark(compactedEnd)} data-snapshot={compactedEnd}>
           <div
-            className="cell snapshot"
+            className="cell snapshot committed"
             style={termStyle(snapshot?.lastIncludedTerm ?? 0)}
             title={snapshotText}
           >
