@@ -167,6 +167,14 @@ export class ClusterIdentity {
     this.#write({ ...this.#record, nextId: Math.max(this.#record.nextId, id + 1) });
   }
 
+  /** Makes the highest ids unused again, as long as their nodes were removed and have left no directory. */
+  releaseRemovedIds(): void {
+    const { removed } = this.#record;
+    let { nextId } = this.#record;
+    while (removed.includes(nextId - 1) && !this.#fs.exists(this.directoryOf(nextId - 1))) nextId -= 1;
+    this.#write({ ...this.#record, nextId, removed: removed.filter((id) => id < nextId) });
+  }
+
   /** Counts a new run in virtual time. @returns its number */
   countRun(): number {
     const runs = this.#record.runs + 1;

@@ -78,6 +78,8 @@ async function restart(
   data.identity.useUp(nodes);
   const beginning = { seed, eager, broken, singleEntries, extensions, isTraced };
   await travel.restart({ ...run.settings, ...beginning, nodes: ids, founders: ids });
+  // The id of a node that this run adds must not depend on earlier runs.
+  data.identity.releaseRemovedIds();
   await startNodes();
 }
 

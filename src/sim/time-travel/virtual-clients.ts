@@ -133,7 +133,11 @@ export class VirtualClients {
 
   /** Ends all requests as unknown, with `why`: the run is about to be replayed. */
   async endRequests(why: string): Promise<void> {
-    await Promise.all([...this.#bound].map((client) => client.close()));
+    // A membership change that fails opens another client to undo itself, which must not reach the next run either.
+    while (this.#bound.size > 0) {
+      await Promise.all([...this.#bound].map((client) => client.close()));
+      await betweenSlices();
+    }
     for (const [client, link] of this.#open) {
       client.startOver(why);
       link.startOver();

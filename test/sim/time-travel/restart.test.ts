@@ -1,0 +1,29 @@
+/** A run on a simulated cluster does not depend on the runs before it. */
+import { expect, onTestFinished, test } from 'vitest';
+import { actIn } from '../../../src/demo/lessons/lesson.ts';
+import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import { newStage } from '../../demo/lessons/new-stage.ts';
+
+test.each(['add', 'replace n3'])(
+  'a run that is left during "%s" does not change the next one',
+  async (change) => {
+    const stage = await newStage();
+    onTestFinished(async () => {
+      await stage.close();
+      await stage.cluster.stop();
+    });
+    const play = async (): Promise<unknown> => {
+      await stage.time.restart({ nodes: 3, seed: 1, eager: [1], extensions: [], isTraced: true });
+      stage.resume();
+      const lines = ['run until leader n1', 'run 100ms', change, 'run until joint consensus'];
+      for (const act of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(actIn))
+        await nextLineAfter(act, stage.perform(act));
+      return stage.time
+        .trace()
+        .map(({ atMs, servers }) => [atMs, servers.map(({ id, log }) => [id, log.length])]);
+    };
+    const first = await play();
+    expect(stage.cluster.nodes.map(({ id }) => id)).toEqual([1, 2, 3, 4]);
+    expect(await play()).toEqual(first);
+  },
+);
