@@ -15,7 +15,7 @@ const IN_FLIGHT_MAX = 32;
 /** The prefix keeps the load away from the keys of other programs, and from the data of an existing directory. */
 const KEYS = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/g'];
 /** The load of the lessons, whose pictures have room for short keys only. */
-const LESSON_LOAD = { rate: 20, keys: ['k1', 'k2', 'k3', 'k4', 'k5'] };
+const LESSON_LOAD = { rate: 20, keys: ['x', 'y', 'z'] };
 /** The number of writes for each read. It has no factor in common with the number of keys, so that every key is read. */
 const WRITES_PER_READ = 8;
 const SAMPLES_MAX = 101;
@@ -92,7 +92,7 @@ export class DemoLoad {
     this.#run(writesPerSecond, KEYS);
   }
 
-  /** Starts the load of the lessons: 20 writes a second to the keys k1 to k5. */
+  /** Starts the load of the lessons: 20 writes a second to the keys x, y and z. */
   start(): void {
     this.#run(LESSON_LOAD.rate, LESSON_LOAD.keys);
   }
