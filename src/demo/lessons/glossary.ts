@@ -81,7 +81,7 @@ export const GLOSSARY: readonly {
   },
   'Extensions, off unless a level says so': {
     'pre-vote':
-      'Before it begins a new term, a server asks whether a majority would vote for it (thesis §9.6).',
+      'Before it begins a new term, a server asks whether a majority would vote for it. Servers that still hear from a leader say no (thesis §9.6).',
     'check-quorum':
       'A leader steps down if no majority has responded to it for an election timeout (thesis §6.2).',
     'leader stickiness':

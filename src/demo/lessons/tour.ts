@@ -161,7 +161,7 @@ const PAGES: readonly Position[] = [
       '=It is overwritten',
     ),
     goals: ['equal'],
-    why: 'Two entries **conflict** if they have the same index and different terms. The follower deletes its own, with all that follow it, and takes those of the leader (§5.3). `y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
+    why: 'Two entries **conflict** if they have the same index and different terms. The follower deletes its own, with all that follow it: the log of the leader **overwrites** them (§5.3). `y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
     solution: ['heal', 'run until equal'],
   },
   {

@@ -16,16 +16,16 @@ test('each position has a name that an address can hold, and each mark a place o
 test('an address tells the place and what is done', () => {
   expect(addressOf('tour-7', new Map())).toBe('tour-7');
   expect(addressOf('tour-10', new Map())).toBe('tour-10');
-  expect(addressOf('free', new Map([['two-kings', 1]]))).toBe('free+1');
+  expect(addressOf('free', new Map([['two-leaders-two-terms', 1]]))).toBe('free+1');
   const all = NUMBERS.map(({ name, number }) => [name, 1 + (number % 3)] as const);
   for (const progress of [new Map(), new Map(all), new Map(all.slice(1, 3))]) {
-    const address = addressOf('two-kings', progress);
-    expect(readAddress(address)).toEqual({ name: 'two-kings', progress });
-    expect(readAddress(address.replace('+', '%2B'))).toEqual({ name: 'two-kings', progress });
+    const address = addressOf('split-vote', progress);
+    expect(readAddress(address)).toEqual({ name: 'split-vote', progress });
+    expect(readAddress(address.replace('+', '%2B'))).toEqual({ name: 'split-vote', progress });
   }
 });
 
 test('what cannot be a mark counts as open', () => {
-  expect(readAddress('two-kings+zz🙂-')).toEqual({ name: 'two-kings', progress: new Map() });
+  expect(readAddress('split-vote+zz🙂-')).toEqual({ name: 'split-vote', progress: new Map() });
   expect(readAddress('')).toEqual({ name: '', progress: new Map() });
 });

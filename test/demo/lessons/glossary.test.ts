@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 import { GLOSSARY } from '../../../src/demo/lessons/glossary.ts';
 
-test('each word is explained once, in a sentence or two', () => {
+test('each term is explained once, in a few sentences', () => {
   const all = GLOSSARY.flatMap(({ words }) => [...words]);
   expect(new Set(all.map(([word]) => word)).size).toBe(all.length);
-  for (const [word, means] of all) expect(means, word).toMatch(/^[A-Z].{10,110}\.$/);
+  for (const [word, means] of all) expect(means, word).toMatch(/^[A-Z].{10,240}\.$/);
 });

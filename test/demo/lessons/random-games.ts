@@ -13,9 +13,7 @@ const ACTS = 12;
 const PAUSES_MS = [1, 20, 100, 400];
 /** Longer than what nodes show of a value, and the same at both ends. */
 const LONG = `=${'long '.repeat(60)}`;
-const NEVER = ['broken promise', 'confirmed entry lost', 'two leaders in one term'].map((text) =>
-  defined(parseCondition(text), text),
-);
+const NEVER = ['violated'].map((text) => defined(parseCondition(text), text));
 
 /** What came of a game. */
 interface Game {
@@ -47,10 +45,10 @@ async function playGame(seed: number, stage: Stage): Promise<Game> {
 /** A command as the help writes it, with other nodes and another value in it. */
 function exampleOf(form: string, random: Random): string {
   const names = random.shuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
-  const value = random.pick(['red', 'blue', `${LONG}1`, `${LONG}2`]);
+  const value = random.pick(['1', '2', `${LONG}1`, `${LONG}2`]);
   return form
     .replaceAll(/\bn(\d)/g, (_, id: string) => at(names, Number(id) - 1))
-    .replace(/^write color red/, () => `write color ${value}`);
+    .replace(/^set x 1/, () => `set x ${value}`);
 }
 
 /** Plays so many games, from seed 1. @returns how many requests were answered */

@@ -21,7 +21,7 @@ export const EXTENSION_LEVELS: readonly string[] = [
 # hint: What happens to the term of n5 while it hears no heartbeats?
 # hint: Let time run until n5 is a candidate. Then heal the network.
 # try: heal => n5 got a heartbeat before its election timeout elapsed, and simply caught up.
-# why: n5 raised its term for an election that it could not win. When n1 saw that term, it had to step down. No safety property is violated, but the cluster accepts no writes until it has elected a leader again. The next level prevents this.
+# why: n5 raised its term for an election that it could not win. When n1 saw that term, it had to step down. No safety property is violated, but the cluster commits no writes until it has elected a leader again. The next level prevents this.
 # rule: Ongaro's thesis §9.6
 ${N5_IS_ISOLATED}
 # you
@@ -35,6 +35,9 @@ run until follower n1`,
 # extensions: pre-vote
 # tools: heal
 # text: The same run with **pre-vote**: before a server begins a new term, it asks whether the others would vote for it. n5 has been isolated for two seconds, and has timed out several times. Look at its term, and bring it back.
+# question: Will n1 have to step down this time?
+# answer: Yes
+# answer: No (right)
 # goal: equal
 # goal: leader n1
 # hint: No majority has granted the PreVote of n5, so it is still in term 1.
@@ -88,9 +91,9 @@ run until leader n2`,
 # extensions: stickiness
 # tools: cut n1>n2
 # text: The same run with **leader stickiness**: a server ignores a RequestVote that arrives within the minimum election timeout of hearing from a leader. Cut the same link, and let n2 try two elections.
-# question: Which term will n3 be in afterwards?
-# answer: Still its first (right)
-# answer: The same as n2
+# question: Will n3 adopt the higher term of n2?
+# answer: Yes
+# answer: No (right)
 # goal: n2 in term 3
 # goal: leader n1 in term 1
 # hint: n2 must miss its heartbeats, while the others still get theirs.

@@ -45,6 +45,10 @@ run until two leaders`,
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: crash
 # text: After each crash of a leader, the others elect a new one. Make the elections fail for good, with as few crashes as possible: reach term 5 without a leader.
+# question: How many of the five servers must crash?
+# answer: Two
+# answer: Three (right)
+# answer: Four
 # goal: no leader
 # goal: term 5
 # hint: A candidate needs votes from a majority of all five servers.

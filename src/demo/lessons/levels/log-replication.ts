@@ -13,6 +13,7 @@ export const REPLICATION_LEVELS: readonly string[] = [
 # hint: Isolate n1 and write to it. Wait until n2 leads, then heal the network.
 # try: set x 1 via n1; run until ok; isolate n1 => The entry was committed before you isolated n1. Every later leader has it.
 # try: isolate n1; set x 1 via n1; heal => n1 was still the leader when the network healed, so it replicated the entry and committed it.
+# close: write committed => That write is committed, so every later leader has it. Keep the next one away from the followers.
 # why: The new leader put its **no-op**, the empty entry with which our leaders begin a term (§8), at the same index. The two entries conflicted, so n1 deleted its own. Your write was never committed, and you were never told that it succeeded.
 # rule: Raft §5.3
 run until leader n1
@@ -36,6 +37,7 @@ run until lost`,
 # hint: Write to n1. When the followers have the entry, crash n1 before their replies arrive.
 # try: set x 1 via n1 => The replies arrived, n1 committed the entry, and the client was told so.
 # try: set x 1 via n1; crash n1 => n1 crashed before it sent the entry to any follower, so no later leader has it.
+# close: ok => The client got its response. Write again, and do not let n1 respond.
 # why: The new leader had the entry, and committed it together with the no-op of its own term. Only the response was lost. A client that simply retries might have its command applied twice, so clients give each command a serial number.
 # rule: Raft §8
 run until leader n1
@@ -61,6 +63,7 @@ run until write committed`,
 # hint: A new leader assumes that all logs equal its own: it sets each nextIndex just after its last entry.
 # hint: Make n3 time out, and wait until it leads. Then heal the network.
 # try: heal => The log is repaired, but without a rejection: n2 named index 2 with term 1, and there the logs agree.
+# close: n1 has entry 4 of term 2; leader n2 in term 2 => n2 repaired the log without a rejection, because it named an entry that n1 had. Start again, and change the leader before you heal the network.
 # why: n1 had no entry with the index and term that the leader named. The leader lowered \`nextIndex\` until the check passed (ours skips several entries at once), and n1 replaced the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
 # rule: Raft §5.3
 run until leader n1
@@ -89,6 +92,7 @@ run until equal`,
 # hint: Heal the network, wait until n5 has the entry, and then make n5 time out.
 # try: heal; timeout n5 => All four refused: their logs end with the same term as that of n5, and are longer.
 # try: timeout n5 => The RequestVotes of n5 reach nobody while it is isolated.
+# close: candidate n5; n5 lacks entry 2 of term 1 => n5 is a candidate, but it lacks \`x=1\`. No server that has the entry will vote for it.
 # why: n5 could win only when its log was at least as **up-to-date** as those of a majority. Every majority includes a server with each committed entry. So a new leader already has all of them: this is **Leader Completeness**.
 # rule: Raft §5.4.1
 run until leader n1

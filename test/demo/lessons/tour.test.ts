@@ -1,0 +1,154 @@
+/** Plays each page of the tour and the opening, and compares the servers with what the texts say. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { actIn, goalsOf, takePosition } from '../../../src/demo/lessons/lesson.ts';
+import { START } from '../../../src/demo/lessons/opening.ts';
+import { TOUR } from '../../../src/demo/lessons/tour.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import type { Stage } from '../../../src/sim/script/executor.ts';
+import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import { newStage } from './new-stage.ts';
+
+let stage: Stage;
+
+beforeAll(async () => {
+  stage = await newStage();
+});
+
+afterAll(async () => {
+  await stage.close();
+  await stage.cluster.stop();
+});
+
+/** The facts on which the text (`start`) and the explanation (`end`) of a page rely, in the words of {@link listFacts}. */
+interface Claims {
+  readonly start: readonly string[];
+  readonly answer?: string;
+  readonly end?: readonly string[];
+}
+
+const onAll = (fact: string): readonly string[] => [1, 2, 3, 4, 5].map((id) => `n${id} ${fact}`);
+const X = 'log no-op@1 x=1@1';
+
+const CLAIMS: Readonly<Record<string, Claims>> = {
+  'Replicated state machines': { start: [...onAll(`${X} y=2@1`), ...onAll('applied 3')] },
+  'The election timeout': {
+    start: [...onAll('follower 0'), 'n1 times out next'],
+    answer: 'n1',
+    end: ['n1 candidate 1', 'n1 voted n1', 'n2 follower 0'],
+  },
+  RequestVote: {
+    start: ['n1 candidate 1', 'n1 has 1 votes'],
+    answer: 'Three',
+    end: ['n1 leader 1', 'n1 received 2 votes'],
+  },
+  'One leader per term': {
+    start: ['n1 candidate 1', 'n2 candidate 1', 'n3 follower 0', 'n4 follower 0', 'n5 follower 0'],
+    answer: 'No, never',
+    end: ['n1 leader 1', 'n2 follower 1'],
+  },
+  Heartbeats: {
+    start: ['n1 leader 1', ...onAll('log no-op@1')],
+    answer: 'The leader keeps sending messages',
+    end: [...onAll('received heartbeat').slice(1), 'n1 leader 1'],
+  },
+  'Log entries': { start: onAll('log no-op@1'), end: [`n1 ${X}`, 'n2 log no-op@1'] },
+  'Committing an entry': {
+    start: [`n1 ${X}`, 'n1 commit 1', 'n2 log no-op@1', 'n1>n4 slow', 'n1>n5 slow', 'client waiting'],
+    answer: 'When three servers store the entry',
+    end: [...onAll(X).slice(0, 3), ...onAll('log no-op@1').slice(3), 'n1 commit 2', 'client ok'],
+  },
+  'Applying an entry': {
+    start: ['n1 commit 2', 'n1 applied 2', `n2 ${X}`, 'n2 commit 1', 'n2 applied 1'],
+    answer: 'Not yet',
+    end: ['n2 commit 2', 'n2 applied 2'],
+  },
+  'When the leader crashes': {
+    start: ['n1 leader 1'],
+    answer: 'The heartbeats stop',
+    end: ['n1 crashed', `n1 ${X}`, 'n2 leader 2'],
+  },
+  'Up-to-date logs': {
+    start: ['n1 crashed', ...onAll(X).slice(0, 3), ...onAll('log no-op@1').slice(3), 'client ok'],
+    answer: 'No',
+    end: ['n2 refused n5', 'n3 refused n5', 'n2 leader 3'],
+  },
+  'A stale leader': {
+    start: ['n1 leader 1', 'n2 leader 2', 'n1>n2 cut'],
+    answer: 'n1',
+    end: ['n1 follower 2', 'n2 leader 2'],
+  },
+  'Overwriting an entry': {
+    start: [`n1 ${X} y=2@1`, 'n1 commit 2', `n2 ${X} no-op@2`, 'n2 leader 2'],
+    answer: 'It is overwritten',
+    end: [...onAll(`${X} no-op@2`), 'client unknown'],
+  },
+  'The safety properties': { start: ['n1 leader 1'] },
+};
+
+/** Lists facts about the latest frame, and about the messages that arrived from the frame `fromIndex` on. */
+function listFacts(fromIndex: number): readonly string[] {
+  const trace = stage.time.trace();
+  const { servers, links } = at(trace, trace.length - 1);
+  const received = trace.slice(fromIndex).flatMap((frame) => frame.received);
+  const voteReplies = received.filter(({ rpc, kind }) => rpc === 'RequestVote' && kind !== 'request');
+  const deadlineMs = Math.min(...servers.map(({ electionTimer }) => electionTimer?.deadlineMs ?? Infinity));
+  return [
+    ...servers.flatMap((server) =>
+      [
+        server.status === 'crashed' ? 'crashed' : `${server.role} ${server.currentTerm}`,
+        `log ${server.log.map(({ command, term }) => `${command}@${term}`).join(' ')}`,
+        `commit ${server.commitIndex}`,
+        `applied ${server.lastApplied}`,
+        `voted n${server.votedFor}`,
+        `has ${server.votes.length} votes`,
+        `received ${voteReplies.filter(({ to, kind }) => to === server.id && kind === 'accepted').length} votes`,
+        ...(server.electionTimer?.deadlineMs === deadlineMs ? ['times out next'] : []),
+      ].map((fact) => `n${server.id} ${fact}`),
+    ),
+    ...links.map(({ from, to, fault }) => `n${from}>n${to} ${fault}`),
+    ...received.filter(({ kind }) => kind === 'request').map(({ to, rpc }) => `n${to} received ${rpc}`),
+    ...voteReplies.filter(({ kind }) => kind === 'rejected').map(({ from, to }) => `n${from} refused n${to}`),
+    `client ${stage.lastVerdict}`,
+  ];
+}
+
+function expectFacts(claims: readonly string[], fromIndex: number): void {
+  const facts = listFacts(fromIndex);
+  expect(
+    claims.filter((claim) => !facts.includes(claim)),
+    facts.join(', '),
+  ).toEqual([]);
+}
+
+test.each(TOUR.positions)('the page "$title" says what happens', async (page) => {
+  const { start, answer, end = [] } = defined(CLAIMS[page.title], page.title);
+  await takePosition(page, stage);
+  const startIndex = stage.time.trace().length;
+  expectFacts(start, startIndex);
+  const goals = goalsOf(page);
+  expect(goals.every((goal) => stage.holds(goal))).toBe(page.solution.length === 0);
+  for (const act of page.solution.map(actIn)) await nextLineAfter(act, stage.perform(act));
+  expect(goals.flatMap((goal) => stage.mismatch(goal) ?? [])).toEqual([]);
+  expectFacts(end, startIndex);
+  expect(page.question?.choices.get(page.question.right)).toBe(answer);
+  expect(stage.time.violation()).toBeUndefined();
+  expect(Math.max(page.text.length, page.why.length)).toBeLessThanOrEqual(320);
+  expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
+});
+
+test('the tour defines the terms of the paper', () => {
+  const texts = TOUR.positions.map(({ text, why }) => `${text} ${why}`).join(' ');
+  const terms = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
+  terms.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
+  terms.push('committed', 'applies', 'up-to-date', 'overwrites');
+  expect(terms.filter((term) => !new RegExp(`\\*\\*${term}s?\\*\\*`).test(texts))).toEqual([]);
+});
+
+test('the cluster of the opening commits writes, also after its leader has crashed', async () => {
+  await takePosition(at(START.lesson.positions, START.index), stage);
+  for (const line of ['expect leader n1', 'crash n1', 'run until committed 20']) {
+    const act = actIn(line);
+    await nextLineAfter(act, stage.perform(act));
+  }
+  expect(stage.time.violation()).toBeUndefined();
+});
