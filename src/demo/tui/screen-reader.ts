@@ -15,10 +15,6 @@ const LINE_BYTES_MAX = 8192;
 /** Commands do not wait for each other, because a write may need a later command, such as `heal`, to complete. */
 const PENDING_MAX = 20;
 
-/** These commands need virtual time. */
-const isSimulatedOnly = ({ form, section }: (typeof COMMANDS)[number]): boolean =>
-  section === 'time' || form === 'power cut';
-
 export interface ScreenReaderOptions {
   /** A real or a simulated cluster. The caller stops it. */
   readonly cluster: ShownCluster;
@@ -150,7 +146,7 @@ class Conversation {
     const isReal = this.#stage.cluster.time === undefined;
     for (const command of COMMANDS) {
       const isForScripts = command.form.startsWith('expect ') || command.form === 'tour';
-      if (!isForScripts && !(isReal && isSimulatedOnly(command)))
+      if (!isForScripts && !(isReal && command.isSimulatedOnly === true))
         this.#say(`${command.form}: ${command.does}`);
     }
   }

@@ -24,7 +24,7 @@ export const KEYS_MAX = 1000;
 /** Longer keys and values are cut, and get a checksum. */
 const CHARACTERS_MAX = 200;
 /** Operations recorded within this time belong to one moment. */
-export const MOMENT_MS = 0.001;
+const MOMENT_MS = 0.001;
 /** The steps of one check: a few milliseconds. */
 const STEPS_MAX = 20_000;
 

@@ -60,7 +60,7 @@ interface ActFields {
   readonly message: { readonly act: MessageAct; readonly which: Selector };
   /** Rewinds the run to just before the last act. */
   readonly undo: object;
-  /** Returns to the tour, at the page where the learner left it. */
+  /** Opens the tour of the dashboard. */
   readonly tour: object;
   /** Encodes the run as a text, with which others can replay it. */
   readonly share: object;
@@ -281,12 +281,12 @@ function linkText({ from, to, faults }: Act<'link'>): string {
 }
 
 /** `n1 n2 | n3 n4 n5`. */
-export function groupsText(groups: Groups): string {
+function groupsText(groups: Groups): string {
   return groups.map((group) => group.map((id) => `n${id}`).join(' ')).join(' | ');
 }
 
 /** `transfer n4`. */
-export function changeText(change: Change): string {
+function changeText(change: Change): string {
   if ('node' in change) return `${change.kind} ${nodeText(change.node)}`;
   return change.kind === 'add' ? 'add' : 'add learner';
 }

@@ -1,42 +1,22 @@
-/**
- * The commands for a cluster: one table for the `:` prompt, scripts, keys, menus and the help. A line is parsed into an
- * act; a key builds the same act from the selection.
- */
+/** The commands for a cluster: one table for the `:` prompt, scripts, levels and the help. A line is parsed into an act. */
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { MessageAct, TimeAct } from '../time-travel/api.ts';
 import { durationOf } from '../../lib/duration.ts';
 import { nearest } from '../../lib/nearest.ts';
-import { LEADER, type Selector, groupsOf, nodeOf, selectorOf } from '../engine/selectors.ts';
+import { LEADER, groupsOf, nodeOf, selectorOf } from '../engine/selectors.ts';
 import { type Act, type Change, type NodeAct, RUN_MS_MAX, TIME_WORDS } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
 import { CONDITIONS, parseCondition } from './conditions.ts';
 import { RATE_MAX } from './workload.ts';
 
-/** The headings under which the help lists commands. */
-export type Section = 'node' | 'hardware' | 'members' | 'cluster' | 'clients' | 'time';
-
-/** What is selected on the screen. */
-export interface Selection {
-  readonly node: number;
-  readonly link: Pick<Act<'link'>, 'from' | 'to'>;
-  readonly messages: Selector;
-}
-
 export interface StageCommand {
   /** An example to type; the first word is the name. */
   readonly form: string;
   readonly does: string;
-  readonly section: Section;
-  /** With two letters, the first opens a menu. Two commands that undo each other share a key. */
-  readonly key?: string | undefined;
-  /** Keys for the selected link, on the page of links. */
-  readonly linkKeys?: string;
-  /** The key for the selected message, on the page of messages. */
-  readonly messageKey?: string;
+  /** The command needs virtual time. */
+  readonly isSimulatedOnly?: true;
   /** Parses the arguments; undefined when they are wrong. */
   readonly parse: (rest: string) => Act | undefined;
-  /** The act of its key or menu item. Undefined: the user has to type its arguments. */
-  readonly actOn?: (selection: Selection) => Act;
 }
 
 /** The parsed act, or an error that shows the right syntax. */
@@ -46,80 +26,75 @@ export type Parsed =
 
 /** All commands, in the order of the help. */
 export const COMMANDS: readonly StageCommand[] = [
-  onNode('crash', 'c', 'crash it; its disk survives'),
-  onNode('restart', 'r', 'restart from its disk'),
-  onNode('freeze', 'z', 'freeze (pause) or thaw it'),
-  onNode('thaw', 'z', 'resume a frozen node'),
-  onNode('wipe', undefined, 'crash it and erase its disk'),
-  onNode('timeout', undefined, 'fire its election timer now'),
-  onNode('isolate', 'x', 'isolate it, or reconnect it'),
-  onNode('rejoin', 'x', 'reconnect an isolated node'),
-  onHardware('disk n1 slow', 'ds', 'make disk writes slow', { kind: 'disk', disk: 'slow' }),
-  onHardware('disk n1 full', 'df', 'fill the disk', { kind: 'disk', disk: 'full' }),
-  onHardware('disk n1 failing', 'dx', 'make the next disk write fail', { kind: 'disk', disk: 'failing' }),
-  onHardware('disk n1 healthy', 'dh', 'repair the disk', { kind: 'disk', disk: 'healthy' }),
-  onHardware('clock n1 fast', 'kf', 'make the clock ten times too fast', { kind: 'clock', clock: 'fast' }),
-  onHardware('clock n1 slow', 'ks', 'make the clock ten times too slow', { kind: 'clock', clock: 'slow' }),
-  onHardware('clock n1 right', 'kr', 'restore the clock rate', { kind: 'clock', clock: 'right' }),
+  onNode('crash', 'crash it; its disk survives'),
+  onNode('restart', 'restart from its disk'),
+  onNode('freeze', 'freeze (pause) it'),
+  onNode('thaw', 'resume a frozen node'),
+  onNode('wipe', 'crash it and erase its disk'),
+  simulatedOnly(onNode('timeout', 'fire its election timer now')),
+  onNode('isolate', 'isolate it from all other nodes'),
+  onNode('rejoin', 'reconnect an isolated node'),
+  onHardware('disk n1 slow', 'make disk writes slow', { kind: 'disk', disk: 'slow' }),
+  onHardware('disk n1 full', 'fill the disk', { kind: 'disk', disk: 'full' }),
+  onHardware('disk n1 failing', 'make the next disk write fail', { kind: 'disk', disk: 'failing' }),
+  onHardware('disk n1 healthy', 'repair the disk', { kind: 'disk', disk: 'healthy' }),
+  onHardware('clock n1 fast', 'make the clock ten times too fast', { kind: 'clock', clock: 'fast' }),
+  onHardware('clock n1 slow', 'make the clock ten times too slow', { kind: 'clock', clock: 'slow' }),
+  onHardware('clock n1 right', 'restore the clock rate', { kind: 'clock', clock: 'right' }),
   {
     form: 'partition n1 n2 | n3 n4 n5',
     does: 'partition into groups',
-    section: 'cluster',
-    key: 'p',
     parse: (rest) => {
       const groups = groupsOf(rest);
       return groups === undefined || groups.length < 2 ? undefined : { kind: 'partition', groups };
     },
   },
-  plain('heal', 'heal every link', 'cluster', 'h', { kind: 'heal' }),
-  onLink('cut n1>n2', 'x', 'drop all messages from n1 to n2', () => ({ blocked: true })),
-  onLink('slow n1>n2 40ms', 's', 'delay messages from n1 to n2', delay),
-  onLink('lossy n1>n2 50%', 'l', 'drop half the messages from n1 to n2', loss),
-  onLink('heal n1>n2', 'xsl', 'heal one link', () => ({})),
-  plain('restart all', 'restart all crashed nodes', 'cluster', 'b', { kind: 'restartAll' }),
-  plain('power cut', 'cut the power of all nodes', 'cluster', 'P', { kind: 'cutPower' }),
-  plain('reset', 'delete all keys, heal all faults', 'cluster', undefined, { kind: 'reset' }),
-  onStore('set x 1', 'w', 'write a key; "via n1" picks a node', write),
-  onStore('del x', 'D', 'delete a key', (text) => oneKey(text, 'delete')),
-  onStore('cas x 1 2', undefined, 'set x to 2 if it is 1', compareAndSet),
-  onStore('get x', 'e', 'read a key', (text) => oneKey(text, 'get')),
-  plain('load on', 'toggle a 20 writes/s load', 'clients', 'W', { kind: 'workload', isOn: true }),
-  plain('load off', 'end the load', 'clients', 'W', { kind: 'workload', isOn: false }),
-  { form: `load ${RATE_MAX}`, does: 'this many writes/s, or fewer', section: 'clients', parse: parseLoad },
-  plain('add', 'add a voter', 'members', 'ma', change({ kind: 'add' })),
-  plain('add learner', 'add a learner', 'members', 'ml', change({ kind: 'addLearner' })),
-  onMember('promote', 'mv', 'promote a learner to voter'),
-  onMember('remove', 'md', 'remove it from the cluster'),
-  onMember('replace', 'mr', 'replace by a new node'),
-  onMember('transfer', 'mt', 'transfer leadership to it'),
-  onMember('snapshot', 'ms', 'snapshot and compact its log'),
-  time('run', ' ', 'start or stop time'),
-  time('stop', ' ', 'stop time'),
-  { form: 'run 2s', does: 'run for this long, at full speed', section: 'time', parse: runFor },
-  { form: 'run until leader', does: 'run until the condition holds', section: 'time', parse: runUntil },
-  time('event', '>', 'step to the next event'),
-  time('turn', '.', 'step one turn of a node'),
-  time('eventBack', '<', 'back to the previous event'),
-  time('turnBack', ',', 'back by one turn'),
-  time('slower', '[', 'slower'),
-  time('faster', ']', 'faster'),
-  { ...onMessages('drop', 'next', 'drop the next message', 'l'), key: 'l' },
-  onMessages('hold', 'votes from n1', 'hold back messages, now and later', 'h'),
-  onMessages('release', '', 'release the held messages', 'r'),
-  onMessages('deliver', 'next', 'let it arrive at once', 'n'),
-  onMessages('duplicate', 'append n1>n2', 'let it arrive twice', 't'),
-  plain('undo', 'undo your last act', 'time', 'u', { kind: 'undo' }),
-  plain('tour', 'back to the tour', 'time', 'T', { kind: 'tour' }),
-  plain('share', 'copy this run, to replay it', 'time', 'y', { kind: 'share' }),
+  plain('heal', 'heal every link', { kind: 'heal' }),
+  onLink('cut n1>n2', 'drop all messages from n1 to n2', () => ({ blocked: true })),
+  onLink('slow n1>n2 40ms', 'delay messages from n1 to n2', delay),
+  onLink('lossy n1>n2 50%', 'drop half the messages from n1 to n2', loss),
+  onLink('heal n1>n2', 'heal one link', () => ({})),
+  plain('restart all', 'restart all crashed nodes', { kind: 'restartAll' }),
+  simulatedOnly(plain('power cut', 'cut the power of all nodes', { kind: 'cutPower' })),
+  plain('reset', 'delete all keys, heal all faults', { kind: 'reset' }),
+  onStore('set x 1', 'write a key; "via n1" picks a node', write),
+  onStore('del x', 'delete a key', (text) => oneKey(text, 'delete')),
+  onStore('cas x 1 2', 'set x to 2 if it is 1', compareAndSet),
+  onStore('get x', 'read a key', (text) => oneKey(text, 'get')),
+  plain('load on', 'start a load of 20 writes/s', { kind: 'workload', isOn: true }),
+  plain('load off', 'end the load', { kind: 'workload', isOn: false }),
+  { form: `load ${RATE_MAX}`, does: 'this many writes/s, or fewer', parse: parseLoad },
+  plain('add', 'add a voter', change({ kind: 'add' })),
+  plain('add learner', 'add a learner', change({ kind: 'addLearner' })),
+  onMember('promote', 'promote a learner to voter'),
+  onMember('remove', 'remove it from the cluster'),
+  onMember('replace', 'replace by a new node'),
+  onMember('transfer', 'transfer leadership to it'),
+  onMember('snapshot', 'snapshot and compact its log'),
+  time('run', 'start time'),
+  time('stop', 'stop time'),
+  simulatedOnly({ form: 'run 2s', does: 'run for this long, at full speed', parse: runFor }),
+  simulatedOnly({ form: 'run until leader', does: 'run until the condition holds', parse: runUntil }),
+  time('event', 'step to the next event'),
+  time('turn', 'step one turn of a node'),
+  time('eventBack', 'back to the previous event'),
+  time('turnBack', 'back by one turn'),
+  time('slower', 'slower'),
+  time('faster', 'faster'),
+  onMessages('drop', 'next', 'drop the next message'),
+  onMessages('hold', 'votes from n1', 'hold back messages, now and later'),
+  onMessages('release', '', 'release the held messages'),
+  onMessages('deliver', 'next', 'let it arrive at once'),
+  onMessages('duplicate', 'append n1>n2', 'let it arrive twice'),
+  simulatedOnly(plain('undo', 'undo your last act', { kind: 'undo' })),
+  plain('tour', 'open the tour', { kind: 'tour' }),
+  simulatedOnly(plain('share', 'copy this run, to replay it', { kind: 'share' })),
   ...CONDITIONS.map(({ form, says }): StageCommand => ({
     form: `expect ${form}`,
     does: `check: ${says}`,
-    section: 'cluster',
     parse: expectation,
   })),
 ];
-
-const ALL_MESSAGES: Selector = { links: [], kinds: [], which: 'all' };
 
 /** Error messages cut longer words: the file might not be a script at all. */
 const WORD_CHARACTERS_MAX = 40;
@@ -191,12 +166,6 @@ function howToType(name: string, rest: string, forms: readonly string[]): string
   return `Type "${name}" and one of these: ${others.join(', ')}`;
 }
 
-/** The commands that match the text so far. */
-export function completions(text: string): readonly StageCommand[] {
-  const typed = text.trimStart();
-  return COMMANDS.filter(({ form }) => form.startsWith(typed) || split(form)[0] === split(typed)[0]);
-}
-
 function namesOf(commands: readonly StageCommand[]): readonly string[] {
   return [...new Set(commands.map(({ form }) => split(form)[0]))];
 }
@@ -207,17 +176,14 @@ function split(text: string): readonly [word: string, rest: string] {
   return end === -1 ? [text, ''] : [text.slice(0, end), text.slice(end).trim()];
 }
 
-function onNode(kind: NodeAct['kind'], key: string | undefined, does: string): StageCommand {
-  return { form: `${kind} n1`, does, section: 'node', key, ...forNode((node) => ({ kind, node })) };
+function onNode(kind: NodeAct['kind'], does: string): StageCommand {
+  return { form: `${kind} n1`, does, parse: parseWithNode((node) => ({ kind, node })) };
 }
 
-function forNode(act: (node: number) => Act): Pick<StageCommand, 'parse' | 'actOn'> {
-  return {
-    parse(rest) {
-      const node = nodeOrLeader(rest);
-      return node === undefined ? undefined : act(node);
-    },
-    actOn: ({ node }) => act(node),
+function parseWithNode(act: (node: number) => Act): StageCommand['parse'] {
+  return (rest) => {
+    const node = nodeOrLeader(rest);
+    return node === undefined ? undefined : act(node);
   };
 }
 
@@ -227,7 +193,6 @@ function nodeOrLeader(text: string): number | undefined {
 
 function onHardware(
   form: string,
-  key: string,
   does: string,
   to: Omit<Act<'disk'>, 'node'> | Omit<Act<'clock'>, 'node'>,
 ): StageCommand {
@@ -237,13 +202,12 @@ function onHardware(
     const node = nodeOrLeader(name);
     return node === undefined || state !== wanted ? undefined : { ...to, node };
   };
-  return { form, does, section: 'hardware', key, parse, actOn: ({ node }) => ({ ...to, node }) };
+  return { form, does, parse };
 }
 
 /** @param faultsOf parses the amount; undefined when it is wrong */
 function onLink(
   form: string,
-  linkKeys: string,
   does: string,
   faultsOf: (amount: string) => LinkFaults | undefined,
 ): StageCommand {
@@ -255,8 +219,7 @@ function onLink(
     if (from === undefined || to === undefined || others.length > 0 || faults === undefined) return undefined;
     return { kind: 'link', from, to, faults };
   };
-  const actOn = ({ link }: Selection): Act => ({ kind: 'link', ...link, faults: faultsOf(example) ?? {} });
-  return { form, does, section: 'cluster', linkKeys, parse, actOn };
+  return { form, does, parse };
 }
 
 function delay(amount: string): LinkFaults | undefined {
@@ -269,42 +232,31 @@ function loss(amount: string): LinkFaults | undefined {
   return Number(percent) > 100 ? undefined : { loss: Number(percent) / 100 };
 }
 
-function onMember(
-  kind: Extract<Change, { readonly node: number }>['kind'],
-  key: string,
-  does: string,
-): StageCommand {
-  return { form: `${kind} n1`, does, section: 'members', key, ...forNode((node) => change({ kind, node })) };
+function onMember(kind: Extract<Change, { readonly node: number }>['kind'], does: string): StageCommand {
+  return { form: `${kind} n1`, does, parse: parseWithNode((node) => change({ kind, node })) };
 }
 
 /** A command without arguments. */
-function plain(
-  form: string,
-  does: string,
-  section: Section,
-  key: string | undefined,
-  act: Act,
-): StageCommand {
+function plain(form: string, does: string, act: Act): StageCommand {
   const [, expected] = split(form);
   const parse = (rest: string): Act | undefined => (rest === expected ? act : undefined);
-  return { form, does, section, key, parse, actOn: () => act };
+  return { form, does, parse };
 }
 
-function time(act: TimeAct, key: string, does: string): StageCommand {
-  return plain(TIME_WORDS[act], does, 'time', key, { kind: 'time', act });
+function simulatedOnly(command: StageCommand): StageCommand {
+  return { ...command, isSimulatedOnly: true };
 }
 
-function onMessages(act: MessageAct, example: string, does: string, messageKey: string): StageCommand {
+function time(act: TimeAct, does: string): StageCommand {
+  return simulatedOnly(plain(TIME_WORDS[act], does, { kind: 'time', act }));
+}
+
+function onMessages(act: MessageAct, example: string, does: string): StageCommand {
   const parse = (rest: string): Act | undefined => {
     const which = act === 'release' && rest !== '' ? undefined : selectorOf(rest);
     return which && { kind: 'message', act, which };
   };
-  const actOn = ({ messages }: Selection): Act => ({
-    kind: 'message',
-    act,
-    which: act === 'release' ? ALL_MESSAGES : messages,
-  });
-  return { form: `${act} ${example}`.trim(), does, section: 'time', messageKey, parse, actOn };
+  return simulatedOnly({ form: `${act} ${example}`.trim(), does, parse });
 }
 
 function change(of: Change): Act {
@@ -341,7 +293,6 @@ function expectation(rest: string): Act | undefined {
 /** A request, with an optional `via n1` for the node that gets it. */
 function onStore(
   form: string,
-  key: string | undefined,
   does: string,
   requestOf: (text: string) => ClientRequest | undefined,
 ): StageCommand {
@@ -351,7 +302,7 @@ function onStore(
     const request = requestOf(via === undefined ? rest : before);
     return request && { kind: 'request', request, via: via ?? 0 };
   };
-  return { form, does, section: 'clients', key, parse };
+  return { form, does, parse };
 }
 
 /** The value may have blanks, the key may not. */

@@ -7,7 +7,7 @@ import type { ShownView } from '../time-travel/view.ts';
 import type { HistoryVerdict } from '../linearizability/client-history.ts';
 import { nodeOf } from '../engine/selectors.ts';
 import type { Promises } from './promises.ts';
-import { type FollowedWrite, fateText, holdersOf } from './write-fate.ts';
+import { type FollowedWrite, holdersOf } from './write-fate.ts';
 
 /** The state of a client's request. `unknown`: it may or may not have taken effect. */
 export type ConditionResult = 'waiting' | 'ok' | 'refused' | 'unknown';
@@ -126,7 +126,7 @@ const FORMS: readonly Form[] = [
       if (write?.fate === undefined) return 'no write in any log';
       const { fate } = write;
       if (fate.kind === 'dropped') return undefined;
-      return fate.kind === 'overruled' ? 'a node still has it' : `the last write is ${fateText(fate)}`;
+      return fate.kind === 'committed' ? 'it is committed' : 'a node still has it';
     },
   },
   {

@@ -23,7 +23,7 @@ import type { ClientRequest } from './client-request.ts';
 import { ClientHistory, type History, type Observed } from '../linearizability/client-history.ts';
 import { parseCommand } from './commands.ts';
 import type { Condition, ConditionResult, Situation } from './conditions.ts';
-import { type PromiseCount, Promises } from './promises.ts';
+import { Promises } from './promises.ts';
 import { RevisionHistory } from './revision-history.ts';
 import { type SafeWrite, safeWrite } from './safe-write.ts';
 import { visitRecorder } from '../time-travel/visits.ts';
@@ -92,11 +92,6 @@ export class Stage implements ActContext {
       history: this.history,
       onOk: (what, index) => this.#acknowledge(() => safeWrite(what, index, cluster.view())),
     });
-  }
-
-  /** Counts all writes that were acknowledged here. */
-  get promiseCount(): PromiseCount {
-    return this.#promises.count;
   }
 
   /** The count of acknowledged writes and the verdict. It is cheap enough to be read for every frame. */

@@ -2,8 +2,8 @@
 import type { Clock } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
 import { at } from '../../lib/assert.ts';
-import { hadNoEffect, OxideError } from '../../lib/errors.ts';
-import { type History, MOMENT_MS } from '../linearizability/client-history.ts';
+import { OxideError } from '../../lib/errors.ts';
+import type { History } from '../linearizability/client-history.ts';
 import { WriteTally } from '../linearizability/tally.ts';
 
 /** The highest rate of the load, in writes per second. */
@@ -18,35 +18,19 @@ const KEYS = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/
 const LESSON_LOAD = { rate: 20, keys: ['x', 'y', 'z'] };
 /** The number of writes for each read. It has no factor in common with the number of keys, so that every key is read. */
 const WRITES_PER_READ = 8;
-const SAMPLES_MAX = 101;
 
-/** The results of a load since its first start. */
-export interface WorkloadStats {
-  readonly isOn: boolean;
-  readonly okCount: number;
-  readonly refusedCount: number;
-  readonly unknownCount: number;
-  /** Median of the latest successful writes; undefined before the first. */
-  readonly tookMsP50: number | undefined;
-}
-
-/** The load. It can be started and stopped any number of times; its counts add up. */
+/** The load. It can be started and stopped any number of times. */
 export class DemoLoad {
   readonly #client: LogClient;
   readonly #clock: Clock;
   readonly #history: History;
   readonly #onOk: (what: string, index: number) => void;
-  /** The latest successful writes. */
-  #done: { readonly atMs: number; readonly tookMs: number }[] = [];
   #stop: (() => void) | undefined;
   #rate = 0;
   #keys: readonly string[] = KEYS;
   #inFlight = 0;
   /** Gives each write its key and value, so that the same run has the same writes. */
   readonly #sent = new WriteTally();
-  readonly #ok = new WriteTally();
-  readonly #refused = new WriteTally();
-  readonly #unknown = new WriteTally();
 
   /**
    * @param options.client used by the load only; the caller closes it
@@ -62,17 +46,6 @@ export class DemoLoad {
     this.#clock = options.clock;
     this.#history = options.history;
     this.#onOk = options.onOk;
-  }
-
-  get stats(): WorkloadStats {
-    const sorted = this.#done.map(({ tookMs }) => tookMs).toSorted((a, b) => a - b);
-    return {
-      isOn: this.#stop !== undefined,
-      okCount: this.#ok.count,
-      refusedCount: this.#refused.count,
-      unknownCount: this.#unknown.count,
-      tookMsP50: sorted[Math.floor(sorted.length / 2)],
-    };
   }
 
   /** The writes per second that the load tries to send; 0 while it is off. */
@@ -115,22 +88,16 @@ export class DemoLoad {
     });
   }
 
-  /** Resets the counts to what they were at `atMs`. */
+  /** Resets the count of writes to what it was at `atMs`. */
   rewind(atMs: number): void {
     this.#sent.rewind(atMs);
-    this.#ok.rewind(atMs);
-    this.#refused.rewind(atMs);
-    // Requests that are pending when the run is rewound end as unknown now. These endings are not part of the run.
-    this.#unknown.rewind(atMs - MOMENT_MS);
-    this.#done = this.#done.filter((write) => write.atMs <= atMs);
   }
 
-  /** Never rejects: every failure is counted. */
+  /** Never rejects: the history records every failure. */
   async #write(): Promise<void> {
     if (this.#inFlight >= IN_FLIGHT_MAX) return;
     this.#inFlight += 1;
-    const startedMs = this.#clock.nowMs();
-    this.#sent.add(startedMs);
+    this.#sent.add(this.#clock.nowMs());
     const number = this.#sent.count;
     const key = at(this.#keys, number % this.#keys.length);
     if (number % WRITES_PER_READ === 0) void this.#read(key);
@@ -142,12 +109,8 @@ export class DemoLoad {
         return revision;
       };
       await this.#history.record('load', write, send, (revision) => ({ ...write, revision }));
-      const atMs = this.#clock.nowMs();
-      this.#ok.add(atMs);
-      this.#done.push({ atMs, tookMs: atMs - startedMs });
-      if (this.#done.length > SAMPLES_MAX) this.#done.shift();
-    } catch (error) {
-      (hadNoEffect(error) ? this.#refused : this.#unknown).add(this.#clock.nowMs());
+    } catch {
+      // The history has recorded the outcome.
     } finally {
       this.#inFlight -= 1;
     }

@@ -48,29 +48,8 @@ export function seenIn(write: FollowedWrite, { nodes }: Pick<ShownView, 'nodes'>
 }
 
 /** Whether its fate is final. */
-export function isSettled({ fate }: FollowedWrite): boolean {
+function isSettled({ fate }: FollowedWrite): boolean {
   return fate?.kind === 'committed' || fate?.kind === 'dropped';
-}
-
-/** The index of its entry, once it is lost. */
-export function lostIndexOf({ fate, entries }: FollowedWrite): number | undefined {
-  return fate?.kind === 'overruled' || fate?.kind === 'dropped' ? entries.at(-1)?.index : undefined;
-}
-
-/** The fate in a few words. */
-export function fateText(fate: Fate): string {
-  switch (fate.kind) {
-    case 'logged':
-      return `not safe yet: it is in the log of ${namesOf(fate.nodes)}${fate.nodes.length === 1 ? ' only' : ''}`;
-    case 'overruled':
-      return `lost: it can never be committed, and ${namesOf(fate.nodes)} will drop it`;
-    case 'committed':
-      return 'safe: it was committed';
-    case 'dropped':
-      return 'lost: no client was told that it was safe';
-    default:
-      return unreachable(fate);
-  }
 }
 
 /** Undefined if the ends of the logs do not show it. */
@@ -106,10 +85,6 @@ export function standingOf(entry: Pick<LogCell, 'index' | 'term'>, nodes: readon
   );
   if (isSafe) return 'safe';
   return isReplaced(entry, nodes) ? 'lost' : 'open';
-}
-
-function namesOf(nodes: readonly number[]): string {
-  return nodes.map((id) => `n${id}`).join(' ');
 }
 
 /** Whether another entry is committed at its index, or has to be: terms never decrease along a log (Raft §5.3). */

@@ -1,7 +1,7 @@
 /** The language of keys, prompts and scripts. */
 import { describe, expect, test } from 'vitest';
 import { type Act, actText } from '../../../src/sim/script/action.ts';
-import { COMMANDS, completions, parseCommand } from '../../../src/sim/script/commands.ts';
+import { COMMANDS, parseCommand } from '../../../src/sim/script/commands.ts';
 
 function actOf(text: string): Act {
   const parsed = parseCommand(text);
@@ -60,33 +60,4 @@ describe('parseCommand()', () => {
   ])('says of "%s" how it should be typed', (text, why) => {
     expect(parseCommand(text)).toMatchObject({ kind: 'error', why: expect.stringMatching(why) as unknown });
   });
-});
-
-function forms(text: string): readonly string[] {
-  return completions(text).map(({ form }) => form);
-}
-
-test('completions() lists what can follow', () => {
-  expect(forms('re')).toEqual([
-    'restart n1',
-    'rejoin n1',
-    'restart all',
-    'reset',
-    'read color',
-    'remove n1',
-    'replace n1',
-    'release',
-  ]);
-  expect(forms('add l')).toEqual(['add', 'add learner']);
-  expect(forms('zz')).toEqual([]);
-});
-
-test('no key stands for two things', () => {
-  const own = ['q', '?', 'f', 'g', ':', '1', '2', '3', '4', '5', '6', '7', '8', '9'];
-  const keys = new Set(COMMANDS.flatMap(({ key }) => (key === undefined ? [] : [key])));
-  for (const key of keys) {
-    expect(own, key).not.toContain(key[0]);
-    if (key.length === 2) expect(keys, key).not.toContain(key[0]);
-    expect(COMMANDS.filter((command) => command.key === key).length, key).toBeLessThanOrEqual(2);
-  }
 });

@@ -52,7 +52,7 @@ test('all other acts work on a real cluster, under load', async () => {
   await until('the load has written', () => stage.summary.acknowledgedCount > 20);
   expect(stage.summary.verdict).toBe('linearizable');
   await run('load 0');
-  expect(stage.workload.stats.isOn).toBe(false);
+  expect(stage.workload.rate).toBe(0);
 });
 
 test('another program that writes and deletes the same keys causes no alarm', async () => {
@@ -109,7 +109,7 @@ test('the load keeps its rate, and undoing a change restores the one before', as
   for (const line of ['run until leader', 'load 2', 'run 2100ms']) await run(line);
   expect(stage.summary).toEqual({ acknowledgedCount: 4, verdict: 'linearizable' });
   for (const line of ['load 130', 'run 1040ms']) await run(line);
-  expect(stage.workload.stats.okCount).toBe(134);
+  expect(stage.summary.acknowledgedCount).toBe(134);
   await run('undo');
   expect(stage.workload.rate).toBe(2);
   expect(() => stage.workload.setRate(Number.NaN)).toThrow('0 to 500');

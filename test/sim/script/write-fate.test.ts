@@ -4,7 +4,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import type { ClientRequest } from '../../../src/sim/script/client-request.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
-import { type FollowedWrite, fateText, followWrite, seenIn } from '../../../src/sim/script/write-fate.ts';
+import { type FollowedWrite, followWrite, seenIn } from '../../../src/sim/script/write-fate.ts';
 
 const undo: (() => Promise<unknown>)[] = [];
 
@@ -35,7 +35,9 @@ async function fates(request: ClientRequest, ...commands: readonly string[]): Pr
   const answer = stage.perform({ kind: 'request', request, via: leader }).catch(() => undefined);
   for (const command of commands) {
     await type(command.replace('LEADER', `n${leader}`));
-    told.push(write?.fate === undefined ? '' : fateText(write.fate).replace(`n${leader}`, 'LEADER'));
+    const fate = write?.fate;
+    const holders = fate !== undefined && 'nodes' in fate ? fate.nodes : [];
+    told.push([fate?.kind, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
   }
   await Promise.all([stage.close(), answer]);
   return told;
@@ -50,17 +52,17 @@ test.each<ClientRequest>([
   { kind: 'cas', key: 'color', expected: 'red', value: 'a long value' },
 ])('$kind $key: committed when the cable is mended before anybody else leads', async (request) => {
   expect(await fates(request, 'run 20ms', 'rejoin LEADER', 'run 500ms')).toEqual([
-    'not safe yet: it is in the log of LEADER only',
-    'not safe yet: it is in the log of LEADER only',
-    'safe: it was committed',
+    'logged LEADER',
+    'logged LEADER',
+    'committed',
   ]);
 });
 
 test('dropped when another leader was elected', async () => {
   expect(await fates(LONG, 'run 20ms', 'run 2s', 'rejoin LEADER', 'run 1s')).toEqual([
-    'not safe yet: it is in the log of LEADER only',
-    'lost: it can never be committed, and LEADER will drop it',
-    'lost: it can never be committed, and LEADER will drop it',
-    'lost: no client was told that it was safe',
+    'logged LEADER',
+    'overruled LEADER',
+    'overruled LEADER',
+    'dropped',
   ]);
 });

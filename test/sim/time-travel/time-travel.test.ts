@@ -203,12 +203,12 @@ describe('TimeTravel', () => {
     const gaveUp = expect(teacher.say('add')).rejects.toThrow('branches off');
     await teacher.sayAll('run 20ms', 'load off', 'undo');
     await gaveUp;
-    expect(stage.workload.stats.isOn).toBe(true);
+    expect(stage.workload.rate).toBeGreaterThan(0);
     expect(cluster.nodes).toHaveLength(4);
     await teacher.say('undo');
     expect(cluster.nodes).toHaveLength(3);
     await teacher.say('undo');
-    expect(stage.workload.stats.isOn).toBe(false);
+    expect(stage.workload.rate).toBe(0);
     expect(cluster.time.commands()).toEqual([]);
     const again = teacher.say('add');
     await teacher.say('run 2s');
