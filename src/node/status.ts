@@ -32,7 +32,7 @@ export interface StatusContext {
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
   readonly store: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get'>;
-  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'durable' | 'lossObstacle' | 'tail'>;
+  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'lossObstacle' | 'tail'>;
   readonly room: Pick<DiskRoom, 'state' | 'freeBytes' | 'failure' | 'problem'>;
   readonly peers: Pick<Peers, 'hintOf' | 'clientOf' | 'problems'>;
   /** Stops the node after an error of its storage, and rethrows any other error. */
@@ -62,22 +62,14 @@ export function statusOf(node: StatusContext): NodeStatus {
   };
 }
 
-/** The status at `nowMs`, including its `local` part. `timerTotalMs`: the duration for which the node's timer was set. */
-export function localStatusOf(
-  node: StatusContext,
-  nowMs: number,
-  timerTotalMs: number,
-): Required<NodeStatus> {
+/** The status including its `local` part. `timerTotalMs`: the duration for which the node's timer was set. */
+export function localStatusOf(node: StatusContext, timerTotalMs: number): Required<NodeStatus> {
   // This comes first: a row that cannot be read stops the node, and the status must report that.
   const rows = recentRows(node);
   const status = statusOf(node);
-  const { deadlineMs, leaseUntilMs } = status.raft;
   const local = {
     failure: node.room.failure,
-    hardState: node.raft.durable,
-    timerMs: Number.isFinite(deadlineMs) ? deadlineMs - nowMs : 0,
     timerTotalMs,
-    leaseMs: Math.max(0, leaseUntilMs - nowMs),
     log: cellsOf(node),
     terms: node.raft.log.findTermStarts(TERMS_MAX),
     rows,

@@ -12,22 +12,20 @@ function leaderOf(network: NodeNetwork): TestNode {
   return network.elected();
 }
 
-function statusAt(network: NodeNetwork, { id, running }: TestNode, afterMs = 0): Required<NodeStatus> {
-  return running.localStatus(network.clockOf(id) + afterMs);
+function readStatus({ running }: TestNode): Required<NodeStatus> {
+  return running.localStatus();
 }
 
 describe('the status of a node', () => {
   test('tells how long a lease lasts, of the leader alone', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1, raft: { leaseReads: true } });
     const leader = leaderOf(network);
-    const { leaseMs } = statusAt(network, leader).local;
-    expect(leaseMs).toBeGreaterThan(100);
-    expect(leaseMs).toBeLessThanOrEqual(225);
-    const leases = (of: NodeNetwork): readonly number[] =>
-      of.hosts.map((host) => statusAt(of, host).local.leaseMs);
+    const measureLease = (of: NodeNetwork, { id, running }: TestNode): number =>
+      Math.max(0, running.status().raft.leaseUntilMs - of.clockOf(id));
+    expect(measureLease(network, leader)).toBeGreaterThan(100);
+    expect(measureLease(network, leader)).toBeLessThanOrEqual(225);
+    const leases = (of: NodeNetwork): readonly number[] => of.hosts.map((host) => measureLease(of, host));
     expect(leases(network).filter((ms) => ms > 0)).toHaveLength(1);
-    // The status is of that moment, and a lease that is over is none.
-    expect(statusAt(network, leader, 300).local.leaseMs).toBe(0);
     const plain = new NodeNetwork({ nodes: 3, seed: 1 });
     leaderOf(plain);
     expect(leases(plain)).toEqual([0, 0, 0]);
@@ -51,9 +49,9 @@ describe('the status of a node', () => {
     const leader = leaderOf(network);
     const set = (value: string): unknown => network.ask(leader.id, writeOf(putOf('k', value)));
     set('x'.repeat(1_000_000));
-    const before = statusAt(network, leader).local.log;
+    const before = readStatus(leader).local.log;
     set('2');
-    const after = statusAt(network, leader).local.log;
+    const after = readStatus(leader).local.log;
     expect(after.map(({ summary }) => summary).slice(-2)).toEqual([`k=${'x'.repeat(21)}…`, 'k=2']);
     expect(before.every((cell, i) => cell === after[i])).toBe(true);
   });

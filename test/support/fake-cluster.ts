@@ -73,7 +73,6 @@ export class FakeCluster implements ClusterHandle {
   failure: Error | undefined;
   /** What the leader tells of itself. */
   transferTo = 0;
-  leaseMs = 0;
   /** What node 1 says is wrong with it. */
   problems: readonly string[] = [];
   /** Changes of members and of the leader wait for this. */
@@ -499,11 +498,8 @@ export class FakeCluster implements ClusterHandle {
       engine: node.engine ?? { kind: 'memory', versions: log.length, bytes: 61 * log.length },
       local: {
         failure: undefined,
-        hardState: { term, vote, commit: Math.max(0, commit - 1) },
-        timerMs: totalMs - ((this.#atMs + 13 * node.id) % totalMs),
         timerTotalMs: totalMs,
         terms: [],
-        leaseMs: isLeader ? this.leaseMs : 0,
         log: log.slice(-16),
         rows: node.keys,
       },

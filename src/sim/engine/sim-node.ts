@@ -108,7 +108,7 @@ export class SimNode {
         );
         return { kind: 'done', what: this.disk.obey(call) };
       case 'status':
-        return { kind: 'status', status: defined(this.#node, 'running node').localStatus(call.nowMs) };
+        return { kind: 'status', status: defined(this.#node, 'running node').localStatus() };
       default:
         return unreachable(call);
     }

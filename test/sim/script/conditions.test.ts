@@ -98,9 +98,7 @@ describe('a condition', () => {
     await act(`cut n${leader}`);
     const written = expect(act(`write color pink via n${leader}`)).rejects.toThrow(/may or may not/);
     await act('run until copies 1');
-    await expect(act('expect lost')).rejects.toThrow(
-      `the last write is not safe yet: it is in the log of n${leader}`,
-    );
+    await expect(act('expect lost')).rejects.toThrow('a node still has it');
     await act('run 2s');
     await expect(act('expect lost')).rejects.toThrow('found a node still has it');
     await act('heal');
