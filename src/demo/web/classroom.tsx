@@ -237,6 +237,9 @@ function Poll(props: {
       <small>
         {describeStep(step)} · {total} of {summary.learnerCount} have answered
       </small>
+      <p>
+        <Prose text={step.position.text} />
+      </p>
       <h2>
         <Prose text={question.text} />
       </h2>
