@@ -69,6 +69,8 @@ export interface VirtualClusterOptions
   readonly isToPlay?: boolean;
   /** Stopped time advances by itself while a client waits for an answer, and does not keep the process alive. Default false. */
   readonly answersAtOnce?: boolean;
+  /** Time advances only in `runFor`, and the cluster owns no real timer, so that it uses no CPU in between. Default false. */
+  readonly isManual?: boolean;
   /** Carries out the scripts that other programs send to the client ports. Default: they are refused. */
   readonly script?: TestControls['run'];
 }
@@ -200,6 +202,12 @@ export class VirtualCluster implements ShownCluster {
       if (this.#shownAtMs !== this.time.nowMs()) this.#show();
     }, VIEW_EVERY_MS);
     if (options.answersAtOnce === true) this.#refresher.unref();
+    if (options.isManual === true) this.#stopTimers();
+  }
+
+  #stopTimers(): void {
+    clearInterval(this.#refresher);
+    this.#clock.close();
   }
 
   #newHost(seed: number): InProcessHost {
@@ -352,8 +360,7 @@ export class VirtualCluster implements ShownCluster {
   }
 
   async stop(): Promise<void> {
-    clearInterval(this.#refresher);
-    this.#clock.close();
+    this.#stopTimers();
     await this.#travel.close();
     await Promise.all([this.#clients.close(), this.#servers?.close()]);
     this.#data.close();

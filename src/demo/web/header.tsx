@@ -1,0 +1,93 @@
+/** The header: where to go, how this cluster differs from the paper, and whether the safety properties hold. */
+import type { ReactNode } from 'react';
+import { EXTENSIONS } from '../../sim/time-travel/api.ts';
+import { FREE } from '../lessons/address.ts';
+import { LEVELS } from '../lessons/levels.ts';
+import { describeRule } from '../lessons/rules.ts';
+import type { DialogName } from './dialogs.tsx';
+import { Icon } from './glyphs.tsx';
+import type { PlayerView } from './player.ts';
+
+/** Draws the header. */
+export function Header(props: { view: PlayerView; onDialog: (name: DialogName) => void }): ReactNode {
+  const { view, onDialog } = props;
+  const { scene, violation } = view;
+  const number = LEVELS.findIndex(({ name }) => name === scene?.name) + 1;
+  const { broken, extensions = scene === undefined ? [] : EXTENSIONS } = scene?.position ?? {};
+  const rule = broken === undefined ? undefined : describeRule(broken);
+  const verdict = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
+  const style = (kind: string): string => `button quiet ${scene?.kind === kind ? 'current' : ''}`;
+  return (
+    <header>
+      <a className="brand" href="#opening" aria-label="Oxide-KV, a simulated cluster: start page">
+        <svg className="logo" viewBox="-10 -10 20 20" aria-hidden="true">
+          {[0, 1, 2, 3, 4].map((i) => (
+            <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />
+          ))}
+        </svg>
+        <span className="roomy">Oxide-KV</span>
+        <small className="roomy">simulated in your browser</small>
+      </a>
+      <nav aria-label="Main">
+        <a className={style('tour')} href="#tour-1">
+          Tour
+        </a>
+        <button className={style('level')} aria-haspopup="dialog" onClick={() => onDialog('levels')}>
+          {number === 0 ? 'Levels' : `Level ${number}`}
+          {number > 0 && <span className="muted roomy">of {LEVELS.length}</span>}
+          <Icon name="down" />
+        </button>
+        <a className={style('free')} href={`#${FREE}`}>
+          Free play
+        </a>
+      </nav>
+      <div className="differences">
+        {rule !== undefined && (
+          <button className="verdict off" title={rule.name} onClick={() => onDialog('safety')}>
+            <span>
+              Rule off: {rule.name}
+              {rule.section !== '' && ` (${rule.section})`}
+            </span>
+          </button>
+        )}
+        {extensions.length > 0 && (
+          <button className="verdict off" onClick={() => onDialog('safety')}>
+            <span>On: {extensions.join(', ')}</span>
+          </button>
+        )}
+      </div>
+      {scene !== undefined && (
+        <button
+          className={`verdict ${violation === undefined ? 'good' : 'bad'}`}
+          aria-label={verdict}
+          onClick={() => onDialog('safety')}
+        >
+          <Icon name={violation === undefined ? 'check' : 'crash'} />
+          <span className="roomy">{verdict}</span>
+        </button>
+      )}
+      <button
+        className="quiet"
+        aria-label="Glossary and keys"
+        title="Glossary and keys"
+        onClick={() => onDialog('glossary')}
+      >
+        ?
+      </button>
+      <button className="quiet" aria-label="Light or dark" title="Light or dark" onClick={toggleTheme}>
+        <svg className="icon" viewBox="0 0 16 16" aria-hidden="true">
+          <path d="M8 2a6 6 0 100 12A6 6 0 008 2v12M9.5 3v10M11 3.5v9M12.5 5v6" />
+        </svg>
+      </button>
+    </header>
+  );
+}
+
+function toggleTheme(): void {
+  const { style } = document.documentElement;
+  const isDark =
+    style.colorScheme === ''
+      ? matchMedia('(prefers-color-scheme: dark)').matches
+      : style.colorScheme === 'dark';
+  style.colorScheme = isDark ? 'light' : 'dark';
+}

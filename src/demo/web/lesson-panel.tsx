@@ -1,0 +1,262 @@
+/** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons that lead on. */
+import { type ReactNode, useEffect, useRef } from 'react';
+import type { Frame } from '../../sim/time-travel/trace.ts';
+import { FREE, nameOf, PLACES } from '../lessons/address.ts';
+import { actOf, goalsOf, type Question } from '../lessons/lesson.ts';
+import { isAct, isLevel, type Level, parOf } from '../lessons/level.ts';
+import { LEVELS } from '../lessons/levels.ts';
+import type { Story } from '../lessons/story.ts';
+import { TOUR } from '../lessons/tour.ts';
+import { CHAPTERS, type PanelProps } from './dialogs.tsx';
+import { Icon } from './glyphs.tsx';
+import { Prose } from './prose.tsx';
+import type { Scene } from './scene.ts';
+import { StorySteps } from './space-time.tsx';
+import { Toolbox } from './toolbox.tsx';
+
+type SceneProps = PanelProps & { readonly scene: Scene };
+
+/** Draws the lesson. With a story, its lettered steps take the place of the lesson's text. */
+export function LessonPanel(
+  props: PanelProps & { frame: Frame | undefined; story: Story | undefined },
+): ReactNode {
+  const { player, view, frame, story } = props;
+  const { scene, isSolved, notice, response, hintCount } = view;
+  const feedback = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    // On a wide screen the lesson scrolls by itself, and news must not appear out of sight.
+    const isWide = matchMedia('(min-width: 901px)').matches;
+    if (isWide && (notice !== '' || hintCount > 0 || isSolved))
+      feedback.current?.scrollIntoView({ block: 'nearest' });
+  }, [notice, hintCount, isSolved]);
+  if (scene === undefined) return notice === '' ? undefined : <Failure text={notice} />;
+  const { kind, position } = scene;
+  const { question, hints, why } = position;
+  const level = isLevel(position) ? position : undefined;
+  const hint = isSolved || notice !== '' ? undefined : hints[Math.min(hintCount, hints.length) - 1];
+  const isExplained = isSolved && why !== '';
+  const hasTools = story === undefined && (kind === 'free' || (kind === 'level' && !isSolved));
+  return (
+    <article className={`lesson ${kind}`} aria-label="Lesson">
+      <hgroup>
+        <p className="eyebrow">{describeScene(scene, story)}</p>
+        <h1>{story?.title ?? position.title}</h1>
+      </hgroup>
+      <div className="lesson-body" tabIndex={0} role="group" aria-label="Text and tools">
+        {story === undefined ? (
+          <Paragraphs text={isExplained ? why : position.text} />
+        ) : (
+          <StorySteps story={story} />
+        )}
+        {story === undefined && level !== undefined && <Goal {...props} level={level} />}
+        {story === undefined && question !== undefined && <Prediction {...props} question={question} />}
+        <div className="feedback" role="status" ref={feedback}>
+          {story === undefined &&
+            [hint === undefined ? '' : `**Hint:** ${hint}`, notice, response].map(
+              (text, i) =>
+                text !== '' && (
+                  <p key={i}>
+                    <Prose text={text} />
+                  </p>
+                ),
+            )}
+        </div>
+        {hasTools && frame !== undefined && (
+          <Toolbox player={player} view={view} scene={scene} frame={frame} />
+        )}
+        {kind === 'opening' && story === undefined && <Chapters {...props} />}
+      </div>
+      {kind === 'level' && (
+        <div className="course roomy">
+          <small>
+            {LEVELS.filter(({ name }) => props.progress.solved.includes(name)).length} of {LEVELS.length}{' '}
+            levels solved
+          </small>
+          <div className="progress">
+            {CHAPTERS.map(({ title, levels }) => (
+              <Ticks key={title} {...props} levels={levels} />
+            ))}
+          </div>
+        </div>
+      )}
+      <div className="actions">
+        <Buttons {...props} scene={scene} />
+      </div>
+    </article>
+  );
+}
+
+function Failure({ text }: { text: string }): ReactNode {
+  return (
+    <main className="failure">
+      <h1>This link cannot be opened</h1>
+      <p role="alert">{text}</p>
+      <a className="button primary" href="#opening">
+        Go to the start page
+      </a>
+    </main>
+  );
+}
+
+function describeScene({ kind, name, position }: Scene, story: Story | undefined): string {
+  if (story !== undefined)
+    return story.property === undefined
+      ? 'Space-time diagram'
+      : `Safety check failed · Raft ${story.property.section}`;
+  if (isLevel(position)) return [position.chapter, position.rule.split(':')[0]].filter(Boolean).join(' · ');
+  if (kind === 'tour') return `Tour · ${(PLACES.get(name)?.index ?? 0) + 1} of ${TOUR.positions.length}`;
+  return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';
+}
+
+function Paragraphs({ text }: { text: string }): ReactNode {
+  return (
+    <div className="prose" aria-live="polite">
+      {text.split('\n\n').map((paragraph) => (
+        <p key={paragraph}>
+          <Prose text={paragraph} />
+        </p>
+      ))}
+    </div>
+  );
+}
+
+function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Level }): ReactNode {
+  const goal = goalsOf(level)
+    .map(({ says }) => says)
+    .join(', and ');
+  const best = parOf(level);
+  return (
+    <p className="goal">
+      <small>
+        <b>{isSolved ? 'Solved' : level.broken === undefined ? 'Goal' : 'Goal, with one rule off'}</b>
+        {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${best === 0 ? '' : ` · best ${best}`}`}
+      </small>
+      <Prose text={`${goal.replace(/^(?!n\d|\w ?=)./, (first) => first.toUpperCase())}.`} />
+    </p>
+  );
+}
+
+function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
+  const { answer, isSolved } = view;
+  const { text, choices, right } = question;
+  return (
+    <div className="prediction" role="group" aria-label="Prediction">
+      <b>
+        <Prose text={text} />
+      </b>
+      <div>
+        {[...choices].map(([key, choice]) =>
+          answer !== undefined && key !== answer && !(isSolved && key === right) ? undefined : (
+            <button key={key} aria-pressed={key === answer} onClick={() => void player.predict(key)}>
+              {isSolved && answer !== undefined && <Icon name={key === right ? 'check' : 'crash'} />}
+              <span>
+                <Prose text={choice} />
+              </span>
+            </button>
+          ),
+        )}
+      </div>
+      <small role="status">
+        {answer !== undefined && !isSolved && 'The run will show whether you are right.'}
+        {answer !== undefined &&
+          isSolved &&
+          (answer === right ? (
+            'Your prediction was right.'
+          ) : (
+            <Prose text={`The answer is: ${choices.get(right)}`} />
+          ))}
+      </small>
+    </div>
+  );
+}
+
+function Ticks({ view, progress, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
+  return (
+    <span>
+      {levels.map(({ name }) => (
+        <i
+          key={name}
+          className={name === view.scene?.name ? 'here' : progress.solved.includes(name) ? 'done' : ''}
+        />
+      ))}
+    </span>
+  );
+}
+
+function Chapters(props: PanelProps): ReactNode {
+  return (
+    <nav className="chapters" aria-label="Chapters">
+      {CHAPTERS.map(({ title, levels }, i) => (
+        <a
+          key={title}
+          href={`#${(levels.find(({ name }) => !props.progress.solved.includes(name)) ?? levels[0])?.name}`}
+        >
+          <small>{i + 1}</small>
+          <span className="grow">{title}</span>
+          <div className="progress">
+            <Ticks {...props} levels={levels} />
+          </div>
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+/** A button of the lesson: its label, and what it does or the fragment to which it leads. */
+type Choice = readonly [label: string, target: string | (() => unknown)];
+
+/** Returns the buttons of a scene, the main one first. */
+function listChoices({ player, view, scene, onDialog }: SceneProps): readonly Choice[] {
+  const { isSolved, isPlaying, hintCount, moveCount } = view;
+  const { kind, name, position } = scene;
+  const place = PLACES.get(name);
+  const findNeighbor = (offset: number): string | undefined =>
+    place?.lesson.positions[place.index + offset] && nameOf({ ...place, index: place.index + offset });
+  const [previous, next] = [findNeighbor(-1), findNeighbor(1)];
+  const reset: Choice = ['Reset', () => player.reset()];
+  const undo: Choice = ['Undo', () => player.undo()];
+  const share: Choice = ['Share', () => onDialog('share')];
+  const play: Choice = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
+  if (kind === 'opening')
+    return [
+      ['Start the tour', 'tour-1'],
+      ['Free play', FREE],
+    ];
+  if (kind === 'free') return [share, undo, reset];
+  if (kind === 'tour') {
+    const back: readonly Choice[] = previous === undefined ? [] : [['Back', previous]];
+    if (isSolved) {
+      const onward: Choice =
+        next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE] : ['Next', next];
+      return [onward, ...back, ...(position.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
+    }
+    if (position.question !== undefined && view.answer === undefined)
+      return [['Skip', next ?? FREE], ...back];
+    const command =
+      actOf(position) && !isPlaying && moveCount === 0 ? position.solution.find(isAct) : undefined;
+    return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
+  }
+  if (!isSolved) {
+    const hasMoves = hintCount >= position.hints.length && position.solution.length > 0;
+    const hint: Choice = [hasMoves ? 'Reveal' : 'Hint', () => player.hint()];
+    return [play, hint, undo, reset, share];
+  }
+  const onward: Choice = next === undefined ? ['Free play', FREE] : ['Next level', next];
+  if (position.broken === undefined) return [onward, reset, share];
+  return [['Replay with the rule on', () => player.replayWithRuleOn()], onward, reset, share];
+}
+
+/** The buttons are keyed by position, so that the focus stays on the main one when its meaning changes. */
+function Buttons(props: SceneProps): ReactNode {
+  return listChoices(props).map(([label, target], i) => (
+    <button
+      key={i}
+      className={i === 0 && label !== 'Skip' ? 'primary' : ''}
+      data-hint={label === 'Hint' || label === 'Reveal' ? '' : undefined}
+      title={label === 'Reveal' ? 'Start again, and play one more move of the solution' : undefined}
+      onClick={() => (typeof target === 'string' ? location.assign(`#${target}`) : void target())}
+    >
+      {label}
+    </button>
+  ));
+}

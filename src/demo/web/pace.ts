@@ -1,0 +1,60 @@
+/** Decides how fast a trace is shown, and which of its frames deserve a step. */
+import type { Frame, Message, Trace } from '../../sim/time-travel/trace.ts';
+
+/** Speeds are multiples of real time. The chosen speed is that of heartbeats, and the others are relative to it. */
+export const DEFAULT_SPEED = 0.02;
+const EMPTY_NETWORK_FACTOR = 6;
+const QUIET_FACTOR = 20;
+/** At the default speed, any message but a heartbeat takes this much real time to cross its link. */
+const FLIGHT_MS = 700;
+/** After so long with nothing but heartbeats, time speeds up. */
+const QUIET_AFTER_MS = 120;
+
+/** Returns the position of the last frame at or before a moment, or 0 if there is none. */
+export function findFrameIndex(trace: Trace, atMs: number): number {
+  let [low, high] = [0, trace.length - 1];
+  while (low < high) {
+    const middle = Math.ceil((low + high) / 2);
+    if ((trace[middle]?.atMs ?? 0) <= atMs) low = middle;
+    else high = middle - 1;
+  }
+  return low;
+}
+
+function isRoutine({ rpc, kind }: Message): boolean {
+  return rpc === 'other' || (rpc === 'heartbeat' && kind !== 'rejected');
+}
+
+/** Whether more happens in a frame than routine heartbeats. */
+export function isNotable(
+  { occurrences, received, sent, servers }: Frame,
+  before: Frame | undefined,
+): boolean {
+  if (occurrences.length > 0 || !received.every(isRoutine) || !sent.every(isRoutine)) return true;
+  return servers.some(({ role, status, currentTerm, commitIndex }, i) => {
+    const old = before?.servers[i];
+    return (
+      role !== old?.role ||
+      status !== old.status ||
+      currentTerm !== old.currentTerm ||
+      commitIndex !== old.commitIndex
+    );
+  });
+}
+
+/** Returns the speed at a moment: slow while messages are in flight, and fast while nothing happens. */
+export function chooseSpeed(trace: Trace, atMs: number, chosen: number): number {
+  const index = findFrameIndex(trace, atMs);
+  const flying = (trace[index]?.pending ?? []).filter(
+    ({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) > atMs,
+  );
+  const flightsMs = flying.flatMap(({ message }) =>
+    isRoutine(message) ? [] : [Math.max(2, (message.dueMs ?? 0) - message.sentMs)],
+  );
+  if (flightsMs.length > 0)
+    return chosen * Math.min(EMPTY_NETWORK_FACTOR, Math.min(...flightsMs) / FLIGHT_MS / DEFAULT_SPEED);
+  const recent = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
+  const isQuiet = !recent.some((frame, i) => i > 0 && isNotable(frame, recent[i - 1]));
+  if (flying.length > 0) return isQuiet ? chosen * EMPTY_NETWORK_FACTOR : chosen;
+  return chosen * (isQuiet ? QUIET_FACTOR : EMPTY_NETWORK_FACTOR);
+}

@@ -1,0 +1,403 @@
+/**
+ * The state of the page and all that a learner can do with it, without any DOM. The player owns no clock: its owner calls
+ * `tick` for every animation frame while it plays, so a paused page does no work at all.
+ */
+import { messageOf, OxideError } from '../../lib/errors.ts';
+import { type Act, actText } from '../../sim/script/action.ts';
+import { endOf } from '../../sim/script/script.ts';
+import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
+import { actIn, goalsOf } from '../lessons/lesson.ts';
+import { answerTo, findNearMiss } from '../lessons/level-steps.ts';
+import { isLevel } from '../lessons/level.ts';
+import { findObjection } from '../lessons/objection.ts';
+import { Pauses, QUIET } from '../lessons/pauses.ts';
+import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './pace.ts';
+import { parseMove, Run, SETTLE_MS } from './run.ts';
+import {
+  MOVES_MAX,
+  parseAddress,
+  type Playthrough,
+  RUN_MS_MAX,
+  RUN_SEPARATOR,
+  type Scene,
+  switchRuleOn,
+} from './scene.ts';
+import { isAllowed } from './tools.ts';
+
+/** All that the page draws. */
+export interface PlayerView {
+  /** Undefined until the first scene is open, and if a link cannot be opened. Then `notice` says why. */
+  readonly scene: Scene | undefined;
+  readonly trace: Trace;
+  readonly violation: Violation | undefined;
+  /** The moment that is shown, and the latest one that the run has reached. */
+  readonly nowMs: number;
+  readonly endMs: number;
+  readonly speed: number;
+  readonly isPlaying: boolean;
+  readonly isBusy: boolean;
+  readonly isSolved: boolean;
+  /** Whether the learner made the moves, instead of opening a link with them. */
+  readonly isOwnRun: boolean;
+  readonly moveCount: number;
+  /** The number of hints shown. Beyond the hints of the level, it counts the steps of the solution that were shown. */
+  readonly hintCount: number;
+  /** The key of the learner's prediction. */
+  readonly answer: string | undefined;
+  /** Why time has stopped, why a move was refused, or what the level says about the moves so far. */
+  readonly notice: string;
+  /** How the latest request or change of the learner ended. */
+  readonly response: string;
+}
+
+/** The page pauses after this much real time without input. */
+export const IDLE_MS = 60_000;
+/** A replay that takes more real time than this is given up. */
+const LOAD_MS_MAX = 30_000;
+/** A slow animation frame counts as no more real time than this. */
+const TICK_MS_MAX = 100;
+/** The speed is chosen again after this much virtual time, which is less than any message takes. */
+const SLICE_MS = 1.5;
+const STEP_MS_MAX = 1000;
+const UNPLAYED: Playthrough = { moves: [], endMs: 0 };
+const FRESH = { isSolved: false, isOwnRun: true, isPlaying: false, notice: '', response: '' } as const;
+
+export class Player {
+  view: PlayerView = {
+    ...FRESH,
+    scene: undefined,
+    trace: [],
+    violation: undefined,
+    nowMs: 0,
+    endMs: 0,
+    speed: DEFAULT_SPEED,
+    isBusy: true,
+    moveCount: 0,
+    hintCount: 0,
+    answer: undefined,
+  };
+  readonly #listeners: Set<() => void> = new Set();
+  #run: Run | undefined;
+  #queue: Promise<unknown> = Promise.resolve();
+  #loading = new AbortController();
+  #pauses: Pauses | undefined;
+  /** The steps of a tour page that are still to be played, and when the first of them began. */
+  #script: { readonly acts: readonly Act[]; readonly sinceMs: number } | undefined;
+  #idleMs = 0;
+
+  /** Calls the listener after each change of {@link view}. Returns a function that stops that. */
+  readonly subscribe = (listener: () => void): (() => void) => {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  };
+
+  /** Opens what the fragment of an address names. Like all methods, it reports a failure in the view and does not reject. */
+  open(fragment: string, mayAutoplay = true): Promise<void> {
+    this.#loading.abort(new OxideError('closed', 'Another page was opened'));
+    return this.#enqueue(async () => {
+      try {
+        const { scene, shared } = await parseAddress(fragment);
+        const isPlaying = mayAutoplay && shared === undefined && scene.position.isRunning === true;
+        const isOwnRun = shared === undefined;
+        await this.#load(scene, shared ?? UNPLAYED, { hintCount: 0, answer: undefined, isPlaying, isOwnRun });
+      } catch (error) {
+        await this.#closeRun();
+        this.#update({
+          ...FRESH,
+          scene: undefined,
+          trace: [],
+          violation: undefined,
+          notice: messageOf(error),
+        });
+      }
+    });
+  }
+
+  /** Starts the scene again, with its own rule off. The hints and the prediction stay. */
+  reset(): Promise<void> {
+    return this.#withRun(async (_, { address }) => {
+      const { scene, shared } = await parseAddress(address);
+      await this.#load(scene, shared ?? UNPLAYED, scene.kind === 'tour' ? { answer: undefined } : {});
+    });
+  }
+
+  /** Carries out a command at the moment that is shown. In the past, this discards what followed. */
+  move(command: string): Promise<void> {
+    return this.#withRun(async (present, scene) => {
+      const act = parseMove(command);
+      const { nowMs, isPlaying } = this.view;
+      if (!isAllowed(scene, this.view.isSolved, command))
+        throw new OxideError('bad_request', 'That command is not among the tools here');
+      if (nowMs < present.startMs) {
+        this.#update({ nowMs: present.startMs });
+        throw new OxideError('bad_request', 'That moment is part of the setup. You can act from here on');
+      }
+      const moves = present.moves.filter(({ atMs }) => atMs <= nowMs);
+      if (moves.length >= MOVES_MAX) throw new OxideError('too_large', 'This run is full. Reset it to go on');
+      const run = nowMs < present.nowMs ? await this.#load(scene, { moves, endMs: nowMs }) : present;
+      await this.#perform(run, act);
+      this.#showPresent(run, { isPlaying, notice: '' });
+    });
+  }
+
+  undo(): Promise<void> {
+    return this.#withRun(async ({ moves }, scene) => {
+      const last = moves.at(-1);
+      if (last === undefined) throw new OxideError('bad_request', 'There is no move to undo');
+      await this.#load(
+        scene,
+        { moves: moves.slice(0, -1), endMs: last.atMs },
+        { notice: `Undone: \`${last.text}\`` },
+      );
+    });
+  }
+
+  /** Records a prediction. A page of the tour then plays its solution, which shows the answer. */
+  predict(answer: string | undefined): Promise<void> {
+    return this.#withRun((run, { kind, position }) => {
+      if (this.view.answer !== undefined || this.#script !== undefined) return;
+      if (kind !== 'tour') return this.#update({ answer });
+      this.#script = { acts: position.solution.map(actIn), sinceMs: run.nowMs };
+      this.#showPresent(run, { answer, isPlaying: true });
+    });
+  }
+
+  /** Shows the next hint. After the last one it starts again and plays the solution, one more move each time. */
+  hint(): Promise<void> {
+    return this.#withRun(async (_, scene) => {
+      const { hints, solution } = scene.position;
+      const hintCount = this.view.hintCount + 1;
+      if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount });
+      const run = await this.#load((await parseAddress(scene.address)).scene, UNPLAYED, { hintCount });
+      const isOver = (): boolean => this.#meetsGoals(run, scene);
+      for (const act of [...solution, 'run 3s'].map(actIn)) {
+        if (isOver() || (act.kind !== 'runFor' && run.moves.length >= hintCount - hints.length)) break;
+        if (act.kind !== 'runFor') await this.#perform(run, act);
+        else
+          await run.advance(
+            act.ms,
+            () => isOver() || (act.until !== undefined && run.stage.holds(act.until)),
+          );
+      }
+      const moves = run.moves.map(({ text }) => `\`${text}\``).join(', ');
+      this.#showPresent(run, { notice: `The solution begins: ${moves}.` });
+    });
+  }
+
+  /** Repeats the moves with the level's rule on, and shows the first moment at which that makes a difference. */
+  replayWithRuleOn(): Promise<void> {
+    return this.#withRun(async ({ moves, nowMs, stage }, scene) => {
+      if (!isLevel(scene.position)) return;
+      const objection = await findObjection(scene.position, moves, stage);
+      const endMs = Math.max(nowMs, objection?.atMs ?? 0) + SETTLE_MS;
+      const notice = `**With the rule on:** ${objection?.text ?? 'these moves have the same effect.'}`;
+      await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
+      if (objection !== undefined)
+        this.#update({ nowMs: Math.min(this.view.endMs, objection.atMs + SETTLE_MS) });
+    });
+  }
+
+  /** Returns the fragment of a link that opens this scene with this run, or undefined if there is none. */
+  async share(): Promise<string | undefined> {
+    let fragment: string | undefined;
+    await this.#withRun(async ({ stage }, { address, recording }) => {
+      const text = await stage.time.share();
+      fragment = recording === undefined ? `${address}${RUN_SEPARATOR}${text}` : text;
+    });
+    return fragment;
+  }
+
+  setPlaying(isPlaying: boolean): void {
+    this.#pauses = undefined;
+    this.noteInput();
+    this.#update(isPlaying ? { isPlaying: this.view.scene !== undefined, notice: '' } : { isPlaying });
+  }
+
+  setSpeed(speed: number): void {
+    this.#update({ speed });
+  }
+
+  /** Tells the player that somebody is there, which postpones the pause of an unattended page. */
+  noteInput(): void {
+    this.#idleMs = 0;
+  }
+
+  /** Pauses, and shows an earlier moment. That is only a lookup in the trace. */
+  seek(atMs: number): void {
+    const { trace, endMs } = this.view;
+    this.#update({ isPlaying: false, nowMs: Math.max(trace[0]?.atMs ?? 0, Math.min(endMs, atMs)) });
+  }
+
+  /** Goes to the next or the previous frame in which more happens than heartbeats. */
+  step(direction: -1 | 1): Promise<void> {
+    return this.#withRun(async (run, scene) => {
+      const { nowMs, endMs } = this.view;
+      const findStopMs = (): number | undefined => {
+        const trace = run.stage.time.trace();
+        for (
+          let i = findFrameIndex(trace, nowMs), frame = trace[i];
+          frame !== undefined;
+          frame = trace[(i += direction)]
+        ) {
+          const isBeyond = direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * SETTLE_MS;
+          if (isBeyond && isNotable(frame, trace[i - 1])) return frame.atMs + SETTLE_MS;
+        }
+        return undefined;
+      };
+      const stopMs = findStopMs();
+      if (direction === -1 || stopMs !== undefined) return this.seek(stopMs ?? 0);
+      this.#update({ nowMs: endMs, notice: '' });
+      if (scene.kind === 'tour' && !this.view.isSolved) return this.#advance(run, scene, SLICE_MS);
+      const isFound = await run.advance(STEP_MS_MAX, () => findStopMs() !== undefined);
+      this.#showPresent(run, { isPlaying: false, notice: this.#comment(run, scene, isFound ? '' : QUIET) });
+    });
+  }
+
+  /** Plays for the length of one animation frame, given in real time. */
+  tick(elapsedMs: number): Promise<void> {
+    return this.#withRun(async (run, scene) => {
+      this.#idleMs += elapsedMs;
+      if (this.#idleMs >= IDLE_MS)
+        return this.#update({ isPlaying: false, notice: 'Paused after a minute without input.' });
+      const deadlineMs = performance.now() + TICK_MS_MAX / 4;
+      for (let leftMs = Math.min(elapsedMs, TICK_MS_MAX); leftMs > 0.01 && this.view.isPlaying;) {
+        const speed = chooseSpeed(this.view.trace, this.view.nowMs, this.view.speed);
+        const ms = Math.min(leftMs * speed, Math.max(SLICE_MS, speed * 10));
+        leftMs = performance.now() > deadlineMs ? 0 : leftMs - ms / speed;
+        await this.#advance(run, scene, ms);
+      }
+    }, false);
+  }
+
+  async close(): Promise<void> {
+    this.#loading.abort(new OxideError('closed', 'The page was closed'));
+    await this.#enqueue(() => this.#closeRun());
+  }
+
+  /** Moves on through the recorded past, or simulates a little more of the present. */
+  async #advance(run: Run, scene: Scene, ms: number): Promise<void> {
+    const { nowMs, endMs, isSolved } = this.view;
+    if (nowMs < endMs) return this.#update({ nowMs: Math.min(endMs, nowMs + ms) });
+    if (nowMs + STEP_MS_MAX >= RUN_MS_MAX)
+      return this.#update({ isPlaying: false, notice: 'This run is full. Reset it to go on.' });
+    if (scene.kind === 'tour' && !isSolved) return await this.#advanceScript(run, scene, ms);
+    if (isLevel(scene.position) && !isSolved)
+      this.#pauses ??= new Pauses(scene.position, run.stage, run.moves);
+    let reason: string | undefined;
+    await run.advance(ms, () => {
+      reason ??= this.#pauses?.findReason();
+      return reason !== undefined || (!isSolved && this.#meetsGoals(run, scene));
+    });
+    this.#showPresent(
+      run,
+      reason === undefined ? {} : { isPlaying: false, notice: this.#comment(run, scene, reason) },
+    );
+  }
+
+  async #advanceScript(run: Run, { position }: Scene, ms: number): Promise<void> {
+    if (this.#script === undefined && position.question !== undefined)
+      return this.#update({ isPlaying: false, notice: 'Choose an answer first.' });
+    this.#script ??= { acts: position.solution.map(actIn), sinceMs: run.nowMs };
+    const [act, ...acts] = this.#script.acts;
+    if (act?.kind === 'runFor') {
+      const leftMs = this.#script.sinceMs + act.ms - run.nowMs;
+      const isDone = await run.advance(
+        Math.min(ms, leftMs),
+        () => act.until !== undefined && run.stage.holds(act.until),
+      );
+      if (!isDone && leftMs > ms) return this.#showPresent(run);
+    } else if (act !== undefined) await this.#perform(run, act);
+    this.#script = { acts, sinceMs: run.nowMs };
+    this.#showPresent(run);
+  }
+
+  async #perform(run: Run, act: Act): Promise<void> {
+    const { answered } = await run.move(act);
+    this.#pauses = undefined;
+    if (act.kind !== 'request' && act.kind !== 'change') return;
+    const report = (outcome: string): void => {
+      if (this.#run === run) this.#update({ response: `\`${actText(act)}\` → ${outcome}` });
+    };
+    report('waiting');
+    void endOf(answered).then(report);
+  }
+
+  /** Prefers what the level has to say about the moves to the plain reason for a pause. */
+  #comment({ stage, moves }: Run, { position }: Scene, reason: string): string {
+    if (!isLevel(position) || this.view.isSolved || moves.length === 0) return reason;
+    const answer = reason === '' ? undefined : answerTo(position, moves);
+    return (reason === QUIET ? answer : undefined) ?? findNearMiss(position, stage) ?? answer ?? reason;
+  }
+
+  #meetsGoals({ stage }: Run, { position }: Scene): boolean {
+    return position.goals.length > 0 && goalsOf(position).every((goal) => stage.holds(goal));
+  }
+
+  /** Publishes the newest state of the run. Time stops when the scene is solved or a safety property is violated. */
+  #showPresent(run: Run, changes: Partial<PlayerView> = {}): void {
+    const view = { ...this.view, ...changes };
+    const { scene } = view;
+    if (scene === undefined) return;
+    const { solution, question } = scene.position;
+    const isTourDone = this.#script?.acts.length === 0 || (solution.length === 0 && question === undefined);
+    const isSolved = view.isSolved || (scene.kind === 'tour' ? isTourDone : this.#meetsGoals(run, scene));
+    const violation = run.stage.time.violation();
+    const hasEnded = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
+    const isPlaying = view.isPlaying && !hasEnded;
+    if (!isPlaying) this.#pauses = undefined;
+    const times = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.stage.time.trace() };
+    const notice = hasEnded && changes.scene === undefined ? '' : view.notice;
+    this.#update({ ...view, ...times, violation, isSolved, isPlaying, notice, moveCount: run.moves.length });
+  }
+
+  /** Replaces the run. The old one stays if the new one cannot be played. */
+  async #load(scene: Scene, played: Playthrough, changes: Partial<PlayerView> = {}): Promise<Run> {
+    const loading = new AbortController();
+    this.#loading = loading;
+    const tooLong = new OxideError('too_large', 'This run takes too long to play in a browser');
+    const watchdog = setTimeout(() => loading.abort(tooLong), LOAD_MS_MAX);
+    const run = await Run.start(scene, played, loading.signal).finally(() => clearTimeout(watchdog));
+    await this.#closeRun();
+    this.#run = run;
+    this.noteInput();
+    // A move of the tour was made by its script, which has ended then.
+    this.#script = scene.kind === 'tour' && played.endMs > run.startMs ? { acts: [], sinceMs: 0 } : undefined;
+    this.#showPresent(run, { ...FRESH, scene, violation: undefined, ...changes });
+    return run;
+  }
+
+  async #closeRun(): Promise<void> {
+    const run = this.#run;
+    this.#run = undefined;
+    this.#pauses = undefined;
+    await run?.close();
+  }
+
+  #withRun(work: (run: Run, scene: Scene) => Promise<void> | void, showsBusy = true): Promise<void> {
+    return this.#enqueue(async () => {
+      if (this.#run !== undefined && this.view.scene !== undefined) await work(this.#run, this.view.scene);
+    }, showsBusy);
+  }
+
+  /** Runs one piece of work at a time, since each of them moves the clock of the run. */
+  #enqueue(work: () => Promise<void>, showsBusy = true): Promise<void> {
+    const done = this.#queue.then(async () => {
+      if (showsBusy) this.#update({ isBusy: true });
+      await work().catch((error: unknown) =>
+        this.#update({ isPlaying: false, notice: `${messageOf(error)}.` }),
+      );
+      if (showsBusy) this.#update({ isBusy: false });
+      for (const listener of this.#listeners) listener();
+      return undefined;
+    });
+    this.#queue = done;
+    return done;
+  }
+
+  #update(changes: Partial<PlayerView>): void {
+    const isAnimating = this.view.isPlaying && changes.nowMs !== undefined && changes.isPlaying !== false;
+    this.view = { ...this.view, ...changes };
+    // A tick moves time in several slices, and is drawn once at its end.
+    if (!isAnimating) for (const listener of this.#listeners) listener();
+  }
+}

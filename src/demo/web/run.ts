@@ -1,0 +1,115 @@
+/**
+ * One simulated cluster that plays a scene. Undo, acting in the past and shared links all start a new run and repeat the moves,
+ * so that clients that were waiting for a response are waiting again.
+ */
+import { OxideError } from '../../lib/errors.ts';
+import { breaker } from '../../sim/mutants/index.ts';
+import { type Act, isReadOnly, performAct } from '../../sim/script/action.ts';
+import { parseCommand } from '../../sim/script/commands.ts';
+import { Stage } from '../../sim/script/executor.ts';
+import { nextLineAfter } from '../../sim/script/script.ts';
+import type { TimedCommand } from '../../sim/time-travel/api.ts';
+import { VirtualCluster } from '../../sim/time-travel/virtual-cluster.ts';
+import { takePosition } from '../lessons/lesson.ts';
+import type { Playthrough, Scene } from './scene.ts';
+
+/** A run stops this long after an event, so that rounding cannot put a repeated move before that event. */
+export const SETTLE_MS = 0.001;
+/** A replay checks this often whether it is still wanted. */
+const REPLAY_SLICE_MS = 250;
+
+/** Parses a command that changes the run. @throws OxideError for any other text */
+export function parseMove(text: string): Act {
+  const parsed = parseCommand(text);
+  if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.why);
+  if (isReadOnly(parsed.act)) throw new OxideError('bad_request', 'Use the timeline to control time');
+  return parsed.act;
+}
+
+export class Run {
+  readonly stage: Stage;
+  /** The moves that took effect, oldest first. */
+  moves: readonly TimedCommand[] = [];
+  /** When the prelude ended. The learner can look at earlier moments, but not act in them. */
+  startMs = 0;
+  readonly #cluster: VirtualCluster;
+
+  private constructor(cluster: VirtualCluster) {
+    this.#cluster = cluster;
+    this.stage = new Stage(cluster);
+  }
+
+  /** Plays the prelude of a scene, and then the given moves. Rejects with the signal's reason once that is aborted. */
+  static async start(scene: Scene, played: Playthrough, signal: AbortSignal): Promise<Run> {
+    const beginning = { engine: 'memory', ...scene.position } as const;
+    const isToPlay = scene.recording !== undefined;
+    const run = new Run(
+      await VirtualCluster.start({ ...beginning, breaker, isToPlay, isTraced: true, isManual: true }),
+    );
+    const stop = (): void => void run.#cluster.stop();
+    signal.addEventListener('abort', stop);
+    try {
+      await run.#replay(scene, played, signal);
+      signal.throwIfAborted();
+      return run;
+    } catch (error) {
+      await run.close();
+      throw signal.aborted ? signal.reason : error;
+    } finally {
+      signal.removeEventListener('abort', stop);
+    }
+  }
+
+  get nowMs(): number {
+    return this.stage.time.nowMs();
+  }
+
+  /** Carries out a move. Its answer may take time. @throws OxideError if the move is impossible */
+  async move(act: Act): Promise<{ readonly answered: ReturnType<Stage['perform']> }> {
+    const { answered } = await this.stage.begin(act);
+    await nextLineAfter(act, answered);
+    this.moves = [...this.moves, ...this.stage.time.commands().slice(-1)];
+    return { answered };
+  }
+
+  /** Lets time pass for `ms`, or until `isDone` holds. Returns whether it does. */
+  async advance(ms: number, isDone: () => boolean = () => false): Promise<boolean> {
+    const hasStopped = await this.stage.time.runFor(ms, isDone);
+    if (hasStopped) await this.stage.time.runFor(SETTLE_MS, () => false);
+    return hasStopped;
+  }
+
+  async close(): Promise<void> {
+    await this.stage.close();
+    await this.#cluster.stop();
+  }
+
+  async #replay({ position, recording }: Scene, played: Playthrough, signal: AbortSignal): Promise<void> {
+    if (recording === undefined) {
+      await takePosition(position, this.stage, (act, stage) => {
+        signal.throwIfAborted();
+        return performAct(act, stage);
+      });
+      this.startMs = this.nowMs;
+    } else {
+      const atMs = Math.min(recording.position.atMs, played.moves[0]?.atMs ?? played.endMs);
+      const acts = recording.acts.filter((each) => each.position.atMs <= atMs);
+      const hash = atMs === recording.position.atMs ? recording.position.hash : '';
+      await this.#cluster.play({ ...recording, acts, position: { ...recording.position, atMs, hash } });
+    }
+    const advanceTo = async (atMs: number): Promise<void> => {
+      while (atMs - this.nowMs > SETTLE_MS / 2 && !signal.aborted)
+        await this.advance(Math.min(REPLAY_SLICE_MS, atMs - this.nowMs));
+      signal.throwIfAborted();
+    };
+    for (const { atMs, text } of played.moves) {
+      const act = parseMove(text);
+      await advanceTo(atMs);
+      // A link also has the moves that were refused, and a move may be impossible once a rule is on again.
+      await this.move(act).catch((error: unknown) => {
+        if (!(error instanceof OxideError)) throw error;
+      });
+    }
+    await advanceTo(played.endMs);
+  }
+}

@@ -1,0 +1,88 @@
+/** Resolves the fragment of the page's address to what it shows. The fragment may come from anywhere. */
+import { OxideError } from '../../lib/errors.ts';
+import type { TimedCommand } from '../../sim/time-travel/api.ts';
+import { runOfText, type SharedRun } from '../../sim/time-travel/run-text.ts';
+import { FREE, nameOf, PLACES, WRITTEN } from '../lessons/address.ts';
+import type { Position } from '../lessons/lesson.ts';
+import { isLevelAddress, levelIn } from '../lessons/level-link.ts';
+import { isLevel } from '../lessons/level.ts';
+import { START } from '../lessons/opening.ts';
+
+/** The opening, a page of the tour, a level or free play. */
+export interface Scene {
+  readonly kind: 'opening' | 'tour' | 'level' | 'free';
+  /** The name under which progress is kept. */
+  readonly name: string;
+  /** The fragment that opens it again. */
+  readonly address: string;
+  readonly position: Position;
+  /** A run that belongs to no lesson, such as one from the dashboard. It takes the place of the prelude. */
+  readonly recording?: SharedRun;
+}
+
+/** The learner's moves, and how long the run lasts. Together with a scene they determine the run. */
+export interface Playthrough {
+  readonly moves: readonly TimedCommand[];
+  readonly endMs: number;
+}
+
+/** These limits bound the work of a replay. */
+export const MOVES_MAX = 500;
+export const RUN_MS_MAX = 900_000;
+
+/** Separates the scene from the run in a shared link, as in `figure-8&okv1.….…`. */
+export const RUN_SEPARATOR = '&';
+
+const FREE_PLAY: Position = {
+  title: 'Free play',
+  nodes: 5,
+  seed: 27,
+  eager: [],
+  extensions: [],
+  before: ['run until leader', 'run 20ms'],
+  isRunning: true,
+  text: 'Select a server or a message to act on it. Drag the timeline back to try something else from there.',
+  goals: [],
+  hints: [],
+  why: '',
+  solution: [],
+};
+
+/** Returns the scene of a fragment, and the run in it if it was shared. @throws OxideError that says what is wrong with the link */
+export async function parseAddress(fragment: string): Promise<{ scene: Scene; shared?: Playthrough }> {
+  const isBareRun = /^okv\d+\./.test(fragment);
+  const [address = '', runText] = isBareRun ? [FREE, fragment] : fragment.split(RUN_SEPARATOR, 2);
+  const scene = await findScene(address);
+  if (runText === undefined) return { scene };
+  const run = await runOfText(runText);
+  const moves = run.acts.flatMap(({ act, position }) =>
+    act.kind === 'command' ? [{ atMs: position.atMs, text: act.text }] : [],
+  );
+  const endMs = run.position.atMs;
+  if (moves.length > MOVES_MAX || endMs > RUN_MS_MAX)
+    throw new OxideError('too_large', 'This run is too long for the page. Open it with "oxide-kv replay"');
+  if (!isBareRun)
+    return { scene: run.broken === undefined ? switchRuleOn(scene) : scene, shared: { moves, endMs } };
+  const { extensions: _, ...freePlay } = FREE_PLAY;
+  const { position: _end, ...beginning } = run;
+  const position = { ...freePlay, ...beginning, title: 'A shared run' };
+  return { scene: { ...scene, address: fragment, position, recording: run }, shared: { moves: [], endMs } };
+}
+
+/** Returns the same scene with all rules of Raft on. */
+export function switchRuleOn(scene: Scene): Scene {
+  const { broken: _, ...position } = scene.position;
+  return { ...scene, position };
+}
+
+async function findScene(address: string): Promise<Scene> {
+  if (address === FREE) return { kind: 'free', name: FREE, address, position: FREE_PLAY };
+  if (isLevelAddress(address))
+    return { kind: 'level', name: WRITTEN, address, position: await levelIn(address) };
+  const place = address === '' ? START : PLACES.get(address);
+  const position = place?.lesson.positions[place.index];
+  if (place === undefined || position === undefined)
+    throw new OxideError('bad_request', `There is no page or level "${address.slice(0, 40)}"`);
+  const kind = isLevel(position) ? 'level' : place.lesson.isGuided ? 'tour' : 'opening';
+  return { kind, name: nameOf(place), address: nameOf(place), position };
+}

@@ -1,0 +1,157 @@
+/** Turns the commands that a scene allows into buttons: for the selected server, the selected message and the whole cluster. */
+import { actText } from '../../sim/script/action.ts';
+import { isUseOf } from '../../sim/script/commands.ts';
+import type { Frame, ServerState } from '../../sim/time-travel/trace.ts';
+import { actIn } from '../lessons/lesson.ts';
+import { isLevel } from '../lessons/level.ts';
+import type { Scene } from './scene.ts';
+
+/** A button that carries out a command. */
+export interface Action {
+  readonly label: string;
+  readonly command: string;
+  /** The key that does the same. */
+  readonly key?: string | undefined;
+}
+
+/** The key of the requests that no level has chosen. */
+const KEY = 'x';
+
+/** Whether a scene allows a command. A level offers only its tools, and the tour none until its page is done. */
+export function isAllowed({ kind, position }: Scene, isSolved: boolean, command: string): boolean {
+  if (isLevel(position)) return position.tools.some((tool) => isUseOf(tool, command));
+  return kind !== 'tour' || isSolved;
+}
+
+/** Returns the commands that a level mentions, sorted so that their order does not give the solution away. */
+function listKnownCommands({ position }: Scene): readonly string[] {
+  if (!isLevel(position)) return [];
+  const lines = [...position.solution, ...position.tries.flatMap(({ acts }) => acts)];
+  return [...new Set(lines.map((line) => actText(actIn(line))))].toSorted();
+}
+
+/** Returns the level's own writes and reads. Elsewhere every write has a new value, so that entries can be told apart. */
+function listRequests(scene: Scene, moveCount: number): readonly Action[] {
+  const known = listKnownCommands(scene).filter((command) => actIn(command).kind === 'request');
+  const defaults = [
+    `set ${KEY} ${moveCount + 1}`,
+    `get ${KEY}`,
+    ...(isLevel(scene.position) ? [`del ${KEY}`] : []),
+  ];
+  const missing = defaults.filter((command) => !known.some((each) => each.startsWith(command.slice(0, 4))));
+  const commands = [...new Set([...known.map((command) => command.replace(/ via n\d$/, '')), ...missing])];
+  return commands.map((command) => ({
+    label: command.replace(/^set (\S+) /, 'set $1='),
+    command,
+    key: [
+      ['set', 'w'],
+      ['get', 'g'],
+    ].find(([name = '']) => commands.find((each) => each.startsWith(name)) === command)?.[1],
+  }));
+}
+
+/** Returns what can be done to a server in its present state, before {@link isAllowed} is asked. */
+export function listServerActions(
+  scene: Scene,
+  frame: Frame,
+  server: ServerState,
+  moveCount: number,
+): readonly Action[] {
+  const { id, status, role, membership } = server;
+  const cuts = frame.links.filter(({ from, to, fault }) => fault === 'cut' && (from === id || to === id));
+  const isIsolated = cuts.length > 0 && cuts.length === 2 * (frame.servers.length - 1);
+  const [isUp, isRunning] = [status !== 'crashed', status === 'running'];
+  const hasAll = scene.kind === 'free' || scene.kind === 'level';
+  const rows: readonly (readonly [isPossible: boolean, label: string, key?: string])[] = [
+    [isUp, 'Crash', 'c'],
+    [!isUp || (scene.kind === 'level' && !isAllowed(scene, false, 'crash n1')), 'Restart', 'r'],
+    [!isIsolated, 'Isolate', 'x'],
+    [isIsolated, 'Rejoin', 'x'],
+    [isRunning, 'Freeze', 'z'],
+    [status === 'frozen', 'Thaw', 'z'],
+    [isRunning && role !== 'leader', 'Timeout', 't'],
+    [hasAll && isRunning, 'Snapshot'],
+    [hasAll && membership === 'learner', 'Promote'],
+    [hasAll && membership !== 'none', 'Remove'],
+    [scene.kind === 'level', 'Wipe'],
+    [scene.kind === 'level', 'Replace'],
+    [scene.kind === 'level' && role !== 'leader', 'Transfer'],
+  ];
+  const hardware = (isLevel(scene.position) ? scene.position.tools : [])
+    .filter(({ section }) => section === 'hardware')
+    .map(({ form }) => ({ label: form.replace(' n1', ''), command: form.replace('n1', `n${id}`) }));
+  const requests = listRequests(scene, moveCount).filter(({ key }) => isUp && (hasAll || key === 'w'));
+  return [
+    ...rows.flatMap(([isPossible, label, key]) =>
+      isPossible ? [{ label, command: `${label.toLowerCase()} n${id}`, key }] : [],
+    ),
+    ...requests.map((action) => ({ ...action, command: `${action.command} via n${id}` })),
+    ...hardware,
+  ];
+}
+
+/** Returns what can be done to a pending message, and to all messages of its type on its link. */
+export function listMessageActions({ pending }: Frame, id: number): readonly Action[] {
+  const { selector, status } = pending.find(({ message }) => message.id === id) ?? {};
+  if (selector === undefined) return [];
+  const dropOrdinal = (text = ''): string => text.replace(/^(?:next|\d+\w\w) /, '');
+  const all = dropOrdinal(selector);
+  const hasOthers = pending.filter((each) => dropOrdinal(each.selector) === all).length > 1;
+  const one = hasOthers ? selector.replace(/^1st/, 'next') : all;
+  return [
+    { label: 'Deliver', command: `deliver ${one}`, key: 'e' },
+    { label: 'Drop', command: `drop ${one}`, key: 'd' },
+    ...(status === 'held' ? [] : [{ label: 'Hold', command: `hold ${selector}`, key: 'l' }]),
+    { label: 'Duplicate', command: `duplicate ${one}`, key: 'p' },
+    ...(hasOthers ? ['Deliver', 'Drop'] : []).map((label) => ({
+      label: `${label} all`,
+      command: `${label.toLowerCase()} ${all}`,
+    })),
+  ];
+}
+
+/** Returns the actions that need no selection. A request among them finds the leader by itself, and is retried. */
+export function listClusterActions(scene: Scene, moveCount: number): readonly Action[] {
+  // These commands select messages that may not have been sent yet, or several types at once.
+  const broad = listKnownCommands(scene).filter((command) => {
+    const act = actIn(command);
+    if (act.kind !== 'message' || act.act === 'release') return false;
+    return act.act === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
+  });
+  return [
+    ...listRequests(scene, moveCount).map(({ label, command }) => ({ label, command })),
+    ...broad.map((command) => ({ label: command, command })),
+    { label: 'Heal links', command: 'heal' },
+    { label: 'Release held', command: 'release' },
+    { label: 'Restart all', command: 'restart all' },
+    { label: 'Power cut', command: 'power cut' },
+    { label: 'Add server', command: 'add' },
+    { label: 'Add learner', command: 'add learner' },
+  ];
+}
+
+/** Returns the faults of the one-way link between two servers. */
+export function listLinkActions(from: number, to: number): readonly Action[] {
+  const link = `n${from}>n${to}`;
+  return [
+    { label: 'Cut', command: `cut ${link}` },
+    { label: 'Slow', command: `slow ${link} 80ms` },
+    { label: 'Lossy', command: `lossy ${link} 50%` },
+    { label: 'Heal', command: `heal ${link}` },
+  ];
+}
+
+/** Returns the command that separates some servers from the rest, in the level's own spelling if it has one. */
+export function createPartition(scene: Scene, ids: readonly number[], chosen: readonly number[]): string {
+  const groups = [chosen, ids.filter((id) => !chosen.includes(id))];
+  const normalize = (all: readonly (readonly number[])[]): string =>
+    all
+      .map((group) => group.toSorted((a, b) => a - b).join())
+      .toSorted()
+      .join('|');
+  const known = listKnownCommands(scene).find((command) => {
+    const act = actIn(command);
+    return act.kind === 'partition' && normalize(act.groups) === normalize(groups);
+  });
+  return known ?? actText({ kind: 'partition', groups });
+}
