@@ -5,14 +5,7 @@ import { describeRole } from './cluster.tsx';
 import { Glyph, Icon, Sample, type Selection, Term } from './glyphs.tsx';
 import { findLogEnd } from './log-columns.ts';
 import { Prose } from './prose.tsx';
-
-/** A button that carries out a command. */
-export interface Action {
-  readonly label: string;
-  readonly command: string;
-  /** The key that does the same. */
-  readonly key?: string | undefined;
-}
+import type { Action } from './tools.ts';
 
 export interface InspectorProps {
   readonly frame: Frame;
