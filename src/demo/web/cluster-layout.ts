@@ -25,7 +25,7 @@ export interface PlacedMessage extends PendingMessage {
 export const PITCH = 22;
 
 /** The places that a message tries, nearest first, as distances along its link and to the right of it. */
-const DETOURS: readonly Point[] = [0, 11, 22, 33, 44]
+const DETOURS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77]
   .flatMap((aside) => Array.from({ length: 81 }, (_, i): Point => [(i - 40) * 4, aside]))
   .toSorted((a, b) => Math.abs(a[0]) + 4 * a[1] - Math.abs(b[0]) - 4 * b[1]);
 

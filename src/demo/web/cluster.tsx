@@ -217,25 +217,13 @@ function InFlight(props: {
   onSelect: ClusterProps['onSelect'];
 }): ReactNode {
   const { placed, ring, isSelected, onSelect } = props;
-  const {
-    message,
-    status,
-    point,
-    direction: [dx, dy],
-    cargoCount,
-    hiddenIds,
-  } = placed;
+  const { message, status, point, cargoCount, hiddenIds } = placed;
+  const [dx, dy] = placed.direction;
   const { id, rpc, kind, entries } = message;
   const tail = PITCH * cargoCount;
   const nose = rpc === 'heartbeat' && kind === 'request' ? 8.5 : 11.5;
   const name = message.name + STATUS_WORDS[status];
   const label = `${name}, from n${message.from} to n${message.to}, term ${message.term}`;
-  const tipWidth = name.length * 7 + 18;
-  const isSteep = Math.abs(dy) > 0.8;
-  const outwards = (point[0] < ring.width / 2 ? -1 : 1) * (tipWidth / 2 + (isSteep ? 24 : -16));
-  const tipX =
-    Math.max(tipWidth / 2 + 6, Math.min(ring.width - tipWidth / 2 - 6, point[0] + outwards)) - point[0];
-  const tipY = isSteep && Math.abs(tipX) > tipWidth / 2 + 12 ? 0 : -38;
   const behind = (distance: number): Point => [-dx * distance, -dy * distance];
   const [nextId] = hiddenIds;
   return (
@@ -272,10 +260,7 @@ function InFlight(props: {
           ),
         )}
         <Glyph rpc={rpc} kind={kind} />
-        <At point={[tipX, tipY]} className="tip">
-          <Box width={tipWidth} height={24} rx={6} fill="var(--ink)" />
-          <text className="on-fill">{name}</text>
-        </At>
+        <Tip name={name} placed={placed} ring={ring} />
       </At>
       {nextId !== undefined && (
         <At
@@ -288,6 +273,23 @@ function InFlight(props: {
         </At>
       )}
     </>
+  );
+}
+
+/** The name of a message, on the side that faces away from the centre of the picture. */
+function Tip({ name, placed, ring }: { name: string; placed: PlacedMessage; ring: Ring }): ReactNode {
+  const { point, direction } = placed;
+  const tipWidth = name.length * 7 + 18;
+  const isSteep = Math.abs(direction[1]) > 0.8;
+  const outwards = (point[0] < ring.width / 2 ? -1 : 1) * (tipWidth / 2 + (isSteep ? 24 : -16));
+  const tipX =
+    Math.max(tipWidth / 2 + 6, Math.min(ring.width - tipWidth / 2 - 6, point[0] + outwards)) - point[0];
+  const tipY = isSteep && Math.abs(tipX) > tipWidth / 2 + 12 ? 0 : -38;
+  return (
+    <At point={[tipX, tipY]} className="tip">
+      <Box width={tipWidth} height={24} rx={6} fill="var(--ink)" />
+      <text className="on-fill">{name}</text>
+    </At>
   );
 }
 
