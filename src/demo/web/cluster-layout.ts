@@ -107,9 +107,7 @@ function thinOut(
   selectedId: number | undefined,
 ): readonly (PendingMessage & Pick<PlacedMessage, 'hiddenIds'>)[] {
   const links = new Map<string, PendingMessage[]>();
-  const rank = ({ message, status }: PendingMessage): number =>
-    Number(message.rpc === 'heartbeat') + 2 * Number(status === 'lost');
-  for (const each of pending.toSorted((a, b) => rank(a) - rank(b))) {
+  for (const each of pending.toSorted((a, b) => rankMessage(a) - rankMessage(b))) {
     const key = `${each.message.from}>${each.message.to}`;
     links.set(key, [...(links.get(key) ?? []), each]);
   }
@@ -126,4 +124,8 @@ function thinOut(
   return kept.toSorted(
     (a, b) => Number(b.status === 'held') - Number(a.status === 'held') || a.message.id - b.message.id,
   );
+}
+
+function rankMessage({ message, status }: PendingMessage): number {
+  return Number(message.rpc === 'heartbeat') + 2 * Number(status === 'lost');
 }

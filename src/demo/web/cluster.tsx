@@ -133,13 +133,12 @@ export function chooseBadge({ status, role }: ServerState): IconName | undefined
   return role === 'leader' ? 'leader' : undefined;
 }
 
-function Server(props: {
-  server: ServerState;
-  ring: Ring;
-  nowMs: number;
-  isSelected: boolean;
-  onSelect: ClusterProps['onSelect'];
-}): ReactNode {
+interface PartProps extends Pick<ClusterProps, 'onSelect'> {
+  readonly ring: Ring;
+  readonly isSelected: boolean;
+}
+
+function Server(props: PartProps & { server: ServerState; nowMs: number }): ReactNode {
   const { server, ring, nowMs, isSelected, onSelect } = props;
   const { id, status, currentTerm, electionTimer: timer, membership } = server;
   const point = ring.places.get(id) ?? [0, 0];
@@ -210,12 +209,7 @@ function Server(props: {
 const STATUS_WORDS = { inFlight: '', held: ', held', lost: ', lost' } as const;
 
 /** A message keeps to the right of its link, points at its receiver, and pulls its entries behind it. */
-function InFlight(props: {
-  placed: PlacedMessage;
-  ring: Ring;
-  isSelected: boolean;
-  onSelect: ClusterProps['onSelect'];
-}): ReactNode {
+function InFlight(props: PartProps & { placed: PlacedMessage }): ReactNode {
   const { placed, ring, isSelected, onSelect } = props;
   const { message, status, point, cargoCount, hiddenIds } = placed;
   const [dx, dy] = placed.direction;

@@ -23,13 +23,8 @@ export interface LogsProps {
 }
 
 /** Draws the logs, and the votes below them during a split vote. */
-export function Logs({
-  trace,
-  frameIndex,
-  selection,
-  onSelect,
-  startsUnfolded = false,
-}: LogsProps): ReactNode {
+export function Logs(props: LogsProps): ReactNode {
+  const { trace, frameIndex, selection, onSelect, startsUnfolded = false } = props;
   const [isUnfolded, setUnfolded] = useState(startsUnfolded);
   const capacity = useIsPhone() ? 6 : 7;
   const frame = trace[frameIndex];
@@ -46,15 +41,7 @@ export function Logs({
   const arriving = pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   )?.message;
-  const firstRemoved = servers.flatMap(({ id }) => removed.find(({ server }) => server === id) ?? []);
-  const marked = (isUnfolded ? removed : firstRemoved).map(({ index }) => index);
-  const oldest = Math.min(...servers.map(({ log }) => log[0]?.index ?? Infinity));
-  const everything = isUnfolded ? servers.flatMap(({ log }) => log.map(({ index }) => index)) : [];
-  const columns = chooseColumns(
-    servers,
-    [...new Set([...marked, ...everything]), ...removed.slice(-1).map(({ index }) => index)],
-    capacity,
-  );
+  const columns = chooseColumns(servers, listMarked(servers, removed, isUnfolded), capacity);
   const size = ballots.length > 0 ? 'flat' : servers.length > 5 ? 'low' : '';
   return (
     <>
@@ -69,34 +56,7 @@ export function Logs({
           className={`logs ${size} ${columns.length > 3 ? 'long' : ''} ${isUnfolded ? 'unfolded' : ''}`}
           aria-label="The logs, aligned by index"
         >
-          <thead>
-            <tr>
-              <th scope="col">index</th>
-              {columns.map(({ first, last, isFolded }) => (
-                <th key={first} scope="col" className={isFolded ? 'fold' : 'index'}>
-                  {!isFolded ? (
-                    first
-                  ) : last < oldest || isUnfolded ? (
-                    '⋯'
-                  ) : (
-                    <button
-                      aria-label={`Show indexes ${first} to ${last}`}
-                      title={`Show indexes ${first} to ${last}`}
-                      onClick={() => setUnfolded(true)}
-                    >
-                      ⋯
-                    </button>
-                  )}
-                </th>
-              ))}
-              <th scope="col" className="known">
-                next<span>Index</span>
-              </th>
-              <th scope="col" className="known">
-                match<span>Index</span>
-              </th>
-            </tr>
-          </thead>
+          <Heading columns={columns} servers={servers} onUnfold={() => setUnfolded(true)} />
           <tbody>
             {servers.map((server) => (
               <Row
@@ -119,6 +79,61 @@ export function Logs({
       <RemovalNote removed={removed} />
       {ballots.length > 0 && <Votes ballots={ballots} servers={servers} />}
     </>
+  );
+}
+
+/** Lists the indexes that must get a column: where each server's removed entries begin, or all of them when unfolded. */
+function listMarked(
+  servers: readonly ServerState[],
+  removed: readonly RemovedEntry[],
+  isUnfolded: boolean,
+): readonly number[] {
+  const entries = isUnfolded
+    ? [...removed, ...servers.flatMap(({ log }) => log)]
+    : [
+        ...servers.flatMap(({ id }) => removed.find(({ server }) => server === id) ?? []),
+        ...removed.slice(-1),
+      ];
+  return [...new Set(entries.map(({ index }) => index))];
+}
+
+function Heading(props: {
+  columns: readonly Column[];
+  servers: readonly ServerState[];
+  onUnfold: () => void;
+}): ReactNode {
+  const { columns, servers, onUnfold } = props;
+  // Indexes before this one exist only in snapshots, so there is nothing to unfold.
+  const oldest = Math.min(...servers.map(({ log }) => log[0]?.index ?? Infinity));
+  return (
+    <thead>
+      <tr>
+        <th scope="col">index</th>
+        {columns.map(({ first, last, isFolded }) => (
+          <th key={first} scope="col" className={isFolded ? 'fold' : 'index'}>
+            {!isFolded ? (
+              first
+            ) : last < oldest ? (
+              '⋯'
+            ) : (
+              <button
+                aria-label={`Show indexes ${first} to ${last}`}
+                title={`Show indexes ${first} to ${last}`}
+                onClick={onUnfold}
+              >
+                ⋯
+              </button>
+            )}
+          </th>
+        ))}
+        <th scope="col" className="known">
+          next<span>Index</span>
+        </th>
+        <th scope="col" className="known">
+          match<span>Index</span>
+        </th>
+      </tr>
+    </thead>
   );
 }
 

@@ -30,16 +30,9 @@ const SPEEDS = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1];
 /** The track grows in steps of this size, so that it does not move under the pointer. */
 const GROWTH_MS = 500;
 
-/** Draws the controls and the track. An invisible range input covers the track, and handles the pointer and the keys. */
+/** Draws the controls of time around the track. */
 export function Timeline(props: TimelineProps): ReactNode {
-  const { trace, nowMs, endMs, violation, isPlaying, speed, onSeek, onPlayPause, onStep, onSpeed } = props;
-  const { terms, marks } = useMemo(() => summarize(trace), [trace, trace.at(-1)]);
-  const startMs = trace[0]?.atMs ?? 0;
-  const spanMs = (Math.floor((endMs - startMs) / GROWTH_MS) + 1) * GROWTH_MS;
-  const percent = (ms: number): string => `${(100 * ms) / spanMs}%`;
-  const violatedMs = violation && trace[violation.frameIndex]?.atMs;
-  const seconds = `${(nowMs / 1000).toFixed(3)} s`;
-  const shownMarks = spreadOut(marks, spanMs / (useIsPhone() ? 14 : 42));
+  const { nowMs, isPlaying, speed, onPlayPause, onStep, onSpeed } = props;
   return (
     <footer className="timeline">
       <button className="quiet" aria-label="Step back" title="Step back" onClick={() => onStep(-1)}>
@@ -51,56 +44,8 @@ export function Timeline(props: TimelineProps): ReactNode {
       <button className="quiet" aria-label="Step forward" title="Step forward" onClick={() => onStep(1)}>
         <Icon name="step" />
       </button>
-      <div className="track">
-        {terms.map(({ term, atMs }, i) => (
-          <div
-            key={term}
-            className="band"
-            aria-hidden="true"
-            style={{
-              ...termStyle(term),
-              left: percent(atMs - startMs),
-              width: percent((terms[i + 1]?.atMs ?? endMs) - atMs),
-            }}
-          >
-            <span>
-              <span>term </span>
-              {term}
-            </span>
-          </div>
-        ))}
-        <input
-          type="range"
-          aria-label="Time"
-          aria-valuetext={`${seconds}, term ${terms.findLast(({ atMs }) => atMs <= nowMs)?.term ?? 0}`}
-          min={startMs}
-          max={startMs + spanMs}
-          step="any"
-          value={nowMs}
-          onChange={({ target }) => onSeek(Math.min(endMs, target.valueAsNumber))}
-        />
-        {shownMarks.map(({ atMs, icon, text, placeMs }, i) => (
-          <span
-            key={i}
-            className="mark"
-            role="img"
-            aria-label={text}
-            title={text}
-            style={{ left: percent(placeMs - startMs) }}
-            onClick={() => onSeek(atMs)}
-          >
-            <Icon name={icon} />
-          </span>
-        ))}
-        {violatedMs !== undefined && (
-          <i className="head violated" style={{ left: percent(violatedMs - startMs) }} />
-        )}
-        <i
-          className={`head ${nowMs >= (violatedMs ?? Infinity) ? 'violated' : ''}`}
-          style={{ left: percent(nowMs - startMs) }}
-        />
-      </div>
-      <b className="roomy">{seconds}</b>
+      <Track {...props} />
+      <b className="roomy">{formatSeconds(nowMs)}</b>
       <select
         aria-label="Speed"
         title="Speed"
@@ -114,6 +59,72 @@ export function Timeline(props: TimelineProps): ReactNode {
           ))}
       </select>
     </footer>
+  );
+}
+
+function formatSeconds(ms: number): string {
+  return `${(ms / 1000).toFixed(3)} s`;
+}
+
+/** An invisible range input covers the track, and handles the pointer and the keys. */
+function Track(props: TimelineProps): ReactNode {
+  const { trace, nowMs, endMs, violation, onSeek } = props;
+  const { terms, marks } = useMemo(() => summarize(trace), [trace, trace.at(-1)]);
+  const startMs = trace[0]?.atMs ?? 0;
+  const spanMs = (Math.floor((endMs - startMs) / GROWTH_MS) + 1) * GROWTH_MS;
+  const percent = (ms: number): string => `${(100 * ms) / spanMs}%`;
+  const violatedMs = violation && trace[violation.frameIndex]?.atMs;
+  const shownMarks = spreadOut(marks, spanMs / (useIsPhone() ? 14 : 42));
+  return (
+    <div className="track">
+      {terms.map(({ term, atMs }, i) => (
+        <div
+          key={term}
+          className="band"
+          aria-hidden="true"
+          style={{
+            ...termStyle(term),
+            left: percent(atMs - startMs),
+            width: percent((terms[i + 1]?.atMs ?? endMs) - atMs),
+          }}
+        >
+          <span>
+            <span>term </span>
+            {term}
+          </span>
+        </div>
+      ))}
+      <input
+        type="range"
+        aria-label="Time"
+        aria-valuetext={`${formatSeconds(nowMs)}, term ${terms.findLast(({ atMs }) => atMs <= nowMs)?.term ?? 0}`}
+        min={startMs}
+        max={startMs + spanMs}
+        step="any"
+        value={nowMs}
+        onChange={({ target }) => onSeek(Math.min(endMs, target.valueAsNumber))}
+      />
+      {shownMarks.map(({ atMs, icon, text, placeMs }, i) => (
+        <span
+          key={i}
+          className="mark"
+          role="img"
+          aria-label={text}
+          title={text}
+          style={{ left: percent(placeMs - startMs) }}
+          onClick={() => onSeek(atMs)}
+        >
+          <Icon name={icon} />
+        </span>
+      ))}
+      {violatedMs !== undefined && (
+        <i className="head violated" style={{ left: percent(violatedMs - startMs) }} />
+      )}
+      <i
+        className={`head ${nowMs >= (violatedMs ?? Infinity) ? 'violated' : ''}`}
+        style={{ left: percent(nowMs - startMs) }}
+      />
+    </div>
   );
 }
 

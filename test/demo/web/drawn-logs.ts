@@ -47,7 +47,11 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
       ...entry,
       isFilled: html.includes('cell committed'),
     })),
-    struckOut: read(/<del[^>]*><b>(\d+)<\/b><span>(.*?)</).map(({ html: _, ...entry }) => entry),
+    struckOut: read(/<del[^>]*><b>(\d+)<\/b><span>(.*?)</).map(({ index, term, command }) => ({
+      index,
+      term,
+      command,
+    })),
     folds: cells
       .filter(({ html }) => html.includes('⋯'))
       .map((cell) => [(headings[cell.column - 1] ?? 0) + 1, (headings[cell.column + 1] ?? 0) - 1]),
