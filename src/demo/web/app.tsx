@@ -162,7 +162,13 @@ function Picture(props: {
     <>
       <main className="stage">
         {props.toggle}
-        <Cluster frame={frame} nowMs={view.nowMs} selection={selection} onSelect={select} />
+        <Cluster
+          trace={view.trace}
+          frame={frame}
+          nowMs={view.nowMs}
+          selection={selection}
+          onSelect={select}
+        />
       </main>
       <aside>
         <section aria-label="Logs">
