@@ -19,7 +19,7 @@ run until leader n2
 test('check proves a level, and ends with 0', async () => {
   const { code, out, err } = await runHere(['lesson', 'check', '-'], { stdin: LEVEL });
   expect(out).toMatch(
-    /^ok {5}The solution solves the level after \d+ ms: leader n2\nok {5}Without "crash n1", the solution does not solve the level\n$/,
+    /^ok {5}The solution solves the level after \d+ ms: leader n2\nok {5}Without "crash n1" \(line \d+\), the solution does not solve the level\n$/,
   );
   expect(err).toBe('"Away with n1": 2 checks passed, 0 failed\n');
   expect(code).toBe(0);

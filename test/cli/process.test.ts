@@ -361,7 +361,7 @@ describe('demo --screen-reader', () => {
     await demo.printed(/A real cluster of 3 nodes is ready/);
     await demo.printed(/n\d wins term \d/);
     demo.child.stdin.write('write color red\n');
-    await demo.printed(/write color red: at index \d+\./);
+    await demo.printed(/set color red: at index \d+\./);
     demo.child.stdin.write('quit\n');
     expect(await demo.finished).toMatchObject({ end: 0, err: '' });
   });

@@ -384,7 +384,7 @@ function answered(form: ConditionResult, says: string): Form {
 /** The form of every condition, with its meaning. */
 export const CONDITIONS: readonly { readonly form: string; readonly says: string }[] = [
   ...FORMS,
-  { form: 'color = red', says: 'the leader has this value; add "on n1" to check n1' },
+  { form: 'x = 1', says: 'the leader has this value; add "on n1" to check n1' },
 ];
 
 /** Parses a condition. @returns undefined for anything else */

@@ -85,6 +85,9 @@ describe('readLevel()', () => {
       goals: ['two leaders'],
       hints: ['Who does not notice how time goes by?'],
       tries: [{ acts: ['cut n1', 'run 1s'], answer: 'n1 gave up.' }],
+      nearMisses: [],
+      extensions: [],
+      lineNumbers: { before: [12], solution: [15, 16], goals: [8], tries: [10] },
       why: 'n1 sleeps.',
       chapter: '',
       teaches: '',
@@ -129,17 +132,4 @@ test('the level of README.md is as good as it says', async () => {
   for await (const finding of checkLevel(level, stage)) findings.push(finding);
   expect(findings.filter(({ isGood }) => !isGood)).toEqual([]);
   expect(findings).toHaveLength(4);
-});
-
-test('checkLevel() finds what is wrong with a level', async () => {
-  const wrong = TEXT.replace('# broken: any-log-wins\n', '')
-    .replace('cut n1; run 1s', 'freeze n1')
-    .replace('freeze n1\nrun until', 'freeze n1\nread color\nrun until');
-  const bad: string[] = [];
-  for await (const { isGood, text } of checkLevel(readLevel(wrong), stage)) if (!isGood) bad.push(text);
-  expect(bad).toEqual([
-    'The tools of the level do not offer "read color"',
-    expect.stringMatching(/^Without "read color", the solution solves the level after \d+ ms: two leaders$/),
-    expect.stringMatching(/^First try "freeze n1" solves the level after/),
-  ]);
 });

@@ -36,13 +36,13 @@ test('reports events, answers and the status as sentences', async () => {
   await ask('status', /^There is no leader\.$/m);
   await ask('run 1s', /^n1 wins term 1: .*\.$[^]*run 1s: done/m);
   await ask('set color red', /Time is paused/);
-  await ask('run 1s', /^write color red: at index \d+\.$[^]*run 1s: done/m);
+  await ask('run 1s', /^set color red: at index \d+\.$[^]*run 1s: done/m);
   await ask('crash n2', /^crash n2: done\.$/m);
   await ask('cut n3', /done/);
   const status = await ask('status', /Acknowledged writes: 1\. The history is linearizable\./);
   expect(status).toMatch(/^n1 is leader in term 1, .*\nn2 is crashed.*\nn3 is follower .*isolated/m);
   await ask('set color blue via n1', /Time is paused/);
-  await ask('run 1s', /^write color blue via n1 has an unknown outcome: [^]*run 1s: done/m);
+  await ask('run 1s', /^set color blue via n1 has an unknown outcome: [^]*run 1s: done/m);
 });
 
 test('explains what it cannot do', async () => {

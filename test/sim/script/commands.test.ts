@@ -22,6 +22,8 @@ describe('parseCommand()', () => {
   test('takes the words of people who come from elsewhere', () => {
     expect(actOf('set x 1')).toEqual(actOf('write x 1'));
     expect(actOf('get x')).toEqual(actOf('read x'));
+    expect(actOf('del x')).toEqual(actOf('delete x'));
+    expect(actOf('isolate leader')).toEqual(actOf('cut leader'));
     expect(actOf('crash 3')).toEqual({ kind: 'crash', node: 3 });
     expect(actOf('  partition 1 2|3 4 5 ')).toEqual({
       kind: 'partition',
@@ -50,9 +52,9 @@ describe('parseCommand()', () => {
     ['crash n1 n2', /crash n1/],
     ['partition n1 n2', /partition n1 n2 \| n3 n4 n5/],
     ['partition n1 | n1', /partition/],
-    ['write color', /write color red/],
-    ['cas color red', /cas color red blue/],
-    ['read a b', /read color/],
+    ['set x', /set x 1/],
+    ['cas color red', /cas x 1 2/],
+    ['get a b', /get x/],
     ['load', /load on, or load off/],
     ['load 501', /or load 500/],
     ['load 1.5', /or load 500/],
