@@ -74,6 +74,11 @@ export interface RaftConfig {
   readonly checkQuorum: boolean;
   /** Leader stickiness (§6, thesis §4.2.3): a node ignores RequestVote within an election timeout of hearing from a leader. */
   readonly stickiness: boolean;
+  /**
+   * A leader begins its term with a no-op entry (§8). Only a lesson switches this off, to get the logs of Figure 8. Reads and
+   * membership changes then wait until the leader has committed the first command of its term.
+   */
+  readonly noop: boolean;
 }
 
 /** The settings with which a node holds elections as in Figure 2 of the paper. */
@@ -104,6 +109,7 @@ export const RAFT_CONFIG: RaftConfig = {
   preVote: true,
   checkQuorum: true,
   stickiness: true,
+  noop: true,
 };
 
 /** The chosen settings, completed with defaults. */

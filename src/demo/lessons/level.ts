@@ -60,6 +60,7 @@ const HEADERS = [
   'broken',
   'extensions',
   'messages',
+  'no-op',
   'question',
   'answer',
   'try',
@@ -173,11 +174,13 @@ function fieldsOf(
   const [cluster] = each('cluster', readCluster);
   const [broken] = each('broken', readBroken);
   const [singleEntries] = each('messages', readMessages);
+  const [omitsNoop] = each('no-op', readNoop);
   const question = readQuestion(all('question'), all('answer'));
   return {
     ...(cluster ?? { nodes: 0, seed: 0, eager: [] }),
     ...(broken === undefined ? {} : { broken }),
     ...(singleEntries === undefined ? {} : { singleEntries }),
+    ...(omitsNoop === undefined ? {} : { omitsNoop }),
     ...(question === undefined ? {} : { question }),
     extensions: [...new Set(each('extensions', readExtensions).flat())],
     chapter: text('chapter'),
@@ -248,6 +251,11 @@ function readQuestion(questions: readonly Header[], answers: readonly Header[]):
 function readMessages(value: string, line: number): true {
   if (value !== SINGLE_ENTRIES)
     throw new ScriptFailure(line, `Write it like this: # messages: ${SINGLE_ENTRIES}`);
+  return true;
+}
+
+function readNoop(value: string, line: number): true {
+  if (value !== 'off') throw new ScriptFailure(line, 'Write it like this: # no-op: off');
   return true;
 }
 

@@ -70,6 +70,8 @@ export interface Beginning {
   readonly broken?: string;
   /** A leader sends one entry per message, so that users can deliver them one by one. */
   readonly singleEntries?: true;
+  /** A new leader appends no no-op entry, as in the figures of the paper. */
+  readonly omitsNoop?: true;
 }
 
 /** A command of the user, with its time. */

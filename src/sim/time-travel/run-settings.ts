@@ -14,6 +14,7 @@ export interface RunSettings extends Pick<Beginning, 'seed' | 'eager' | 'isTrace
   /** See `Beginning`. */
   readonly broken: string | undefined;
   readonly singleEntries?: true | undefined;
+  readonly omitsNoop?: true | undefined;
   readonly extensions?: Beginning['extensions'];
   readonly nodes: readonly number[];
   /** The first voters. */
@@ -113,6 +114,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
         electionMs: ELECTION_MS,
         heartbeatMs: 50,
         quiesceAfterMs: sleepAfterMs,
+        noop: choice.omitsNoop !== true,
         preVote: extensions.includes('pre-vote'),
         checkQuorum: extensions.includes('check-quorum'),
         stickiness: extensions.includes('stickiness'),

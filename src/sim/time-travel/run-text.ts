@@ -59,6 +59,7 @@ const RUN: Codec<SharedRun> = codecOf(
     position: objectOf({ step: natural(0, STEPS_MAX), atMs: float(0), actCount: natural(), hash: line }),
     broken: optional(line),
     singleEntries: optional(mark),
+    omitsNoop: optional(mark),
     extensions: optional(listOf(oneOf(...EXTENSIONS), EXTENSIONS.length)),
   }),
 );

@@ -66,7 +66,7 @@ export function timeControls(parts: Parts): TimeControl {
 
 async function restart(
   { run, travel, data, breaker, startNodes }: Parts,
-  { nodes, seed, eager, broken, singleEntries, extensions, isTraced }: Beginning,
+  { nodes, seed, eager, broken, singleEntries, omitsNoop, extensions, isTraced }: Beginning,
 ): Promise<void> {
   if (!data.identity.isNew)
     throw new OxideError(
@@ -76,7 +76,7 @@ async function restart(
   breaker?.(broken);
   const ids = Array.from({ length: nodes }, (_, i) => i + 1);
   data.identity.useUp(nodes);
-  const beginning = { seed, eager, broken, singleEntries, extensions, isTraced };
+  const beginning = { seed, eager, broken, singleEntries, omitsNoop, extensions, isTraced };
   await travel.restart({ ...run.settings, ...beginning, nodes: ids, founders: ids });
   // The id of a node that this run adds must not depend on earlier runs.
   data.identity.releaseRemovedIds();
@@ -85,7 +85,7 @@ async function restart(
 
 async function share({ run, past, data }: Parts): Promise<string> {
   const { isNew, engine } = data.identity;
-  const { seed, nodes, eager, broken, singleEntries, extensions, sleepAfterMs } = run.settings;
+  const { seed, nodes, eager, broken, singleEntries, omitsNoop, extensions, sleepAfterMs } = run.settings;
   if (!isNew)
     throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
   const position = past.position ?? run.position;
@@ -95,7 +95,7 @@ async function share({ run, past, data }: Parts): Promise<string> {
     nodes: nodes.length,
     eager,
     engine,
-    ...given({ broken, singleEntries, extensions, sleepAfterMs }),
+    ...given({ broken, singleEntries, omitsNoop, extensions, sleepAfterMs }),
     acts: run.actsBefore(position),
     position,
   });

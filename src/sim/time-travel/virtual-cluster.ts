@@ -56,7 +56,7 @@ const QUIET = { kind: 'time', text: 'nothing happened for a second' } as const;
 export interface VirtualClusterOptions
   extends
     Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
-    Pick<Beginning, 'seed' | 'broken' | 'singleEntries' | 'extensions'> {
+    Pick<Beginning, 'seed' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'> {
   /** See {@link ClusterOptions}. */
   readonly sleepAfterMs?: number | undefined;
   /** See {@link Beginning}. Default: none. */
@@ -128,8 +128,8 @@ export class VirtualCluster implements ShownCluster {
 
   private constructor(options: VirtualClusterOptions, data: ClusterData) {
     const { ids, founders, cluster, engine } = data.identity;
-    const { seed, eager = [], broken, singleEntries, extensions, sleepAfterMs } = options;
-    const chosen = { seed, eager, broken, singleEntries, extensions, sleepAfterMs };
+    const { seed, eager = [], broken, singleEntries, omitsNoop, extensions, sleepAfterMs } = options;
+    const chosen = { seed, eager, broken, singleEntries, omitsNoop, extensions, sleepAfterMs };
     this.#options = options;
     this.#data = data;
     this.#host = this.#newHost(seed);
