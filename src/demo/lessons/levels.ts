@@ -5,8 +5,9 @@ import { EXTENSION_LEVELS } from './levels/extensions.ts';
 import { ELECTION_LEVELS } from './levels/leader-election.ts';
 import { REPLICATION_LEVELS } from './levels/log-replication.ts';
 import { MAJORITY_LEVELS } from './levels/majority.ts';
-import { MEMORY_LEVELS } from './levels/memory.ts';
-import { MESSAGE_LEVELS } from './levels/messages.ts';
+import { NETWORK_LEVELS } from './levels/networks.ts';
+import { PERSISTENCE_LEVELS } from './levels/persistence.ts';
+import { UP_TO_DATE_LEVELS } from './levels/up-to-date.ts';
 import { SNAPSHOT_AND_MEMBERSHIP_LEVELS } from './levels/snapshots-and-membership.ts';
 
 /** The order is fixed: a level's number is the slot of its mark in links. */
@@ -14,8 +15,9 @@ export const LEVELS: readonly (Level & Required<Pick<Level, 'number'>>)[] = [
   ...ELECTION_LEVELS,
   ...REPLICATION_LEVELS,
   ...MAJORITY_LEVELS,
-  ...MEMORY_LEVELS,
-  ...MESSAGE_LEVELS,
+  ...UP_TO_DATE_LEVELS,
+  ...PERSISTENCE_LEVELS,
+  ...NETWORK_LEVELS,
   ...SNAPSHOT_AND_MEMBERSHIP_LEVELS,
   ...EXTENSION_LEVELS,
   FINAL_LEVEL,

@@ -1,79 +1,76 @@
 /**
- * "Now with the rule on": repeats the acts that solved a level on nodes that follow all rules, and finds the first
- * "objection": the event where the rule makes a difference. Both runs are the same until then.
+ * "Replay with the rule on": repeats the moves that solved a level on servers that follow all rules, and finds the objection, which is
+ * the first thing that the rule prevents. It compares the traces of both runs, and explains the difference in the terms of the paper.
  */
-import type { ClusterEvent } from '../../cluster/view.ts';
+import { majority } from '../../raft/quorum.ts';
+import type { Stage } from '../../sim/script/executor.ts';
+import { nextLineAfter } from '../../sim/script/script.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
+import { findEntry, findTerm } from '../../sim/time-travel/safety.ts';
+import type { Frame, LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { actIn, takePosition } from './lesson.ts';
 import type { Level } from './level.ts';
-import { endOf, nextLineAfter } from '../../sim/script/script.ts';
-import type { Stage } from '../../sim/script/executor.ts';
-import type { StageAnswer } from '../../sim/script/action.ts';
 
-/** The first event that differs because of the rule. */
+/** What the rule did, and when. */
 export interface Objection {
   readonly atMs: number;
-  /** `n3 refuses n1 its pre-vote for term 3: log older: 6@1 < 5@2`. It may contain data of clients: sanitize it before showing it. */
+  /** A sentence or two of lesson markup. It may contain keys and values that the learner chose. */
   readonly text: string;
 }
 
-/** Time for the effects of the last act. */
-const AFTER_MS = 2000;
-/** Shorter than the time between any two events, so that an act follows the event that led to it. */
+/** The time that is left for the effects of the last move. */
+const AFTER_MS = 3000;
+/** Once a rule has had an effect, the same messages may take this much longer in one run than in the other. */
+const SETTLE_MS = 15;
+/** This is shorter than the time between any two events, so that a move follows the event that led to it. */
 const JUST_MS = 1e-6;
 
-interface ReportedEvent extends Objection {
-  readonly isRefusal: boolean;
-}
-
-interface Run {
-  readonly events: readonly ReportedEvent[];
-  /** By request. A repeated request has its last answer. */
-  readonly answers: ReadonlyMap<string, Objection>;
+/** A step of a run that a rule might prevent. */
+interface Step {
+  /** The same step has the same key in both runs. */
+  readonly key: string;
+  readonly atMs: number;
+  /** Says why the step does not happen, given the other run up to then. It returns undefined if no rule stands in the way. */
+  readonly explain: (frame: Frame, trace: Trace) => string | undefined;
 }
 
 /**
- * Plays the learner's acts with and without the rule, and stops the run with the rule at the objection. That is
- * a node's refusal, or else a different answer to a client, or else the first event that differs.
+ * Plays the learner's moves without and with the rule, and leaves the run with the rule stopped at the objection.
  *
  * @param acts `stage.time.commands()` of the run that solved the level, read before this starts other runs
- * @returns undefined when the rule makes no difference to these acts
+ * @returns undefined when the rule makes no difference to these moves
  */
 export async function findObjection(
   level: Level,
   acts: readonly TimedCommand[],
   stage: Stage,
 ): Promise<Objection | undefined> {
-  const { broken: _, ...sound } = level;
-  const objection = difference(await play(level, acts, stage), await play(sound, acts, stage));
-  if (objection !== undefined) await play(sound, acts, stage, objection.atMs);
+  const { broken: _, ...correct } = level;
+  await play(level, acts, stage);
+  const violatedMs = stage.time.trace()[stage.time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
+  const steps = listSteps(stage.time.trace()).filter(({ atMs }) => atMs <= violatedMs);
+  await play(correct, acts, stage);
+  const objection = findPrevented(steps, stage.time.trace(), acts[0]?.atMs ?? 0);
+  if (objection !== undefined) await play(correct, acts, stage, objection.atMs);
   return objection;
 }
 
-/** Plays each act at its time. @param untilMs the end; default: once the effects of the last act have shown */
+/** Plays each move at its time, and stops at `untilMs`. */
 async function play(
-  level: Omit<Level, 'broken'>,
+  level: Level,
   acts: readonly TimedCommand[],
   stage: Stage,
   untilMs: number = (acts.at(-1)?.atMs ?? 0) + AFTER_MS,
-): Promise<Run> {
+): Promise<void> {
   await takePosition(level, stage);
-  const run = new Listener(stage);
-  try {
-    for (const { atMs, text } of acts) {
-      if (atMs > untilMs) break;
-      await runTo(atMs, stage);
-      const act = actIn(text);
-      const answered = stage.perform(act);
-      if (act.kind === 'request') void run.hear(text, answered);
-      // An act that was impossible for the learner is so again.
-      await nextLineAfter(act, answered).catch(() => undefined);
-    }
-    await runTo(untilMs, stage);
-  } finally {
-    run.stop();
+  for (const { atMs, text } of acts) {
+    if (atMs > untilMs) break;
+    await runTo(atMs, stage);
+    const act = actIn(text);
+    // With the rule on, a move may be impossible, for example because its message was never sent.
+    await nextLineAfter(act, stage.perform(act)).catch(() => undefined);
   }
-  return run;
+  await runTo(untilMs, stage);
 }
 
 async function runTo(atMs: number, { time }: Stage): Promise<void> {
@@ -81,65 +78,164 @@ async function runTo(atMs: number, { time }: Stage): Promise<void> {
   if (ms > 0) await time.runFor(ms, () => false);
 }
 
-/** Records the events and answers of a run from now on. */
-class Listener implements Run {
-  readonly events: ReportedEvent[] = [];
-  readonly answers: Map<string, Objection> = new Map();
-  readonly #stage: Stage;
-  readonly #stopListening: () => void;
-  #isOn = false;
-
-  constructor(stage: Stage) {
-    this.#stage = stage;
-    // Earlier events are delivered at once, and skipped.
-    this.#stopListening = stage.cluster.onEvent((event) => this.#isOn && this.events.push(reported(event)));
-    this.#isOn = true;
-  }
-
-  async hear(request: string, answered: Promise<StageAnswer>): Promise<void> {
-    const text = await endOf(answered);
-    if (this.#isOn)
-      this.answers.set(request, { atMs: this.#stage.clock.nowMs(), text: `${request}: ${text}` });
-  }
-
-  stop(): void {
-    this.#isOn = false;
-    this.#stopListening();
-  }
-}
-
-function reported({ atMs, node, kind, text }: ClusterEvent): ReportedEvent {
-  const isRefusal =
-    kind === 'refuse' ||
-    kind === 'unelected' ||
-    (kind === 'vote' && !text.startsWith('grants')) ||
-    (kind === 'role' && text.includes('majority'));
-  return { atMs, text: node === 0 ? text : `n${node} ${text}`, isRefusal };
-}
-
-/** Prefers a refusal, then a client's answer, then the first difference. */
-function difference(broken: Run, sound: Run): Objection | undefined {
-  const news = newIn(sound, broken);
-  const [gone] = newIn(broken, sound);
-  const withheld = gone && { atMs: gone.atMs, text: `This does not happen now: ${gone.text}` };
-  const [first] = news;
-  const isLater = first === undefined || (withheld !== undefined && withheld.atMs < first.atMs);
-  return (
-    news.find(({ isRefusal }) => isRefusal) ?? otherAnswer(broken, sound) ?? (isLater ? withheld : first)
-  );
-}
-
-/** The events of one run that the other lacks. */
-function newIn(run: Run, other: Run): readonly ReportedEvent[] {
-  const known = new Set(other.events.map(({ text }) => text));
-  return run.events.filter(({ text }) => !known.has(text));
-}
-
-function otherAnswer(broken: Run, sound: Run): Objection | undefined {
-  for (const [request, before] of broken.answers) {
-    const now = sound.answers.get(request);
-    if (now === undefined) return { atMs: before.atMs, text: `${request}: no answer` };
-    if (now.text !== before.text) return now;
+/** Finds the first of the steps from `startMs` on that a rule keeps out of `trace`. */
+function findPrevented(steps: readonly Step[], trace: Trace, startMs: number): Objection | undefined {
+  const ownSteps = listSteps(trace);
+  for (const { key, atMs: stepMs, explain } of steps) {
+    if (stepMs < startMs) continue;
+    if (ownSteps.some((own) => own.key === key && Math.abs(own.atMs - stepMs) <= SETTLE_MS)) continue;
+    const past = trace.filter(({ atMs }) => atMs <= stepMs + SETTLE_MS);
+    for (const atMs of [stepMs, stepMs + SETTLE_MS]) {
+      const frame = past.findLast((each) => each.atMs <= atMs);
+      const text = frame && explain(frame, past);
+      if (text !== undefined) return { atMs, text };
+    }
   }
   return undefined;
+}
+
+function listSteps(trace: Trace): readonly Step[] {
+  const steps: Step[] = [];
+  const requests = new Map<number, string>();
+  for (const [i, { atMs, servers, occurrences }] of trace.entries()) {
+    for (const server of servers) {
+      const before = findServer(trace[i - 1], server.id);
+      if (before !== undefined && before !== server) steps.push(...listChanges(before, server, atMs));
+    }
+    for (const each of occurrences) {
+      if (each.kind === 'request') requests.set(each.id, each.text);
+      if (each.kind !== 'response' || each.outcome !== 'ok') continue;
+      const request = requests.get(each.id) ?? '';
+      const explain: Step['explain'] = (frame, past) =>
+        explainResponse(request, findServer(frame, each.server), past);
+      steps.push({ key: `${request}: ${each.text}`, atMs, explain });
+    }
+  }
+  return steps;
+}
+
+/** Lists what one server did between two frames. */
+function listChanges(before: ServerState, after: ServerState, atMs: number): readonly Step[] {
+  const { id, currentTerm: term, votedFor, role, commitIndex } = after;
+  const steps: Step[] = [];
+  const add = (
+    what: string,
+    explain: (server: ServerState, frame: Frame, trace: Trace) => string | undefined,
+  ): void => {
+    const explainAt: Step['explain'] = (frame, trace) => {
+      const server = findServer(frame, id);
+      return server && explain(server, frame, trace);
+    };
+    steps.push({ key: `n${id} ${what}`, atMs, explain: explainAt });
+  };
+  const isNewVote = votedFor !== before.votedFor || term !== before.currentTerm;
+  if (isNewVote && votedFor !== undefined && votedFor !== id)
+    add(`votes for n${votedFor} in ${term}`, (voter, frame, trace) =>
+      explainVote(voter, findServer(frame, votedFor), term, trace),
+    );
+  if (role === 'leader' && before.role !== 'leader')
+    add(`leads ${term}`, (candidate, frame) => explainElection(candidate, term, frame));
+  const committed = findEntry(after, commitIndex);
+  if (role === 'leader' && commitIndex > before.commitIndex && committed !== undefined)
+    add(`commits ${commitIndex}`, (leader, frame) => explainCommit(leader, committed, frame));
+  if (after.log === before.log) return steps;
+  const deleted = before.log.findLast(({ index }) => index > (after.log.at(-1)?.index ?? 0));
+  if (deleted !== undefined) add(`deletes ${deleted.index}`, (server) => explainKept(server, deleted, after));
+  const previous = before.log.at(-1);
+  const appended = previous && findEntry(after, previous.index + 1);
+  if (
+    role === 'follower' &&
+    appended !== undefined &&
+    findTerm(after, appended.index - 1) === previous?.term &&
+    previous !== undefined
+  )
+    add(`appends ${appended.term} after ${previous.index} of ${previous.term}`, (_, frame) =>
+      explainRejection(id, previous, frame),
+    );
+  return steps;
+}
+
+function explainVote(
+  voter: ServerState,
+  candidate: ServerState | undefined,
+  term: number,
+  trace: Trace,
+): string | undefined {
+  if (candidate === undefined || voter.votedFor === candidate.id) return undefined;
+  const isWiped = trace.some(({ occurrences }) =>
+    occurrences.some((each) => each.kind === 'command' && each.text === `wipe n${voter.id}`),
+  );
+  if (isWiped)
+    return `n${voter.id} has lost its persistent state, so the others no longer accept it as a member. n${candidate.id} does not get its vote.`;
+  if (voter.currentTerm !== term) return undefined;
+  const refusal = `n${voter.id} refuses to vote for n${candidate.id}`;
+  if (voter.votedFor !== undefined)
+    return `${refusal}: it has already voted for n${voter.votedFor} in term ${term}, and \`votedFor\` is on stable storage.`;
+  const [own, theirs] = [voter.log.at(-1), candidate.log.at(-1)];
+  if (own === undefined || theirs === undefined) return undefined;
+  const reason = `${refusal}, because its own log is more up-to-date`;
+  if (own.term > theirs.term)
+    return `${reason}: it ends in term ${own.term}, and the candidate’s in term ${theirs.term}.`;
+  if (own.term < theirs.term || own.index <= theirs.index) return undefined;
+  return `${reason}: both end in term ${own.term}, but its own at index ${own.index} and the candidate’s at index ${theirs.index}.`;
+}
+
+function explainElection(candidate: ServerState, term: number, { servers }: Frame): string | undefined {
+  const { id, role, currentTerm, votes } = candidate;
+  if (role !== 'candidate' || currentTerm !== term) return undefined;
+  const voters = votes.map((voter) => `n${voter}`).toSorted();
+  return `n${id} stays a candidate in term ${term}. It has the ${votes.length === 1 ? 'vote' : 'votes'} of ${voters.join(' and ')}, and a majority is ${majority(servers.length)} different servers.`;
+}
+
+function explainCommit(leader: ServerState, entry: LogEntry, { servers }: Frame): string | undefined {
+  const { id, role, status, currentTerm, commitIndex } = leader;
+  if (role !== 'leader' || status === 'crashed' || commitIndex >= entry.index) return undefined;
+  const count = servers.filter((server) => findTerm(server, entry.index) === entry.term).length;
+  const start = `n${id} does not commit ${describeEntry(entry)}`;
+  if (count < majority(servers.length))
+    return `${start}: only ${count} of ${servers.length} servers store it, and a majority is ${majority(servers.length)}.`;
+  if (entry.term === currentTerm) return undefined;
+  return `${start}, although ${count} of ${servers.length} servers store it: the entry is of term ${entry.term}, and n${id} leads term ${currentTerm}. An uncommitted entry may still be overwritten.`;
+}
+
+/** @param loser the same server in the other run, just after it has lost the entry */
+function explainKept(server: ServerState, entry: LogEntry, loser: ServerState): string | undefined {
+  if (findTerm(server, entry.index) !== entry.term) return undefined;
+  const start = `n${server.id} keeps ${describeEntry(entry)}`;
+  return loser.status === 'crashed' || loser.commitIndex === 0
+    ? `${start}: it had synced the entry to stable storage before the entry could be committed.`
+    : `${start}: the AppendEntries is shorter than its log, but does not conflict with it.`;
+}
+
+/** @param previous the entry after which the follower appended in the other run */
+function explainRejection(id: number, previous: LogEntry, { servers }: Frame): string | undefined {
+  const leader = servers
+    .filter(({ role, status }) => role === 'leader' && status !== 'crashed')
+    .toSorted((a, b) => b.currentTerm - a.currentTerm)[0];
+  const term = leader && findTerm(leader, previous.index);
+  if (term === undefined || term === previous.term) return undefined;
+  return `n${id} rejects AppendEntries, because the consistency check fails: \`prevLogTerm\` is ${term}, but its entry at index ${previous.index} is of term ${previous.term}. The leader will lower nextIndex, and overwrite that entry.`;
+}
+
+function explainResponse(request: string, server: ServerState | undefined, trace: Trace): string | undefined {
+  if (server === undefined) return undefined;
+  const occurrences = trace.flatMap((frame) => frame.occurrences);
+  const asked = occurrences.findLast((each) => each.kind === 'request' && each.text === request);
+  if (asked?.kind !== 'request') return undefined;
+  const response = occurrences.find((each) => each.kind === 'response' && each.id === asked.id);
+  const { id, currentTerm, commitIndex } = server;
+  if (request.endsWith('(retry)') && response !== undefined)
+    return `n${id} recognizes the serial number of the retry. It does not execute the command again, and repeats the first response: \`${response.text}\`.`;
+  if (!request.startsWith('get') || response !== undefined) return undefined;
+  return findTerm(server, commitIndex) === currentTerm
+    ? `n${id} does not answer \`${request}\`: no majority has replied to its heartbeats, so it may have been deposed.`
+    : `n${id} does not answer \`${request}\` yet: until its no-op of term ${currentTerm} is committed, it does not know which entries are committed.`;
+}
+
+function describeEntry({ command, index }: LogEntry): string {
+  return `\`${command}\` at index ${index}`;
+}
+
+function findServer(frame: Frame | undefined, id: number): ServerState | undefined {
+  return frame?.servers.find((server) => server.id === id);
 }

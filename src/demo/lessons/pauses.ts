@@ -1,13 +1,13 @@
-/** Stops time in a level when the learner may want to act, so that the learner need not react quickly. */
+/** Stops time in a level when the learner may want to act, so that no level needs quick reactions. */
 import type { Stage } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
-import type { ServerState } from '../../sim/time-travel/trace.ts';
-import { nextStep } from './level-steps.ts';
+import type { Frame, ServerState } from '../../sim/time-travel/trace.ts';
+import { findNearMiss, nextStep } from './level-steps.ts';
 import type { Level } from './level.ts';
 
-/** Longer than any election timeout. */
-const QUIET_MS = 800;
-/** Servers without a majority would start elections for ever. */
+/** This is longer than two election timeouts, so a candidate that needs a second attempt gets it. */
+const QUIET_MS = 1500;
+/** Under a load the logs never stop changing, and a client may wait for a long time. */
 const RUN_MS_MAX = 6000;
 
 /** The reason for a pause when nothing will change until the learner acts. */
@@ -19,50 +19,62 @@ export class Pauses {
   readonly #stage: Stage;
   readonly #moves: readonly TimedCommand[];
   readonly #startMs: number;
-  readonly #leaders: readonly string[];
+  readonly #start: Frame | undefined;
   readonly #answerCount: number;
-  /** If the next step of the solution lets time run, time stops at its end, where a move follows. */
+  /** The next step of the solution lets time run, and a move follows at its end. */
   readonly #followsSolution: boolean;
+  readonly #nearMiss: string | undefined;
   #state = '';
-  #changedMs = 0;
+  #changedMs: number;
 
   constructor(level: Level, stage: Stage, moves: readonly TimedCommand[]) {
+    this.#moves = moves;
     this.#level = level;
     this.#stage = stage;
-    this.#moves = moves;
     this.#startMs = stage.clock.nowMs();
-    this.#leaders = this.#describeLeaders();
+    this.#changedMs = this.#startMs;
+    this.#start = stage.time.trace().at(-1);
     this.#answerCount = stage.answerCount;
     this.#followsSolution = this.#findNextStep()?.kind === 'runFor';
+    this.#nearMiss = findNearMiss(level, stage);
   }
 
-  /** Returns why time has to stop now, in a sentence, or undefined if it goes on. */
+  /** Returns why time has to stop now, as a sentence of lesson markup, or undefined if it goes on. */
   findReason(): string | undefined {
-    const { answerCount, isWaiting, clock } = this.#stage;
-    if (answerCount !== this.#answerCount) return 'The request of the client has ended.';
-    const elected = this.#describeLeaders().find((each) => !this.#leaders.includes(each));
-    if (elected !== undefined) return elected;
-    if (this.#followsSolution && (this.#findNextStep()?.kind ?? 'runFor') !== 'runFor')
-      return 'This may be a good moment to act.';
-    // Terms do not count as a change, since failed elections raise them without end.
-    const state = this.#servers
-      .map(({ status, role, commitIndex, log }) =>
-        [status, role === 'leader', commitIndex, log.length].join(),
-      )
-      .join();
-    if (state !== this.#state) [this.#state, this.#changedMs] = [state, clock.nowMs()];
-    const isQuiet = clock.nowMs() - this.#changedMs >= QUIET_MS && !isWaiting;
-    return isQuiet || clock.nowMs() - this.#startMs >= RUN_MS_MAX ? QUIET : undefined;
+    const stage = this.#stage;
+    if (stage.answerCount !== this.#answerCount) return this.#describeResponse();
+    const servers = stage.time.trace().at(-1)?.servers ?? [];
+    const elected = servers.find((server) => isLeader(server) && !this.#wasLeader(server));
+    if (elected !== undefined)
+      return `n${elected.id} has been elected leader of term ${elected.currentTerm}.`;
+    const nearMiss = findNearMiss(this.#level, stage) ?? this.#nearMiss;
+    const isMoveNext = this.#followsSolution && (this.#findNextStep()?.kind ?? 'runFor') !== 'runFor';
+    if (nearMiss !== this.#nearMiss || isMoveNext) return 'This may be a good moment to act.';
+    const nowMs = stage.clock.nowMs();
+    const quietMs = this.#measureQuiet(servers, nowMs);
+    const isOver = (quietMs >= QUIET_MS && !stage.isWaiting) || nowMs - this.#startMs >= RUN_MS_MAX;
+    return isOver ? describeQuiet(servers) : undefined;
   }
 
-  get #servers(): readonly ServerState[] {
-    return this.#stage.time.trace().at(-1)?.servers ?? [];
+  #describeResponse(): string {
+    const { lastVerdict, time } = this.#stage;
+    if (lastVerdict === 'refused') return 'The request was rejected, and has had no effect.';
+    if (lastVerdict === 'unknown')
+      return 'The client got no response, so the outcome of its request is unknown.';
+    const response = time
+      .trace()
+      .findLast(({ occurrences }) => occurrences.some(({ kind }) => kind === 'response'))
+      ?.occurrences.findLast((each) => each.kind === 'response');
+    if (response?.outcome !== 'ok') return 'An earlier request has ended without a result.';
+    const { server, entry, text } = response;
+    return entry === undefined || text !== 'ok'
+      ? `n${server} has responded to the client: \`${text}\`.`
+      : `n${server} has committed \`${entry.command}\` at index ${entry.index}, and responded to the client.`;
   }
 
-  #describeLeaders(): readonly string[] {
-    return this.#servers
-      .filter(({ role }) => role === 'leader')
-      .map(({ id, currentTerm }) => `n${id} is the leader of term ${currentTerm}.`);
+  #wasLeader({ id, currentTerm }: ServerState): boolean {
+    const before = this.#start?.servers.find((server) => server.id === id);
+    return before !== undefined && isLeader(before) && before.currentTerm === currentTerm;
   }
 
   #findNextStep(): ReturnType<typeof nextStep> {
@@ -72,4 +84,26 @@ export class Pauses {
       holds: (goal) => stage.holds(goal),
     });
   }
+
+  /** Returns the time since the last change that matters. Terms do not count: without pre-vote, failed elections raise them for ever. */
+  #measureQuiet(servers: readonly ServerState[], nowMs: number): number {
+    const state = servers
+      .map((server) => [server.status, isLeader(server), server.commitIndex, server.log.at(-1)?.index].join())
+      .join(' ');
+    if (state !== this.#state) this.#changedMs = nowMs;
+    this.#state = state;
+    return nowMs - this.#changedMs;
+  }
+}
+
+function describeQuiet(servers: readonly ServerState[]): string {
+  const names = servers
+    .filter(({ role, status }) => role === 'candidate' && status === 'running')
+    .map(({ id }) => `n${id}`);
+  if (names.length === 0) return QUIET;
+  return `${names.join(' and ')} cannot get votes from a majority, so elections repeat with ever higher terms. ${QUIET}`;
+}
+
+function isLeader({ role, status }: ServerState): boolean {
+  return role === 'leader' && status !== 'crashed';
 }

@@ -36,7 +36,7 @@ test.each(SOLVED)('$name is solved by its solution', async (level) => {
   expect(evidence?.length).toBe(level.goals.length);
 });
 
-test.each(['the-longer-log', 'two-out-of-five-aint-bad', 'figure-8'])(
+test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
   'findObjection() says what the rule of %s changes, and stops there',
   async (name) => {
     const level = defined(

@@ -1,19 +1,19 @@
-/** Who objects to the solution of each level once no rule is broken: what people read after they have won. */
+/** What each rule does when the solution of its level is replayed with the rule on. */
 
-/** By the name of the level. */
+/** The keys are the names of the levels. */
 export const OBJECTIONS: ReadonlyMap<string, RegExp> = new Map([
-  ['half-is-plenty', /^n3 n4 cannot elect anybody: 2 votes, 3 needed$/],
-  ['two-out-of-five-aint-bad', /^write color blue via n3: unknown: /],
-  ['ask-a-friend', /^n3 leader ⇒ follower in term 1: no answer from a majority/],
-  ['the-empty-head', /^n2 \w+ n3 its pre-vote .*: 3@1 < 4@1$/],
-  ['the-longer-log', /^n3 \w+ n1 its pre-vote .*: 6@1 < 5@2$/],
-  ['the-echo', /^delete color: ok, deleted$/],
-  ['lights-out', /^n2 starts with term 1, log 1–3, commit 2$/],
-  ['new-disk-old-name', /^n3 \w+ n2: n2 is on a new data directory/],
-  ['first-day-in-office', /^read color: no answer$/],
-  ['yesterdays-yes', /^read color via n1: no answer$/],
-  ['one-vote-counted-twice', /^n3 candidate ⇒ .*: no majority in term 1/],
-  ['amnesia', /^n2 \w+ n3 its vote for term 1: already voted for n1$/],
-  ['the-late-letter', /^This does not happen now: n2 drops its log after 3/],
-  ['figure-8', /^This does not happen now: n1 commits up to 4: stored by 3 of 5$/],
+  ['elected-by-half', /^n1 stays a candidate in term 1\. It has the votes of n1 and n2, and a majority is 3/],
+  ['committed-one-short', /^n1 does not commit `x=1` at index 2: only 2 of 5 servers/],
+  ['a-stale-read', /^n1 does not answer `get x`: no majority/],
+  ['any-log-wins', /^n2 refuses to vote for n3, .* its own at index 3 and the candidate’s at index 2/],
+  ['the-longest-log-wins', /^n3 refuses to vote for n1, .* ends in term 2, and the candidate’s in term 1/],
+  ['no-consistency-check', /^n1 rejects AppendEntries, .* is 2, but its entry at index 2 is of term 1/],
+  ['a-command-applied-twice', /^n2 recognizes the serial number .* `deleted`/],
+  ['no-fsync', /^n1 keeps `x=1` at index 2: it had synced/],
+  ['a-wiped-disk', /^n2 has lost its persistent state, .* n3 does not get its vote/],
+  ['the-no-op-entry', /^n2 does not answer `get x` yet: until its no-op of term 2/],
+  ['a-vote-counted-twice', /^n3 stays a candidate in term 1\. It has the votes of n2 and n3/],
+  ['a-forgotten-vote', /^n2 refuses to vote for n3: it has already voted for n1 in term 1/],
+  ['a-delayed-appendentries', /^n2 keeps `y=2` at index 3: .* does not conflict/],
+  ['figure-8', /^n1 does not commit `x=7` at index 2, although .* is of term 2, and n1 leads term 4/],
 ]);

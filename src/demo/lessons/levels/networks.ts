@@ -1,0 +1,143 @@
+/** Levels in which messages are duplicated or delayed, and Figure 8 of the paper. See level.ts for the format. */
+
+export const NETWORK_LEVELS: readonly string[] = [
+  `# A vote counted twice
+# chapter: Unreliable networks
+# teaches: a candidate counts voters, not replies
+# cluster: 5 nodes, n3 n1 first
+# broken: counts-votes-twice
+# tools: duplicate, deliver, drop, heal
+# text: n1 leads term 1 with three votes. Across the partition, n3 is a candidate in the same term. It has its own vote, and the reply with n2’s vote is held back. That makes two of five. **In this level, a candidate counts replies instead of voters.** Make n3 a leader of term 1 too.
+# goal: violated Election Safety
+# hint: n3 needs three votes. Here they need not come from three servers.
+# hint: A network may deliver the same message more than once.
+# hint: Duplicate n2’s reply to n3, then deliver the original as well.
+# try: deliver voteReply n2>n3 => n3 has two votes of five, and the reply is used up. Go back, and get more out of it.
+# close: n3 in term 2 => n3 has timed out and left term 1, so votes for that term no longer count. Go back, and act before its election timeout.
+# why: n2 voted once, but its reply arrived twice. Raft assumes that the network may duplicate messages, so a candidate has to keep the set of servers that voted for it, not a counter.
+# rule: Raft §5.2: a candidate needs votes from a majority of the servers
+hold voteReply n2>n3
+partition n2 n3 | n1 n4 n5
+run until leader n1
+# you
+duplicate voteReply n2>n3
+deliver voteReply n2>n3
+run 100ms`,
+  `# A forgotten vote
+# chapter: Unreliable networks
+# teaches: votedFor has to survive a restart
+# cluster: 3 nodes, n1 n3 first
+# broken: forgets-its-vote
+# tools: deliver, drop, crash, restart
+# text: n1 and n3 are candidates in term 1, and cannot reach each other. Their RequestVote messages to n2 are held back. Their clocks are slow, so you have time. **In this level, a server forgets \`votedFor\` when it restarts.** Get both of them elected in term 1.
+# goal: violated Election Safety
+# hint: n2 decides the election, and grants only one vote in a term.
+# hint: What would make n2 believe that it has not voted yet?
+# hint: Deliver n1’s request. When n1 leads, restart n2. Once n2 is running again, deliver n3’s request.
+# try: deliver vote n1>n2; run until leader n1; deliver vote n3>n2 => n2 granted the first request and refused the second, because it remembers its vote.
+# try: restart n2; run 60ms; deliver vote n1>n2; run until leader n1; deliver vote n3>n2 => n2 restarted before it had voted, so there was nothing to forget.
+# close: leader n1; n2 voted for n1 => n1 has won with n2’s vote. As long as n2’s \`votedFor\` is n1, it will refuse n3.
+# close: leader n3; n2 voted for n3 => n3 has won with n2’s vote. As long as n2’s \`votedFor\` is n3, it will refuse n1.
+# why: n2 voted twice in term 1, so the two majorities overlapped in vain. That is why \`votedFor\` is persistent state: a server writes it to stable storage before it replies, and reads it back when it restarts.
+# rule: Raft Figure 2: votedFor is persistent state
+cut n1>n3
+cut n3>n1
+hold vote from n1
+hold vote from n3
+run until two candidates in one term
+clock n1 slow
+clock n2 slow
+clock n3 slow
+run 10ms
+# you
+deliver vote n1>n2
+run until leader n1
+restart n2
+run 60ms
+deliver vote n3>n2
+run 100ms`,
+  `# A delayed AppendEntries
+# chapter: Unreliable networks
+# teaches: a follower deletes entries only if they conflict with the leader’s
+# cluster: 3 nodes, n1 n2 first
+# broken: cuts-on-every-append
+# tools: deliver, drop, crash, restart
+# text: n3 is down. n1 has committed \`x=1\` and \`y=2\` with n2. An early AppendEntries with only \`x=1\` was delayed, and is still on its way to n2. **In this level, a follower deletes everything after the entries that it receives.** Get a leader elected that lacks \`y=2\`.
+# goal: violated Leader Completeness
+# hint: What will n2 do with \`y=2\` when the old message arrives?
+# hint: After that, only n1 has \`y=2\`. The other two servers are a majority.
+# hint: Deliver the delayed message, crash n1, and restart n3.
+# try: crash n1; restart n3 => n2 still has \`y=2\`, so the next leader has it too.
+# close: n2 committed 3 => n2 has learned that \`y=2\` is committed, and would rather stop than delete it. Go back, and deliver the old message before the next heartbeat.
+# close: n2 lacks entry 3 of term 1; leader n1 => n2 has deleted a committed entry, but n1 still leads and has it. The next leader must be elected without n1.
+# close: n2 lacks entry 3 of term 1; n3 crashed => Only n1 has \`y=2\`, and it is down. n2 needs a second vote.
+# why: The old message did not conflict with n2’s log: it was only shorter. By deleting \`y=2\`, n2 took back an acknowledgement that n1 had counted. Messages can arrive in any order, so a follower deletes entries only at a conflict: same index, different term.
+# rule: Raft §5.3: a follower deletes an entry, and all that follow it, only if it conflicts with a new one
+run until leader n1
+run 110ms
+crash n3
+set x 1 via n1
+run until n1 has entry 2 of term 1
+hold next append n1>n2
+set y 2 via n1
+run until ok
+# you
+deliver append n1>n2
+run until n2 lacks entry 3 of term 1
+crash n1
+restart n3
+run 2s`,
+  `# Figure 8
+# chapter: Unreliable networks
+# teaches: a leader commits by counting replicas only entries of its own term
+# cluster: 5 nodes, n5 n1 first
+# broken: commits-old-terms-by-counting
+# no-op: off
+# tools: crash, restart, set, timeout, release
+# text: This is step (a) of the figure: n1 leads term 2, and \`x=7\` at index 2 has reached only n2. As in the paper, leaders add no no-op. Entries that n5 sends are held back. **In this level, a leader commits any entry that a majority stores, even of an earlier term.** Commit \`x=7\`, then elect a leader without it.
+# question: An entry is stored on a majority of the servers. Can a later leader still overwrite it?
+# answer: No, never
+# answer: Yes, if it got there only after its own term had ended (right)
+# goal: violated Leader Completeness
+# hint: (b) Crash n1. n5 wins term 3 with the votes of n3, n4 and itself. Send it a write, so that it has a different entry at index 2.
+# hint: (c) Crash n5 and restart n1. n1 wins term 4, and replicates \`x=7\` until a majority has it. Do not write in term 4.
+# hint: (d) Crash n1 and restart n5. Its last entry is of term 3, so n2, n3 and n4 all vote for it.
+# try: crash n1; run until leader n5; crash n5; restart n1 => n5 crashed before it had an entry of term 3. Without one, it cannot win against servers that have \`x=7\`.
+# close: 3 copies of entry 3 of term 4 => This is case (e) of the figure: an entry of term 4 is on a majority, so n5 cannot win, and \`x=7\` is safely committed. Go back, and let no write reach n1 in term 4.
+# close: 3 copies of entry 2 of term 2; n5 lacks entry 2 of term 3 => \`x=7\` is on a majority, and n5 has no entry of term 3 to win against it. Go back: n5 needs one at index 2, and must be down while n1 leads.
+# close: leader n5; n5 in term 5; n5 has entry 2 of term 3 => n5 has won, but \`x=7\` was never committed, so it may be overwritten. Go back to (c), and wait until n1’s commitIndex is 2.
+# close: n1 crashed; n5 crashed; 3 copies of entry 2 of term 2 => \`x=7\` is on a majority, and n1 is down. To finish (d), restart n5.
+# close: n1 committed 2; n5 has entry 2 of term 3 => That is (c): n1 has committed \`x=7\` of term 2 by counting replicas. For (d), n5 has to come back while n1 is down.
+# close: leader n1 in term 4; n5 has entry 2 of term 3 => n1 leads term 4. To finish (c), let it replicate \`x=7\` until its commitIndex is 2.
+# close: leader n5 in term 3; n5 has entry 2 of term 3 => That is (b): n5 has a different entry at index 2. For (c), crash n5 and restart n1.
+# close: leader n5 in term 3 => n5 leads term 3, but has nothing at index 2 yet. To finish (b), send a write to n5.
+# close: n1 crashed; n5 crashed => Both n1 and n5 are down. For (c), restart n1.
+# why: \`x=7\` was on a majority, yet n5 could win: its last term, 3, is later than 2. It will now overwrite index 2. Had n1 first replicated an entry of term 4 on a majority, as in (e), n5 could not have won. So a leader counts replicas only for entries of its own term.
+# rule: Raft §5.4.2: a leader never commits entries from previous terms by counting replicas
+run until leader n5
+set y 5 via n5
+run 100ms
+clock n2 slow
+clock n3 slow
+clock n4 slow
+timeout n1
+run until leader n1
+run 20ms
+partition n1 n2 | n3 n4 n5
+set x 7 via n1
+run until 2 copies of entry 2 of term 2
+run 10ms
+heal
+hold append from n5
+# you
+crash n1
+run until leader n5
+set x 9 via n5
+run until n5 has entry 2 of term 3
+crash n5
+restart n1
+run until n1 committed 2
+crash n1
+restart n5
+run 3s`,
+];

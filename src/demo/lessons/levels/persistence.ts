@@ -1,0 +1,111 @@
+/** Levels in which servers forget their state, or do not know it yet. See level.ts for the format. */
+
+export const PERSISTENCE_LEVELS: readonly string[] = [
+  `# A command applied twice
+# chapter: Persistence and clients
+# teaches: serial numbers make a retried command take effect once
+# cluster: 3 nodes, n1 n2 first
+# broken: repeats-retries
+# tools: del, set, get, crash, isolate
+# text: The store has \`x=1\`, and replies to n1 are slow. A client that gets no response retries its command, with the same serial number. **In this level, the state machine ignores serial numbers.** Make a client get a response that is wrong.
+# goal: violated Linearizability
+# hint: A client retries if the leader crashes before it responds. The first attempt may be committed all the same.
+# hint: Setting x twice gives the same response both times. Deleting it twice does not.
+# hint: Delete x without choosing a server, so that the client retries. Once a follower has the entry, crash n1.
+# try: del x; run until ok; crash n1 => The client already had its response, so it had no reason to retry.
+# try: crash n1; del x => The command reached only the new leader, so it is in the log once.
+# close: leader n1; waiting; 2 copies of entry 4 of term 1 => A follower has the entry, and the client has no response yet. What would make it retry now?
+# why: The next leader committed the first attempt, which deleted x. Then it applied the retry, and responded that x did not exist. With serial numbers, the state machine recognizes a retry and repeats its first response.
+# rule: Raft §8: clients assign a unique serial number to every command
+run until leader n1
+set x 1
+run until ok
+run 100ms
+slow n2>n1 80ms
+slow n3>n1 80ms
+# you
+del x
+run until 2 copies of entry 4 of term 1
+crash n1
+run 3s`,
+  `# No fsync
+# chapter: Persistence and clients
+# teaches: an entry counts as stored only when it is on stable storage
+# cluster: 3 nodes, n1 n2 first
+# broken: log-without-sync
+# tools: get, set, crash, restart, power cut, restart all
+# text: A write to a file stays in the operating system’s memory until \`fsync\` forces it to the disk. A server must have its log on stable storage before it replies to an RPC. **In this level, servers never sync their logs.** A client was told that \`x=1\` is committed. Make a read miss it.
+# goal: violated Linearizability
+# hint: The operating system survives the crash of a server process. What does it not survive?
+# hint: One server that forgets is not enough, because the others still have the entry.
+# hint: Cut the power, and restart all servers. When there is a leader, get x.
+# try: crash n1; restart n1 => A crash ends only the process. The operating system still has the entry, and writes it to the disk later.
+# close: n1 crashed; n2 crashed; n3 crashed => All servers are down. Restart them, and see what is left in their logs.
+# close: leader; n1 lacks entry 2 of term 1 => The committed entry is gone, and even the terms have started over. No client has noticed yet: get x.
+# why: The entry was committed, but all of its copies were in memory, and one power cut erased them together. Replication protects against servers that fail independently. Only stable storage protects against all of them failing at once.
+# rule: Raft Figure 2: persistent state is updated on stable storage before responding to RPCs
+run until leader n1
+set x 1 via n1
+run 100ms
+# you
+power cut
+restart all
+run until leader n1
+get x via n1
+run 1s`,
+  `# A wiped disk
+# chapter: Persistence and clients
+# teaches: a server that has lost its persistent state must join as a new server
+# cluster: 3 nodes, n1 n3 first
+# broken: welcomes-the-wiped
+# tools: wipe, crash, restart, timeout
+# text: n3 is down, so \`x=1\` is committed on only n1 and n2. Raft assumes that a server keeps its log and its vote across restarts. **In this level, a server may come back with an empty disk and vote as before.** Get a leader elected that lacks \`x=1\`.
+# goal: violated Leader Completeness
+# hint: n3 lacks the entry, and needs one more vote. Which server could be made to grant it?
+# hint: n1 must not be there to replicate the entry again.
+# hint: Wipe n2 and crash n1. Then restart n2 and n3.
+# try: crash n1; restart n3 => n2 has \`x=1\`, so it refuses to vote for n3. Only n2 can win.
+# try: wipe n2; restart n3 => n1 still leads, and replicates \`x=1\` to n3.
+# close: n3 has entry 2 of term 1 => n3 has received \`x=1\`, so it is no longer a candidate that lacks it. Go back, and keep n1 from reaching it.
+# close: n1 crashed; n2 lacks entry 2 of term 1 => Only n1 still has \`x=1\`, and it is down. The other two are a majority once both are running.
+# why: The majority that stored \`x=1\` and the majority that elected n3 shared only n2, and n2 had forgotten the entry. A server that has lost its disk must join as a new server, through a membership change.
+# rule: Raft Figure 2: currentTerm, votedFor and the log are persistent state
+run until leader n1
+run 100ms
+crash n3
+set x 1 via n1
+run 100ms
+# you
+wipe n2
+crash n1
+restart n2
+restart n3
+run 3s`,
+  `# The no-op entry
+# chapter: Persistence and clients
+# teaches: a new leader learns what is committed by committing an entry of its own term
+# cluster: 3 nodes, n1 n2 first
+# broken: reads-before-its-no-op
+# tools: set, get, crash, isolate, heal
+# text: A new leader has all committed entries, but may not know which ones are committed. So it commits a no-op entry before it answers reads. **In this level, it answers at once.** The store has \`x=1\`, and entries that n2 sends are held back. Read \`x=1\` after a newer value was acknowledged.
+# goal: violated Linearizability
+# hint: n2 has to store your write without learning that it is committed.
+# hint: Followers learn the commitIndex from the leader’s next message. n1 must not send one.
+# hint: Set x to 2, and crash n1 when the response arrives. Once n2 leads, get x.
+# try: set x 2 via n1; run 300ms; crash n1; run until leader n2; get x via n2 => n1 had time to send its commitIndex, so n2 had applied \`x=2\`.
+# close: n2 committed 3 => n2 knows that index 3 is committed, and has applied it. Go back, and crash n1 before its next heartbeat.
+# close: leader n2; n2 has entry 3 of term 1 => n2 leads and has your write, but its commitIndex is still below it. Read x now.
+# why: \`x=2\` was in n2’s log, but beyond its commitIndex, so its state machine still had \`x=1\`. Committing the no-op of its own term would have committed all earlier entries with it.
+# rule: Raft §8: each leader commits a blank no-op entry at the start of its term
+run until leader n1
+set x 1 via n1
+run 110ms
+hold append from n2
+# you
+set x 2 via n1
+run until ok
+crash n1
+run until leader n2
+get x via n2
+run 1s`,
+];

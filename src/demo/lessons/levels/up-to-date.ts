@@ -1,0 +1,92 @@
+/** Levels in which servers compare their logs in the wrong way. See level.ts for the format. */
+
+export const UP_TO_DATE_LEVELS: readonly string[] = [
+  `# Any log wins
+# chapter: Up-to-date logs
+# teaches: the election restriction keeps committed entries in every leader’s log
+# cluster: 3 nodes, n1 n3 first
+# broken: any-log-wins
+# tools: crash, restart, isolate, heal, set, timeout
+# text: RequestVote carries the index and term of the candidate’s last entry. A voter refuses if its own log is more up-to-date: this is the election restriction. **In this level, voters ignore the candidate’s log.** Get a leader elected that lacks a committed entry.
+# goal: violated Leader Completeness
+# hint: You need a candidate that has missed a committed entry.
+# hint: n3 has to start an election before a leader brings its log up to date.
+# hint: Isolate n3 and write. After the response, crash n1 and heal the network.
+# try: set x 2 via n1; run until ok; crash n1 => The new leader has \`x=2\`, because it received the entry like everyone else. Keep the entry away from it.
+# try: isolate n3; set x 2 via n1; run until ok; heal => n1 still leads, and sends n3 the entry that it missed. n3 has to win an election before that.
+# close: n1 committed 3; n3 lacks entry 3 of term 1 => The entry at index 3 is committed, and n3 lacks it. Now n3 has to win an election, with the vote of n2.
+# why: n2 had the committed entry, and still voted for a candidate without it. Entries flow only from leaders to followers, so a leader cannot fetch what it lacks: it overwrites it.
+# rule: Raft §5.4.1: a voter denies its vote if its own log is more up-to-date than the candidate’s
+run until leader n1
+set x 1 via n1
+run 100ms
+# you
+isolate n3
+set x 2 via n1
+run until ok
+crash n1
+heal
+run 2s`,
+  `# The longest log wins
+# chapter: Up-to-date logs
+# teaches: the last term decides which log is more up-to-date, and only then the length
+# cluster: 3 nodes, n1 n2 first
+# broken: longest-log-wins
+# tools: crash, restart, isolate, heal, set, timeout
+# text: n1 led term 1, was isolated, appended three entries that it could not commit, and crashed. Now n2 leads term 2 and has committed \`y=1\`. n3’s clock is slow. **In this level, voters compare only the lengths of logs.** Get a leader elected that lacks a committed entry.
+# question: Which log is more up-to-date by the rule of the paper?
+# answer: The log of n1, because it is longer
+# answer: The log of n2, because its last entry has a later term (right)
+# goal: violated Leader Completeness
+# hint: Which server has the longest log, and which committed entries does it lack?
+# hint: As long as n2 leads, it repairs the log of any server that comes back.
+# hint: Crash n2, restart n1, and let time run.
+# try: restart n1 => n2 still leads, and overwrites the three uncommitted entries of n1. Now n1’s log is no longer the longest.
+# try: crash n2 => n3 alone is not a majority. Which other server could be a candidate?
+# close: n1 has entry 2 of term 2 => n1’s log has been repaired, so it has every committed entry. Go back, and keep n2 from reaching it.
+# why: A leader without a majority can append any number of entries, so length alone proves nothing. n3’s log ended in term 2 and n1’s in term 1, so n3 should have refused. Length decides only between logs that end in the same term.
+# rule: Raft §5.4.1: the log whose last entry has the later term is more up-to-date
+run until leader n1
+run 100ms
+isolate n1
+set x 1 via n1
+set x 2 via n1
+set x 3 via n1
+run until leader n2
+crash n1
+heal
+set y 1 via n2
+run 100ms
+clock n3 slow
+# you
+crash n2
+restart n1
+run 3s`,
+  `# No consistency check
+# chapter: Up-to-date logs
+# teaches: prevLogTerm is what makes equal entries imply equal logs
+# cluster: 3 nodes, n1 n2 n3 first
+# broken: looks-only-at-the-index
+# tools: set, heal, timeout
+# text: n1 is isolated, and still leads term 1. n2 won term 2, sent n3 an entry for index 2, and crashed. A follower accepts AppendEntries only if its entry at \`prevLogIndex\` has the term \`prevLogTerm\`. **In this level, any entry at that index will do.** Make two logs agree at one index and differ before it.
+# goal: violated Log Matching
+# hint: When n3 is elected, it will send its no-op for index 3, with \`prevLogIndex\` 2. What does n1 need, to accept it?
+# hint: n1 needs an entry of its own at index 2. An isolated leader still appends what clients send it.
+# hint: Send a write to n1. Once it is in n1’s log, heal the network and let time run.
+# try: heal => n1 had no entry at index 2, so it rejected the first AppendEntries even here. Then the leader sent it both entries.
+# close: n1 has entry 2 of term 2 => n1 has received n3’s entry at index 2, so the logs match. Go back, and give n1 a different entry there first.
+# close: leader n1; n1 has entry 2 of term 1 => n1 and n3 differ at index 2, which Log Matching allows, because the terms differ. Now n3 has to lead, and send n1 the entry after it.
+# why: n3 sent \`prevLogIndex\` 2 and \`prevLogTerm\` 2. n1 had an entry of term 1 there, and appended after it anyway. The consistency check is the induction step of Log Matching: a follower extends its log only where it already matches the leader’s.
+# rule: Raft §5.3: a follower refuses new entries unless it has the preceding entry, with the same index and term
+run until leader n1
+run 100ms
+isolate n1
+run until n3 has entry 2 of term 2
+crash n2
+run 10ms
+# you
+set x 1 via n1
+run until n1 has entry 2 of term 1
+heal
+run 3s`,
+];

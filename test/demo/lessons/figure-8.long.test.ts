@@ -1,0 +1,63 @@
+/** The level "Figure 8" follows the figure of the paper, however a learner goes through its steps. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { playLevel } from '../../../src/demo/lessons/level-play.ts';
+import { findNearMiss } from '../../../src/demo/lessons/level-steps.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { defined } from '../../../src/lib/assert.ts';
+import type { Stage } from '../../../src/sim/script/executor.ts';
+import { newStage } from './new-stage.ts';
+
+const LEVEL = defined(
+  LEVELS.find(({ name }) => name === 'figure-8'),
+  'Figure 8',
+);
+const B = 'crash n1; run until leader n5; set x 9 via n5; run 20ms';
+const C = 'crash n5; restart n1; run until n1 committed 2';
+const D = 'crash n1; restart n5';
+
+let stage: Stage;
+
+beforeAll(async () => {
+  stage = await newStage();
+});
+
+afterAll(async () => {
+  await stage.close();
+  await stage.cluster.stop();
+});
+
+test.each([
+  ['as written', `${B}; ${C}; ${D}`],
+  ['with a write that names no server', `${B.replace(' via n5', '')}; ${C}; ${D}`],
+  ['slowly', `${B}; run 1s; crash n5; run 1500ms; restart n1; run 2s; crash n1; run 1500ms; restart n5`],
+  [
+    'with forced timeouts',
+    'crash n1; timeout n5; run 20ms; set x 9 via n5; run 5ms; crash n5; restart n1; run 60ms; timeout n1; run 20ms; timeout n1; run 100ms; restart n5; crash n1',
+  ],
+])('steps (b) to (d) solve it %s, with the terms of the paper', async (_, moves) => {
+  const { evidence } = await playLevel(LEVEL, moves.split('; '), stage);
+  expect(evidence).toEqual([
+    expect.stringMatching(/^n5 .* term 5 .* of term 2 at index 2, .* n1 committed in term 4/),
+  ]);
+  const servers = stage.time.trace().at(-1)?.servers ?? [];
+  expect(servers.map(({ log }) => log.map(({ term }) => term).join(' '))).toEqual([
+    '1 2',
+    '1 2',
+    '1 2',
+    '1 2',
+    '1 3',
+  ]);
+  expect(servers.slice(1).map(({ votedFor }) => votedFor)).toEqual([5, 5, 5, 5]);
+});
+
+test.each([
+  [`${B}; ${C}; set z 1 via n1; run 50ms; ${D}`, 'This is case (e)'],
+  [`crash n1; run until leader n5; ${C}; ${D}`, 'n5 has no entry of term 3'],
+  [`${B}; crash n5; restart n1; run until leader n1; ${D}`, 'was never committed'],
+  [`${B}; ${C}`, 'That is (c)'],
+  [B, 'That is (b)'],
+])('"%s" does not solve it, and the level says why', async (moves, reason) => {
+  const { evidence } = await playLevel(LEVEL, moves.split('; '), stage);
+  expect(evidence).toBeUndefined();
+  expect(findNearMiss(LEVEL, stage)).toContain(reason);
+});

@@ -1,0 +1,64 @@
+/** Time stops wherever a learner has to act. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { actIn, goalsOf, takePosition } from '../../../src/demo/lessons/lesson.ts';
+import type { Level } from '../../../src/demo/lessons/level.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { Pauses } from '../../../src/demo/lessons/pauses.ts';
+import { at } from '../../../src/lib/assert.ts';
+import type { Stage } from '../../../src/sim/script/executor.ts';
+import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import { newStage } from './new-stage.ts';
+
+const BROKEN = LEVELS.filter(({ broken }) => broken !== undefined);
+
+let stage: Stage;
+
+beforeAll(async () => {
+  stage = await newStage();
+});
+
+afterAll(async () => {
+  await stage.close();
+  await stage.cluster.stop();
+});
+
+async function move(line: string): Promise<void> {
+  const act = actIn(line);
+  await nextLineAfter(act, stage.perform(act));
+}
+
+function isSolved(level: Level): boolean {
+  return stage.evidence(goalsOf(level)) !== undefined;
+}
+
+/** Lets time run until it stops by itself, and returns the reason. */
+async function pressPlay(level: Level): Promise<string | undefined> {
+  const pauses = new Pauses(level, stage, stage.time.commands());
+  let reason: string | undefined;
+  await stage.time.runFor(20_000, () => (reason ??= pauses.findReason()) !== undefined || isSolved(level));
+  return reason;
+}
+
+test.each(BROKEN)('$name can be solved by acting only when time has stopped by itself', async (level) => {
+  await takePosition(level, stage);
+  for (const line of level.solution) {
+    const act = actIn(line);
+    if (act.kind !== 'runFor') {
+      await move(line);
+      continue;
+    }
+    const endMs = stage.clock.nowMs() + act.ms;
+    const isOver = (): boolean =>
+      stage.clock.nowMs() >= endMs || (act.until !== undefined && stage.holds(act.until));
+    while (!isSolved(level) && !isOver()) await pressPlay(level);
+  }
+  expect(isSolved(level)).toBe(true);
+});
+
+test('time stops when elections repeat for ever', async () => {
+  const level = at(BROKEN, 0);
+  await takePosition(level, stage);
+  await move('partition n1 | n2 | n3 | n4');
+  expect(await pressPlay(level)).toContain('cannot get votes from a majority');
+  expect(stage.clock.nowMs()).toBeLessThan(2000);
+});
