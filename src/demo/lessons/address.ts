@@ -1,5 +1,5 @@
 /**
- * Encodes a lesson position and the learner's progress in a link: `the-longer-log+f9c402`. So a reload, a bookmark or a link for
+ * Encodes a lesson position and the learner's progress in a link: `any-log-wins+f9c402`. So a reload, a bookmark or a link for
  * a whole class opens the position, without an account. Pure.
  */
 import type { Place } from './lesson.ts';
