@@ -30,12 +30,14 @@ interface Delivery {
 export function explainReception(message: Message, frame: Frame, context: ReceptionContext): Reception {
   const { id, from, to } = message;
   const server = frame.servers.find((each) => each.id === to);
-  const { status, selector } = frame.pending.find((each) => each.message.id === id) ?? {};
+  const { status, selector, lacksHandshake } = frame.pending.find((each) => each.message.id === id) ?? {};
   if (status === 'lost') return refuse(`n${to} will never receive it`, 'The message was lost');
   if (server === undefined || server.status === 'crashed')
     return refuse(`n${to} will not receive it`, `n${to} is down`);
   if (server.faults.includes('failed disk'))
     return refuse(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
+  if (lacksHandshake === true)
+    return refuse(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
   const checks: Reception['checks'][number][] = [];
   const check: Delivery['check'] = (holds, yes, no, passes = holds) => {
     checks.push({ holds, text: `${holds ? yes : no}${holds === passes ? '' : ', but this rule is off'}` });

@@ -85,8 +85,6 @@ export interface TimeControl extends Clock {
   /** Carries out an act that only virtual time allows, such as a power cut. @throws OxideError if there is no such node */
   act(act: VirtualAct): void;
   steer(act: TimeAct): void;
-  /** Stops time, and shows the cluster as it was then. The next command branches off at exactly that time. */
-  lookAt(atMs: number): void;
   /** Resolves when a step that `steer` has begun is complete or interrupted. */
   arrived(): Promise<void>;
   /**

@@ -167,18 +167,6 @@ export class Recording {
     return [...this.#frames.flatMap(unpacked), ...this.#newest].slice(0, position.actCount);
   }
 
-  /** The number of acts up to a time. If that is after the end of a full recording, all acts count. */
-  countUntil(atMs: number): number {
-    const isLater = ({ position }: RecordedAct): boolean => position.atMs > atMs;
-    let later = this.#newest.find(isLater);
-    for (const [i, frame] of [...this.#frames.entries()].toReversed()) {
-      const earlier = unpacked(frame, i).find(isLater);
-      if (earlier === undefined) break;
-      later = earlier;
-    }
-    return later?.position.actCount ?? this.#count;
-  }
-
   get #keptCount(): number {
     return this.#frames.length * ACTS_PER_FRAME + this.#newest.length;
   }

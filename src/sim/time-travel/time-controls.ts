@@ -43,7 +43,6 @@ export function timeControls(parts: Parts): TimeControl {
     soon: (call) => clock.soon(call),
     every: (ms, call) => clock.every(ms, call),
     steer: (act) => travel.steer(act),
-    lookAt: (atMs) => travel.lookAt(atMs),
     arrived: () => clock.arrived(),
     runFor: (ms, isDone, { isSilent = false } = {}) => {
       past.leave();

@@ -85,16 +85,6 @@ export class TimeTravel {
     }
   }
 
-  /** See `TimeControl.lookAt`. */
-  lookAt(atMs: number): void {
-    if (this.isUnderWay) return;
-    const { run, past, clock, changed } = this.#parts;
-    clock.steer('stop');
-    if (atMs >= clock.nowMs()) past.leave();
-    else past.lookAt(run.findPosition(Math.max(0, atMs)));
-    changed();
-  }
-
   /** See `TimeControl.begin`. */
   begin(text: string): Promise<void> | undefined {
     const { run, past } = this.#parts;

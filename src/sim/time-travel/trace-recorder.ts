@@ -29,12 +29,13 @@ export class TraceRecorder {
   /** A copy of the frames for readers, which never changes. It is undefined when it is out of date. */
   #published: Trace | undefined;
   #links: Frame['links'] = [];
+  #recordedStep = 0;
 
   constructor(scheduler: Scheduler, host: InProcessHost, listFaultyLinks: () => readonly LinkView[]) {
     this.#scheduler = scheduler;
     this.#listFaultyLinks = listFaultyLinks;
     this.#servers = new TraceServers(scheduler, host);
-    this.#traffic = new TraceTraffic(scheduler);
+    this.#traffic = new TraceTraffic(scheduler, host);
     this.#clients = new TraceClients({ nowMs: () => scheduler.nowMs });
   }
 
@@ -84,6 +85,12 @@ export class TraceRecorder {
   /** Records a step of the scheduler, if it has changed anything. @param actor the server that has taken a turn, if any */
   recordStep(actor?: number): void {
     this.#record(actor ?? 'step', undefined);
+    this.#recordedStep = this.#scheduler.steps;
+  }
+
+  /** Records a step in which no server took a turn, such as the loss of a message. */
+  finishStep(): void {
+    if (this.#recordedStep !== this.#scheduler.steps) this.recordStep();
   }
 
   #record(cause: number | 'act' | 'step', occurrence: Occurrence | undefined): void {

@@ -1,6 +1,7 @@
 /** Follows each message of a traced run from its sender to its receiver. A message is recognized by the identity of its envelope. */
 import type { Envelope } from '../../net/protocol.ts';
 import { type InFlightMessage, messagesOf } from '../engine/in-flight-message.ts';
+import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import { envelopeWord, ordinal } from '../engine/selectors.ts';
 import { describeEnvelope } from './trace-messages.ts';
@@ -8,6 +9,7 @@ import type { Frame, Message, PendingMessage } from './trace.ts';
 
 export class TraceTraffic {
   readonly #scheduler: Scheduler;
+  readonly #host: InProcessHost;
   /** The latest description of every message that is shown. */
   readonly #messages: WeakMap<Envelope, Message> = new WeakMap();
   /** When each message of the core was sent. The envelope of a duplicate is new, but the message in it is not. */
@@ -17,7 +19,8 @@ export class TraceTraffic {
   #arrived: ReadonlySet<number> = new Set();
   #lastId = 0;
 
-  constructor(scheduler: Scheduler) {
+  constructor(scheduler: Scheduler, host: InProcessHost) {
+    this.#host = host;
     this.#scheduler = scheduler;
   }
 
@@ -41,8 +44,13 @@ export class TraceTraffic {
       const selector = canSelect ? createSelector(raw, counts) : undefined;
       const known = before.get(message.id);
       before.delete(message.id);
+      const lacksHandshake = this.#host.node(raw.to).node?.lacksHandshake(raw.from, raw.envelope) === true;
       const isSame = known?.message === message && known.status === status && known.selector === selector;
-      pending.push(isSame ? known : { message, status, selector });
+      pending.push(
+        isSame && known.lacksHandshake === lacksHandshake
+          ? known
+          : { message, status, selector, lacksHandshake },
+      );
       return message.id;
     };
     const inboxes = nodes.flatMap(({ id, frames }) =>

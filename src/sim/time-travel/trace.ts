@@ -83,6 +83,8 @@ export interface PendingMessage {
   readonly status: 'inFlight' | 'held' | 'lost';
   /** Selects the message in commands such as `deliver` and `drop`. It is undefined if the learner cannot act on it. */
   readonly selector: string | undefined;
+  /** Whether the receiver would drop it now, because the two servers have not completed their handshake. */
+  readonly lacksHandshake?: boolean;
 }
 
 /** Something that a client or the learner did or saw. */

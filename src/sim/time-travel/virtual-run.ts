@@ -135,11 +135,6 @@ export class VirtualRun {
     return { step: steps, atMs: nowMs, actCount: this.#recording.count, hash: hash.hex() };
   }
 
-  /** The position after everything that has happened up to a past time. Its `step` is only an upper bound, and it has no hash. */
-  findPosition(atMs: number): Position {
-    return { step: this.#scheduler.steps, atMs, actCount: this.#recording.countUntil(atMs), hash: '' };
-  }
-
   /** Carries out an act now. @throws OxideError during a replay */
   act(act: VirtualAct): void {
     if (this.#isReplaying) throw new OxideError('paused', 'The run is being replayed: wait a moment');
@@ -251,7 +246,7 @@ export class VirtualRun {
         this.#recorder?.recordStep(inTurn ? id : undefined);
         observer.wentDown(id, result, inTurn);
       },
-      stepped: () => this.#recorder?.recordStep(),
+      stepped: () => this.#recorder?.finishStep(),
     };
     const scheduler = new Scheduler({ ...options, observer: recording });
     this.#recorder = new TraceRecorder(scheduler, host, () => this.#network.harmed);

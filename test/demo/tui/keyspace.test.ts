@@ -61,7 +61,8 @@ describe('a simulated cluster', () => {
     expect(await readRows(cluster)).toEqual(stale);
     await cluster.node(3).wipe();
     expect(await readRows(cluster)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
-    cluster.time.lookAt(healthyMs);
+    do cluster.time.steer('turnBack');
+    while (cluster.view().atMs >= healthyMs);
     expect(await readRows(cluster)).toEqual(['gone=1 = = =', 'x=1 = = =']);
   });
 

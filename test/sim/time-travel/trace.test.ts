@@ -122,11 +122,11 @@ describe('a trace', () => {
       await play(stage, 'crash n1; run 1s; undo');
       expect(time.trace()).toEqual(before);
 
-      const index = before.findLastIndex(({ received }) => received.some(({ to }) => to === 3));
-      const { atMs } = at(before, index);
-      time.lookAt(atMs);
+      for (let i = 0; i < 3; i++) time.steer('turnBack');
+      const { atMs } = stage.cluster.view();
+      expect(atMs).toBeLessThan(at(before, before.length - 1).atMs);
       await stage.perform({ kind: 'crash', node: 3 });
-      expect(time.trace().slice(0, -2)).toEqual(before.slice(0, index + 1));
+      expect(time.trace().slice(0, -2)).toEqual(before.filter((frame) => frame.atMs <= atMs));
       expect(readPresent(stage).atMs).toBe(atMs);
 
       await play(stage, 'run 100ms');
