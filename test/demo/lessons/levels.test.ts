@@ -1,4 +1,4 @@
-/** The levels: each is solved by its solution, and by nothing else that levels.long.test.ts tries. */
+/** The format of levels, and a few solutions. levels.long.test.ts proves every level. */
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { checkLevel, type LevelFinding } from '../../../src/demo/lessons/level-check.ts';
@@ -27,11 +27,14 @@ const SOLVED = LEVELS.filter(({ solution }) => solution.length > 0);
 
 test('only the last level has no known solution, and breaks no rule', () => {
   const others = LEVELS.filter((level) => !SOLVED.includes(level));
-  expect(others.map(({ name, broken }) => [name, broken])).toEqual([['the-real-rules', undefined]]);
+  expect(others.map(({ name, broken }) => [name, broken])).toEqual([['try-to-break-it', undefined]]);
   expect(others).toEqual(LEVELS.slice(-1));
 });
 
-test.each(SOLVED)('$name is solved by its solution', async (level) => {
+/** One level of each chapter. */
+const SAMPLE = [...new Map(SOLVED.map((level) => [level.chapter, level])).values()];
+
+test.each(SAMPLE)('$name is solved by its solution', async (level) => {
   const { evidence } = await playLevel(level, level.solution, stage);
   expect(evidence?.length).toBe(level.goals.length);
 });
