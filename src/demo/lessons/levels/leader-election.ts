@@ -44,13 +44,13 @@ run until two leaders`,
 # teaches: a majority is more than half of all servers, not of those that run
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: crash
-# text: After each crash of a leader, the others elect a new one. Make the elections fail for good, with as few crashes as possible: reach term 5 without a leader.
+# text: After each crash of a leader, the others elect a new one. Make the elections fail for good, with as few crashes as possible: reach term 4 without a leader.
 # question: How many of the five servers must crash?
 # answer: Two
 # answer: Three (right)
 # answer: Four
 # goal: no leader
-# goal: term 5
+# goal: term 4
 # hint: A candidate needs votes from a majority of all five servers.
 # hint: Three running servers can still elect a leader, and two cannot.
 # hint: Crash n1 and two other servers, and let time run.
@@ -64,7 +64,7 @@ run 100ms
 crash n1
 crash n4
 crash n5
-run until term 5`,
+run until term 4`,
   `# Split vote
 # chapter: Leader election
 # teaches: why election timeouts are randomized
