@@ -16,7 +16,7 @@ export type ConditionResult = 'waiting' | 'ok' | 'refused' | 'unknown';
 export interface Condition {
   /** The text that can be typed. */
   readonly text: string;
-  /** The condition in plain words: `n1 leads`. */
+  /** The condition in plain words: `n1 is the leader`. */
   readonly says: string;
   /** @returns the actual state in a few words; undefined when the condition holds */
   readonly mismatch: (situation: Situation) => string | undefined;
@@ -67,28 +67,28 @@ const NUMBER = /[1-9]\d{0,14}/g;
 const FORMS: readonly Form[] = [
   {
     form: 'leader',
-    says: 'a node leads',
+    says: 'a server is the leader',
     check: ({ view }) => (view.leader === 0 ? 'no leader' : undefined),
   },
   {
     form: 'leader n1',
-    says: 'n1 leads',
+    says: 'n1 is the leader',
     check: ({ view: { leader } }, node) =>
       leader === node ? undefined : leader === 0 ? 'no leader' : `leader n${leader}`,
   },
   {
     form: 'candidate',
-    says: 'a node asks for votes',
+    says: 'a server is a candidate',
     check: ({ view }) => (candidatesOf(view).length > 0 ? undefined : 'no candidate'),
   },
   {
     form: 'no leader',
-    says: 'no node leads',
+    says: 'there is no leader',
     check: ({ view: { leader } }) => (leader === 0 ? undefined : `leader n${leader}`),
   },
   {
     form: 'two leaders',
-    says: 'two nodes believe that they lead',
+    says: 'two servers act as leaders',
     check({ view }) {
       const leaders = leadersOf(view);
       if (leaders.length > 1) return undefined;
@@ -113,7 +113,7 @@ const FORMS: readonly Form[] = [
   },
   {
     form: 'copies 3',
-    says: '3 nodes have the last write',
+    says: '3 servers have the last write',
     check({ view, write }, wanted) {
       const count = write === undefined ? 0 : holdersOf(write, view.nodes).length;
       return count === wanted ? undefined : `copies ${count}`;
@@ -131,7 +131,7 @@ const FORMS: readonly Form[] = [
   },
   {
     form: 'equal',
-    says: 'all running nodes have the same log',
+    says: 'all running servers have the same log',
     check: ({ view }) => difference(view.nodes.filter(({ state }) => state === 'running')),
   },
   {
@@ -255,8 +255,8 @@ const FORMS: readonly Form[] = [
     ({ rpc, kind, to }, id) => rpc === 'InstallSnapshot' && kind === 'request' && to === id,
   ),
   answered('ok', 'the last request was done'),
-  answered('refused', 'the last request was refused'),
-  answered('unknown', 'the last request ended as "unknown"'),
+  answered('refused', 'the last request has failed, without any effect'),
+  answered('unknown', 'the client does not know the outcome of its request'),
   answered('waiting', 'the last request has no answer yet'),
 ];
 
