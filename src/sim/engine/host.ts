@@ -95,7 +95,7 @@ export type HostCall =
   /** Swaps the disk of a stopped node with the copy. */
   | { readonly kind: 'swap' }
   /** Reads the status of a running node. */
-  | { readonly kind: 'status'; readonly nowMs: number };
+  | { readonly kind: 'status' };
 
 /** The faults of a disk. */
 export interface DiskState {

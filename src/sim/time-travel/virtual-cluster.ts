@@ -564,8 +564,7 @@ export class VirtualCluster implements ShownCluster {
   }
 
   #statusOf(id: number): Required<NodeStatus> {
-    const nowMs = this.#run.scheduler.node(id).clock.read(this.time.nowMs());
-    const answer = this.#host.call(id, { kind: 'status', nowMs });
+    const answer = this.#host.call(id, { kind: 'status' });
     assert(answer.kind === 'status', 'A status call returns a status');
     return answer.status;
   }
