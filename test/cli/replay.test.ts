@@ -24,7 +24,7 @@ test('prints what happened, and that it was the same', async () => {
   expect(err).toMatch(/^The same run up to 0\.400 s: its hash is [0-9a-f]{16}\n$/);
 });
 
-test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8/'])(
+test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
   'takes a link that begins with %s',
   async (page) => {
     expect(await runHere(['replay', page + text, '--plain'])).toMatchObject({

@@ -20,6 +20,12 @@ export const NEEDS_CHROMIUM = skipBecause(CHROMIUM === undefined ? 'not installe
 const FLAGS = ['--disable-gpu', '--disable-quic'];
 const POLL_MS = 15;
 
+/** Starts a browser without pages. The caller closes it. */
+export function launchChromium(): Promise<Browser> {
+  assert(CHROMIUM !== undefined, 'There is no Chromium');
+  return chromium.launch({ executablePath: CHROMIUM, args: FLAGS });
+}
+
 export interface Screen {
   readonly width: number;
   readonly height: number;
@@ -45,8 +51,7 @@ export class Chromium {
 
   /** Starts a browser. It accepts any certificate, since the tests sign their own. */
   static async open({ width, height, isDark = false }: Screen): Promise<Chromium> {
-    assert(CHROMIUM !== undefined, 'There is no Chromium');
-    const browser = await chromium.launch({ executablePath: CHROMIUM, args: FLAGS });
+    const browser = await launchChromium();
     const page = await browser.newPage({
       viewport: { width, height },
       isMobile: width < 600,

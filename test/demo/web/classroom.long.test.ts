@@ -1,0 +1,109 @@
+/** A teacher and two learners, each in a browser context of their own. */
+import type { Browser, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { TOUR } from '../../../src/demo/lessons/tour.ts';
+import { PageServer } from '../../../src/demo/web/server/page-server.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+
+const INDEX = TOUR.positions.findIndex(({ question }) => question !== undefined);
+const STEP = `tour-${INDEX + 1}`;
+const QUESTION = defined(at(TOUR.positions, INDEX).question, 'question');
+const CHOICES = [...QUESTION.choices.values()];
+
+async function choose(learner: Page, index: number): Promise<void> {
+  await learner.getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
+}
+
+describe('the classroom', NEEDS_CHROMIUM, () => {
+  let browser: Browser;
+  let server: PageServer;
+  let requests: string[] = [];
+  let errors: Error[] = [];
+
+  async function open(fragment: string, address = server.addresses[0]): Promise<Page> {
+    const page = await (await browser.newContext({ reducedMotion: 'reduce' })).newPage();
+    page.on('request', (request) => requests.push(request.url()));
+    page.on('pageerror', (error) => errors.push(error));
+    await page.goto(`${address}#${fragment}`);
+    return page;
+  }
+
+  beforeAll(async () => {
+    browser = await launchChromium();
+  });
+
+  beforeEach(async () => {
+    [requests, errors] = [[], []];
+    server = await PageServer.start({ host: '127.0.0.1', port: 0 });
+  });
+
+  afterEach(async () => {
+    for (const context of browser.contexts()) await context.close();
+    await server.close();
+    expect(errors).toEqual([]);
+  });
+
+  afterAll(() => browser.close());
+
+  test('the teacher sees the first vote of each learner, and then reveals the answer', async () => {
+    const teacher = await open(`teacher=${server.teacherToken}`);
+    await teacher.getByRole('img', { name: `QR code of ${server.addresses[0]}` }).waitFor();
+    await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);
+    await teacher.reload();
+    await teacher.getByLabel('Question').selectOption(STEP);
+    const poll = teacher.getByRole('region', { name: 'Votes' });
+    const readVotes = async (): Promise<number[]> =>
+      (await poll.locator('li > b').allInnerTexts()).map(Number);
+    const votes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
+
+    const [ann, ben] = [await open(STEP), await open(STEP)];
+    await choose(ann, 0);
+    await choose(ben, 1);
+    await expect.poll(readVotes).toEqual(votes);
+    expect(await poll.innerText()).not.toContain('Correct');
+
+    // Even a browser that has forgotten its first answer cannot vote again.
+    await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
+    await ben.reload();
+    await choose(ben, 0);
+    await ben.goto(`${server.addresses[0]}#free`);
+    await teacher.getByText('1 outside the tour').waitFor();
+    expect(await readVotes()).toEqual(votes);
+    expect(await poll.innerText()).toContain('2 of 2 have answered');
+
+    await teacher.getByRole('button', { name: 'Reveal the answer' }).click();
+    const right = poll.getByRole('listitem').filter({ hasText: 'Correct' });
+    expect(await right.innerText()).toContain(QUESTION.choices.get(QUESTION.right));
+  });
+
+  test('the teacher sees who is at a level, and who has solved it', async () => {
+    const { name, title } = at(LEVELS, 0);
+    const teacher = await open(`teacher=${server.teacherToken}`);
+    const row = teacher
+      .getByRole('region', { name: 'Levels' })
+      .getByRole('listitem')
+      .filter({ hasText: title });
+    const learner = await open(name);
+    await row.getByText('1 here').waitFor();
+    expect(await row.locator('b').innerText()).toBe('');
+    await learner.getByRole('button', { name: /^Crash/ }).click();
+    for (let i = 0; i < 6; i++) await learner.keyboard.press(']');
+    const run = learner.getByRole('article').getByRole('button', { name: 'Run', exact: true });
+    if (await run.isVisible()) await run.click();
+    await expect.poll(() => row.locator('b').innerText()).toBe('1');
+  });
+
+  test("the teacher's view needs the token", async () => {
+    const learner = await open('teacher');
+    expect(await learner.getByRole('alert').innerText()).toContain('needs the teacher’s link');
+  });
+
+  test('the file makes no request when it is opened from a disk', async () => {
+    const learner = await open(STEP, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
+    await choose(learner, 0);
+    await learner.getByRole('button', { pressed: true }).first().waitFor();
+    expect(requests.filter((url) => !/oxide-kv\.html|^data:/.test(url))).toEqual([]);
+  });
+});
