@@ -321,7 +321,7 @@ async function ask(
 }
 
 /** The reply to a request, in a few words. @param index of a write in the log */
-export function answerOf(step: Step, cluster: Pick<ShownCluster, 'view'>, index = 0): StageAnswer {
+function answerOf(step: Step, cluster: Pick<ShownCluster, 'view'>, index = 0): StageAnswer {
   switch (step.kind) {
     case 'set': {
       const written = safeWrite(`${step.key} = ${step.value}`, index, cluster.view());

@@ -114,8 +114,6 @@ export interface TimeControl extends Clock {
   violation(property?: SafetyProperty): Violation | undefined;
   /** The user's commands in this run, oldest first. */
   commands(): readonly TimedCommand[];
-  /** Runs at the chosen speed, and stops when `isDone` holds. Any other control cancels that. */
-  runUntil(isDone: () => boolean): void;
 }
 
 /** Called with each request of another program. The function that it returns gets the reply, or `lost` when the node crashed first. */

@@ -49,10 +49,6 @@ export function timeControls(parts: Parts): TimeControl {
       if (isSilent) return keptLeases.leapSilently(() => clock.runFor(ms, isDone));
       return keptLeases.leap({ ms, isDone, clock, client: client() });
     },
-    runUntil: (isSo) => {
-      past.leave();
-      clock.runUntil(isSo);
-    },
     begin: (command) => travel.begin(command),
     undo: (command) => travel.undo(command),
     restart: (beginning) => restart(parts, beginning),

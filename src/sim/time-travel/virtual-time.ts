@@ -77,9 +77,6 @@ export class VirtualTime implements Clock {
   readonly #calls: Set<Call> = new Set();
   /** Calls of {@link soon} during a replay. */
   readonly #late: (() => void)[] = [];
-  /** The goal of {@link runUntil}, and whether anything has changed since it was last checked. */
-  #goal: (() => boolean) | undefined;
-  #mayHaveReached = false;
 
   /**
    * @param options.onChange called when time starts, stops or changes its speed; `isQuiet`: a step found no event
@@ -138,7 +135,6 @@ export class VirtualTime implements Clock {
   /** To be called after a replay: stops time, and registers all timers with the new scheduler. */
   adopt(): void {
     this.#motion = 'stopped';
-    this.#goal = undefined;
     this.#watchUntilMs = 0;
     this.#raceUntilMs = undefined;
     this.#watchRace();
@@ -151,7 +147,6 @@ export class VirtualTime implements Clock {
   /** Runs code of clients, then pauses time so that its promises can continue. */
   runClientCode(run: () => void): void {
     this.#hasRunClientCode = true;
-    this.#mayHaveReached = true;
     run();
   }
 
@@ -182,7 +177,6 @@ export class VirtualTime implements Clock {
    * @returns whether the user can follow it: time slows down for it, or is slow already
    */
   notice(what: 'turn' | 'request' | 'event'): boolean {
-    this.#mayHaveReached = true;
     this.#watchRace();
     const isSlow = this.nowMs() < this.#watchUntilMs;
     const isWatched = what === 'event' || (what === 'request' ? this.watchRequest() : isSlow);
@@ -224,15 +218,7 @@ export class VirtualTime implements Clock {
     while (this.#motion === step) await betweenSlices();
   }
 
-  /** See `TimeControl.runUntil`. */
-  runUntil(isSo: () => boolean): void {
-    this.steer('run');
-    this.#goal = isSo;
-    this.#mayHaveReached = true;
-  }
-
   steer(act: Exclude<TimeAct, 'turnBack' | 'eventBack'>): void {
-    if (act !== 'slower' && act !== 'faster') this.#goal = undefined;
     switch (act) {
       case 'run':
       case 'stop':
@@ -326,13 +312,12 @@ export class VirtualTime implements Clock {
     let dueMs = Math.min(LAG_MS_MAX, nowMs - this.#paidMs);
     this.#paidMs = nowMs;
     while (dueMs > REST_MS && this.nowMs() < this.#holdMs && performance.now() < sliceEndMs) {
-      if (this.#isAtGoal()) return this.steer('stop');
       const speed = Math.min(FULL_SPEED, this.speed);
       const fromMs = this.nowMs();
       const watchUntilMs = this.#watchUntilMs;
       const paceEndMs = fromMs < watchUntilMs ? watchUntilMs : Infinity;
       const untilMs = Math.min(fromMs + dueMs * speed, paceEndMs, this.#holdMs);
-      this.#advanceTo(untilMs, sliceEndMs, () => this.#mustCheckGoal || this.#watchUntilMs !== watchUntilMs);
+      this.#advanceTo(untilMs, sliceEndMs, () => this.#watchUntilMs !== watchUntilMs);
       dueMs -= (this.nowMs() - fromMs) / speed;
       if (!this.#hasRunClientCode) continue;
       this.#paidMs -= Math.max(0, dueMs);
@@ -341,17 +326,6 @@ export class VirtualTime implements Clock {
     }
     // Too much work for one slice: the rest is skipped, and the next slice begins at once.
     if (dueMs > REST_MS) this.#advanceSoon();
-  }
-
-  /** Whether the goal must be checked before the next event. */
-  get #mustCheckGoal(): boolean {
-    return this.#goal !== undefined && this.#mayHaveReached;
-  }
-
-  #isAtGoal(): boolean {
-    if (!this.#mustCheckGoal) return false;
-    this.#mayHaveReached = false;
-    return this.#goal?.() === true;
   }
 
   #goOn(sliceEndMs: number): void {
