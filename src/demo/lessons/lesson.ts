@@ -42,8 +42,6 @@ export interface Position extends Beginning {
   readonly name?: string;
   /** The heading, which names the topic. */
   readonly title: string;
-  /** The slot of its mark in links, from 1. Never reused for another position. Default: links do not store its mark. */
-  readonly number?: number;
   /** Time runs at the start. Default: it is stopped. */
   readonly isRunning?: true;
   /** The prelude: lines of a script that run before the learner can act. */

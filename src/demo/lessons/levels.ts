@@ -10,8 +10,8 @@ import { PERSISTENCE_LEVELS } from './levels/persistence.ts';
 import { UP_TO_DATE_LEVELS } from './levels/up-to-date.ts';
 import { SNAPSHOT_AND_MEMBERSHIP_LEVELS } from './levels/snapshots-and-membership.ts';
 
-/** The order is fixed: a level's number is the slot of its mark in links. */
-export const LEVELS: readonly (Level & Required<Pick<Level, 'number'>>)[] = [
+/** All levels, in the order in which the page lists them. */
+export const LEVELS: readonly Level[] = [
   ...ELECTION_LEVELS,
   ...REPLICATION_LEVELS,
   ...MAJORITY_LEVELS,
@@ -21,4 +21,4 @@ export const LEVELS: readonly (Level & Required<Pick<Level, 'number'>>)[] = [
   ...SNAPSHOT_AND_MEMBERSHIP_LEVELS,
   ...EXTENSION_LEVELS,
   FINAL_LEVEL,
-].map((text, i) => ({ ...readLevel(text), number: i + 1 }));
+].map(readLevel);
