@@ -293,7 +293,7 @@ const LEGEND: readonly (readonly [Message['rpc'], string, string, string])[] = [
   ['RequestVote', 'RequestVote', 'granted', 'refused'],
   ['AppendEntries', 'AppendEntries', 'success', 'rejected'],
   ['heartbeat', 'heartbeat', 'heartbeat reply', 'rejected'],
-  ['InstallSnapshot', 'InstallSnapshot', 'success', 'rejected'],
+  ['InstallSnapshot', 'InstallSnapshot', 'snapshot reply', 'rejected'],
   ['other', 'other message', 'reply', 'rejected'],
 ];
 

@@ -1,5 +1,5 @@
 /** The logs of all servers, aligned by index as in Figures 6 to 8 of the paper. */
-import { type ReactNode, useMemo, useState } from 'react';
+import { type CSSProperties, type ReactNode, useMemo, useState } from 'react';
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { chooseBadge, describeRole } from './cluster.tsx';
 import { Icon, type Selection, Term, termStyle, useIsPhone } from './glyphs.tsx';
@@ -226,7 +226,7 @@ function Cell({ server, column, removed, arriving, onUnfold }: RowProps & { colu
           data-term={entry.term}
         >
           <b>{entry.term}</b>
-          <span className={entry.command.length > 5 ? 'wordy' : undefined}>{entry.command}</span>
+          <span style={fitText(entry.command)}>{entry.command}</span>
         </div>
       )}
       {entry === undefined && old === undefined && (
@@ -240,11 +240,16 @@ function Cell({ server, column, removed, arriving, onUnfold }: RowProps & { colu
           title={`Index ${index}, term ${old.term}: ${old.command} was ${old.cause}.`}
         >
           <b>{old.term}</b>
-          <span>{old.command}</span>
+          <span style={fitText(old.command)}>{old.command}</span>
         </del>
       )}
     </>
   );
+}
+
+/** Makes a long command smaller, so that it fits the width of its cell. */
+function fitText({ length }: string): CSSProperties | undefined {
+  return length > 5 ? { fontSize: `clamp(0.5rem, ${Math.floor(165 / length)}cqw, 0.75rem)` } : undefined;
 }
 
 /** Says in words what the struck-out entries mean. */

@@ -28,7 +28,7 @@ interface Mark {
 const SPEEDS = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1];
 
 /** The track grows in steps of this size, so that it does not move under the pointer. */
-const GROWTH_MS = 500;
+const GROWTH_MS = 250;
 
 /** Draws the controls of time around the track. */
 export function Timeline(props: TimelineProps): ReactNode {
@@ -70,7 +70,8 @@ function formatSeconds(ms: number): string {
 function Track(props: TimelineProps): ReactNode {
   const { trace, nowMs, endMs, violation, onSeek } = props;
   const { terms, marks } = useMemo(() => summarize(trace), [trace, trace.at(-1)]);
-  const startMs = trace[0]?.atMs ?? 0;
+  // Nothing happens before the first election, so the track leaves out most of that time.
+  const startMs = Math.max(trace[0]?.atMs ?? 0, Math.min(nowMs, (terms[0]?.atMs ?? 0) - 20));
   const spanMs = (Math.floor((endMs - startMs) / GROWTH_MS) + 1) * GROWTH_MS;
   const percent = (ms: number): string => `${(100 * ms) / spanMs}%`;
   const violatedMs = violation && trace[violation.frameIndex]?.atMs;

@@ -47,7 +47,7 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
       ...entry,
       isFilled: html.includes('cell committed'),
     })),
-    struckOut: read(/<del[^>]*><b>(\d+)<\/b><span>(.*?)</).map(({ index, term, command }) => ({
+    struckOut: read(/<del[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(({ index, term, command }) => ({
       index,
       term,
       command,
