@@ -34,7 +34,7 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   const isCrowded = ids.length > 6;
   const [width, rx, ry] = isPhone ? [390, 150, ids.length > 5 ? 160 : 120] : [480, 186, 196];
   const radius = isPhone ? (isCrowded ? 28 : 30) : isCrowded ? 31 : 35;
-  const height = isPhone ? 2 * ry + (ids.length > 5 ? 130 : 116) : 540;
+  const height = isPhone ? 2 * ry + ([3, 5].includes(ids.length) ? 116 : 130) : 540;
   // On a phone, a crowded ring leaves room for the client above it.
   const top = isPhone && isCrowded ? 20 : 0;
   const step = (2 * Math.PI) / ids.length;

@@ -273,7 +273,7 @@ function InFlight(props: PartProps & { placed: PlacedMessage }): ReactNode {
 /** The name of a message, on the side that faces away from the centre of the picture. */
 function Tip({ name, placed, ring }: { name: string; placed: PlacedMessage; ring: Ring }): ReactNode {
   const { point, direction } = placed;
-  const tipWidth = name.length * 7 + 18;
+  const tipWidth = name.length * 7.6 + 18;
   const isSteep = Math.abs(direction[1]) > 0.8;
   const outwards = (point[0] < ring.width / 2 ? -1 : 1) * (tipWidth / 2 + (isSteep ? 24 : -16));
   const tipX =
