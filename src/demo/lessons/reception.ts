@@ -230,10 +230,13 @@ function predictReply(delivery: Delivery, count: (delivery: Delivery) => string)
     : 'ignore the reply';
 }
 
+function toVote(from: number): { readonly from: number; readonly granted: boolean } {
+  return { from, granted: true };
+}
+
 function countVote({ message, server, frame, rules, check }: Delivery): string {
   if (message.kind === 'rejected') return 'get no vote from this reply';
   const { from } = message;
-  const toVote = (id: number): { from: number; granted: boolean } => ({ from: id, granted: true });
   const isNew = !server.votes.includes(from);
   const countsTwice = rules.electionResult([[1, 2, 3]], [toVote(1), toVote(1)]) === 'won';
   if (

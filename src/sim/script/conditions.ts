@@ -6,7 +6,6 @@ import type { Message, SafetyProperty } from '../time-travel/trace.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import type { HistoryVerdict } from '../linearizability/client-history.ts';
 import { nodeOf } from '../engine/selectors.ts';
-import type { Promises } from './promises.ts';
 import { type FollowedWrite, holdersOf } from './write-fate.ts';
 
 /** The state of a client's request. `unknown`: it may or may not have taken effect. */
@@ -31,8 +30,6 @@ export interface Situation {
   readonly verdict?: ConditionResult | undefined;
   /** The last write, with its fate in the logs. */
   readonly write?: FollowedWrite | undefined;
-  /** Acknowledged writes and committed entries. */
-  readonly promises: Pick<Promises, 'lostWrite' | 'lostEntry'>;
   /** The trace of the run, which only lessons record. */
   readonly time?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
   /** Checks all replies so far. */
@@ -149,22 +146,6 @@ const FORMS: readonly Form[] = [
     says: 'all answers are linearizable',
     check: ({ history }) => contradictionIn(history()),
   },
-  proven('broken promise', 'a promise to a client is broken', 'every promise is kept', (situation) => {
-    const { view, promises, history } = situation;
-    const lost = promises.lostWrite(view);
-    if (lost === undefined) return contradictionIn(history());
-    return `a client was told that ${lost.what} is safe, and ${leaderText(view)}, lacks it`;
-  }),
-  proven(
-    'confirmed entry lost',
-    'a leader lacks a committed entry',
-    'no leader lacks one',
-    ({ view, promises }) => {
-      const lost = promises.lostEntry(view);
-      if (lost === undefined) return undefined;
-      return `${lost.what} (entry ${lost.index}) was confirmed, and ${leaderText(view)}, lacks it`;
-    },
-  ),
   violated('violated', 'a safety property is violated', undefined),
   ...PROPERTIES.map((property) => violated(`violated ${property}`, `${property} is violated`, property)),
   proven('overwritten', 'an entry in a log was overwritten', 'no overwritten entry', findOverwritten),
@@ -273,7 +254,6 @@ function violated(form: string, says: string, property: SafetyProperty | undefin
     return atMs !== undefined && atMs <= view.atMs ? violation?.text : undefined;
   };
   const { check } = proven(form, says, 'no such violation', fact);
-  const hasTrace = ({ time }: Situation): boolean => (time?.trace().length ?? 0) > 0;
   return {
     form,
     says,
@@ -281,6 +261,10 @@ function violated(form: string, says: string, property: SafetyProperty | undefin
     check: (situation) =>
       hasTrace(situation) ? check(situation, 0, 0, 0) : 'no trace: only lessons record one',
   };
+}
+
+function hasTrace({ time }: Situation): boolean {
+  return (time?.trace().length ?? 0) > 0;
 }
 
 /** A condition on the node whose id is the first number. It never holds while that node is down. */
@@ -354,11 +338,6 @@ function findOverwritten({ time, view }: Situation): string | undefined {
     }
   }
   return undefined;
-}
-
-/** `n2, leader of term 3`. */
-function leaderText({ leader, term }: ShownView): string {
-  return `n${leader}, leader of term ${term}`;
 }
 
 /** The first term that two of these nodes share, with both nodes; no nodes if there is none. */

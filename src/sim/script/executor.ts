@@ -243,7 +243,6 @@ export class Stage implements ActContext {
       view,
       verdict: this.#lastRequest?.verdict,
       write: this.#lastRequest?.write,
-      promises: this.#promises,
       time: this.cluster.time,
       history: () => this.history.verdict,
     };

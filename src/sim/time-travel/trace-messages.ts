@@ -106,8 +106,7 @@ export function describeEnvelope(
 }
 
 function describeRaftMessage(message: RaftMessage): MessageContent {
-  const { term } = message;
-  const sender = `n${message.from}`;
+  const [term, sender] = [message.term, `n${message.from}`];
   switch (message.kind) {
     case 'vote': {
       const fields = {

@@ -11,6 +11,7 @@ import type { Request, TestControls } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { Breaker, HostResult } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
+import type { SchedulerObserver } from '../engine/scheduler.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type {
   AddNodeOptions,
@@ -144,14 +145,7 @@ export class VirtualCluster implements ShownCluster {
         isTraced: options.isTraced,
       },
       host: this.#host,
-      observer: {
-        started: () => undefined,
-        observed: (id, result) => this.#observed(id, result),
-        wentDown: (id, result) => this.#wentDown(id, result),
-        submitted: () => undefined,
-        replied: () => undefined,
-        lost: () => undefined,
-      },
+      observer: this.#createObserver(),
       answered: (id, answer) => this.#clients.answered(id, answer),
       logAct: (node, detail, text) => this.#logAct(node, detail, text),
       beforeAct: (act) => this.#beforeAct(act),
@@ -208,6 +202,17 @@ export class VirtualCluster implements ShownCluster {
   #stopTimers(): void {
     clearInterval(this.#refresher);
     this.#clock.close();
+  }
+
+  #createObserver(): SchedulerObserver {
+    return {
+      started: () => undefined,
+      observed: (id, result) => this.#observed(id, result),
+      wentDown: (id, result) => this.#wentDown(id, result),
+      submitted: () => undefined,
+      replied: () => undefined,
+      lost: () => undefined,
+    };
   }
 
   #newHost(seed: number): InProcessHost {

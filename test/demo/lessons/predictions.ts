@@ -100,6 +100,3 @@ export function expectTruePredictions(
     return checked;
   });
 }
-
-/** The number of different effects that can be checked. */
-export const EFFECT_COUNT: number = EFFECTS.length;

@@ -4,7 +4,6 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
-import { Promises } from '../../../src/sim/script/promises.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import type { StageAnswer } from '../../../src/sim/script/action.ts';
 
@@ -12,9 +11,7 @@ function found(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): strin
   const condition = parseCondition(text);
   if (condition === undefined) throw new Error(`Not a condition: ${text}`);
   const history = { answerCount: 0, contradiction: undefined, unsure: [] };
-  const promises = new Promises();
-  promises.see(view);
-  return condition.mismatch({ view, verdict, promises, history: () => history });
+  return condition.mismatch({ view, verdict, history: () => history });
 }
 
 describe('parseCondition()', () => {

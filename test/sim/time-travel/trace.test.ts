@@ -132,7 +132,11 @@ describe('a trace', () => {
       await play(stage, 'run 100ms');
       const run = await runOfText(await time.share());
       const copy = await VirtualCluster.start({ ...run, isToPlay: true, isTraced: true });
-      await copy.play(run).finally(() => copy.stop());
+      try {
+        await copy.play(run);
+      } finally {
+        await copy.stop();
+      }
       expect(copy.time.trace()).toEqual(time.trace());
 
       await time.restart({ nodes: 5, seed: 2, eager: [], isTraced: true });
