@@ -1,9 +1,9 @@
-/** The promises of a cluster: writes that were acknowledged, and entries that a node considered committed. */
+/** The writes that a cluster has acknowledged, and whether it still has them. */
 import type { ShownView } from '../time-travel/view.ts';
 import { type SafeWrite, isLost } from './safe-write.ts';
 import { WriteTally } from '../linearizability/tally.ts';
 
-/** The limit for each kind. Older ones could not be checked, since nodes show only the ends of their logs. */
+/** Older writes could not be checked, since nodes show only the ends of their logs. */
 const KEPT_MAX = 1000;
 
 interface Promised {
@@ -20,13 +20,10 @@ export interface PromiseCount {
 /** Collects promises from views and replies, and is rewound with the run. */
 export class Promises {
   #writes: readonly Promised[] = [];
-  #entries: readonly Promised[] = [];
   readonly #acknowledged = new WriteTally();
   readonly #broken = new WriteTally();
   /** The lost ones of {@link #writes}, and when that was seen. */
   #lost: ReadonlyMap<SafeWrite, number> = new Map();
-  /** {@link #entries} has all entries up to here. */
-  #committedIndex = 0;
 
   /** A client got the `ok` of a write. @param write undefined if it is only to be counted */
   acknowledge(write: SafeWrite | undefined, atMs: number): void {
@@ -43,25 +40,13 @@ export class Promises {
     return this.#acknowledged.countUntil(atMs);
   }
 
-  /** Adds the committed entries of a view, and looks for lost writes. */
+  /** Looks for lost writes in a view. */
   see(view: ShownView): void {
-    const { nodes, term, atMs } = view;
+    const { atMs } = view;
     for (const { write } of this.#writes) {
       if (this.#lost.has(write) || !isLost(write, view)) continue;
       this.#lost = new Map([...this.#lost, [write, atMs] as const].slice(-KEPT_MAX));
       this.#broken.add(atMs);
-    }
-    for (const { status } of nodes) {
-      if (status === undefined || status.raft.commit <= this.#committedIndex) continue;
-      const { commit } = status.raft;
-      const known = this.#committedIndex;
-      const news = status.local.log.filter(({ index }) => index > known && index <= commit);
-      const promised = news.map(({ summary, ...cell }) => ({
-        atMs,
-        write: { what: summary, index: cell.index, term: cell.term, sinceTerm: term },
-      }));
-      this.#entries = [...this.#entries, ...promised].slice(-KEPT_MAX);
-      this.#committedIndex = commit;
     }
   }
 
@@ -71,23 +56,5 @@ export class Promises {
     this.#acknowledged.rewind(toMs);
     this.#broken.rewind(toMs);
     this.#lost = new Map([...this.#lost].filter(([, atMs]) => atMs <= toMs));
-    this.#entries = this.#entries.filter(({ atMs }) => atMs < toMs);
-    this.#committedIndex = this.#entries.at(-1)?.write.index ?? 0;
   }
-
-  /** An acknowledged write that the present leader lacks; undefined if there is none. */
-  lostWrite(view: ShownView): SafeWrite | undefined {
-    return lostIn(this.#writes, view);
-  }
-
-  /** A committed entry that the present leader lacks; undefined if there is none. */
-  lostEntry(view: ShownView): SafeWrite | undefined {
-    return lostIn(this.#entries, view);
-  }
-}
-
-/** The first lost promise. While the view shows the past, later promises do not count: that leader cannot have them yet. */
-function lostIn(promised: readonly Promised[], view: ShownView): SafeWrite | undefined {
-  const untilMs = view.time?.isPast === true ? view.atMs : Infinity;
-  return promised.find(({ atMs, write }) => atMs <= untilMs && isLost(write, view))?.write;
 }

@@ -52,6 +52,7 @@ const VIEW_EVERY_MS = 100;
 const COMPACT_TIMEOUT_MS = 30_000;
 /** Virtual time until an added node needs its directory and its client port. */
 const PREPARE_MS = 1;
+const USER = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
 const QUIET = { kind: 'time', text: 'nothing happened for a second' } as const;
 
 export interface VirtualClusterOptions
@@ -131,8 +132,7 @@ export class VirtualCluster implements ShownCluster {
     const { ids, founders, cluster, engine } = data.identity;
     const { seed, eager = [], broken, singleEntries, omitsNoop, extensions, sleepAfterMs } = options;
     const chosen = { seed, eager, broken, singleEntries, omitsNoop, extensions, sleepAfterMs };
-    this.#options = options;
-    this.#data = data;
+    [this.#options, this.#data] = [options, data];
     this.#host = this.#newHost(seed);
     const run = new VirtualRun({
       settings: {
@@ -493,15 +493,7 @@ export class VirtualCluster implements ShownCluster {
 
   /** Logs the input of a shared run, which is new to this user. */
   #tellPlayed(act: VirtualAct): void {
-    if (act.kind === 'command')
-      this.#log({
-        atMs: this.time.nowMs(),
-        node: 0,
-        level: 0,
-        kind: 'user',
-        text: act.text,
-        detail: { kind: 'user' },
-      });
+    if (act.kind === 'command') this.#log({ ...USER, atMs: this.time.nowMs(), text: act.text });
     if (act.kind === 'request') this.#clients.onReply(act.id, this.#visited(act.request));
   }
 
