@@ -247,7 +247,7 @@ const plotIncompleteLeader: Plotter = (history, servers, { entry }) => {
       ...tellCommit(history, entry),
       ...tellElection(history, leader),
     ],
-    conclusion: `**n${leader.id} lacks the committed** ${quote(entry.command)}.`,
+    conclusion: `**n${leader.id} lacks the committed entry** ${quote(entry.command)}.`,
     label: `leader without ${entry.command}`,
     entries: [entry, rival],
   };
@@ -396,7 +396,7 @@ function plotMissedWrite(
   const acknowledgement = createStep(
     write,
     `${write.command}: ${write.response.text}`,
-    `n${write.server.id} commits ${quote(entry.command)} and **acknowledges** the write to the client.`,
+    `n${write.server.id} **acknowledges** the write ${quote(entry.command)} to its client.`,
     tellCommit(history, entry)[0]?.deliveries,
   );
   return {

@@ -1,0 +1,133 @@
+/** What the story of each level's solution says is compared with the frames of its run. */
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { playLevel } from '../../../src/demo/lessons/level-play.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { type Story, tellStory } from '../../../src/demo/lessons/story.ts';
+import { layOut, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
+import { defined } from '../../../src/lib/assert.ts';
+import type { Stage } from '../../../src/sim/script/executor.ts';
+import type { Trace } from '../../../src/sim/time-travel/trace.ts';
+import { newStage } from './new-stage.ts';
+
+function parseIds(text = ''): readonly number[] {
+  return Array.from(text.matchAll(/n(\d+)/g), ([, id]) => Number(id));
+}
+
+/** Looks up what each step claims in the frames, without the help of the story's own history. */
+function expectTruth({ steps, deliveries }: Story, trace: Trace): void {
+  for (const { at, serverId, text } of steps) {
+    const server = defined(
+      trace[at]?.servers.find(({ id }) => id === serverId),
+      text,
+    );
+    expect(parseIds(text), text).toContain(serverId);
+    const [, term] = /(?:wins|leader of) term (\d+)/.exec(text) ?? [];
+    if (term !== undefined) expect(server, text).toMatchObject({ role: 'leader', currentTerm: Number(term) });
+    const votes = trace
+      .slice(0, at + 1)
+      .flatMap(({ received }) => received)
+      .filter(
+        ({ rpc, kind, to, term: sent }) =>
+          rpc === 'RequestVote' && kind === 'accepted' && to === serverId && sent === server.currentTerm,
+      );
+    const [, voters] = /votes from itself((?:(?:,| and) n\d)+)/.exec(text) ?? [];
+    if (voters !== undefined)
+      expect(new Set(parseIds(voters)), text).toEqual(new Set(votes.map(({ from }) => from)));
+    const [, command, index] = /appends `(.+?)` at (?:index (\d+))?/.exec(text) ?? [];
+    const entry = server.log.findLast((each) => each.command === command);
+    if (command !== undefined)
+      expect(entry, text).toEqual({
+        command,
+        term: server.currentTerm,
+        index: index === undefined ? entry?.index : Number(index),
+      });
+    for (const id of parseIds(/replicates it to ((?:n\d(?:, | and )?)+)/.exec(text)?.[1]))
+      expect(
+        trace.flatMap(({ servers }) => servers.find((each) => each.id === id)?.log ?? []),
+        text,
+      ).toContainEqual(entry);
+    const [, committed] = /commits\** `(.+?)`/.exec(text) ?? [];
+    if (committed !== undefined)
+      expect(
+        server.log.some((each) => each.command === committed && each.index <= server.commitIndex),
+        text,
+      ).toBe(true);
+  }
+  for (const { message, sentAt, receivedAt } of deliveries) {
+    expect(trace[receivedAt]?.received).toContain(message);
+    expect(trace[sentAt]?.sent.map(({ from, to, name }) => [from, to, name])).toContainEqual([
+      message.from,
+      message.to,
+      message.name,
+    ]);
+  }
+}
+
+function expectOrderlyLayout(story: Story): void {
+  const { arrows, chips, pins, length } = layOut(
+    story,
+    story.history.deliveries.filter(({ sentAt }) => sentAt >= story.startAt),
+    650,
+    false,
+  );
+  expect(arrows.filter(({ from, to }) => from >= to || to > length)).toEqual([]);
+  expect(pins).toEqual(pins.toSorted((a, b) => a - b));
+  for (const [i, chip] of chips.entries()) {
+    const next = chips.slice(i + 1).find(({ serverId }) => serverId === chip.serverId);
+    if (next !== undefined)
+      expect(next.time - chip.time).toBeGreaterThan(
+        (measureCommand(chip.entry.command) + measureCommand(next.entry.command)) / 2,
+      );
+  }
+}
+
+/** What the first faulty step says when a rule is off. */
+const FAULTS: Readonly<Record<string, RegExp>> = {
+  'half-is-a-majority': /only 2 of 4 servers/,
+  'counts-votes-twice': /receives the same vote from n\d more than once/,
+  'forgets-its-vote': /restarts\. Its `votedFor` is empty/,
+  'commits-one-short': /only 2 of 5 servers and \*\*commits/,
+  'commits-old-terms-by-counting': /counts 3 replicas and \*\*commits\*\* this entry of term/,
+  'any-log-wins': /although the log of n\d is more up-to-date/,
+  'longest-log-wins': /although the log of n\d is more up-to-date/,
+  'looks-only-at-the-index': /accepts an AppendEntries/,
+  'cuts-on-every-append': /delayed AppendEntries .* although no entry conflicts/,
+  'log-without-sync': /missing\*\* from their stable storage/,
+  'welcomes-the-wiped': /missing\*\* from its stable storage/,
+  'repeats-retries': /the same request again/,
+  'reads-before-its-no-op': /its `commitIndex` is still/,
+  'trusts-one-peer': /still acts as leader/,
+  'trusts-an-older-probe': /still acts as leader/,
+};
+
+describe('the solution of a level', () => {
+  let stage: Stage;
+  beforeAll(async () => {
+    stage = await newStage();
+  });
+  afterAll(async () => {
+    await stage.close();
+    await stage.cluster.stop();
+  });
+
+  test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
+    '$name is told truthfully',
+    async (level) => {
+      await playLevel(level, level.solution, stage);
+      const [trace, violation] = [stage.time.trace(), stage.time.violation()];
+      const story = tellStory(trace, violation, level.broken);
+      expect(story.steps.length).toBeLessThanOrEqual(4);
+      expectTruth(story, trace);
+      expectOrderlyLayout(story);
+      if (level.broken === undefined) return expect(story.property).toBeUndefined();
+      expect(story.steps.at(-1)).toMatchObject({
+        at: violation?.frameIndex,
+        serverId: violation?.servers[0],
+      });
+      expect(story.steps.find(({ isFaulty }) => isFaulty)?.text).toMatch(
+        defined(FAULTS[level.broken], level.broken),
+      );
+      expect(story.deliveries.length).toBeGreaterThan(0);
+    },
+  );
+});

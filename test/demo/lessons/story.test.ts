@@ -1,0 +1,174 @@
+/** The stories of traces that no simulator made, and the names of the rules. */
+import { describe, expect, test } from 'vitest';
+import { describeRule } from '../../../src/demo/lessons/rules.ts';
+import { tellStory } from '../../../src/demo/lessons/story.ts';
+import { layOut } from '../../../src/demo/web/space-time-layout.ts';
+import { BREAKABLE } from '../../../src/sim/mutants/index.ts';
+import { findViolation } from '../../../src/sim/time-travel/safety.ts';
+import type {
+  Frame,
+  LogEntry,
+  Occurrence,
+  ServerState,
+  Trace,
+  Violation,
+} from '../../../src/sim/time-travel/trace.ts';
+
+test('every rule that can be broken has a name and a source', () => {
+  expect(BREAKABLE.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual(
+    [],
+  );
+  expect(describeRule('commits-old-terms-by-counting')).toMatchObject({
+    name: 'current-term commit',
+    section: '§5.4.2',
+  });
+});
+
+describe('a trace without a clock or messages', () => {
+  const X1: LogEntry = { index: 1, term: 1, command: 'x=1' };
+  const X2: LogEntry = { index: 1, term: 2, command: 'x=2' };
+  const Y3: LogEntry = { index: 2, term: 2, command: 'y=3' };
+  const FOLLOWER: ServerState = {
+    id: 0,
+    status: 'running',
+    role: 'follower',
+    membership: 'voter',
+    currentTerm: 1,
+    votedFor: undefined,
+    votes: [],
+    snapshot: undefined,
+    log: [],
+    commitIndex: 0,
+    lastApplied: 0,
+    progress: [],
+    electionTimer: undefined,
+    faults: [],
+  };
+  type Change = readonly [id: number, state: Partial<ServerState>, occurrence?: Occurrence];
+  const RIVALS: readonly Change[] = [
+    [1, { role: 'leader' }],
+    [1, { log: [X1] }],
+    [2, { role: 'leader', currentTerm: 2 }],
+    [2, { log: [X2] }],
+  ];
+
+  function createTrace(changes: readonly Change[]): Trace {
+    let servers = [1, 2, 3].map((id) => ({ ...FOLLOWER, id }));
+    return changes.map(([id, state, occurrence]): Frame => {
+      servers = servers.map((server) => (server.id === id ? { ...server, ...state } : server));
+      return {
+        atMs: 0,
+        servers,
+        links: [],
+        pending: [],
+        received: [],
+        sent: [],
+        occurrences: occurrence === undefined ? [] : [occurrence],
+      };
+    });
+  }
+
+  function tell(changes: readonly Change[], violation?: Violation): readonly string[] {
+    const trace = createTrace(changes);
+    const { title, steps } = tellStory(trace, violation ?? findViolation(trace));
+    return [title, ...steps.map(({ text }) => text)];
+  }
+
+  test('Leader Append-Only', () => {
+    expect(tell([...RIVALS, [1, { log: [] }]])).toMatchInlineSnapshot(`
+      [
+        "A leader changed its own log",
+        "n1 leads term 1.",
+        "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
+        "n1 **deletes** \`x=1\` at index 1 while it leads term 1.",
+      ]
+    `);
+  });
+
+  test('Log Matching', () => {
+    expect(
+      tell([...RIVALS, [2, { log: [X2, Y3] }], [1, { role: 'follower', currentTerm: 2, log: [X1, Y3] }]]),
+    ).toMatchInlineSnapshot(`
+      [
+        "Two logs differ before a shared entry",
+        "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
+        "n2 wins term 2 and appends \`x=2\` at the same index. No other server has it.",
+        "n1 now has an entry of term 2 at index 2, like n2. **But their logs differ at index 1:** \`x=1\` and \`x=2\`.",
+      ]
+    `);
+  });
+
+  test('State Machine Safety', () => {
+    expect(tell([...RIVALS, [2, { lastApplied: 1 }], [1, { lastApplied: 1 }]])).toMatchInlineSnapshot(`
+      [
+        "Two entries applied at one index",
+        "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
+        "n2 wins term 2 and appends \`x=2\` at the same index. No other server has it.",
+        "n2 **applies** \`x=2\` at index 1 to its state machine.",
+        "n1 **applies** \`x=1\` at index 1 to its state machine. **n2 has applied a different entry there.**",
+      ]
+    `);
+  });
+
+  test('Leader Completeness, when the commit comes after the election', () => {
+    expect(tell([...RIVALS, [1, { commitIndex: 1 }]])).toMatchInlineSnapshot(`
+      [
+        "A leader lacks a committed entry",
+        "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
+        "n2 leads term 2.",
+        "n1 marks \`x=1\` as **committed**. **n2 lacks the committed entry** \`x=1\`.",
+      ]
+    `);
+  });
+
+  test('a lost write', () => {
+    const changes: readonly Change[] = [
+      [1, { role: 'leader' }, { kind: 'request', id: 1, server: 1, text: 'set x=1' }],
+      [1, { log: [X1] }],
+      [1, {}, { kind: 'response', id: 1, server: 1, outcome: 'ok', text: 'ok', entry: X1 }],
+      [2, { role: 'leader', currentTerm: 2 }],
+      [2, {}, { kind: 'request', id: 2, server: 2, text: 'get x' }],
+      [2, {}, { kind: 'response', id: 2, server: 2, outcome: 'ok', text: 'not found', entry: undefined }],
+    ];
+    expect(
+      tell(changes, {
+        property: 'Linearizability',
+        frameIndex: 5,
+        servers: [2],
+        entry: undefined,
+        requests: [1, 2],
+        text: '',
+      }),
+    ).toMatchInlineSnapshot(`
+      [
+        "An acknowledged write was lost",
+        "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
+        "n1 **acknowledges** the write \`x=1\` to its client.",
+        "n2 leads term 2.",
+        "n2 answers a client’s \`get x\` with \`not found\`. **That misses the acknowledged write.**",
+      ]
+    `);
+  });
+
+  test('a violation that the frames do not explain is told in its own words', () => {
+    const violation: Violation = {
+      property: 'Election Safety',
+      frameIndex: 0,
+      servers: [1],
+      entry: undefined,
+      requests: [],
+      text: 'Two were elected.',
+    };
+    expect(tell(RIVALS, violation)).toEqual(['Election Safety is violated', 'Two were elected.']);
+  });
+
+  test('terms in which nothing happens share a band', () => {
+    const trace = createTrace([
+      ...RIVALS,
+      ...Array.from({ length: 500 }, (_, i): Change => [3, { currentTerm: i + 3 }]),
+    ]);
+    const { bands, length } = layOut(tellStory(trace, undefined), [], 650, false);
+    expect(bands.at(-1)).toMatchObject({ serverId: 3, term: 3, lastTerm: 502 });
+    expect(length).toBe(650);
+  });
+});
