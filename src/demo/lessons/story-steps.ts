@@ -107,6 +107,23 @@ export function tellElection(history: History, leader: ServerState | undefined):
   return [createStep(election, label, text, listVotes(history, election), isMinority || better.length > 0)];
 }
 
+/** Tells of the latest election if nobody has won it, as after a split vote. */
+export function tellOpenElection({ trace, events, deliveries }: History): readonly Step[] {
+  const term = Math.max(0, ...(trace.at(-1)?.servers ?? []).map(({ currentTerm }) => currentTerm));
+  if (events.some(({ kind, server }) => kind === 'elected' && server.currentTerm === term)) return [];
+  const isCandidate = ({ role, currentTerm }: ServerState): boolean =>
+    role === 'candidate' && currentTerm === term;
+  const at = trace.findIndex(({ servers }) => servers.some(isCandidate));
+  const server = trace[at]?.servers.find(isCandidate);
+  if (server === undefined) return [];
+  const ids = new Set(
+    trace.slice(at).flatMap(({ servers }) => servers.filter(isCandidate).map(({ id }) => id)),
+  );
+  const text = `${formatServers([...ids])} ${ids.size > 1 ? 'become candidates' : 'becomes a candidate'} in term ${term}. Nobody has won this election.`;
+  const votes = deliveries.filter(({ message }) => message.rpc === 'RequestVote' && message.term === term);
+  return [createStep({ at, server }, `election of term ${term}`, text, votes)];
+}
+
 /** Tells where entries come from and how far their leaders replicated them, in the order of their creation. */
 export function tellOrigins(history: History, entries: readonly (LogEntry | undefined)[]): readonly Step[] {
   const origins = entries
@@ -263,7 +280,7 @@ export function tellDoubleVote(
         serverId: to,
         at: second.receivedAt,
         label: `the vote of n${from} again`,
-        text: `n${to} receives the one vote of n${from} ${replies.filter(({ message }) => message.from === from && message.to === to).length} times.`,
+        text: `n${to} receives the same vote from n${from} more than once.`,
       },
     ];
   const forgotAt = history.trace.findIndex((_, at) => {

@@ -31,6 +31,7 @@ import {
   tellDoubleVote,
   tellElection,
   tellLoss,
+  tellOpenElection,
   tellOrigins,
 } from './story-steps.ts';
 
@@ -130,16 +131,10 @@ function tellRecentEvents(history: History): Story {
     if (entry === undefined) return tellElection(history, server);
     return [...tellOrigins(history, [entry]), ...tellCommit(history, entry)];
   });
-  const shown = steps.toSorted((a, b) => a.at - b.at).slice(-STEP_LETTERS.length);
-  // An election that nobody has won is no step, but its messages are what a split vote consists of.
-  const term = Math.max(0, ...(history.trace.at(-1)?.servers ?? []).map(({ currentTerm }) => currentTerm));
-  const isOpen = !history.events.some(
-    ({ kind, server }) => kind === 'elected' && server.currentTerm === term,
-  );
-  const votes = history.deliveries.filter(
-    ({ message }) => isOpen && message.rpc === 'RequestVote' && message.term === term,
-  );
-  const deliveries = [...new Set([...shown.flatMap((step) => step.deliveries), ...votes])];
+  const shown = [...steps, ...tellOpenElection(history)]
+    .toSorted((a, b) => a.at - b.at)
+    .slice(-STEP_LETTERS.length);
+  const deliveries = [...new Set(shown.flatMap((step) => step.deliveries))];
   const moments = [...shown.map(({ at }) => at), ...deliveries.map(({ sentAt }) => sentAt)];
   return {
     title: 'The run so far',
@@ -329,7 +324,7 @@ const plotContradiction: Plotter = (history, _servers, { requests }) => {
       steps: [
         ...tellApply(history, applied[0]),
         ...steps.map((step, i) =>
-          i === 1 ? { ...step, isFaulty: true, text: `The client retries. ${step.text}` } : step,
+          i === 1 ? { ...step, isFaulty: true, text: `${step.text} It is the same request again.` } : step,
         ),
       ],
       conclusion: `**One request was executed twice,** at index ${first?.index} and at index ${second?.index}.`,
