@@ -150,13 +150,11 @@ export function addRequest({ deliveries }: History, reply: Delivery): readonly D
   return request === undefined ? [reply] : [request, reply];
 }
 
-/** Returns the AppendEntries requests that the server of an event received in that step. */
+/** Returns the AppendEntries requests that the server of an event received in that step or, if there are none, the heartbeats. */
 export function listCauses({ deliveries }: History, { at, server }: RunEvent): readonly Delivery[] {
-  return deliveries.filter(
-    ({ message, receivedAt }) =>
-      receivedAt === at &&
-      message.to === server.id &&
-      message.kind === 'request' &&
-      (message.rpc === 'AppendEntries' || message.rpc === 'heartbeat'),
+  const requests = deliveries.filter(
+    ({ message, receivedAt }) => receivedAt === at && message.to === server.id && message.kind === 'request',
   );
+  const appends = requests.filter(({ message }) => message.rpc === 'AppendEntries');
+  return appends.length > 0 ? appends : requests.filter(({ message }) => message.rpc === 'heartbeat');
 }

@@ -154,7 +154,10 @@ export function tellOrigins(history: History, entries: readonly (LogEntry | unde
       clauses.length > 2
         ? `${clauses.slice(0, -1).join(', ')}, and ${clauses.at(-1)}`
         : clauses.join(' and ');
-    const subject = isNew ? `n${server.id}` : `n${server.id}, leader of term ${entry.term},`;
+    const isStale = history.trace[at]?.servers.some(({ currentTerm }) => currentTerm > entry.term) ?? false;
+    const subject = isNew
+      ? `n${server.id}`
+      : `n${server.id}, ${isStale ? 'still ' : ''}leader of term ${entry.term},`;
     const deliveries = [
       ...(isNew ? listVotes(history, election) : []),
       ...copies.flatMap((copy) => listCauses(history, copy)),
@@ -309,4 +312,24 @@ export function tellApply(history: History, event: RunEvent | undefined): readon
   const text = `n${server.id} **applies** ${quote(entry.command)} at index ${entry.index} to its state machine.`;
   const commit = listEvents(history, 'committed', entry).find((each) => each.server.id === server.id);
   return [createStep(event, `applies ${entry.command}`, text, listCauses(history, commit ?? event))];
+}
+
+/** Tells of the latest InstallSnapshot request that arrived. */
+export function tellSnapshot({ deliveries }: History): readonly Step[] {
+  const delivery = deliveries.findLast(
+    ({ message }) => message.rpc === 'InstallSnapshot' && message.kind === 'request',
+  );
+  if (delivery === undefined) return [];
+  const { from, to } = delivery.message;
+  const text = `n${to} receives a **snapshot** from n${from}.`;
+  return [
+    {
+      at: delivery.receivedAt,
+      serverId: to,
+      label: 'snapshot',
+      text,
+      deliveries: [delivery],
+      isFaulty: false,
+    },
+  ];
 }

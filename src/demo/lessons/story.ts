@@ -33,6 +33,7 @@ import {
   tellLoss,
   tellOpenElection,
   tellOrigins,
+  tellSnapshot,
 } from './story-steps.ts';
 
 /** The letters of the steps, which also limit their number. */
@@ -101,14 +102,19 @@ export function tellStory(trace: Trace, violation: Violation | undefined, ruleOf
         }
       : { ...last, label: plot.label, text: `${last.text} ${plot.conclusion}`.trim() };
   const steps = [...earlier.toSorted((a, b) => a.at - b.at), ending];
-  const deliveries = [...new Set(steps.flatMap((step) => step.deliveries))];
+  const told = steps.flatMap((step) => step.deliveries);
+  const startAt = Math.min(...steps.map((step) => step.at), ...told.map(({ sentAt }) => sentAt));
   const entries = (plot?.entries ?? [violation.entry]).filter((entry) => entry !== undefined);
+  // Every copy of these entries is drawn, so the message that brought it is drawn too.
+  const copying = entries
+    .flatMap((entry) => listEvents(history, 'appended', entry))
+    .flatMap((copy) => listCauses(history, copy));
   return {
     title: plot?.title ?? `${property} is violated`,
     steps,
     history,
-    startAt: Math.min(...steps.map((step) => step.at), ...deliveries.map(({ sentAt }) => sentAt)),
-    deliveries,
+    startAt,
+    deliveries: [...new Set([...told, ...copying.filter(({ sentAt }) => sentAt >= startAt)])],
     entries: [...entries, ...(plot?.context ?? []).filter((entry) => entry !== undefined)],
     conflicts: [...new Set(entries.map(({ index }) => index))],
     property: describeProperty(property),
@@ -131,7 +137,7 @@ function tellRecentEvents(history: History): Story {
     if (entry === undefined) return tellElection(history, server);
     return [...tellOrigins(history, [entry]), ...tellCommit(history, entry)];
   });
-  const shown = [...steps, ...tellOpenElection(history)]
+  const shown = [...steps, ...tellOpenElection(history), ...tellSnapshot(history)]
     .toSorted((a, b) => a.at - b.at)
     .slice(-STEP_LETTERS.length);
   const deliveries = [...new Set(shown.flatMap((step) => step.deliveries))];
@@ -406,7 +412,7 @@ function plotMissedWrite(
       {
         ...answer,
         text: `${reason}${reason === '' ? answer.text : answer.text.replace(/^n\d+/, 'It')}`,
-        deliveries: heartbeats.flatMap((reply) => addRequest(history, reply)),
+        deliveries: reason === '' ? [] : heartbeats.flatMap((reply) => addRequest(history, reply)),
         isFaulty: reason !== '',
       },
     ],
