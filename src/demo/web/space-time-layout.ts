@@ -28,11 +28,10 @@ export interface Layout {
   readonly pins: readonly number[];
 }
 
-const COMMAND_CHARACTERS_MAX = 7;
-
 /** Shortens a command to what fits into an entry. It keeps the end, where the value is. */
-export function shortenCommand(command: string): string {
-  return command.length > COMMAND_CHARACTERS_MAX ? `…${command.slice(2 - COMMAND_CHARACTERS_MAX)}` : command;
+export function shortenCommand(command: string, isNarrow = false): string {
+  const lengthMax = isNarrow ? 7 : 9;
+  return command.length > lengthMax ? `…${command.slice(2 - lengthMax)}` : command;
 }
 
 /** Estimates the width of a box around a command. */
@@ -74,8 +73,97 @@ function listBands(
   return bands;
 }
 
+/** What happens to one server in one frame. */
+interface Moment {
+  readonly at: number;
+  readonly serverId: number;
+  band?: Band;
+  isStep?: true;
+  readonly entries: LogEntry[];
+  /** The moments at which the messages that arrive here were sent. */
+  readonly senders: Moment[];
+}
+
+function toKey(at: number, serverId: number): string {
+  return `${at} ${serverId}`;
+}
+
+/** Returns the moments that are drawn, oldest first. Within a frame, senders come before receivers. */
+function listMoments(story: Story, deliveries: readonly Delivery[]): readonly Moment[] {
+  const moments = new Map<string, Moment>();
+  const obtain = (at: number, serverId: number): Moment => {
+    const moment = moments.get(toKey(at, serverId)) ?? { at, serverId, entries: [], senders: [] };
+    moments.set(toKey(at, serverId), moment);
+    return moment;
+  };
+  for (const { message, sentAt, receivedAt } of deliveries) {
+    const sender = obtain(sentAt, message.from);
+    obtain(receivedAt, message.to).senders.push(sender);
+  }
+  for (const band of listBands(story, deliveries)) obtain(band.at, band.serverId).band = band;
+  for (const { at, serverId } of story.steps) obtain(at, serverId).isStep = true;
+  for (const { kind, at, server, entry } of story.history.events) {
+    const shown =
+      kind === 'appended' && at >= story.startAt
+        ? story.entries.find((each) => isSameEntry(each, entry))
+        : undefined;
+    if (shown !== undefined) obtain(at, server.id).entries.push(shown);
+  }
+  return [...moments.values()].toSorted((a, b) => a.at - b.at);
+}
+
+function measureBandLabel(band: Band, isVertical: boolean): number {
+  if (band.kind === 'crashed') return 24;
+  if (isVertical) return band.kind === 'leader' ? 36 : 22;
+  return formatTerms(band).length * 8 + (band.kind === 'leader' ? 32 : 12);
+}
+
+/** Places each moment as early as its labels and messages allow, with `gap` to spare. */
+function placeMoments(
+  moments: readonly Moment[],
+  { steps }: Story,
+  deliveries: readonly Delivery[],
+  gap: number,
+  isVertical: boolean,
+): Layout {
+  // A moment begins with its band and ends with its last entry.
+  const [starts, ends] = [new Map<string, number>(), new Map<string, number>()];
+  const findEnd = (at: number, serverId: number): number => ends.get(toKey(at, serverId)) ?? 0;
+  const free = new Map<number, number>();
+  const bands: Placed<Band>[] = [];
+  const chips: Layout['chips'][number][] = [];
+  let [now, pinned] = [0, -Infinity];
+  for (const { at, serverId, band, isStep, entries, senders } of moments) {
+    const arrivals = senders.map((sender) => findEnd(sender.at, sender.serverId) + 6 + gap * 2);
+    const earliest = [now + gap / 2, isStep ? pinned + 26 : 0, band ? (free.get(serverId) ?? 0) : 0];
+    const start = Math.max(0, ...arrivals, ...(at === moments[0]?.at ? [] : earliest));
+    let end = start;
+    if (band !== undefined) {
+      bands.push({ ...band, time: start });
+      free.set(serverId, start + measureBandLabel(band, isVertical) + gap);
+    }
+    for (const entry of entries) {
+      const half = isVertical ? 12 : measureCommand(entry.command) / 2 + 2;
+      end = Math.max(end, (free.get(serverId) ?? 0) + half);
+      chips.push({ serverId, entry, time: end });
+      free.set(serverId, end + half + 2);
+    }
+    starts.set(toKey(at, serverId), start);
+    ends.set(toKey(at, serverId), end);
+    now = Math.max(now, end);
+    if (isStep) pinned = end;
+  }
+  const arrows = deliveries.map((delivery) => {
+    const { message, sentAt, receivedAt } = delivery;
+    const to = (message.entries.length > 0 ? ends : starts).get(toKey(receivedAt, message.to)) ?? now;
+    return { delivery, from: findEnd(sentAt, message.from), to };
+  });
+  const pins = steps.map(({ at, serverId }) => findEnd(at, serverId));
+  return { bands, chips, arrows, pins, length: Math.max(now + 30, ...free.values()) };
+}
+
 /**
- * Lays a story out on an axis of at least `length`, or on a longer one if its labels would overlap otherwise.
+ * Lays a story out on an axis of `length`, or on a longer one if its labels would overlap otherwise.
  *
  * @param isVertical whether time runs downwards, so that a label takes its height instead of its width
  */
@@ -85,91 +173,12 @@ export function layOut(
   length: number,
   isVertical: boolean,
 ): Layout {
-  const { history, steps, entries, startAt } = story;
-  const bands = listBands(story, deliveries);
-  const appends = history.events.flatMap(({ kind, at, server, entry }) =>
-    kind === 'appended' &&
-    at >= startAt &&
-    entry !== undefined &&
-    entries.some((each) => isSameEntry(each, entry))
-      ? [{ at, serverId: server.id, entry }]
-      : [],
-  );
-  const sends = deliveries.map(({ message, sentAt }) => ({ at: sentAt, serverId: message.from }));
-  const receipts = deliveries.map(({ message, receivedAt, sentAt }) => ({
-    at: receivedAt,
-    serverId: message.to,
-    sender: `${sentAt} ${message.from}`,
-  }));
-  const toKey = ({ at, serverId }: { readonly at: number; readonly serverId: number }): string =>
-    `${at} ${serverId}`;
-  // Within one frame, senders come before receivers.
-  const moments = [
-    ...new Map(
-      [...sends, ...bands, ...appends, ...steps, ...receipts].map((each) => [toKey(each), each]),
-    ).values(),
-  ].toSorted((a, b) => a.at - b.at);
-
-  const place = (gap: number): Layout => {
-    const times = new Map<string, { readonly start: number; readonly end: number }>();
-    const free = new Map<number, number>();
-    const placed = { bands: [] as Layout['bands'][number][], chips: [] as Layout['chips'][number][] };
-    let [now, pinned] = [0, -Infinity];
-    for (const moment of moments) {
-      const { serverId } = moment;
-      const isHere = (other: typeof moment | Band): boolean =>
-        other.at === moment.at && other.serverId === serverId;
-      const [band, isStep] = [bands.find(isHere), steps.some(isHere)];
-      const arrivals = receipts
-        .filter(isHere)
-        .map(({ sender }) => (times.get(sender)?.end ?? 0) + 6 + gap * 2);
-      const isFirst = moment.at === moments[0]?.at;
-      const start = isFirst
-        ? 0
-        : Math.max(
-            now + gap / 2,
-            ...arrivals,
-            isStep ? pinned + 26 : 0,
-            band ? (free.get(serverId) ?? 0) : 0,
-          );
-      let end = start;
-      if (band !== undefined) {
-        placed.bands.push({ ...band, time: start });
-        const labelWidth =
-          band.kind === 'follower' ? formatTerms(band).length * 8 + 12 : band.kind === 'leader' ? 40 : 24;
-        free.set(serverId, start + (isVertical ? (band.kind === 'leader' ? 36 : 22) : labelWidth) + gap);
-      }
-      for (const { entry } of appends.filter(isHere)) {
-        const half = isVertical ? 12 : measureCommand(entry.command) / 2 + 2;
-        end = Math.max(end, (free.get(serverId) ?? 0) + half);
-        placed.chips.push({ serverId, entry, time: end });
-        free.set(serverId, end + half + 2);
-      }
-      times.set(toKey(moment), { start, end });
-      if (!isFirst || end > start) now = Math.max(now, end);
-      if (isStep) pinned = end;
-    }
-    const findTimes = (at: number, serverId: number): { readonly start: number; readonly end: number } =>
-      times.get(toKey({ at, serverId })) ?? { start: now, end: now };
-    const arrows = deliveries.map((delivery) => {
-      const { message, sentAt, receivedAt } = delivery;
-      const { start, end } = findTimes(receivedAt, message.to);
-      return {
-        delivery,
-        from: findTimes(sentAt, message.from).end,
-        to: message.entries.length > 0 ? end : start,
-      };
-    });
-    const pins = steps.map(({ at, serverId }) => findTimes(at, serverId).end);
-    return { ...placed, arrows, pins, length: Math.max(now + 30, ...free.values()) };
-  };
-
-  let layout = place(2);
-  for (let gap = 3; gap < 90; gap *= 1.12) {
-    const wider = place(gap);
-    if (wider.length > length) break;
-    layout = wider;
-  }
+  const moments = listMoments(story, deliveries);
+  const place = (gap: number): Layout => placeMoments(moments, story, deliveries, gap, isVertical);
+  // A binary search finds the widest gap that fits.
+  let gap = 2;
+  for (let step = 32; step >= 0.25; step /= 2) if (place(gap + step).length <= length) gap += step;
+  const layout = place(gap);
   return { ...layout, length: Math.max(length, layout.length) };
 }
 

@@ -317,8 +317,13 @@ function Lane({ scene, id }: Part & { readonly id: number }): ReactNode {
       )}
       {chips.map(({ time, entry }, i) => (
         <At key={i} point={place(id, time)} term={entry.term}>
-          <Box width={measureCommand(entry.command)} height={20} rx={5} className="chip" />
-          <text className="in-color">{shortenCommand(entry.command)}</text>
+          <Box
+            width={measureCommand(shortenCommand(entry.command, scene.isPhone))}
+            height={20}
+            rx={5}
+            className="chip"
+          />
+          <text className="in-color">{shortenCommand(entry.command, scene.isPhone)}</text>
         </At>
       ))}
     </g>
@@ -498,7 +503,7 @@ function FinalLogs({
                 key={index}
                 point={point}
                 term={entry.term}
-                command={shortenCommand(entry.command)}
+                command={shortenCommand(entry.command, isPhone)}
                 isCommitted={isCommitted}
                 width={cellWidth}
                 height={38}
