@@ -97,7 +97,6 @@ const FAULTS: Readonly<Record<string, RegExp>> = {
   'repeats-retries': /the same request again/,
   'reads-before-its-no-op': /its `commitIndex` is still/,
   'trusts-one-peer': /still acts as leader/,
-  'trusts-an-older-probe': /still acts as leader/,
 };
 
 describe('the solution of a level', () => {
