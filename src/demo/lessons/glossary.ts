@@ -94,6 +94,8 @@ export const GLOSSARY: readonly {
       'Our heartbeats have no `prevLogIndex` and `prevLogTerm`. A follower therefore commits only entries that an AppendEntries of the same leader has checked.',
     'faster log repair':
       'A rejection says where the logs may agree, so that the leader can lower `nextIndex` by more than one (end of §5.3).',
+    'saved commitIndex':
+      'Figure 2 resets `commitIndex` to 0 at a restart. Our servers save it along with other writes, and restart from the saved value, which may be behind.',
     pipelining:
       'Once a follower has accepted an AppendEntries, the leader raises `nextIndex` when it sends entries, without waiting for the reply (thesis §10.2.2).',
   },

@@ -110,7 +110,7 @@ const PAGES: readonly Position[] = [
     ...CLUSTER,
     title: 'When the leader crashes',
     before: X_IS_APPLIED,
-    text: 'Next, n1 crashes. It loses its memory, and keeps only what it has on stable storage: its current term, its vote and its log.',
+    text: 'Next, n1 crashes. It loses its memory, but keeps what Raft requires on stable storage: its current term, its vote and its log.',
     question: createQuestion(
       'How do the followers find out?',
       'n1 tells them',
@@ -129,7 +129,7 @@ const PAGES: readonly Position[] = [
       'partition n1 n2 n3 | n4 n5',
       'set x 1 via n1',
       'run until ok',
-      'run 20ms',
+      'run 100ms',
       'crash n1',
       'heal',
     ],

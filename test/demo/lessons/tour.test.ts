@@ -68,7 +68,7 @@ const CLAIMS: Readonly<Record<string, Claims>> = {
     end: ['n1 crashed', `n1 ${X}`, 'n2 leader 2'],
   },
   'Up-to-date logs': {
-    start: ['n1 crashed', ...onAll(X).slice(0, 3), ...onAll('log no-op@1').slice(3), 'client ok'],
+    start: ['n1 crashed', ...onAll(X).slice(0, 3), ...onAll('log no-op@1').slice(3), 'n2 commit 2'],
     answer: 'No',
     end: ['n2 refused n5', 'n3 refused n5', 'n2 leader 3'],
   },

@@ -71,6 +71,7 @@ set x 1 via n1
 run 100ms
 isolate n1
 set y 2 via n1
+run 20ms
 set y 3 via n1
 run until leader n2
 set x 4 via n2
