@@ -13,6 +13,9 @@ const RUN_MS_MAX = 6000;
 /** The reason for a pause when nothing will change until the learner acts. */
 export const QUIET = 'Nothing more happens by itself.';
 
+/** Ends the reason for a pause at which the solution makes its next move. */
+export const GOOD_MOMENT = 'This may be a good moment to act.';
+
 /** Decides when to pause, for one stretch of running time. */
 export class Pauses {
   readonly #level: Level;
@@ -42,14 +45,17 @@ export class Pauses {
   /** Returns why time has to stop now, as a sentence of lesson markup, or undefined if it goes on. */
   findReason(): string | undefined {
     const stage = this.#stage;
-    if (stage.answerCount !== this.#answerCount) return this.#describeResponse();
     const servers = stage.time.trace().at(-1)?.servers ?? [];
     const elected = servers.find((server) => isLeader(server) && !this.#wasLeader(server));
-    if (elected !== undefined)
-      return `n${elected.id} has been elected leader of term ${elected.currentTerm}.`;
+    const news =
+      stage.answerCount === this.#answerCount
+        ? elected && `n${elected.id} has been elected leader of term ${elected.currentTerm}.`
+        : this.#describeResponse();
+    if (this.#followsSolution && (this.#findNextStep()?.kind ?? 'runFor') !== 'runFor')
+      return `${news ?? ''} ${GOOD_MOMENT}`.trim();
+    if (news !== undefined) return news;
     const nearMiss = findNearMiss(this.#level, stage) ?? this.#nearMiss;
-    const isMoveNext = this.#followsSolution && (this.#findNextStep()?.kind ?? 'runFor') !== 'runFor';
-    if (nearMiss !== this.#nearMiss || isMoveNext) return 'This may be a good moment to act.';
+    if (nearMiss !== this.#nearMiss) return nearMiss;
     const nowMs = stage.clock.nowMs();
     const quietMs = this.#measureQuiet(servers, nowMs);
     const isOver = (quietMs >= QUIET_MS && !stage.isWaiting) || nowMs - this.#startMs >= RUN_MS_MAX;

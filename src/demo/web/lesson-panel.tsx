@@ -128,7 +128,7 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
   return (
     <p className="goal">
       <small>
-        <b>{isSolved ? 'Solved' : level.broken === undefined ? 'Goal' : 'Goal, with one rule off'}</b>
+        <b>{isSolved ? 'Solved' : 'Goal'}</b>
         {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${best === 0 ? '' : ` · best ${best}`}`}
       </small>
       <Prose text={`${goal.replace(/^(?!n\d|\w ?=)./, (first) => first.toUpperCase())}.`} />

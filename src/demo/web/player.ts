@@ -10,7 +10,7 @@ import { actIn, goalsOf } from '../lessons/lesson.ts';
 import { answerTo, findNearMiss } from '../lessons/level-steps.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findObjection } from '../lessons/objection.ts';
-import { Pauses, QUIET } from '../lessons/pauses.ts';
+import { GOOD_MOMENT, Pauses, QUIET } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './pace.ts';
 import { parseMove, Run, SETTLE_MS } from './run.ts';
 import {
@@ -326,7 +326,8 @@ export class Player {
   #comment({ stage, moves }: Run, { position }: Scene, reason: string): string {
     if (!isLevel(position) || this.view.isSolved || moves.length === 0) return reason;
     const answer = reason === '' ? undefined : answerTo(position, moves);
-    return (reason === QUIET ? answer : undefined) ?? findNearMiss(position, stage) ?? answer ?? reason;
+    const comment = (reason === QUIET ? answer : undefined) ?? findNearMiss(position, stage) ?? answer;
+    return reason.endsWith(GOOD_MOMENT) ? `${comment ?? ''} ${reason}`.trim() : (comment ?? reason);
   }
 
   #meetsGoals({ stage }: Run, { position }: Scene): boolean {

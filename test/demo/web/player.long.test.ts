@@ -1,0 +1,88 @@
+/** Plays every lesson with only what the page offers: its buttons, and the moments at which it pauses. */
+import { afterEach, expect, test } from 'vitest';
+import { actIn } from '../../../src/demo/lessons/lesson.ts';
+import { isAct } from '../../../src/demo/lessons/level.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { TOUR } from '../../../src/demo/lessons/tour.ts';
+import type { PlayerView } from '../../../src/demo/web/player.ts';
+import {
+  createPartition,
+  listClusterActions,
+  listLinkActions,
+  listMessageActions,
+  listServerActions,
+} from '../../../src/demo/web/tools.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { actText } from '../../../src/sim/script/action.ts';
+import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
+
+afterEach(closePlayers);
+
+/** Returns the commands of all buttons that some selection shows. */
+function listOffered(view: PlayerView): readonly string[] {
+  const scene = defined(view.scene, 'scene');
+  const frame = at(view.trace, view.trace.length - 1);
+  const ids = frame.servers.map(({ id }) => id);
+  const sides = Array.from({ length: 2 ** ids.length - 2 }, (_, bits) =>
+    ids.filter((_id, i) => ((bits + 1) >> i) % 2 === 1),
+  );
+  const actions = [
+    ...listClusterActions(scene, view.moveCount),
+    ...frame.servers.flatMap((server) => listServerActions(scene, frame, server, view.moveCount)),
+    ...frame.pending.flatMap(({ message }) => listMessageActions(frame, message.id)),
+    ...ids.flatMap((from) => ids.flatMap((to) => listLinkActions(from, to))),
+  ];
+  return [
+    ...actions.map(({ command }) => command),
+    ...sides.map((side) => createPartition(scene, ids, side)),
+  ];
+}
+
+const dropNext = (command: string): string => command.replace(' next ', ' ');
+
+test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
+  '$title is solved with the buttons, and its link reopens it',
+  async ({ name, solution }) => {
+    const player = await openPlayer(name);
+    player.setSpeed(0.1);
+    let isToRun = false;
+    const playUntil = async (isDone: () => boolean): Promise<void> => {
+      for (let i = 0; i < 6 && !isDone(); i++) await playUntilPaused(player);
+    };
+    for (const line of solution) {
+      if (!isAct(line)) {
+        isToRun = true;
+        continue;
+      }
+      if (isToRun) await playUntilPaused(player);
+      if (isToRun) await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
+      isToRun = false;
+      if (player.view.isSolved) break;
+      const wanted = actText(actIn(line));
+      const offered = listOffered(player.view);
+      expect(offered.map(dropNext)).toContain(dropNext(wanted));
+      await player.move(offered.includes(wanted) ? wanted : dropNext(wanted));
+      expect(player.view.notice).toBe('');
+    }
+    await playUntil(() => player.view.isSolved);
+    expect(player.view.isSolved, player.view.notice).toBe(true);
+
+    const { view } = await openPlayer(defined(await player.share(), 'link'));
+    const { scene, moveCount, violation } = player.view;
+    expect(view).toMatchObject({ scene: { name: scene?.name }, moveCount, isSolved: true, isOwnRun: false });
+    expect(view.violation?.text).toBe(violation?.text);
+  },
+);
+
+test.each(TOUR.positions.map((position, i) => ({ ...position, number: i + 1 })))(
+  'the tour plays "$title" to its end',
+  async (position) => {
+    const player = await openPlayer(position.name ?? `tour-${position.number}`);
+    player.setSpeed(0.1);
+    const { endMs } = player.view;
+    if (!player.view.isSolved) await player.predict(position.question?.right);
+    while (player.view.isPlaying) await player.tick(100);
+    expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
+    if (position.solution.some((line) => !isAct(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
+  },
+);

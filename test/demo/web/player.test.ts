@@ -1,0 +1,147 @@
+/** Drives the headless player as the page does. */
+import { afterEach, describe, expect, test } from 'vitest';
+import { actIn } from '../../../src/demo/lessons/lesson.ts';
+import { isAct } from '../../../src/demo/lessons/level.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { TOUR } from '../../../src/demo/lessons/tour.ts';
+import { IDLE_MS } from '../../../src/demo/web/player.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { runOfText, textOfRun } from '../../../src/sim/time-travel/run-text.ts';
+import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
+
+afterEach(closePlayers);
+
+const FIRST = at(LEVELS, 0);
+const BROKEN = defined(
+  LEVELS.find(({ name }) => name === 'figure-8'),
+  'Figure 8',
+);
+
+describe('a level', () => {
+  test('is solved by its moves, and undo takes that back', async () => {
+    const player = await openPlayer(FIRST.name);
+    for (const line of FIRST.solution.filter(isAct)) await player.move(line);
+    expect(player.view.isSolved).toBe(false);
+    await playUntilPaused(player);
+    expect(player.view).toMatchObject({ isSolved: true, isOwnRun: true, moveCount: 1 });
+    await player.undo();
+    expect(player.view).toMatchObject({ isSolved: false, moveCount: 0 });
+  });
+
+  test('answers a typical wrong attempt, and refuses what is not among its tools', async () => {
+    const player = await openPlayer(FIRST.name);
+    const { acts, answer } = at(FIRST.tries, 0);
+    for (const line of acts.filter((each) => actIn(each).kind !== 'runFor')) await player.move(line);
+    await playUntilPaused(player);
+    expect(player.view).toMatchObject({ isSolved: false, notice: answer });
+    await player.move('power cut');
+    expect(player.view.notice).toContain('not among the tools');
+  });
+
+  test('with its rule on has no violation, and free play never inherits the rule', async () => {
+    const player = await openPlayer(BROKEN.name);
+    await revealSolution(player);
+    expect(player.view.violation?.property).toBe('Leader Completeness');
+    await player.replayWithRuleOn();
+    expect(player.view).toMatchObject({ violation: undefined, isSolved: false });
+    expect(player.view.notice).toContain('With the rule on');
+    await player.reset();
+    expect(player.view.scene?.position.broken).toBe(BROKEN.broken);
+    await player.open('free');
+    expect(player.view.scene?.position).not.toHaveProperty('broken');
+  });
+});
+
+test('a page of the tour waits for the prediction', async () => {
+  const index = TOUR.positions.findIndex(
+    ({ question, solution }) => question !== undefined && solution.length > 0,
+  );
+  const player = await openPlayer(`tour-${index + 1}`);
+  await playUntilPaused(player);
+  expect(player.view).toMatchObject({ isSolved: false, notice: 'Choose an answer first.' });
+  await player.predict(at(TOUR.positions, index).question?.right);
+  await playUntilPaused(player);
+  expect(player.view.isSolved).toBe(true);
+});
+
+describe('time', () => {
+  test('steps back and forth over the same moments, and a move in the past discards the future', async () => {
+    const player = await openPlayer('free');
+    await player.move('set x 1');
+    const moments = [];
+    for (let i = 0; i < 4; i++) {
+      await player.step(1);
+      moments.push(player.view.nowMs);
+    }
+    expect(new Set(moments).size).toBe(4);
+    await player.step(-1);
+    expect(player.view.nowMs).toBeLessThan(at(moments, 3));
+    await player.step(1);
+    expect(player.view.nowMs).toBeCloseTo(at(moments, 3));
+    await player.move('crash n1');
+    player.seek(at(moments, 0));
+    await player.move('crash n2');
+    expect(player.view.endMs).toBeCloseTo(at(moments, 0));
+    const crashed = player.view.trace.at(-1)?.servers.filter(({ status }) => status === 'crashed');
+    expect(crashed?.map(({ id }) => id)).toEqual([2]);
+  });
+
+  test('stops after a minute without input', async () => {
+    const player = await openPlayer('');
+    await player.tick(IDLE_MS - 1);
+    player.noteInput();
+    await player.tick(IDLE_MS - 1);
+    expect(player.view.isPlaying).toBe(true);
+    await player.tick(1);
+    expect(player.view.isPlaying).toBe(false);
+  });
+});
+
+describe('a link', () => {
+  test.each(['', 'free'])('reopens the same run of "%s", also without its scene', async (address) => {
+    const player = await openPlayer(address);
+    for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {
+      await player.move(command);
+      for (let i = 0; i < 12; i++) await player.tick(100);
+    }
+    const link = defined(await player.share(), 'link');
+    for (const fragment of [link, at(link.split('&'), 1)]) {
+      const { view } = await openPlayer(fragment);
+      expect(view.notice).toBe('');
+      expect(view.endMs).toBeCloseTo(player.view.endMs);
+      const summarize = ({ trace }: typeof view): unknown =>
+        trace.at(-1)?.servers.map(({ log, role, commitIndex }) => ({ log, role, commitIndex }));
+      expect(summarize(view)).toEqual(summarize(player.view));
+    }
+  });
+
+  test('that is hostile gets a message, and the player goes on', async () => {
+    const player = await openPlayer('free');
+    const run = await runOfText(defined(await player.share(), 'link'));
+    const endless = await textOfRun({ ...run, position: { ...run.position, atMs: 80_000_000 } });
+    const act = { kind: 'command', text: 'run 20h' } as const;
+    const acts = [{ position: run.position, act }];
+    const sneaky = await textOfRun({ ...run, acts, position: { ...run.position, actCount: 1 } });
+    const unknownRule = await textOfRun({ ...run, broken: 'nothing' });
+    const links = [
+      '__proto__',
+      'level=',
+      'level=AAAA',
+      'free&',
+      'okv1.a.00000000',
+      endless,
+      `free&${sneaky}`,
+      unknownRule,
+    ];
+    for (const link of links) {
+      await player.open(link);
+      expect(player.view, link).toMatchObject({
+        scene: undefined,
+        isBusy: false,
+        notice: expect.stringMatching(/\w/),
+      });
+    }
+    await player.open('free');
+    expect(player.view.scene?.kind).toBe('free');
+  });
+});

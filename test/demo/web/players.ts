@@ -1,0 +1,27 @@
+/** Opens headless players for tests, and closes them. */
+import { Player } from '../../../src/demo/web/player.ts';
+
+const players: Player[] = [];
+
+export async function openPlayer(fragment: string): Promise<Player> {
+  const player = new Player();
+  players.push(player);
+  await player.open(fragment);
+  return player;
+}
+
+export async function closePlayers(): Promise<void> {
+  await Promise.all(players.splice(0).map((player) => player.close()));
+}
+
+/** Plays until the player pauses by itself. */
+export async function playUntilPaused(player: Player): Promise<void> {
+  player.setPlaying(true);
+  while (player.view.isPlaying) await player.tick(100);
+}
+
+/** Asks for hints until they have played the whole solution. */
+export async function revealSolution(player: Player): Promise<void> {
+  const { hints = [], solution = [] } = player.view.scene?.position ?? {};
+  while (!player.view.isSolved && player.view.hintCount < hints.length + solution.length) await player.hint();
+}
