@@ -19,15 +19,7 @@ export function Header(props: { view: PlayerView; onDialog: (name: DialogName) =
   const style = (kind: string): string => `button quiet ${scene?.kind === kind ? 'current' : ''}`;
   return (
     <header>
-      <a className="brand" href="#opening" aria-label="Oxide-KV, a simulated cluster: start page">
-        <svg className="logo" viewBox="-10 -10 20 20" aria-hidden="true">
-          {[0, 1, 2, 3, 4].map((i) => (
-            <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />
-          ))}
-        </svg>
-        <span className="roomy">Oxide-KV</span>
-        <small className="roomy">simulated in your browser</small>
-      </a>
+      <Brand />
       <nav aria-label="Main">
         <a className={style('tour')} href="#tour-1">
           Tour
@@ -80,6 +72,20 @@ export function Header(props: { view: PlayerView; onDialog: (name: DialogName) =
         </svg>
       </button>
     </header>
+  );
+}
+
+function Brand(): ReactNode {
+  return (
+    <a className="brand" href="#opening" aria-label="Oxide-KV, a simulated cluster: start page">
+      <svg className="logo" viewBox="-10 -10 20 20" aria-hidden="true">
+        {[0, 1, 2, 3, 4].map((i) => (
+          <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />
+        ))}
+      </svg>
+      <span className="roomy">Oxide-KV</span>
+      <small className="roomy">simulated in your browser</small>
+    </a>
   );
 }
 

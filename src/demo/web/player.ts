@@ -326,7 +326,7 @@ export class Player {
   #comment({ stage, moves }: Run, { position }: Scene, reason: string): string {
     if (!isLevel(position) || this.view.isSolved || moves.length === 0) return reason;
     const answer = reason === '' ? undefined : answerTo(position, moves);
-    const comment = (reason === QUIET ? answer : undefined) ?? findNearMiss(position, stage) ?? answer;
+    const comment = (reason.endsWith(QUIET) ? answer : undefined) ?? findNearMiss(position, stage) ?? answer;
     return reason.endsWith(GOOD_MOMENT) ? `${comment ?? ''} ${reason}`.trim() : (comment ?? reason);
   }
 

@@ -11,7 +11,6 @@ export function Toolbox(props: { player: Player; view: PlayerView; scene: Scene;
   const ids = frame.servers.map(({ id }) => id);
   const [side, setSide] = useState<readonly number[]>([]);
   const [link, setLink] = useState({ from: 1, to: 2 });
-  const [typed, setTyped] = useState('');
   const drawButtons = (actions: readonly Action[]): readonly ReactNode[] =>
     actions
       .filter(({ command }) => isAllowed(scene, view.isSolved, command))
@@ -65,25 +64,30 @@ export function Toolbox(props: { player: Player; view: PlayerView; scene: Scene;
           {linkButtons}
         </div>
       )}
-      {scene.kind === 'free' && (
-        <form
-          onSubmit={(event) => {
-            event.preventDefault();
-            void player.move(typed);
-          }}
-        >
-          <input
-            aria-label="Command"
-            placeholder="Or type: set y 2 via n1"
-            autoCapitalize="off"
-            spellCheck={false}
-            maxLength={200}
-            value={typed}
-            onChange={({ target }) => setTyped(target.value)}
-          />
-          <button>Do it</button>
-        </form>
-      )}
+      {scene.kind === 'free' && <CommandLine player={player} />}
     </div>
+  );
+}
+
+function CommandLine({ player }: { player: Player }): ReactNode {
+  const [typed, setTyped] = useState('');
+  return (
+    <form
+      onSubmit={(event) => {
+        event.preventDefault();
+        void player.move(typed);
+      }}
+    >
+      <input
+        aria-label="Command"
+        placeholder="Or type: set y 2 via n1"
+        autoCapitalize="off"
+        spellCheck={false}
+        maxLength={200}
+        value={typed}
+        onChange={({ target }) => setTyped(target.value)}
+      />
+      <button>Do it</button>
+    </form>
   );
 }

@@ -90,11 +90,15 @@ export function listServerActions(
   ];
 }
 
+/** Turns the selector of one message into that of all messages of its type on its link. */
+function dropOrdinal(text = ''): string {
+  return text.replace(/^(?:next|\d+\w\w) /, '');
+}
+
 /** Returns what can be done to a pending message, and to all messages of its type on its link. */
 export function listMessageActions({ pending }: Frame, id: number): readonly Action[] {
   const { selector, status } = pending.find(({ message }) => message.id === id) ?? {};
   if (selector === undefined) return [];
-  const dropOrdinal = (text = ''): string => text.replace(/^(?:next|\d+\w\w) /, '');
   const all = dropOrdinal(selector);
   const hasOthers = pending.filter((each) => dropOrdinal(each.selector) === all).length > 1;
   const one = hasOthers ? selector.replace(/^1st/, 'next') : all;
@@ -141,14 +145,17 @@ export function listLinkActions(from: number, to: number): readonly Action[] {
   ];
 }
 
+/** Returns a text that is equal for equal groups, whatever their order. */
+function normalize(all: readonly (readonly number[])[]): string {
+  return all
+    .map((group) => group.toSorted((a, b) => a - b).join())
+    .toSorted()
+    .join('|');
+}
+
 /** Returns the command that separates some servers from the rest, in the level's own spelling if it has one. */
 export function createPartition(scene: Scene, ids: readonly number[], chosen: readonly number[]): string {
   const groups = [chosen, ids.filter((id) => !chosen.includes(id))];
-  const normalize = (all: readonly (readonly number[])[]): string =>
-    all
-      .map((group) => group.toSorted((a, b) => a - b).join())
-      .toSorted()
-      .join('|');
   const known = listKnownCommands(scene).find((command) => {
     const act = actIn(command);
     return act.kind === 'partition' && normalize(act.groups) === normalize(groups);

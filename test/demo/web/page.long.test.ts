@@ -1,0 +1,155 @@
+/** Uses the built page in Chromium, as a learner would. */
+import { readFileSync, statSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { TOUR } from '../../../src/demo/lessons/tour.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+
+const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
+const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+const FIRST = at(LEVELS, 0);
+const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true, isMobile: true };
+
+/** Counts what could wake the page, and lets a test move its clock. */
+const PROBE = `{
+  const pending = new Set();
+  for (const [start, cancel] of [['setTimeout', 'clearTimeout'], ['setInterval', 'clearInterval'], ['requestAnimationFrame', 'cancelAnimationFrame']]) {
+    const [realStart, realCancel] = [window[start], window[cancel]];
+    window[start] = (run, ms) => {
+      const id = realStart((time) => { if (start !== 'setInterval') pending.delete(start + id); run(time); }, ms);
+      pending.add(start + id);
+      return id;
+    };
+    window[cancel] = (id) => { pending.delete(start + id); realCancel(id); };
+  }
+  const now = performance.now.bind(performance);
+  window.probe = { pending, skippedMs: 0 };
+  performance.now = () => now() + probe.skippedMs;
+}`;
+
+function click(page: Page, name: string | RegExp): Promise<void> {
+  return page.getByRole('button', { name, exact: true }).first().click();
+}
+
+function waitUntilSolved(page: Page): Promise<void> {
+  return page.locator('.app[data-solved=true]').waitFor();
+}
+
+test('the page is smaller than 1 MB', () => {
+  expect(statSync(PAGE).size).toBeLessThan(1_000_000);
+});
+
+describe('the page', NEEDS_CHROMIUM, () => {
+  let browser: Browser;
+  const problems: string[] = [];
+  beforeAll(async () => {
+    browser = await launchChromium();
+  });
+  afterAll(() => browser.close());
+  afterEach(async () => {
+    await Promise.all(browser.contexts().map((context) => context.close()));
+    expect(problems.splice(0)).toEqual([]);
+  });
+
+  async function open(fragment: string, options: BrowserContextOptions = {}, script = ''): Promise<Page> {
+    const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, ...options });
+    page.on('pageerror', (error) => problems.push(String(error)));
+    page.on('console', (message) => problems.push(message.text()));
+    page.on('request', (request) => request.url().startsWith('file:') || problems.push(request.url()));
+    await page.addInitScript(script);
+    await page.goto(`${PAGE.href}#${fragment}`);
+    await page.locator('.app[aria-busy=false]').waitFor();
+    return page;
+  }
+
+  test('leads through the whole tour', async () => {
+    const page = await open('');
+    await click(page, 'Start the tour');
+    await page.getByLabel('Speed').selectOption('1');
+    for (const { title, question, solution } of TOUR.positions) {
+      await page.getByRole('heading', { name: title, exact: true, level: 1 }).waitFor();
+      if (question !== undefined) {
+        await page
+          .locator('.prediction button')
+          .nth([...question.choices.keys()].indexOf(question.right))
+          .click();
+        await page.getByText('Your prediction was right.').waitFor();
+      } else if (solution.length > 0) await click(page, /^Run/);
+      await click(page, /^(?:Next|Go to the levels)$/);
+    }
+    await page.getByRole('heading', { name: FIRST.title }).waitFor();
+  });
+
+  test('solves a level by touch, remembers that, and shares the run', async () => {
+    const page = await open('', PHONE);
+    await click(page, 'Levels');
+    await page.getByRole('dialog').getByRole('link', { name: FIRST.title }).tap();
+    await page.getByRole('heading', { name: FIRST.title }).waitFor();
+    await page.getByLabel('Speed').selectOption('1');
+    await click(page, 'Crash');
+    await click(page, 'Run');
+    await waitUntilSolved(page);
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.viewport.width);
+    await click(page, 'Share');
+    const link = page.getByRole('textbox', { name: 'Link' });
+    await expect.poll(() => link.inputValue()).toContain('okv');
+    const other = await open(new URL(await link.inputValue()).hash.slice(1));
+    expect(await other.locator('.goal').innerText()).toMatch(/Solved\s*1 move/);
+    expect(await other.locator('.course').innerText()).toMatch(/^0 of/);
+    await page.reload();
+    await expect.poll(() => page.locator('.course').textContent()).toMatch(/^1 of/);
+  });
+
+  test('works with the keyboard alone, with AltGr and without storage', async () => {
+    const page = await open(
+      FIRST.name,
+      {},
+      `Object.defineProperty(window, 'localStorage', { get() { throw new Error('Blocked'); } })`,
+    );
+    const altGr = { key: ']', ctrlKey: true, altKey: true, modifierAltGraph: true };
+    await page.dispatchEvent('body', 'keydown', altGr);
+    await expect.poll(() => page.getByLabel('Speed').inputValue()).toBe('0.04');
+    await page.keyboard.press('c');
+    await page.getByText('1 move').waitFor();
+    await page.keyboard.press('Space');
+    await waitUntilSolved(page);
+    const readFocus = (): Promise<unknown> => page.evaluate('document.activeElement.textContent');
+    for (let i = 0; i < 20 && (await readFocus()) !== 'Next level'; i++) await page.keyboard.press('Tab');
+    await page.keyboard.press('Enter');
+    await page.getByRole('heading', { name: at(LEVELS, 1).title }).waitFor();
+  });
+
+  test('pauses when it is left alone, and then has no timer and no animation frame', async () => {
+    const page = await open('', {}, PROBE);
+    await page.getByRole('button', { name: 'Pause' }).waitFor();
+    await page.evaluate('probe.skippedMs = 61_000');
+    await page.getByText('Paused after a minute').waitFor();
+    await expect.poll(() => page.evaluate('[...probe.pending]')).toEqual([]);
+  });
+
+  test.each(['light', 'dark'] as const)(
+    'has no serious problem of accessibility in %s',
+    async (colorScheme) => {
+      const page = await open('', { colorScheme, reducedMotion: 'reduce' }, AXE);
+      const check = async (): Promise<void> => {
+        const found =
+          await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
+        .filter(({ impact }) => impact === 'serious' || impact === 'critical')
+        .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary].join(' '))))`);
+        expect.soft(found).toEqual([]);
+      };
+      await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
+      await check();
+      await click(page, 'Levels');
+      await check();
+      await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
+      await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
+      await check();
+      await click(page, 'Diagram');
+      await check();
+    },
+  );
+});
