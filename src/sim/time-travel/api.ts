@@ -53,6 +53,7 @@ export type MessageAct = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
 /** What the store adds to the elections of the paper. See `RaftConfig`. */
 export const EXTENSIONS = ['pre-vote', 'check-quorum', 'stickiness'] as const;
 
+/** One of {@link EXTENSIONS}. */
 export type Extension = (typeof EXTENSIONS)[number];
 
 /** The start of a run: its nodes, from n1 on, have empty disks. */
