@@ -1,5 +1,6 @@
 /** The last level, which has all rules on and no solution. See level.ts for the format. */
 
+/** The text of the level. */
 export const FINAL_LEVEL = `# Try to break it
 # chapter: The complete algorithm
 # teaches: no combination of crashes, delays and lost messages violates safety

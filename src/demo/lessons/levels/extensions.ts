@@ -9,6 +9,7 @@ isolate n5
 set x 1 via n1
 run until ok`;
 
+/** The texts of the levels, in the order in which they are played. */
 export const EXTENSION_LEVELS: readonly string[] = [
   `# A disruptive server
 # chapter: Extensions

@@ -1,5 +1,6 @@
 /** Levels on leader election (§5.1, §5.2), with all rules on. See level.ts for the format. */
 
+/** The texts of the levels, in the order in which they are played. */
 export const ELECTION_LEVELS: readonly string[] = [
   `# Crash the leader
 # chapter: Leader election

@@ -1,5 +1,6 @@
 /** Levels on log replication and clients (§5.3, §5.4.1, §8), with all rules on. See level.ts for the format. */
 
+/** The texts of the levels, in the order in which they are played. */
 export const REPLICATION_LEVELS: readonly string[] = [
   `# An overwritten write
 # chapter: Log replication

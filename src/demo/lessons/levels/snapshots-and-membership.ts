@@ -1,5 +1,6 @@
 /** Levels on log compaction (§7) and membership changes (§6), with all rules on. See level.ts for the format. */
 
+/** The texts of the levels, in the order in which they are played. */
 export const SNAPSHOT_AND_MEMBERSHIP_LEVELS: readonly string[] = [
   `# InstallSnapshot
 # chapter: Snapshots and membership
