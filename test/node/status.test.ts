@@ -16,12 +16,14 @@ function readStatus({ running }: TestNode): Required<NodeStatus> {
   return running.localStatus();
 }
 
+function measureLease(network: NodeNetwork, { id, running }: TestNode): number {
+  return Math.max(0, running.status().raft.leaseUntilMs - network.clockOf(id));
+}
+
 describe('the status of a node', () => {
   test('tells how long a lease lasts, of the leader alone', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1, raft: { leaseReads: true } });
     const leader = leaderOf(network);
-    const measureLease = (of: NodeNetwork, { id, running }: TestNode): number =>
-      Math.max(0, running.status().raft.leaseUntilMs - of.clockOf(id));
     expect(measureLease(network, leader)).toBeGreaterThan(100);
     expect(measureLease(network, leader)).toBeLessThanOrEqual(225);
     const leases = (of: NodeNetwork): readonly number[] => of.hosts.map((host) => measureLease(of, host));

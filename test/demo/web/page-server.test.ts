@@ -113,7 +113,7 @@ test('rejects hostile requests, which change nothing', async () => {
     [403, 'GET', `class?token=${'%C3%A9'.repeat(32)}`],
   ];
   for (const [status, ...args] of cases)
-    expect(await getStatus(...args), args.join(' ').slice(0, 99)).toBe(status);
+    expect(await getStatus(...args), JSON.stringify(args).slice(0, 99)).toBe(status);
   const socket = connect(Number(new URL(server.addresses[0]).port), '127.0.0.1');
   expect(await text(socket.end('\0\u00ff nonsense\r\n\r\n'))).toContain('400');
   expect(await readSummary()).toMatchObject({ learnerCount: 0 });

@@ -74,8 +74,8 @@ export class PageServer {
       server.maxConnections = CONNECTIONS_MAX;
       try {
         // The error listener stays: later errors concern single connections, and must not end the process.
-        await new Promise<void>((resolve, reject) => {
-          server.on('error', reject).listen(port, options.host, resolve);
+        await new Promise<void>((resolve, fail) => {
+          server.on('error', fail).listen(port, options.host, resolve);
         });
         return new PageServer(server, html, options);
       } catch (error) {
