@@ -1,5 +1,6 @@
 /** The level "Figure 8" follows the figure of the paper, however a learner goes through its steps. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { actIn } from '../../../src/demo/lessons/lesson.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { findNearMiss } from '../../../src/demo/lessons/level-steps.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
@@ -60,4 +61,11 @@ test.each([
   const { evidence } = await playLevel(LEVEL, moves.split('; '), stage);
   expect(evidence).toBeUndefined();
   expect(findNearMiss(LEVEL, stage)).toContain(reason);
+});
+
+test('n5 overwrites index 2 once its messages are released', async () => {
+  await playLevel(LEVEL, LEVEL.solution, stage);
+  for (const line of ['release', 'run 200ms']) await stage.perform(actIn(line));
+  const servers = stage.time.trace().at(-1)?.servers ?? [];
+  expect(servers.map(({ log }) => log[1]?.command)).toEqual(['x=7', 'x=9', 'x=9', 'x=9', 'x=9']);
 });

@@ -3,11 +3,13 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { actIn, goalsOf, takePosition } from '../../../src/demo/lessons/lesson.ts';
 import type { Level } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { findObjection } from '../../../src/demo/lessons/objection.ts';
 import { Pauses } from '../../../src/demo/lessons/pauses.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
 import { nextLineAfter } from '../../../src/sim/script/script.ts';
 import { newStage } from './new-stage.ts';
+import { OBJECTIONS } from './objections.ts';
 
 const BROKEN = LEVELS.filter(({ broken }) => broken !== undefined);
 
@@ -53,6 +55,9 @@ test.each(BROKEN)('$name can be solved by acting only when time has stopped by i
     while (!isSolved(level) && !isOver()) await pressPlay(level);
   }
   expect(isSolved(level)).toBe(true);
+  // These moves have other times than those of the solution, and the rule must still be found.
+  const objection = await findObjection(level, stage.time.commands(), stage);
+  expect(objection?.text).toMatch(OBJECTIONS.get(level.name) ?? /^$/);
 });
 
 test('time stops when elections repeat for ever', async () => {

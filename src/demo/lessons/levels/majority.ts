@@ -1,5 +1,6 @@
 /** Levels in which less than a majority decides. See level.ts for the format. */
 
+/** The chapter "Why a majority". */
 export const MAJORITY_LEVELS: readonly string[] = [
   `# Elected by half
 # chapter: Why a majority

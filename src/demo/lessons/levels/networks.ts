@@ -1,5 +1,6 @@
 /** Levels in which messages are duplicated or delayed, and Figure 8 of the paper. See level.ts for the format. */
 
+/** The chapter "Unreliable networks". */
 export const NETWORK_LEVELS: readonly string[] = [
   `# A vote counted twice
 # chapter: Unreliable networks
@@ -99,7 +100,7 @@ run 2s`,
 # answer: No, never
 # answer: Yes, if it got there only after its own term had ended (right)
 # goal: violated Leader Completeness
-# hint: (b) Crash n1. n5 wins term 3 with the votes of n3, n4 and itself. Send it a write, so that it has a different entry at index 2.
+# hint: (b) Crash n1. n2 to n4 have slow clocks, so n5 times out, and wins term 3 with the votes of n3, n4 and itself. Send it a write, for index 2.
 # hint: (c) Crash n5 and restart n1. n1 wins term 4, and replicates \`x=7\` until a majority has it. Do not write in term 4.
 # hint: (d) Crash n1 and restart n5. Its last entry is of term 3, so n2, n3 and n4 all vote for it.
 # try: crash n1; run until leader n5; crash n5; restart n1 => n5 crashed before it had an entry of term 3. Without one, it cannot win against servers that have \`x=7\`.
@@ -112,7 +113,7 @@ run 2s`,
 # close: leader n5 in term 3; n5 has entry 2 of term 3 => That is (b): n5 has a different entry at index 2. For (c), crash n5 and restart n1.
 # close: leader n5 in term 3 => n5 leads term 3, but has nothing at index 2 yet. To finish (b), send a write to n5.
 # close: n1 crashed; n5 crashed => Both n1 and n5 are down. For (c), restart n1.
-# why: \`x=7\` was on a majority, yet n5 could win: its last term, 3, is later than 2. It will now overwrite index 2. Had n1 first replicated an entry of term 4 on a majority, as in (e), n5 could not have won. So a leader counts replicas only for entries of its own term.
+# why: \`x=7\` was on a majority, yet n5 could win: its last term, 3, is later than 2. Once released, its entry overwrites index 2. Had n1 first replicated an entry of term 4 on a majority, as in (e), n5 could not have won. So a leader counts replicas only for entries of its own term.
 # rule: Raft §5.4.2: a leader never commits entries from previous terms by counting replicas
 run until leader n5
 set y 5 via n5

@@ -1,5 +1,6 @@
 /** Levels in which servers forget their state, or do not know it yet. See level.ts for the format. */
 
+/** The chapter "Persistence and clients". */
 export const PERSISTENCE_LEVELS: readonly string[] = [
   `# A command applied twice
 # chapter: Persistence and clients

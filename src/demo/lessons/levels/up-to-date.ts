@@ -1,5 +1,6 @@
 /** Levels in which servers compare their logs in the wrong way. See level.ts for the format. */
 
+/** The chapter "Up-to-date logs". */
 export const UP_TO_DATE_LEVELS: readonly string[] = [
   `# Any log wins
 # chapter: Up-to-date logs
