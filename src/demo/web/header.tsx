@@ -34,6 +34,7 @@ export function Header(props: { view: PlayerView; onDialog: (name: DialogName) =
         </a>
       </nav>
       <div className="differences">
+        <small>Simulated</small>
         {rule !== undefined && (
           <button className="verdict off" title={rule.name} onClick={() => onDialog('safety')}>
             <span>
