@@ -32,12 +32,6 @@ export interface Screen {
   readonly isDark?: boolean;
 }
 
-/** Starts a browser for tests that use Playwright directly. The caller closes it. */
-export function launchChromium(): Promise<Browser> {
-  assert(CHROMIUM !== undefined, 'There is no Chromium');
-  return chromium.launch({ executablePath: CHROMIUM, args: FLAGS });
-}
-
 /** One page in a browser of its own. */
 export class Chromium {
   /** What went wrong in the page: exceptions, refused requests, and what it has logged. */

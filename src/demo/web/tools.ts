@@ -64,7 +64,7 @@ export function listServerActions(
   const hasAll = scene.kind === 'free' || scene.kind === 'level';
   const rows: readonly (readonly [isPossible: boolean, label: string, key?: string])[] = [
     [isUp, 'Crash', 'c'],
-    [!isUp || (scene.kind === 'level' && !isAllowed(scene, false, 'crash n1')), 'Restart', 'r'],
+    [!isUp || scene.kind === 'level', 'Restart', 'r'],
     [!isIsolated, 'Isolate', 'x'],
     [isIsolated, 'Rejoin', 'x'],
     [isRunning, 'Freeze', 'z'],
@@ -78,7 +78,7 @@ export function listServerActions(
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
   ];
   const hardware = (isLevel(scene.position) ? scene.position.tools : [])
-    .filter(({ section }) => section === 'hardware')
+    .filter(({ form }) => /^(?:disk|clock) /.test(form))
     .map(({ form }) => ({ label: form.replace(' n1', ''), command: form.replace('n1', `n${id}`) }));
   const requests = listRequests(scene, moveCount).filter(({ key }) => isUp && (hasAll || key === 'w'));
   return [
