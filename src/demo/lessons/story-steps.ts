@@ -154,7 +154,9 @@ export function tellOrigins(history: History, entries: readonly (LogEntry | unde
       clauses.length > 2
         ? `${clauses.slice(0, -1).join(', ')}, and ${clauses.at(-1)}`
         : clauses.join(' and ');
-    const isStale = history.trace[at]?.servers.some(({ currentTerm }) => currentTerm > entry.term) ?? false;
+    const isStale = history.events.some(
+      (event) => event.kind === 'elected' && event.at < at && event.server.currentTerm > entry.term,
+    );
     const subject = isNew
       ? `n${server.id}`
       : `n${server.id}, ${isStale ? 'still ' : ''}leader of term ${entry.term},`;
