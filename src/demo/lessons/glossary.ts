@@ -19,7 +19,7 @@ export const GLOSSARY: readonly {
     'election timeout':
       'How long a server waits, without hearing from a leader or granting a vote, before it starts an election. It is randomized (§5.2).',
     RequestVote:
-      'The request of a candidate. A server grants one candidate per term, whose log must be at least as up-to-date as its own (§5.2, §5.4.1).',
+      'The request of a candidate. A server votes for at most one candidate per term, whose log must be at least as up-to-date as its own (§5.2, §5.4.1).',
     'split vote': 'An election in which the votes are divided so that no candidate has a majority (§5.2).',
     heartbeat:
       'An AppendEntries without entries, which a leader sends periodically to prevent elections (§5.2).',
@@ -29,7 +29,7 @@ export const GLOSSARY: readonly {
   'Log replication': {
     'state machine':
       'The program that executes the commands of the log in order; here a key-value store (§2).',
-    log: 'The sequence of entries that a server stores. Logs may differ in entries that are not committed (§5.3).',
+    log: 'The sequence of entries that a server stores. The log of a follower may lack entries, even committed ones, or have uncommitted ones that the leader lacks (§5.3).',
     entry: 'A command, with the term in which a leader received it (§5.3).',
     index: 'The position of an entry in the log, from 1.',
     AppendEntries:
@@ -37,7 +37,7 @@ export const GLOSSARY: readonly {
     'consistency check':
       'A follower rejects an AppendEntries unless it has an entry at `prevLogIndex` whose term is `prevLogTerm` (§5.3).',
     committed:
-      'An entry is committed once the leader that created it has replicated it on a majority; so are all entries before it. Being on a majority is not enough for an entry of an earlier term (§5.4.2, Figure 8).',
+      'An entry is committed once the leader that created it has replicated it on a majority; so are all entries before it (§5.3). Being on a majority is not enough for an entry of an earlier term (§5.4.2, Figure 8).',
     applied:
       'Executed by the state machine. A server applies only committed entries, in the order of the log (§5.3).',
     overwritten:
@@ -75,7 +75,7 @@ export const GLOSSARY: readonly {
     linearizability:
       'Each operation appears to execute instantaneously, exactly once, at some point between its request and its response (§8).',
     'acknowledged write':
-      'A write for which the client was told that it succeeded. It has been committed and applied.',
+      'A write for which the client was told that it succeeded. It is committed, and the leader has applied it.',
     'unknown outcome':
       'The client got no definite response. Its write may have taken effect, may still do so, or may never (§8).',
   },
@@ -89,7 +89,7 @@ export const GLOSSARY: readonly {
   },
   'Where our servers differ from Figure 2': {
     'no-op':
-      'An empty entry that each new leader appends. Committing it commits all earlier entries, and tells the leader which those are (§8).',
+      'An empty entry that each new leader appends. Committing it commits all earlier entries, so the leader then knows which entries are committed (§8).',
     'short heartbeats':
       'Our heartbeats have no `prevLogIndex` and `prevLogTerm`. A follower therefore commits only entries that an AppendEntries of the same leader has checked.',
     'faster log repair':

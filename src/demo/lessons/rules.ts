@@ -86,7 +86,7 @@ joint-counts-the-union new-voters-decide-alone | joint consensus | §6
 counts-learners | non-voting members | §6
   A server that is still catching up receives entries, but does not count towards majorities.
 changes-members-too-soon | one change at a time | thesis §4.1
-  A leader begins a membership change only after the previous one, and an entry of its own term, are committed.
+  A leader begins a membership change only after the previous one is committed. A correction of 2015 also requires a committed entry of its own term.
 forgets-its-leader | leader stickiness | §6
   A server disregards RequestVote within the minimum election timeout of hearing from a current leader.
 takes-old-snapshots | only newer snapshots | §7
@@ -104,7 +104,7 @@ obeys-a-late-transfer leases-through-a-transfer | lease and transfer | thesis §
 counts-the-lease-from-the-answer leases-for-two-timeouts believes-every-clock looks-at-the-clock-once | lease expiry | thesis §6.4.1
   A lease ends one election timeout after its heartbeats were sent, less a margin for clock drift.
 forgets-its-promise forgets-its-promise-in-a-later-term | no vote during a lease | thesis §6.4.1
-  A server that has answered a heartbeat does not vote for an election timeout, even after a restart or in a later term.
+  A server that has answered a heartbeat grants no vote until an election timeout has passed, even after a restart or in a later term.
 leads-without-its-disk flees-from-a-full-disk | disk step-down | not in the paper
   A leader that cannot write to its disk steps down, provided that the other servers can write.
 gives-up-without-a-descriptor | waiting for resources | not in the paper

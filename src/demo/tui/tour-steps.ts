@@ -139,7 +139,7 @@ function watchWrite(memory: Memory, input: TourInput): Progress {
     pages: [
       `Each node keeps a log: a sequence of commands, called entries. n${id} appended your write to its log as the entry at ` +
         `index ${index}, marked with term ${term}, and sent it to the followers in an AppendEntries request (§5.3). ` +
-        'A heartbeat is an AppendEntries without entries.',
+        'In the paper, a heartbeat is an empty AppendEntries.',
       `Once a majority had stored this entry of the leader's term, it was committed: it can no longer be lost. commitIndex is the highest index that a ` +
         `node knows to be committed. Only then did n${id} apply the entry to its state machine, the keyspace, and answer you. ` +
         'All nodes apply the same entries in the same order (§5.3).',

@@ -116,7 +116,7 @@ function Safety({ view: { scene, violation } }: PanelProps): ReactNode {
         </p>
       )}
       {scene?.position.extensions?.length !== 0 && (
-        <p>Extensions from Ongaro’s thesis are on. The glossary explains them.</p>
+        <p>Extensions of the basic algorithm are on. The glossary explains them.</p>
       )}
       {PROPERTIES.map(describeProperty).map(({ name, section, text }) => (
         <p key={name}>

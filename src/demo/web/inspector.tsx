@@ -104,7 +104,7 @@ function describeSituation(server: ServerState, frame: Frame): string {
   if (index <= commitIndex)
     return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
   const count = 1 + progress.filter(({ matchIndex }) => matchIndex >= index).length;
-  return `As far as n${id} knows, index ${index} (term ${term}) is on ${count} of ${frame.servers.length} servers. It is not committed yet.`;
+  return `As far as n${id} knows, index ${index} (term ${term}) is on ${count} of ${frame.servers.length} servers. It cannot mark it as committed yet.`;
 }
 
 const STATUS_WORDS = { inFlight: '', held: 'held · ', lost: 'lost · ' } as const;

@@ -16,7 +16,7 @@ const NOTES = {
   preVote:
     'PreVote is not in the paper (thesis §9.6). It asks about the next term, and changes no term and no vote.',
   transfer:
-    'The leader has handed over to this candidate (thesis §3.10), so voters do not wait for their timeout.',
+    'The leader has handed over to this candidate (thesis §3.10), so a server may vote although it has just heard from that leader.',
   heartbeat:
     'In Figure 2 a heartbeat is an AppendEntries without entries. Here it also leaves out prevLogIndex and prevLogTerm, so leaderCommit is at most the follower’s matchIndex.',
   noOp: 'A new leader appends a no-op entry, so that it can commit an entry of its own term (§8).',
@@ -25,7 +25,7 @@ const NOTES = {
   pipeline:
     'Once a follower’s log matches, this leader advances nextIndex when it sends, without waiting for the reply.',
   match: 'Figure 2 has no matchIndex in the reply. It tells the leader which request succeeded.',
-  hint: 'Figure 2 decrements nextIndex by one. With the hint, the leader skips a whole term of conflicting entries (§5.3).',
+  hint: 'Figure 2 decrements nextIndex by one. With the hint, the leader can skip a whole term of conflicting entries (§5.3).',
   read: 'Not in the paper: a follower asks the leader up to which index it must apply before it answers a read (thesis §6.4).',
   forward: 'In the paper a follower redirects the client to the leader (§8). Here it forwards the request.',
   snapshot: 'The first chunk has no data: it asks how much of the snapshot the follower has already.',

@@ -54,7 +54,7 @@ const CLAIMS: Readonly<Record<string, Claims>> = {
   'Log entries': { start: onAll('log no-op@1'), end: [`n1 ${X}`, 'n2 log no-op@1'] },
   'Committing an entry': {
     start: [`n1 ${X}`, 'n1 commit 1', 'n2 log no-op@1', 'n1>n4 slow', 'n1>n5 slow', 'client waiting'],
-    answer: 'When three servers store the entry',
+    answer: 'When it knows that three servers store it',
     end: [...onAll(X).slice(0, 3), ...onAll('log no-op@1').slice(3), 'n1 commit 2', 'client ok'],
   },
   'Applying an entry': {

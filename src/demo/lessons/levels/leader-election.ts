@@ -12,7 +12,7 @@ export const ELECTION_LEVELS: readonly string[] = [
 # hint: A follower starts an election only when its election timeout elapses.
 # hint: The heartbeats of n1 have to stop.
 # hint: Select n1, crash it, and let time run.
-# try: crash n2 => n1 still leads: it needs only a majority. And a crashed server cannot become a candidate.
+# try: crash n2 => n1 still leads, and the others still get its heartbeats. And a crashed server cannot become a candidate.
 # try: crash n3 => A crashed follower causes no election. The others still get their heartbeats.
 # why: No server saw the crash. n2 only noticed that the heartbeats had stopped. It became a **candidate**, began a new term, and won the votes of a **majority**.
 # rule: Raft §5.2
@@ -33,7 +33,7 @@ run until leader n2`,
 # hint: Isolate n1, and let time run.
 # try: crash n1 => n2 leads now, but a crashed server is no leader. It will restart as a follower.
 # try: isolate n2 => n2 becomes a candidate, but gets no vote except its own.
-# why: n1 still leads term 1, because no message has told it of a later term. **Election Safety** holds: it allows one leader per term. The stale leader does no harm, since it cannot commit anything without a majority.
+# why: n1 still leads term 1, because no message has told it of a later term. **Election Safety** holds: it allows one leader per term. The stale leader cannot commit a new entry, because a majority is in a later term and would reject it.
 # rule: Raft §5.2
 run until leader n1
 run 100ms
@@ -76,7 +76,7 @@ run until term 4`,
 # hint: A candidate votes for itself, and every server votes only once per term.
 # hint: You need a second candidate before the RequestVote of the first one reaches it.
 # hint: While time is stopped, make n2 and n5 time out. Then let time run.
-# try: timeout n2 => A single candidate gets every vote.
+# try: timeout n2 => n2 had no rival, and its log was up-to-date, so it won.
 # why: Each server has voted, and no candidate has three votes: this term will have no leader. With equal timeouts, that could repeat for ever. This is why election timeouts are **randomized**: most likely one server will now time out well before the others, and win the next term.
 # rule: Raft §5.2
 run until leader n1

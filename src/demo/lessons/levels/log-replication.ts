@@ -9,7 +9,7 @@ export const REPLICATION_LEVELS: readonly string[] = [
 # tools: isolate, heal, set
 # text: Now you are a client, too. Get a write into the log of the leader n1, and then make it disappear from every log.
 # goal: lost
-# hint: A committed entry stays for ever. So the write must not reach the followers.
+# hint: A committed entry stays for ever. So n1 must not replicate the write on a majority.
 # hint: An isolated leader still appends entries. The next leader will put one of its own at the same index.
 # hint: Isolate n1 and write to it. Wait until n2 leads, then heal the network.
 # try: set x 1 via n1; run until ok; isolate n1 => The entry was committed before you isolated n1. Every later leader has it.
@@ -33,13 +33,13 @@ run until lost`,
 # text: A client that gets no response often assumes that its write failed. Show that this is wrong: make the outcome of a write unknown to the client, and have it committed anyway. The replies of the followers to n1 are slow.
 # goal: unknown
 # goal: write committed
-# hint: n1 responds only when a majority has confirmed the entry.
+# hint: n1 responds only when it knows that a majority stores the entry.
 # hint: The entry must survive, and n1 must not.
 # hint: Write to n1. When the followers have the entry, crash n1 before their replies arrive.
 # try: set x 1 via n1 => The replies arrived, n1 committed the entry, and the client was told so.
 # try: set x 1 via n1; crash n1 => n1 crashed before it sent the entry to any follower, so no later leader has it.
 # close: ok => The client got its response. Write again, and do not let n1 respond.
-# why: The new leader had the entry, and committed it together with the no-op of its own term. Only the response was lost. A client that simply retries might have its command applied twice, so clients give each command a serial number.
+# why: n1 crashed before it could respond. The new leader had the entry, and applied it once the no-op of its own term was committed. A client that simply retries might have its command applied twice, so clients give each command a serial number.
 # rule: Raft §8
 run until leader n1
 run 100ms
@@ -57,7 +57,7 @@ run until write committed`,
 # teaches: Log Matching, and how a leader repairs a log
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: timeout, heal
-# text: The log of the isolated n1 conflicts with the others from index 3. Each AppendEntries names the entry just before the new ones, by \`prevLogIndex\` and \`prevLogTerm\`. A follower that lacks that entry rejects it. Make n1 reject one, and then get its log repaired.
+# text: The log of the isolated n1 conflicts with the others from index 3. Each AppendEntries names the entry just before the new ones, by \`prevLogIndex\` and \`prevLogTerm\`. A follower without that entry rejects the request. Make n1 reject one, and then get its log repaired.
 # goal: n1 rejected AppendEntries
 # goal: equal
 # hint: The nextIndex of n2 for n1 is 3. So n2 will name the entry at index 2, which n1 has.

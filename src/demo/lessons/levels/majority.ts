@@ -8,7 +8,7 @@ export const MAJORITY_LEVELS: readonly string[] = [
 # cluster: 4 nodes, n1 n3 first
 # broken: half-is-a-majority
 # tools: partition, isolate, timeout, crash, heal
-# text: From here on, each level switches off one rule of Raft, and you cause the faults. These four servers have no leader yet. A candidate needs votes from a majority, which is three. **In this level, half is enough.** Get two leaders elected in the same term.
+# text: In the next four chapters, each level switches off one rule of Raft. These four servers have no leader yet. A candidate needs votes from a majority, which is three. **In this level, half is enough.** Get two leaders elected in the same term.
 # question: With the rule on, the network splits four servers into two pairs. How many leaders can they elect?
 # answer: None (right)
 # answer: One

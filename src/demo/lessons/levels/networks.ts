@@ -95,10 +95,10 @@ run 2s`,
 # broken: commits-old-terms-by-counting
 # no-op: off
 # tools: crash, restart, set, timeout, release
-# text: This is step (a) of the figure: n1 leads term 2, and \`x=7\` at index 2 has reached only n2. As in the paper, leaders add no no-op. Entries that n5 sends are held back. **In this level, a leader commits any entry that a majority stores, even of an earlier term.** Commit \`x=7\`, then elect a leader without it.
+# text: This is step (a) of the figure: n1 leads term 2, and \`x=7\` at index 2 has reached only n2. As in the figure, leaders add no no-op. Entries that n5 sends are held back. **In this level, a leader commits any entry that a majority stores, even of an earlier term.** Commit \`x=7\`, then elect a leader without it.
 # question: An entry is stored on a majority of the servers. Can a later leader still overwrite it?
 # answer: No, never
-# answer: Yes, if it got there only after its own term had ended (right)
+# answer: Yes, if it took a leader of a later term to get it there (right)
 # goal: violated Leader Completeness
 # hint: (b) Crash n1. n2 to n4 have slow clocks, so n5 times out, and wins term 3 with the votes of n3, n4 and itself. Send it a write, for index 2.
 # hint: (c) Crash n5 and restart n1. n1 wins term 4, and replicates \`x=7\` until a majority has it. Do not write in term 4.

@@ -60,7 +60,7 @@ run 1s`,
 # cluster: 3 nodes, n1 n3 first
 # broken: welcomes-the-wiped
 # tools: wipe, crash, restart, timeout
-# text: n3 is down, so \`x=1\` is committed on only n1 and n2. Raft assumes that a server keeps its log and its vote across restarts. **In this level, a server may come back with an empty disk and vote as before.** Get a leader elected that lacks \`x=1\`.
+# text: n3 is down, so only n1 and n2 store the committed \`x=1\`. Raft assumes that a server keeps its log and its vote across restarts. **In this level, a server may come back with an empty disk and vote as before.** Get a leader elected that lacks \`x=1\`.
 # goal: violated Leader Completeness
 # hint: n3 lacks the entry, and needs one more vote. Which server could be made to grant it?
 # hint: n1 must not be there to replicate the entry again.
