@@ -67,7 +67,11 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
 }
 
 /** Makes a part of the picture a button. It acts on the press, because a moving message has left by the time of the release. */
-function makeButton(label: string, isSelected: boolean, onPress: () => void): SVGProps<SVGGElement> {
+function makeButton(
+  label: string | undefined,
+  isSelected: boolean,
+  onPress: () => void,
+): SVGProps<SVGGElement> {
   return {
     role: 'button',
     tabIndex: 0,
@@ -77,7 +81,7 @@ function makeButton(label: string, isSelected: boolean, onPress: () => void): SV
     // Screen readers send a click without a press.
     onClick: ({ detail }) => detail === 0 && onPress(),
     onKeyDown: (event) => {
-      // Once a part is selected, these keys belong to the page: Enter delivers a message.
+      // Once a part is selected, these keys are left to the page.
       if (isSelected || (event.key !== 'Enter' && event.key !== ' ')) return;
       event.preventDefault();
       event.stopPropagation();
@@ -148,7 +152,6 @@ function Server(props: PartProps & { server: ServerState; nowMs: number }): Reac
     ...(membership === 'joining' || membership === 'leaving' ? [membership] : []),
     ...server.faults,
   ];
-  const label = [`n${id}`, ...new Set([word, role]), `term ${currentTerm}`, ...notes].join(', ');
   const badge = chooseBadge(server);
   const side = point[1] > ring.height * 0.56 ? 1 : -1;
   const y = side * (ring.radius + 22);
@@ -166,7 +169,7 @@ function Server(props: PartProps & { server: ServerState; nowMs: number }): Reac
       term={currentTerm}
       className={`server is-${role} is-${status}`}
       data-server={id}
-      {...makeButton(label, isSelected, () => onSelect({ kind: 'server', id }))}
+      {...makeButton(undefined, isSelected, () => onSelect({ kind: 'server', id }))}
     >
       <circle className="outline" r={ring.radius + (left > 0 ? 10.5 : 6)} />
       {left > 0 && (

@@ -78,8 +78,8 @@ export function Header(props: { view: PlayerView; onDialog: (name: DialogName) =
 
 function Brand(): ReactNode {
   return (
-    <a className="brand" href="#opening" aria-label="Oxide-KV, a simulated cluster: start page">
-      <svg className="logo" viewBox="-10 -10 20 20" aria-hidden="true">
+    <a className="brand" href="#opening">
+      <svg className="logo" viewBox="-10 -10 20 20" role="img" aria-label="Start page">
         {[0, 1, 2, 3, 4].map((i) => (
           <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />
         ))}
