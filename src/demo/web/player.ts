@@ -190,7 +190,7 @@ export class Player {
       if (!isLevel(scene.position)) return;
       const objection = await findObjection(scene.position, moves, stage);
       const endMs = Math.max(nowMs, objection?.atMs ?? 0) + SETTLE_MS;
-      const notice = `**With the rule on:** ${objection?.text ?? 'these moves have the same effect.'}`;
+      const notice = `**With the rule on:** ${objection?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
       await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
       if (objection !== undefined)
         this.#update({ nowMs: Math.min(this.view.endMs, objection.atMs + SETTLE_MS) });
