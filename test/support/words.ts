@@ -133,7 +133,13 @@ export function raftConfigOf(args: readonly string[]): Partial<RaftConfig> {
   for (const name of names) {
     const value = option(args, name);
     if (value === undefined) continue;
-    if (name === 'leaseReads' || name === 'preVote' || name === 'checkQuorum' || name === 'stickiness')
+    if (
+      name === 'leaseReads' ||
+      name === 'preVote' ||
+      name === 'checkQuorum' ||
+      name === 'stickiness' ||
+      name === 'noop'
+    )
       config[name] = value === 'on';
     else config[name] = Number(value);
   }

@@ -80,7 +80,7 @@ test('finds a near miss only while all its conditions hold', async () => {
   const level = readLevel(TEXT);
   await playLevel(level, ['crash n1'], stage);
   expect(findNearMiss(level, stage)).toBeUndefined();
-  await playLevel(level, ['crash n1', 'set x 1'], stage);
+  await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], stage);
   expect(findNearMiss(level, stage)).toBe('n3 timed out first.');
 });
 

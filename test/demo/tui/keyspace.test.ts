@@ -62,7 +62,7 @@ describe('a simulated cluster', () => {
     await cluster.node(3).wipe();
     expect(await readRows(cluster)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
     do cluster.time.steer('turnBack');
-    while (cluster.view().atMs >= healthyMs);
+    while (cluster.view().atMs > healthyMs);
     expect(await readRows(cluster)).toEqual(['gone=1 = = =', 'x=1 = = =']);
   });
 

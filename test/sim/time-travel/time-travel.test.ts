@@ -135,7 +135,7 @@ describe('TimeTravel', () => {
     const other = 6 - first - second;
     await teacher.say(`cut n${other}`);
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: false } });
-    expect(cluster.time.commands().map(({ text }) => text)).toEqual([`crash n${first}`, `cut n${other}`]);
+    expect(cluster.time.commands().map(({ text }) => text)).toEqual([`crash n${first}`, `isolate n${other}`]);
     await teacher.say('run 1s');
     do {
       expect(cluster.view().leader).toBe(0);
