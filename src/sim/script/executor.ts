@@ -79,7 +79,8 @@ export class Stage implements ActContext {
     this.cluster = cluster;
     this.clock = cluster.time ?? WORLD_CLOCK;
     this.#hasJoinedLate = (cluster.time?.commands().length ?? 0) > 0;
-    this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
+    const timeoutMs = scaleTimeout(REQUEST_TIMEOUT_MS, cluster);
+    this.#loadClient = cluster.client({ timeoutMs, once: isTraced(cluster) });
     this.#fullHistory = cluster.onVisit && new ClientHistory(this.clock);
     this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
     this.#stopListening = [
@@ -262,7 +263,7 @@ export class Stage implements ActContext {
    * then retried only while it certainly had no effect.
    */
   #clientOf(node: number, { kind }: ClientRequest): LogClient {
-    const once = node !== 0 || (kind === 'set' && (this.cluster.time?.trace().length ?? 0) > 0);
+    const once = node !== 0 || (kind === 'set' && isTraced(this.cluster));
     const key = `${node} ${once}`;
     const client =
       this.#clients.get(key) ??
@@ -274,6 +275,10 @@ export class Stage implements ActContext {
     this.#clients.set(key, client);
     return client;
   }
+}
+
+function isTraced({ time }: ShownCluster): boolean {
+  return (time?.trace().length ?? 0) > 0;
 }
 
 function scaleTimeout(timeoutMs: number, { baseDelayMs = 0 }: ShownCluster): number {
