@@ -62,8 +62,8 @@ function ServerDetails({ server, frame }: { server: ServerState; frame: Frame })
   const state = {
     currentTerm,
     votedFor: votedFor === undefined ? 'none' : `n${votedFor}`,
-    commitIndex,
-    lastApplied,
+    commitIndex: status === 'crashed' ? 'lost' : commitIndex,
+    lastApplied: status === 'crashed' ? 'lost' : lastApplied,
     lastLogIndex: end.index,
     lastLogTerm: end.term,
     ...snapshot,
@@ -90,7 +90,7 @@ function ServerDetails({ server, frame }: { server: ServerState; frame: Frame })
 function describeSituation(server: ServerState, frame: Frame): string {
   const { id, status, role, membership, votes, commitIndex, progress } = server;
   if (status === 'crashed')
-    return 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log.';
+    return 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log. The rest is volatile (Figure 2).';
   if (status === 'frozen') return 'It takes no steps, and will continue with this state.';
   if (role === 'preCandidate') return 'It asks whether it could win before it increments its term.';
   if (role === 'candidate')
