@@ -4,7 +4,7 @@ import type { Frame } from '../../sim/time-travel/trace.ts';
 import { explainReception } from '../lessons/reception.ts';
 import { tellStory } from '../lessons/story.ts';
 import { ClassroomLink } from './classroom.tsx';
-import { Cluster } from './cluster.tsx';
+import { Cluster, findLeader } from './cluster.tsx';
 import { type DialogName, Dialogs } from './dialogs.tsx';
 import type { Selection } from './glyphs.tsx';
 import { Header } from './header.tsx';
@@ -136,10 +136,7 @@ function Picture(props: {
   toggle: ReactNode;
 }): ReactNode {
   const { player, view, scene, frame } = props;
-  const [selection, setSelection] = useState<Selection>({
-    kind: 'server',
-    id: frame.servers.find(({ role }) => role === 'leader')?.id ?? 1,
-  });
+  const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
   const select = (next: Selection): void => {
     // A message would be gone before its fields are read.
     if (next?.kind === 'message') player.setPlaying(false);

@@ -131,6 +131,12 @@ export function describeRole({ status, role, membership }: ServerState): string 
   return role === 'preCandidate' ? 'pre-candidate' : role;
 }
 
+/** Returns the leader of the highest term. A leader of an earlier term may not know yet that it was replaced. */
+export function findLeader({ servers }: Frame): ServerState | undefined {
+  const leaders = servers.filter((each) => describeRole(each) === 'leader');
+  return leaders.toSorted((a, b) => b.currentTerm - a.currentTerm)[0];
+}
+
 /** Returns the icon that stands beside the name of a server, if it has one. */
 export function chooseBadge({ status, role }: ServerState): IconName | undefined {
   if (status !== 'running') return status === 'crashed' ? 'crash' : 'pause';
@@ -193,15 +199,7 @@ function Server(props: PartProps & { server: ServerState; nowMs: number }): Reac
         {word.charAt(0).toUpperCase() + word.slice(1)}
       </text>
       {notes.map((note, i) => (
-        <text
-          key={note}
-          className="note halo"
-          y={
-            Math.abs(point[1] - ring.height / 2) > ring.height / 2 - 100
-              ? -side * (ring.radius + 19 + 14 * i)
-              : y + side * 16 * (i + 1)
-          }
-        >
+        <text key={note} className="note" x={x} y={y + side * 15 * (i + 1)}>
           {note}
         </text>
       ))}

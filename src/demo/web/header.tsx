@@ -39,7 +39,7 @@ export function Header(props: { view: PlayerView; onDialog: (name: DialogName) =
           <button className="verdict off" title={rule.name} onClick={() => onDialog('safety')}>
             <span>
               Rule off: {rule.name}
-              {rule.section !== '' && ` (${rule.section})`}
+              {rule.section !== '' && violation === undefined && ` (${rule.section})`}
             </span>
           </button>
         )}

@@ -61,11 +61,9 @@ export function LessonPanel(
                 ),
             )}
         </div>
-        {hasTools && frame !== undefined && (
-          <Toolbox player={player} view={view} scene={scene} frame={frame} />
-        )}
         {kind === 'opening' && story === undefined && <Chapters {...props} />}
       </div>
+      {hasTools && frame !== undefined && <Toolbox player={player} view={view} scene={scene} frame={frame} />}
       {kind === 'level' && (
         <div className="course roomy">
           <small>

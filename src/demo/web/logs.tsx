@@ -1,7 +1,7 @@
 /** The logs of all servers, aligned by index as in Figures 6 to 8 of the paper. */
 import { type CSSProperties, type ReactNode, useMemo, useState } from 'react';
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
-import { chooseBadge, describeRole } from './cluster.tsx';
+import { chooseBadge, describeRole, findLeader } from './cluster.tsx';
 import { Icon, type Selection, Term, termStyle, useIsPhone } from './glyphs.tsx';
 import {
   chooseColumns,
@@ -33,11 +33,8 @@ export function Logs(props: LogsProps): ReactNode {
   const ballots = useMemo(() => findSplitVote(trace, frameIndex), [frame]);
   if (frame === undefined) return undefined;
   const { servers, pending } = frame;
-  const [leader] = servers
-    .filter((each) => describeRole(each) === 'leader')
-    .toSorted((a, b) => b.currentTerm - a.currentTerm);
   const chosen = selection?.kind === 'server' ? servers.find(({ id }) => id === selection.id) : undefined;
-  const source = chosen !== undefined && chosen.progress.length > 0 ? chosen : leader;
+  const source = chosen !== undefined && chosen.progress.length > 0 ? chosen : findLeader(frame);
   const arriving = pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   )?.message;
@@ -152,19 +149,19 @@ interface RowProps {
 
 function Row(props: RowProps): ReactNode {
   const { server, columns, source, isSelected, onSelect } = props;
-  const { id, commitIndex, snapshot } = server;
+  const { id, status, commitIndex, snapshot } = server;
   const badge = chooseBadge(server);
   const compactedEnd = findCompactedEnd(server);
   const compactedCount = columns.filter(({ last }) => last <= compactedEnd).length;
   const progress = source?.progress.find((each) => each.id === id);
-  const mark = (index: number): string => (index === commitIndex ? 'commit' : '');
+  const mark = (index: number): string => (index === commitIndex && status !== 'crashed' ? 'commit' : '');
   const snapshotText = `Snapshot up to index ${snapshot?.lastIncludedIndex}, term ${snapshot?.lastIncludedTerm}`;
   return (
-    <tr data-log={id} data-commit-index={commitIndex} className={`is-${server.status}`}>
+    <tr data-log={id} data-commit-index={commitIndex} className={`is-${status}`}>
       <th scope="row" className={mark(0)}>
         <button
           aria-pressed={isSelected}
-          aria-label={`n${id}, ${describeRole(server)}, commitIndex ${commitIndex}`}
+          aria-label={`n${id}, ${describeRole(server)}, commitIndex ${status === 'crashed' ? 'lost' : commitIndex}`}
           onClick={() => onSelect({ kind: 'server', id })}
         >
           {`n${id}`}
