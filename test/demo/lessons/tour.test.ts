@@ -150,5 +150,7 @@ test('the cluster of the opening commits writes, also after its leader has crash
     const act = actIn(line);
     await nextLineAfter(act, stage.perform(act));
   }
+  const entries = stage.time.trace().flatMap(({ servers }) => servers.flatMap(({ log }) => log));
+  expect(entries.filter(({ command }) => !/^(?:no-op|[xyz]=\d+)$/.test(command))).toEqual([]);
   expect(stage.time.violation()).toBeUndefined();
 });

@@ -1,6 +1,7 @@
 /** The rules of the pictures, on traces that are written by hand. */
 import { expect, test } from 'vitest';
 import { layOutRing, PITCH, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
+import { findLeader } from '../../../src/demo/web/cluster.tsx';
 import { findSplitVote } from '../../../src/demo/web/votes.tsx';
 import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
@@ -87,6 +88,18 @@ test('entries that a snapshot replaces are drawn as a snapshot, and are not stru
     createFrame(1, createServer(1, [], { snapshot, commitIndex: 3 })),
   ];
   expect(drawLogs(trace, 1).get(1)).toMatchObject({ entries: [], struckOut: [], snapshotEnd: 3, bar: 3 });
+});
+
+test('a crashed server has no commitIndex', () => {
+  const servers = (['running', 'crashed'] as const).map((status, i) =>
+    createServer(i + 1, [1], { status, commitIndex: 1 }),
+  );
+  expect([...drawLogs([createFrame(0, ...servers)], 0).values()].map(({ bar }) => bar)).toEqual([1, 0]);
+});
+
+test('of several leaders, the one of the highest term counts', () => {
+  const servers = [1, 3, 2].map((currentTerm, i) => createServer(i + 1, [], { role: 'leader', currentTerm }));
+  expect(findLeader(createFrame(0, ...servers))?.id).toBe(2);
 });
 
 test('votes are shown while candidates compete, and no longer once one of them has won', () => {
