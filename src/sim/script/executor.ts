@@ -79,8 +79,7 @@ export class Stage implements ActContext {
     this.cluster = cluster;
     this.clock = cluster.time ?? WORLD_CLOCK;
     this.#hasJoinedLate = (cluster.time?.commands().length ?? 0) > 0;
-    const timeoutMs = scaleTimeout(REQUEST_TIMEOUT_MS, cluster);
-    this.#loadClient = cluster.client({ timeoutMs, once: isTraced(cluster) });
+    this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
     this.#fullHistory = cluster.onVisit && new ClientHistory(this.clock);
     this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
     this.#stopListening = [
@@ -88,7 +87,7 @@ export class Stage implements ActContext {
       cluster.onView((view) => this.#see(view)),
     ];
     this.workload = new DemoLoad({
-      client: this.#loadClient,
+      getClient: () => (isTraced(cluster) ? this.#clientOf(0, { kind: 'set' }) : this.#loadClient),
       clock: this.clock,
       history: this.history,
       onOk: (what, index) => this.#acknowledge(() => safeWrite(what, index, cluster.view())),
@@ -262,7 +261,7 @@ export class Stage implements ActContext {
    * To retry a write takes a session, whose entry the paper's logs do not have. So a traced run opens none for a `set`, which is
    * then retried only while it certainly had no effect.
    */
-  #clientOf(node: number, { kind }: ClientRequest): LogClient {
+  #clientOf(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
     const once = node !== 0 || (kind === 'set' && isTraced(this.cluster));
     const key = `${node} ${once}`;
     const client =

@@ -21,7 +21,7 @@ const WRITES_PER_READ = 8;
 
 /** The load. It can be started and stopped any number of times. */
 export class DemoLoad {
-  readonly #client: LogClient;
+  readonly #getClient: () => LogClient;
   readonly #clock: Clock;
   readonly #history: History;
   readonly #onOk: (what: string, index: number) => void;
@@ -33,16 +33,16 @@ export class DemoLoad {
   readonly #sent = new WriteTally();
 
   /**
-   * @param options.client used by the load only; the caller closes it
+   * @param options.getClient returns the client for the next request; the caller closes it
    * @param options.onOk called for each acknowledged write, with its index in the log
    */
   constructor(options: {
-    readonly client: LogClient;
+    readonly getClient: () => LogClient;
     readonly clock: Clock;
     readonly history: History;
     readonly onOk: (what: string, index: number) => void;
   }) {
-    this.#client = options.client;
+    this.#getClient = options.getClient;
     this.#clock = options.clock;
     this.#history = options.history;
     this.#onOk = options.onOk;
@@ -104,7 +104,7 @@ export class DemoLoad {
     const write = { kind: 'set', key, value: String(number) } as const;
     try {
       const send = async (): Promise<number> => {
-        const { index, revision } = await this.#client.write(key, write.value);
+        const { index, revision } = await this.#getClient().write(key, write.value);
         this.#onOk(`${key} = ${write.value}`, index);
         return revision;
       };
@@ -123,7 +123,7 @@ export class DemoLoad {
       .record(
         'load',
         read,
-        () => this.#client.read(key),
+        () => this.#getClient().read(key),
         (found) => ({ ...read, ...found }),
       )
       .catch(() => undefined);
