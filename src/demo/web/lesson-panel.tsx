@@ -9,6 +9,7 @@ import type { Story } from '../lessons/story.ts';
 import { TOUR } from '../lessons/tour.ts';
 import { CHAPTERS, type PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
+import { PAUSED } from './player.ts';
 import { Prose } from './prose.tsx';
 import type { Scene } from './scene.ts';
 import { StorySteps } from './space-time.tsx';
@@ -22,34 +23,46 @@ export function LessonPanel(
 ): ReactNode {
   const { player, view, frame, story } = props;
   const { scene, isSolved, notice, response, hintCount } = view;
+  const hasStory = story !== undefined;
   const feedback = useRef<HTMLDivElement>(null);
   useEffect(() => {
     // On a wide screen the lesson scrolls by itself, and news must not appear out of sight.
     const isWide = matchMedia('(min-width: 901px)').matches;
-    if (isWide && (notice !== '' || hintCount > 0 || isSolved))
+    if (isWide && !hasStory && (notice !== '' || hintCount > 0 || isSolved))
       feedback.current?.scrollIntoView({ block: 'nearest' });
-  }, [notice, hintCount, isSolved]);
+  }, [notice, hintCount, isSolved, hasStory]);
   if (scene === undefined) return notice === '' ? undefined : <Failure text={notice} />;
   const { kind, position } = scene;
   const { question, hints, why } = position;
   const level = isLevel(position) ? position : undefined;
-  const hint = isSolved || notice !== '' ? undefined : hints[Math.min(hintCount, hints.length) - 1];
-  const isExplained = isSolved && why !== '';
-  const hasTools = story === undefined && (kind === 'free' || (kind === 'level' && !isSolved));
+  const isDone = isSolved || scene.isRuleRestored === true;
+  const hint =
+    isDone || (notice !== '' && notice !== PAUSED) ? undefined : hints[Math.min(hintCount, hints.length) - 1];
+  const isExplained = isDone && why !== '';
+  const isAsked = hasStory ? isSolved && view.answer !== undefined : scene.isRuleRestored !== true;
+  const hasTools = story === undefined && (kind === 'free' || (kind === 'level' && !isDone));
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
       <hgroup>
         <p className="eyebrow">{describeScene(scene, story)}</p>
         <h1>{story?.title ?? position.title}</h1>
       </hgroup>
-      <div className="lesson-body" tabIndex={0} role="group" aria-label="Text and tools">
+      <div
+        key={String(hasStory)}
+        className="lesson-body"
+        tabIndex={0}
+        role="group"
+        aria-label="Text and tools"
+      >
         {story === undefined ? (
           <Paragraphs text={isExplained ? why : position.text} />
         ) : (
           <StorySteps story={story} />
         )}
-        {story === undefined && level !== undefined && <Goal {...props} level={level} />}
-        {story === undefined && question !== undefined && <Prediction {...props} question={question} />}
+        {story === undefined && level !== undefined && scene.isRuleRestored !== true && (
+          <Goal {...props} level={level} />
+        )}
+        {question !== undefined && isAsked && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedback}>
           {story === undefined &&
             [hint === undefined ? '' : `**Hint:** ${hint}`, notice, response].map(
@@ -64,23 +77,27 @@ export function LessonPanel(
         {kind === 'opening' && story === undefined && <Chapters {...props} />}
       </div>
       {hasTools && frame !== undefined && <Toolbox player={player} view={view} scene={scene} frame={frame} />}
-      {kind === 'level' && (
-        <div className="course roomy">
-          <small>
-            {LEVELS.filter(({ name }) => props.progress.solved.includes(name)).length} of {LEVELS.length}{' '}
-            levels solved
-          </small>
-          <div className="progress">
-            {CHAPTERS.map(({ title, levels }) => (
-              <Ticks key={title} {...props} levels={levels} />
-            ))}
-          </div>
-        </div>
-      )}
+      {kind === 'level' && <Course {...props} />}
       <div className="actions">
         <Buttons {...props} scene={scene} />
       </div>
     </article>
+  );
+}
+
+function Course(props: PanelProps): ReactNode {
+  return (
+    <div className="course roomy">
+      <small>
+        {LEVELS.filter(({ name }) => props.progress.solved.includes(name)).length} of {LEVELS.length} levels
+        solved
+      </small>
+      <div className="progress">
+        {CHAPTERS.map(({ title, levels }) => (
+          <Ticks key={title} {...props} levels={levels} />
+        ))}
+      </div>
+    </div>
   );
 }
 
@@ -234,12 +251,13 @@ function listChoices({ player, view, scene, onDialog }: SceneProps): readonly Ch
       actOf(position) && !isPlaying && moveCount === 0 ? position.solution.find(isAct) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }
+  const onward: Choice = next === undefined ? ['Free play', FREE] : ['Next level', next];
+  if (scene.isRuleRestored === true) return [onward, play, reset];
   if (!isSolved) {
     const hasMoves = hintCount >= position.hints.length && position.solution.length > 0;
     const hint: Choice = [hasMoves ? 'Reveal' : 'Hint', () => player.hint()];
     return [play, hint, undo, reset, share];
   }
-  const onward: Choice = next === undefined ? ['Free play', FREE] : ['Next level', next];
   if (position.broken === undefined) return [onward, reset, share];
   return [['Replay with the rule on', () => player.replayWithRuleOn()], onward, reset, share];
 }

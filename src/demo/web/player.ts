@@ -7,7 +7,7 @@ import { type Act, actText } from '../../sim/script/action.ts';
 import { endOf } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { actIn, goalsOf } from '../lessons/lesson.ts';
-import { answerTo, findNearMiss } from '../lessons/level-steps.ts';
+import { answerTo, findNearMiss, type Moment, nextStep } from '../lessons/level-steps.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findObjection } from '../lessons/objection.ts';
 import { GOOD_MOMENT, Pauses, QUIET } from '../lessons/pauses.ts';
@@ -52,6 +52,8 @@ export interface PlayerView {
 
 /** The page pauses after this much real time without input. */
 export const IDLE_MS = 60_000;
+/** Follows a move while time is paused, since a request, a restart or a delivery shows no effect until then. */
+export const PAUSED = 'Time is paused. Let it run to see what follows.';
 /** A replay that takes more real time than this is given up. */
 const LOAD_MS_MAX = 30_000;
 /** A slow animation frame counts as no more real time than this. */
@@ -135,8 +137,9 @@ export class Player {
       const moves = present.moves.filter(({ atMs }) => atMs <= nowMs);
       if (moves.length >= MOVES_MAX) throw new OxideError('too_large', 'This run is full. Reset it to go on');
       const run = nowMs < present.nowMs ? await this.#load(scene, { moves, endMs: nowMs }) : present;
+      this.#update({ response: '' });
       await this.#perform(run, act);
-      this.#showPresent(run, { isPlaying, notice: '' });
+      this.#showPresent(run, { isPlaying, notice: isPlaying ? '' : PAUSED });
     });
   }
 
@@ -167,7 +170,7 @@ export class Player {
     return this.#withRun(async (_, scene) => {
       const { hints, solution } = scene.position;
       const hintCount = this.view.hintCount + 1;
-      if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount });
+      if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount, notice: '' });
       const run = await this.#load((await parseAddress(scene.address)).scene, UNPLAYED, { hintCount });
       const isOver = (): boolean => this.#meetsGoals(run, scene);
       for (const act of [...solution, 'run 3s'].map(actIn)) {
@@ -192,8 +195,9 @@ export class Player {
       const endMs = Math.max(nowMs, objection?.atMs ?? 0) + SETTLE_MS;
       const notice = `**With the rule on:** ${objection?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
       await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
+      // A move made at a pause follows its event by SETTLE_MS, and would hide what the notice describes.
       if (objection !== undefined)
-        this.#update({ nowMs: Math.min(this.view.endMs, objection.atMs + SETTLE_MS) });
+        this.#update({ nowMs: Math.min(this.view.endMs, objection.atMs + SETTLE_MS / 2) });
     });
   }
 
@@ -318,16 +322,22 @@ export class Player {
     const report = (outcome: string): void => {
       if (this.#run === run) this.#update({ response: `\`${actText(act)}\` → ${outcome}` });
     };
-    report('waiting');
-    void endOf(answered).then(report);
+    report(act.kind === 'request' ? 'sent, no response yet' : 'waiting');
+    void endOf(answered).then((end) =>
+      report(end.startsWith('unknown') ? 'no response, so it may or may not take effect' : end),
+    );
   }
 
   /** Prefers what the level has to say about the moves to the plain reason for a pause. */
   #comment({ stage, moves }: Run, { position }: Scene, reason: string): string {
     if (!isLevel(position) || this.view.isSolved || moves.length === 0) return reason;
     const answer = reason === '' ? undefined : answerTo(position, moves);
-    const comment = (reason.endsWith(QUIET) ? answer : undefined) ?? findNearMiss(position, stage) ?? answer;
-    return reason.endsWith(GOOD_MOMENT) ? `${comment ?? ''} ${reason}`.trim() : (comment ?? reason);
+    // A wrong attempt can have the same moves as the solution. Then only its end shows that it has failed.
+    const now: Moment = { atMs: stage.clock.nowMs(), holds: (goal) => stage.holds(goal) };
+    const early = nextStep(position, moves, now) === undefined ? answer : undefined;
+    const comment = (reason.endsWith(QUIET) ? answer : undefined) ?? findNearMiss(position, stage) ?? early;
+    if (comment === undefined) return reason;
+    return reason.endsWith(GOOD_MOMENT) ? `${comment} ${GOOD_MOMENT}` : comment;
   }
 
   #meetsGoals({ stage }: Run, { position }: Scene): boolean {

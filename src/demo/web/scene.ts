@@ -15,6 +15,8 @@ export interface Scene {
   readonly name: string;
   /** The fragment that opens it again. */
   readonly address: string;
+  /** Whether this is the replay of a solved level, with its rule on again. */
+  readonly isRuleRestored?: true;
   readonly position: Position;
   /** A run that belongs to no lesson, such as one from the dashboard. It takes the place of the prelude. */
   readonly recording?: SharedRun;
@@ -72,7 +74,7 @@ export async function parseAddress(fragment: string): Promise<{ scene: Scene; sh
 /** Returns the same scene with all rules of Raft on. */
 export function switchRuleOn(scene: Scene): Scene {
   const { broken: _, ...position } = scene.position;
-  return { ...scene, position };
+  return { ...scene, position, isRuleRestored: true };
 }
 
 async function findScene(address: string): Promise<Scene> {

@@ -4,7 +4,7 @@ import { actIn } from '../../../src/demo/lessons/lesson.ts';
 import { isAct } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import type { PlayerView } from '../../../src/demo/web/player.ts';
+import { PAUSED, type PlayerView } from '../../../src/demo/web/player.ts';
 import {
   createPartition,
   listClusterActions,
@@ -42,9 +42,11 @@ const dropNext = (command: string): string => command.replace(' next ', ' ');
 
 test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
   '$title is solved with the buttons, and its link reopens it',
-  async ({ name, solution }) => {
+  async ({ name, solution, tries }) => {
     const player = await openPlayer(name);
     player.setSpeed(0.1);
+    const notices = new Set<string>();
+    player.subscribe(() => notices.add(player.view.notice));
     let isToRun = false;
     const playUntil = async (isDone: () => boolean): Promise<void> => {
       for (let i = 0; i < 6 && !isDone(); i++) await playUntilPaused(player);
@@ -62,10 +64,11 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
       const offered = listOffered(player.view);
       expect(offered.map(dropNext)).toContain(dropNext(wanted));
       await player.move(offered.includes(wanted) ? wanted : dropNext(wanted));
-      expect(player.view.notice).toBe('');
+      expect(player.view.notice).toBe(player.view.isSolved ? '' : PAUSED);
     }
     await playUntil(() => player.view.isSolved);
     expect(player.view.isSolved, player.view.notice).toBe(true);
+    for (const { answer } of tries) expect([...notices].join('\n')).not.toContain(answer);
 
     const { view } = await openPlayer(defined(await player.share(), 'link'));
     const { scene, moveCount, violation } = player.view;

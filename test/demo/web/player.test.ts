@@ -4,7 +4,7 @@ import { actIn } from '../../../src/demo/lessons/lesson.ts';
 import { isAct } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { IDLE_MS } from '../../../src/demo/web/player.ts';
+import { IDLE_MS, PAUSED } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { runOfText, textOfRun } from '../../../src/sim/time-travel/run-text.ts';
 import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
@@ -38,6 +38,16 @@ describe('a level', () => {
     expect(player.view.notice).toContain('not among the tools');
   });
 
+  test('says that time is paused after a move, and a hint replaces any notice', async () => {
+    const player = await openPlayer(BROKEN.name);
+    await player.move('crash n1');
+    expect(player.view.notice).toBe(PAUSED);
+    await playUntilPaused(player);
+    expect(player.view.notice).toContain('send a write to n5');
+    await player.hint();
+    expect(player.view).toMatchObject({ hintCount: 1, notice: '' });
+  });
+
   test('with its rule on has no violation, and free play never inherits the rule', async () => {
     const player = await openPlayer(BROKEN.name);
     await revealSolution(player);
@@ -45,7 +55,9 @@ describe('a level', () => {
     await player.replayWithRuleOn();
     expect(player.view).toMatchObject({ violation: undefined, isSolved: false });
     expect(player.view.notice).toContain('With the rule on');
+    expect(player.view.scene?.isRuleRestored).toBe(true);
     await player.reset();
+    expect(player.view.scene).not.toHaveProperty('isRuleRestored');
     expect(player.view.scene?.position.broken).toBe(BROKEN.broken);
     await player.open('free');
     expect(player.view.scene?.position).not.toHaveProperty('broken');

@@ -8,7 +8,7 @@ export const PERSISTENCE_LEVELS: readonly string[] = [
 # cluster: 3 nodes, n1 n2 first
 # broken: repeats-retries
 # tools: del, set, get, crash, isolate
-# text: The store has \`x=1\`, and replies to n1 are slow. A client that gets no response retries its command, with the same serial number. **In this level, the state machine ignores serial numbers.** Make a client get a response that is wrong.
+# text: The store has \`x=1\`, and replies to n1 are slow. The client of the buttons below retries a command that gets no response, with the same serial number. (A request to a selected server is sent only once.) **In this level, the state machine ignores serial numbers.** Make a client get a response that is wrong.
 # goal: violated Linearizability
 # hint: A client retries if the leader crashes before it responds. The first attempt may be committed all the same.
 # hint: Setting x twice gives the same response both times. Deleting it twice does not.
