@@ -73,8 +73,8 @@ export async function parseAddress(fragment: string): Promise<{ scene: Scene; sh
 
 /** Returns the same scene with all rules of Raft on. */
 export function switchRuleOn(scene: Scene): Scene {
-  const { broken: _, ...position } = scene.position;
-  return { ...scene, position, isRuleRestored: true };
+  const { broken, ...position } = scene.position;
+  return broken === undefined ? scene : { ...scene, position, isRuleRestored: true };
 }
 
 async function findScene(address: string): Promise<Scene> {
