@@ -39,7 +39,7 @@ export function LessonPanel(
   const hint =
     isDone || (notice !== '' && notice !== PAUSED) ? undefined : hints[Math.min(hintCount, hints.length) - 1];
   const isExplained = isDone && why !== '';
-  const isAsked = hasStory ? isSolved && view.answer !== undefined : scene.isRuleRestored !== true;
+  const isAsked = isSolved ? view.answer !== undefined : !hasStory && !isDone;
   const hasTools = story === undefined && (kind === 'free' || (kind === 'level' && !isDone));
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
@@ -146,7 +146,7 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
         <b>{isSolved ? 'Solved' : 'Goal'}</b>
         {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${best === 0 ? '' : ` · best ${best}`}`}
       </small>
-      <Prose text={`${goal.replace(/^(?!n\d|\w ?=)./, (first) => first.toUpperCase())}.`} />
+      <Prose text={`${isSolved ? 'You reached' : 'Reach'} a state in which ${goal}.`} />
     </p>
   );
 }

@@ -158,7 +158,7 @@ export class Player {
   /** Records a prediction. A page of the tour then plays its solution, which shows the answer. */
   predict(answer: string | undefined): Promise<void> {
     return this.#withRun((run, { kind, position }) => {
-      if (this.view.answer !== undefined || this.#script !== undefined) return;
+      if (this.view.answer !== undefined || this.view.isSolved || this.#script !== undefined) return;
       if (kind !== 'tour') return this.#update({ answer });
       this.#script = { acts: position.solution.map(actIn), sinceMs: run.nowMs };
       this.#showPresent(run, { answer, isPlaying: true });

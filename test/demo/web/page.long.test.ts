@@ -88,10 +88,17 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await click(page, 'Levels');
     await page.getByRole('dialog').getByRole('link', { name: FIRST.title }).tap();
     await page.getByRole('heading', { name: FIRST.title }).waitFor();
+    const parts = ['.prose', '.goal', '.prediction', '.stage', 'aside'];
+    const tops = await Promise.all(
+      parts.map(async (part) => (await page.locator(part).boundingBox())?.y ?? -1),
+    );
+    expect(tops).toEqual(tops.toSorted((a, b) => a - b));
+    expect(await page.locator('.goal').innerText()).toContain('Reach a state in which');
     await page.getByLabel('Speed').selectOption('1');
     await click(page, 'Crash');
     await click(page, 'Run');
     await waitUntilSolved(page);
+    expect(await page.locator('.prediction').count()).toBe(0);
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.viewport.width);
     await click(page, 'Share');
     const link = page.getByRole('textbox', { name: 'Link' });

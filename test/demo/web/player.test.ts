@@ -28,6 +28,14 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ isSolved: false, moveCount: 0 });
   });
 
+  test('takes no prediction once it is solved', async () => {
+    const { name, question } = at(LEVELS, 0);
+    const player = await openPlayer(name);
+    await revealSolution(player);
+    await player.predict(defined(question, 'question').right);
+    expect(player.view).toMatchObject({ isSolved: true, answer: undefined });
+  });
+
   test('answers a typical wrong attempt, and refuses what is not among its tools', async () => {
     const player = await openPlayer(FIRST.name);
     const { acts, answer } = at(FIRST.tries, 0);
