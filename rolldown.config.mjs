@@ -55,7 +55,8 @@ function bundlePage() {
       },
     },
     write: false,
-    output: { format: 'iife', minify: true, codeSplitting: false },
+    // Browsers decode and scan a script faster if it has only ASCII characters.
+    output: { format: 'iife', minify: { codegen: { asciiOnly: true } }, comments: false, codeSplitting: false },
   });
 }
 

@@ -42,9 +42,9 @@ export class Run {
   /** Plays the prelude of a scene, and then the given moves. Rejects with the signal's reason once that is aborted. */
   static async start(scene: Scene, played: Playthrough, signal: AbortSignal): Promise<Run> {
     const beginning = { engine: 'memory', ...scene.position } as const;
-    const isToPlay = scene.recording !== undefined;
+    // Both a prelude and a recording start the servers themselves, so `isToPlay` saves starting them twice.
     const run = new Run(
-      await VirtualCluster.start({ ...beginning, breaker, isToPlay, isTraced: true, isManual: true }),
+      await VirtualCluster.start({ ...beginning, breaker, isToPlay: true, isTraced: true, isManual: true }),
     );
     const stop = (): void => void run.#cluster.stop();
     signal.addEventListener('abort', stop);
