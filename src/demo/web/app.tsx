@@ -1,35 +1,30 @@
 /** The frame of the page: header, lesson, picture, side panel and timeline, and the keys that work everywhere. */
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState, useSyncExternalStore } from 'react';
-import type { Frame } from '../../sim/time-travel/trace.ts';
 import { explainReception } from '../lessons/reception.ts';
 import { tellStory } from '../lessons/story.ts';
-import { ClassroomLink } from './classroom.tsx';
+import { useClassroom } from './classroom.tsx';
 import { Cluster, findLeader } from './cluster.tsx';
-import { type DialogName, Dialogs } from './dialogs.tsx';
+import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
 import type { Selection } from './glyphs.tsx';
 import { Header } from './header.tsx';
 import { Inspector } from './inspector.tsx';
 import { LessonPanel } from './lesson-panel.tsx';
 import { Logs } from './logs.tsx';
 import { findFrameIndex } from './pace.ts';
-import type { Player, PlayerView } from './player.ts';
-import { loadProgress, recordProgress } from './progress.ts';
-import type { Scene } from './scene.ts';
+import type { Player } from './player.ts';
+import { recordProgress } from './progress.ts';
 import { SpaceTime } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 import { type Action, isAllowed, listMessageActions, listServerActions } from './tools.ts';
-
-const SPEED_MIN = 0.0025;
-const SPEED_MAX = 1;
 
 /** Draws the view of a player. */
 export function App({ player }: { readonly player: Player }): ReactNode {
   const view = useSyncExternalStore(player.subscribe, () => player.view);
   const { scene, trace, violation, nowMs, isPlaying } = view;
   const [dialog, setDialog] = useState<DialogName>();
-  const [stored, setStored] = useState(loadProgress);
-  const progress = recordProgress(stored, view);
-  if (progress !== stored) setStored(progress);
+  const [place, isSolved, answer] = [scene?.name ?? '', view.isSolved && view.isOwnRun, view.answer];
+  const progress = useMemo(() => recordProgress(place, isSolved, answer), [place, isSolved, answer]);
+  useClassroom(progress);
 
   // A violation opens the diagram. The learner's own choice lasts until the scene or the violation changes.
   const situation = `${scene?.address} ${violation?.text}`;
@@ -45,13 +40,34 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     if (isShown) player.setPlaying(false);
     setChoice({ situation, showsDiagram: isShown });
   };
-  useEffect(() => {
-    document.title = `${scene?.position.title ?? 'Learn Raft'} · Oxide-KV`;
-  }, [scene]);
+  // Moving through time leaves the diagram, which does not move.
+  const playOrPause = (): void => {
+    setDiagram(false);
+    player.setPlaying(!isPlaying);
+  };
+  const step = (direction: -1 | 1): void => {
+    setDiagram(false);
+    void player.step(direction);
+  };
+  const seek = (atMs: number): void => {
+    setDiagram(false);
+    player.seek(atMs);
+  };
+  useKeys({
+    ' ': playOrPause,
+    ArrowLeft: () => step(-1),
+    ArrowRight: () => step(1),
+    '[': () => player.setSpeed(view.speed / 2),
+    ']': () => player.setSpeed(view.speed * 2),
+    u: () => void player.undo(),
+    v: () => setDiagram(!showsDiagram),
+    '?': () => setDialog('glossary'),
+  });
 
   const frameIndex = findFrameIndex(trace, nowMs);
   const frame = trace[frameIndex];
-  const shared = { player, view, progress, onDialog: setDialog };
+  if (scene === undefined || frame === undefined) return <Placeholder failure={view.notice} />;
+  const shared = { player, view, scene, frame, solved: progress.solved, onDialog: setDialog };
   const toggle = (
     <button className="view-toggle" onClick={() => setDiagram(!showsDiagram)}>
       {showsDiagram ? 'Show cluster' : 'Diagram'}
@@ -59,83 +75,41 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   );
   return (
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved}>
-      <Header view={view} onDialog={setDialog} />
-      <LessonPanel key={scene?.address} {...shared} frame={frame} story={story} />
-      {story !== undefined && (
+      <title>{`${scene.position.title} · Oxide-KV`}</title>
+      <Header {...shared} />
+      <LessonPanel key={scene.address} {...shared} story={story} />
+      {story === undefined ? (
+        <Picture key={`picture ${scene.address}`} {...shared} frameIndex={frameIndex} toggle={toggle} />
+      ) : (
         <main className="stage wide">
           {toggle}
           <SpaceTime story={story} />
         </main>
       )}
-      {story === undefined && scene !== undefined && frame !== undefined && (
-        <Picture key={`picture ${scene.address}`} {...{ player, view, scene, frame, frameIndex, toggle }} />
-      )}
-      {scene !== undefined && (
-        <Controls
-          player={player}
-          view={view}
-          onSetDiagram={setDiagram}
-          showsDiagram={showsDiagram}
-          onDialog={setDialog}
-        />
-      )}
+      <Timeline {...view} onSeek={seek} onPlayPause={playOrPause} onStep={step} onSpeed={player.setSpeed} />
       {dialog !== undefined && <Dialogs name={dialog} {...shared} />}
-      {scene !== undefined && <ClassroomLink {...progress} place={scene.name} />}
     </div>
   );
 }
 
-/** The timeline and its keys. Moving through time leaves the diagram, which does not move. */
-function Controls(props: {
-  player: Player;
-  view: PlayerView;
-  showsDiagram: boolean;
-  onSetDiagram: (isShown: boolean) => void;
-  onDialog: (name: DialogName) => void;
-}): ReactNode {
-  const { player, view, onSetDiagram } = props;
-  const playOrPause = (): void => {
-    onSetDiagram(false);
-    player.setPlaying(!view.isPlaying);
-  };
-  const step = (direction: -1 | 1): void => {
-    onSetDiagram(false);
-    void player.step(direction);
-  };
-  useKeys({
-    ' ': playOrPause,
-    ArrowLeft: () => step(-1),
-    ArrowRight: () => step(1),
-    '[': () => player.setSpeed(Math.max(SPEED_MIN, view.speed / 2)),
-    ']': () => player.setSpeed(Math.min(SPEED_MAX, view.speed * 2)),
-    u: () => void player.undo(),
-    v: () => onSetDiagram(!props.showsDiagram),
-    '?': () => props.onDialog('glossary'),
-  });
+/** Takes the place of a scene that is still being played to its start, or that has failed to open. */
+function Placeholder({ failure }: { failure: string }): ReactNode {
+  if (failure === '') return <main className="placeholder">Starting the servers…</main>;
   return (
-    <Timeline
-      {...view}
-      onSeek={(atMs) => {
-        onSetDiagram(false);
-        player.seek(atMs);
-      }}
-      onPlayPause={playOrPause}
-      onStep={step}
-      onSpeed={(speed) => player.setSpeed(speed)}
-    />
+    <main className="placeholder">
+      <h1>This link cannot be opened</h1>
+      <p role="alert">{failure}</p>
+      <a className="button primary" href="#opening">
+        Go to the start page
+      </a>
+    </main>
   );
 }
 
 /** The cluster and the side panel, which share the selection. */
-function Picture(props: {
-  player: Player;
-  view: PlayerView;
-  scene: Scene;
-  frame: Frame;
-  frameIndex: number;
-  toggle: ReactNode;
-}): ReactNode {
+function Picture(props: PanelProps & { frameIndex: number; toggle: ReactNode }): ReactNode {
   const { player, view, scene, frame } = props;
+  const { trace, nowMs } = view;
   const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
   const select = (next: Selection): void => {
     // A message would be gone before its fields are read.
@@ -159,17 +133,11 @@ function Picture(props: {
     <>
       <main className="stage">
         {props.toggle}
-        <Cluster
-          trace={view.trace}
-          frame={frame}
-          nowMs={view.nowMs}
-          selection={selection}
-          onSelect={select}
-        />
+        <Cluster trace={trace} frame={frame} nowMs={nowMs} selection={selection} onSelect={select} />
       </main>
       <aside>
         <section aria-label="Logs">
-          <Logs trace={view.trace} frameIndex={props.frameIndex} selection={selection} onSelect={select} />
+          <Logs trace={trace} frameIndex={props.frameIndex} selection={selection} onSelect={select} />
         </section>
         <section aria-label="Selection">
           <Inspector

@@ -1,70 +1,43 @@
 /** The browser's side of the classroom: a learner's reports to the server, and the teacher's view for the projector. */
 import { type ReactNode, useEffect, useState } from 'react';
 import { encode } from 'uqr';
+import { at, defined } from '../../lib/assert.ts';
 import { FREE, PLACES } from '../lessons/address.ts';
-import { type ClassSummary, type Counts, type Report, encodeReport } from '../lessons/classroom.ts';
-import type { Position, Question } from '../lessons/lesson.ts';
+import { type ClassSummary, type Report, encodeReport } from '../lessons/classroom.ts';
 import { isLevel } from '../lessons/level.ts';
-import { Prose } from './prose.tsx';
+import { remember } from './progress.ts';
+import { formatText } from './prose.tsx';
 
 const TEACHER_FRAGMENT = /^#teacher(?:=(\w*))?$/;
-const LEARNER_KEY = 'oxide-kv.learner';
-const TOKEN_KEY = 'oxide-kv.teacher';
+const NOBODY: ClassSummary = { learnerCount: 0, places: {}, solved: {}, votes: {} };
+const LOST = 'The server does not respond. Is "oxide-kv learn" still running?';
+const DENIED = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
 
-/** A step of the tour or a level, with its name in links and its number in its lesson. */
-interface Step {
-  readonly name: string;
-  readonly number: number;
-  readonly position: Position;
-}
-
+/** The steps of the tour and the levels, each with its name in links and its number in its lesson. */
 const STEPS = [...PLACES].flatMap(([name, { lesson, index }]) => {
-  const position = lesson.positions[index];
-  return position === undefined ? [] : [{ name, number: index + 1, position, lesson: lesson.name }];
+  const position = at(lesson.positions, index);
+  const kind = isLevel(position) ? 'Level' : 'Tour';
+  const step = { ...position, name, kind, number: index + 1 };
+  return lesson.isGuided || kind === 'Level' ? [step] : [];
 });
-const TOUR_STEPS: readonly Step[] = STEPS.filter(({ lesson }) => lesson === 'tour');
-const LEVEL_STEPS: readonly Step[] = STEPS.filter(({ position }) => isLevel(position));
-const QUESTION_STEPS = [...TOUR_STEPS, ...LEVEL_STEPS].filter(
-  ({ position }) => position.question !== undefined,
-);
-
-function describeStep({ number, position }: Step): string {
-  return `${isLevel(position) ? 'Level' : 'Tour'} ${number}: ${position.title}`;
-}
+type Step = (typeof STEPS)[number];
 
 /** Whether `oxide-kv learn` has served this page. A copy from anywhere else makes no request. */
 function hasServer(): boolean {
   return location.protocol !== 'file:' && document.documentElement.hasAttribute('data-classroom');
 }
 
-/** Stores `value` if there is one, and returns what is stored. A browser may deny all storage. */
-function exchange(key: string, value?: string): string | undefined {
-  try {
-    if (value !== undefined) localStorage.setItem(key, value);
-    return localStorage.getItem(key) ?? undefined;
-  } catch {
-    return value;
-  }
-}
-
-let learnerId: string | undefined;
-
 /** Returns the random id by which the server recognizes this browser after a reload, and in another tab. */
-function getLearnerId(): string {
-  learnerId ??=
-    exchange(LEARNER_KEY) ??
-    Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join(
-      '',
-    );
-  exchange(LEARNER_KEY, learnerId);
-  return learnerId;
+function getLearnerId(): string | undefined {
+  const digits = Array.from(crypto.getRandomValues(new Uint8Array(32)), (byte) => (byte % 16).toString(16));
+  return remember('learner') ?? remember('learner', digits.join(''));
 }
 
-/** Reports the learner's progress whenever it changes. It draws nothing, and needs neither a timer nor an open connection. */
-export function ClassroomLink(report: Report): ReactNode {
-  const query = encodeReport(report);
+/** Reports the learner's progress whenever it changes, which needs neither a timer nor an open connection. */
+export function useClassroom(report: Report): void {
+  const query = report.place === '' ? undefined : encodeReport(report);
   useEffect(() => {
-    if (!hasServer()) return undefined;
+    if (!hasServer() || query === undefined) return undefined;
     const url = `report?learner=${getLearnerId()}&${query}`;
     // Every report is complete, so the next one makes up for one that is lost.
     const send = (): void => void fetch(url, { method: 'PUT', keepalive: true }).catch(() => undefined);
@@ -73,7 +46,6 @@ export function ClassroomLink(report: Report): ReactNode {
     send();
     return () => listening.abort();
   }, [query]);
-  return null;
 }
 
 /** Whether the address asks for the teacher's view. */
@@ -81,47 +53,23 @@ export function isTeacherAddress(): boolean {
   return hasServer() && TEACHER_FRAGMENT.test(location.hash);
 }
 
-/** Takes the token out of the address bar, where the class could read it on the projector. */
-function takeToken(): string {
-  const token = exchange(TOKEN_KEY, TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
-  history.replaceState(null, '', '#teacher');
-  return token;
-}
-
-const PROBLEMS = {
-  lost: 'The server does not respond. Is "oxide-kv learn" still running?',
-  denied: 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.',
-};
-
-function useClassSummary(): { readonly summary: ClassSummary; readonly problem: string | undefined } {
-  const [summary, setSummary] = useState<ClassSummary>({
-    learnerCount: 0,
-    places: {},
-    solved: {},
-    votes: {},
-  });
-  const [problem, setProblem] = useState<string>();
-  useEffect(() => {
-    const source = new EventSource(`class?token=${takeToken()}`);
-    source.addEventListener('message', ({ data }: MessageEvent<string>) => {
-      setSummary(JSON.parse(data));
-      setProblem(undefined);
-    });
-    // The browser reconnects by itself unless the server has rejected the request.
-    source.addEventListener('error', () =>
-      setProblem(source.readyState === EventSource.CLOSED ? PROBLEMS.denied : PROBLEMS.lost),
-    );
-    return () => source.close();
-  }, []);
-  return { summary, problem };
-}
-
 /** Shows how to join, and either the progress of the class or its votes on one question. */
 export function TeacherView(): ReactNode {
-  const { summary, problem } = useClassSummary();
+  const [summary, setSummary] = useState(NOBODY);
+  const [problem, setProblem] = useState<string>();
   const [chosen, setChosen] = useState<Step>();
+  useEffect(() => {
+    const token = remember('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
+    // In the address bar, the class could read the token on the projector.
+    history.replaceState(null, '', '#teacher');
+    const source = new EventSource(`class?token=${token}`);
+    source.addEventListener('open', () => setProblem(undefined));
+    source.addEventListener('message', ({ data }: MessageEvent<string>) => setSummary(JSON.parse(data)));
+    // The browser reconnects by itself unless the server has rejected the request.
+    source.addEventListener('error', () => setProblem(source.readyState === source.CLOSED ? DENIED : LOST));
+    return () => source.close();
+  }, []);
   const address = location.origin + location.pathname;
-  const question = chosen?.position.question;
   return (
     <div className="teacher">
       <section className="teacher-join" aria-label="Join the class">
@@ -131,134 +79,92 @@ export function TeacherView(): ReactNode {
           {address.replace(/^http:\/\/|\/$/g, '')}
         </a>
         <p role="status">
-          <b>{summary.learnerCount}</b> {summary.learnerCount === 1 ? 'learner has' : 'learners have'} joined
-          <small>{summary.places[FREE] ?? 0} outside the tour and the levels</small>
+          <b>{summary.learnerCount} joined</b>, {summary.places[FREE] ?? 0} outside the tour and the levels
         </p>
         {problem !== undefined && <p role="alert">{problem}</p>}
       </section>
       <main>
-        <nav aria-label="Views">
-          <button aria-pressed={chosen === undefined} onClick={() => setChosen(undefined)}>
-            Progress
-          </button>
-          <select
-            aria-label="Question"
-            value={chosen?.name ?? ''}
-            onChange={({ target }) => setChosen(QUESTION_STEPS.find(({ name }) => name === target.value))}
-          >
-            <option value="">Show the votes on a question…</option>
-            {QUESTION_STEPS.map((step) => (
-              <option key={step.name} value={step.name}>
-                {describeStep(step)}
-              </option>
-            ))}
-          </select>
-        </nav>
-        {chosen === undefined || question === undefined ? (
+        <select
+          aria-label="Question"
+          onChange={({ target }) => setChosen(STEPS.find(({ name }) => name === target.value))}
+        >
+          <option value="">Progress of the class (or choose a question)</option>
+          {STEPS.filter(({ question }) => question !== undefined).map(({ name, kind, number, title }) => (
+            <option key={name} value={name}>{`${kind} ${number}: ${title}`}</option>
+          ))}
+        </select>
+        {chosen === undefined ? (
           <div className="teacher-progress">
-            <Progress title="Tour" steps={TOUR_STEPS} summary={summary} />
-            <Progress title="Levels" steps={LEVEL_STEPS} summary={summary} />
+            <Progress kind="Tour" summary={summary} />
+            <Progress kind="Level" summary={summary} />
           </div>
         ) : (
-          <Poll key={chosen.name} step={chosen} question={question} summary={summary} />
+          <Poll key={chosen.name} step={chosen} summary={summary} />
         )}
       </main>
     </div>
   );
 }
 
-function QrCode({ text }: { readonly text: string }): ReactNode {
+function QrCode({ text }: { text: string }): ReactNode {
   const { data, size } = encode(text, { border: 3 });
   const modules = data.flatMap((row, y) => row.map((isDark, x) => (isDark ? `M${x} ${y}h1v1h-1z` : '')));
   return (
-    <svg
-      viewBox={`0 0 ${size} ${size}`}
-      shapeRendering="crispEdges"
-      role="img"
-      aria-label={`QR code of ${text}`}
-    >
-      <path d={modules.join('')} />
+    <svg viewBox={`0 0 ${size} ${size}`} role="img" aria-label={`QR code of ${text}`}>
+      <path d={modules.join('')} shapeRendering="crispEdges" />
     </svg>
   );
 }
 
-function Bar({ count, total }: { readonly count: number; readonly total: number }): ReactNode {
-  return (
-    <span className="teacher-bar">
-      <i style={{ width: `${(100 * count) / Math.max(total, 1)}%` }} />
-    </span>
-  );
-}
-
 /** A bar shows the share of the class that is at a step of the tour, or that has solved a level. */
-function Progress(props: {
-  readonly title: 'Tour' | 'Levels';
-  readonly steps: readonly Step[];
-  readonly summary: ClassSummary;
-}): ReactNode {
-  const { title, steps, summary } = props;
-  const isTour = title === 'Tour';
+function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSummary }): ReactNode {
+  const { places, solved, learnerCount } = summary;
+  const isTour = kind === 'Tour';
+  const [heading, counts] = isTour ? ['Tour', places] : ['Levels', solved];
   return (
-    <section aria-label={title}>
+    <section aria-label={heading}>
       <h2>
-        {title} <small>{isTour ? 'here now' : 'here now · solved'}</small>
+        {heading} <small>{isTour ? 'here now' : 'solved'}</small>
       </h2>
       <ol>
-        {steps.map(({ name, number, position }) => {
-          const here = summary.places[name] ?? 0;
-          const count = isTour ? here : (summary.solved[name] ?? 0);
-          return (
-            <li key={name}>
-              <small>{number}</small>
-              <span>{position.title}</span>
-              {!isTour && here > 0 && <em>{here} here</em>}
-              <Bar count={count} total={summary.learnerCount} />
-              <b>{count > 0 && count}</b>
-            </li>
-          );
-        })}
+        {STEPS.filter((step) => step.kind === kind).map(({ name, number, title }) => (
+          <li key={name}>
+            <small>{number}</small>
+            <span className="grow">{title}</span>
+            {!isTour && name in places && <strong>{places[name]} here</strong>}
+            <progress aria-hidden="true" value={counts[name] ?? 0} max={learnerCount} />
+            <b>{counts[name]}</b>
+          </li>
+        ))}
       </ol>
     </section>
   );
 }
 
 /** The votes on one question. Nothing tells the right answer until the teacher reveals it. */
-function Poll(props: {
-  readonly step: Step;
-  readonly question: Question;
-  readonly summary: ClassSummary;
-}): ReactNode {
-  const { step, question, summary } = props;
+function Poll({ step, summary }: { step: Step; summary: ClassSummary }): ReactNode {
+  const { text, choices, right } = defined(step.question, 'question');
   const [isRevealed, setRevealed] = useState(false);
-  const votes: Counts = summary.votes[step.name] ?? {};
+  const votes = summary.votes[step.name] ?? {};
   const total = Object.values(votes).reduce((sum, count) => sum + count, 0);
   return (
     <section className="teacher-poll" aria-label="Votes">
-      <small>
-        {describeStep(step)} · {total} of {summary.learnerCount} have answered
-      </small>
-      <p>
-        <Prose text={step.position.text} />
-      </p>
-      <h2>
-        <Prose text={question.text} />
-      </h2>
+      <small>{`${total} of ${summary.learnerCount} have answered`}</small>
+      <p>{formatText(step.text)}</p>
+      <h1>{formatText(text)}</h1>
       <ul>
-        {[...question.choices].map(([key, text]) => {
-          const isRight = isRevealed && key === question.right;
-          return (
-            <li key={key} className={isRight ? 'teacher-right' : undefined}>
-              <span>
-                <Prose text={text} /> {isRight && <b>✓ Correct</b>}
-              </span>
-              <b>{votes[key] ?? 0}</b>
-              <Bar count={votes[key] ?? 0} total={total} />
-            </li>
-          );
-        })}
+        {[...choices].map(([key, choice]) => (
+          <li key={key}>
+            <span className="grow">
+              {formatText(choice)} {isRevealed && key === right && <strong>✓ Correct</strong>}
+            </span>
+            <b>{votes[key] ?? 0}</b>
+            <progress aria-hidden="true" value={votes[key] ?? 0} max={total} />
+          </li>
+        ))}
       </ul>
-      <p aria-live="polite">{isRevealed && <Prose text={step.position.why} />}</p>
-      <div className="teacher-actions">
+      <p aria-live="polite">{isRevealed && formatText(step.why)}</p>
+      <div className="actions">
         <button className="primary" onClick={() => setRevealed(!isRevealed)}>
           {isRevealed ? 'Hide the answer' : 'Reveal the answer'}
         </button>

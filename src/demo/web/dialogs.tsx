@@ -1,20 +1,25 @@
 /** The dialogs of the page: the list of levels, the safety properties, the glossary and the link to a run. */
 import { type ReactNode, useEffect, useState } from 'react';
+import type { Frame } from '../../sim/time-travel/trace.ts';
 import { GLOSSARY } from '../lessons/glossary.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { describeProperty, describeRule } from '../lessons/rules.ts';
 import { Icon } from './glyphs.tsx';
 import type { Player, PlayerView } from './player.ts';
-import type { Progress } from './progress.ts';
-import { Prose } from './prose.tsx';
+import { Paragraphs } from './prose.tsx';
+import type { Scene } from './scene.ts';
 
 export type DialogName = 'levels' | 'safety' | 'glossary' | 'share';
 
-/** What the lesson panel and the dialogs work with. */
+/** What the header, the panels and the dialogs work with. */
 export interface PanelProps {
   readonly player: Player;
   readonly view: PlayerView;
-  readonly progress: Progress;
+  readonly scene: Scene;
+  /** The frame that is shown. */
+  readonly frame: Frame;
+  /** The names of the solved levels. */
+  readonly solved: readonly string[];
   readonly onDialog: (name: DialogName | undefined) => void;
 }
 
@@ -78,7 +83,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
   );
 }
 
-function LevelList({ view, progress }: PanelProps): ReactNode {
+function LevelList({ scene, solved }: PanelProps): ReactNode {
   return CHAPTERS.map(({ title, levels }) => (
     <section key={title}>
       <h2>
@@ -86,13 +91,13 @@ function LevelList({ view, progress }: PanelProps): ReactNode {
         {levels.every(({ broken }) => broken !== undefined) && <small>one rule off</small>}
       </h2>
       {levels.map((level) => (
-        <a key={level.name} className={level.name === view.scene?.name ? 'here' : ''} href={`#${level.name}`}>
+        <a key={level.name} className={level.name === scene.name ? 'here' : ''} href={`#${level.name}`}>
           <small>{LEVELS.indexOf(level) + 1}</small>
           <span className="grow">{level.title}</span>
-          {progress.solved.includes(level.name) && (
-            <span role="img" aria-label="solved">
-              <Icon name="check" />
-            </span>
+          {solved.includes(level.name) && (
+            <b role="img" aria-label="solved">
+              ✓
+            </b>
           )}
         </a>
       ))}
@@ -100,43 +105,23 @@ function LevelList({ view, progress }: PanelProps): ReactNode {
   ));
 }
 
-function Safety({ view: { scene, violation } }: PanelProps): ReactNode {
-  const broken = scene?.position.broken;
-  const rule = broken === undefined ? undefined : describeRule(broken);
-  return (
-    <section className="definitions">
-      <p>
-        The servers run the code of the real store. Their clocks, disks and network are simulated in your
-        browser. After every step, the page checks the five properties of Figure 3 of the Raft paper, and the
-        responses to clients.
-      </p>
-      {rule !== undefined && (
-        <p>
-          <Prose text={`**Rule off: ${rule.name}** (${rule.section}). ${rule.text}`} />
-        </p>
-      )}
-      {scene?.position.extensions?.length !== 0 && (
-        <p>Extensions of the basic algorithm are on. The glossary explains them.</p>
-      )}
-      {PROPERTIES.map(describeProperty).map(({ name, section, text }) => (
-        <p key={name}>
-          <Prose text={`**${name}** (${section}). ${text}`} />
-          {violation?.property === name && <strong> Violated: {violation.text}</strong>}
-        </p>
-      ))}
-    </section>
-  );
+function Safety({ scene: { position }, view: { violation } }: PanelProps): ReactNode {
+  const rule = position.broken === undefined ? undefined : describeRule(position.broken);
+  const texts = [
+    violation && `**${violation.property} is violated.** ${violation.text}`,
+    'The servers run the code of the real store. Their clocks, disks and network are simulated in your browser. After every step, the page checks the five properties of Figure 3 of the Raft paper, and the responses to clients.',
+    rule && `**Rule off: ${rule.name}** (${rule.section}). ${rule.text}`,
+    position.extensions?.length === 0 ? '' : 'Extensions of Raft are on. The glossary explains them.',
+    ...PROPERTIES.map(describeProperty).map(({ name, section, text }) => `**${name}** (${section}). ${text}`),
+  ];
+  return <Paragraphs texts={texts} />;
 }
 
 function Glossary(): ReactNode {
-  return [...GLOSSARY, { title: 'Keys', words: new Map(Object.entries(KEYS)) }].map(({ title, words }) => (
-    <section key={title} className="definitions">
+  return [...GLOSSARY, { title: 'Keys', words: Object.entries(KEYS) }].map(({ title, words }) => (
+    <section key={title}>
       <h2>{title}</h2>
-      {[...words].map(([word, text]) => (
-        <p key={word}>
-          <Prose text={`**${word}**: ${text}`} />
-        </p>
-      ))}
+      <Paragraphs texts={[...words].map(([word, text]) => `**${word}**: ${text}`)} />
     </section>
   ));
 }
@@ -158,10 +143,8 @@ function Share({ player }: PanelProps): ReactNode {
     share().catch(() => setStatus('Select the link and copy it.'));
   }, [player]);
   return (
-    <section className="definitions">
-      <p>
-        This link opens the same lesson with the same run. It contains the whole run, and nothing is uploaded.
-      </p>
+    <section>
+      <p>This link contains the lesson and the whole run. Nothing is uploaded.</p>
       <input readOnly aria-label="Link" value={link} onFocus={({ target }) => target.select()} />
       <p role="status">{status}</p>
     </section>

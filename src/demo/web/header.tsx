@@ -4,19 +4,17 @@ import { EXTENSIONS } from '../../sim/time-travel/api.ts';
 import { FREE } from '../lessons/address.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { describeRule } from '../lessons/rules.ts';
-import type { DialogName } from './dialogs.tsx';
+import type { PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
-import type { PlayerView } from './player.ts';
 
 /** Draws the header. */
-export function Header(props: { view: PlayerView; onDialog: (name: DialogName) => void }): ReactNode {
-  const { view, onDialog } = props;
-  const { scene, violation } = view;
-  const number = LEVELS.findIndex(({ name }) => name === scene?.name) + 1;
-  const { broken, extensions = scene === undefined ? [] : EXTENSIONS } = scene?.position ?? {};
+export function Header({ scene, view: { violation }, onDialog }: PanelProps): ReactNode {
+  const number = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
+  const { broken, extensions = EXTENSIONS } = scene.position;
+  const showSafety = (): void => onDialog('safety');
   const rule = broken === undefined ? undefined : describeRule(broken);
   const verdict = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
-  const style = (kind: string): string => `button quiet ${scene?.kind === kind ? 'current' : ''}`;
+  const style = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
   return (
     <header>
       <Brand />
@@ -36,35 +34,22 @@ export function Header(props: { view: PlayerView; onDialog: (name: DialogName) =
       <div className="differences">
         <small>Simulated</small>
         {rule !== undefined && (
-          <button className="verdict off" title={rule.name} onClick={() => onDialog('safety')}>
-            <span>
-              Rule off: {rule.name}
-              {rule.section !== '' && violation === undefined && ` (${rule.section})`}
-            </span>
+          <button className="verdict off" onClick={showSafety}>
+            Rule off: {rule.name}
+            {rule.section !== '' && violation === undefined && ` (${rule.section})`}
           </button>
         )}
         {extensions.length > 0 && (
-          <button className="verdict off" onClick={() => onDialog('safety')}>
-            <span>On: {extensions.join(', ')}</span>
+          <button className="verdict off" onClick={showSafety}>
+            On: {extensions.join(', ')}
           </button>
         )}
       </div>
-      {scene !== undefined && (
-        <button
-          className={`verdict ${violation === undefined ? 'good' : 'bad'}`}
-          aria-label={verdict}
-          onClick={() => onDialog('safety')}
-        >
-          <Icon name={violation === undefined ? 'check' : 'crash'} />
-          <span className="roomy">{verdict}</span>
-        </button>
-      )}
-      <button
-        className="quiet"
-        aria-label="Glossary and keys"
-        title="Glossary and keys"
-        onClick={() => onDialog('glossary')}
-      >
+      <button className={`verdict ${violation ? 'bad' : 'good'}`} aria-label={verdict} onClick={showSafety}>
+        <Icon name={violation ? 'crash' : 'check'} />
+        <span className="roomy">{verdict}</span>
+      </button>
+      <button className="quiet" aria-label="Glossary and keys" onClick={() => onDialog('glossary')}>
         ?
       </button>
       <button className="quiet" aria-label="Light or dark" title="Light or dark" onClick={toggleTheme}>
@@ -92,9 +77,6 @@ function Brand(): ReactNode {
 
 function toggleTheme(): void {
   const { style } = document.documentElement;
-  const isDark =
-    style.colorScheme === ''
-      ? matchMedia('(prefers-color-scheme: dark)').matches
-      : style.colorScheme === 'dark';
-  style.colorScheme = isDark ? 'light' : 'dark';
+  const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
+  style.colorScheme = (style.colorScheme || system) === 'dark' ? 'light' : 'dark';
 }

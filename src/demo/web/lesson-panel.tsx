@@ -1,6 +1,5 @@
 /** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons that lead on. */
 import { type ReactNode, useEffect, useRef } from 'react';
-import type { Frame } from '../../sim/time-travel/trace.ts';
 import { FREE, nameOf, PLACES } from '../lessons/address.ts';
 import { actOf, goalsOf, type Question } from '../lessons/lesson.ts';
 import { isAct, isLevel, type Level, parOf } from '../lessons/level.ts';
@@ -10,19 +9,15 @@ import { TOUR } from '../lessons/tour.ts';
 import { CHAPTERS, type PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
 import { PAUSED } from './player.ts';
-import { Prose } from './prose.tsx';
+import { formatText, Paragraphs } from './prose.tsx';
 import type { Scene } from './scene.ts';
 import { StorySteps } from './space-time.tsx';
 import { Toolbox } from './toolbox.tsx';
 
-type SceneProps = PanelProps & { readonly scene: Scene };
-
 /** Draws the lesson. With a story, its lettered steps take the place of the lesson's text. */
-export function LessonPanel(
-  props: PanelProps & { frame: Frame | undefined; story: Story | undefined },
-): ReactNode {
-  const { player, view, frame, story } = props;
-  const { scene, isSolved, notice, response, hintCount } = view;
+export function LessonPanel(props: PanelProps & { story: Story | undefined }): ReactNode {
+  const { view, scene, story, solved } = props;
+  const { isSolved, notice, response, hintCount } = view;
   const hasStory = story !== undefined;
   const feedback = useRef<HTMLDivElement>(null);
   useEffect(() => {
@@ -31,85 +26,44 @@ export function LessonPanel(
     if (isWide && !hasStory && (notice !== '' || hintCount > 0 || isSolved))
       feedback.current?.scrollIntoView({ block: 'nearest' });
   }, [notice, hintCount, isSolved, hasStory]);
-  if (scene === undefined) return notice === '' ? undefined : <Failure text={notice} />;
   const { kind, position } = scene;
   const { question, hints, why } = position;
-  const level = isLevel(position) ? position : undefined;
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint =
     isDone || (notice !== '' && notice !== PAUSED) ? undefined : hints[Math.min(hintCount, hints.length) - 1];
-  const isExplained = isDone && why !== '';
+  const text = isDone && why !== '' ? why : position.text;
   const isAsked = isSolved ? view.answer !== undefined : !hasStory && !isDone;
-  const hasTools = story === undefined && (kind === 'free' || (kind === 'level' && !isDone));
+  const hasTools = !hasStory && (kind === 'free' || (kind === 'level' && !isDone));
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
       <hgroup>
         <p className="eyebrow">{describeScene(scene, story)}</p>
         <h1>{story?.title ?? position.title}</h1>
       </hgroup>
-      <div
-        key={String(hasStory)}
-        className="lesson-body"
-        tabIndex={0}
-        role="group"
-        aria-label="Text and tools"
-      >
-        {story === undefined ? (
-          <Paragraphs text={isExplained ? why : position.text} />
-        ) : (
+      <div key={String(hasStory)} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
+        {hasStory ? (
           <StorySteps story={story} />
+        ) : (
+          <div className="prose" aria-live="polite">
+            <Paragraphs texts={text.split('\n\n')} />
+          </div>
         )}
-        {story === undefined && level !== undefined && scene.isRuleRestored !== true && (
-          <Goal {...props} level={level} />
-        )}
+        {!hasStory && isLevel(position) && !scene.isRuleRestored && <Goal {...props} level={position} />}
         {question !== undefined && isAsked && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedback}>
-          {story === undefined &&
-            [hint === undefined ? '' : `**Hint:** ${hint}`, notice, response].map(
-              (text, i) =>
-                text !== '' && (
-                  <p key={i}>
-                    <Prose text={text} />
-                  </p>
-                ),
-            )}
+          {!hasStory && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, response]} />}
         </div>
-        {kind === 'opening' && story === undefined && <Chapters {...props} />}
+        {kind === 'opening' && !hasStory && <Chapters {...props} />}
       </div>
-      {hasTools && frame !== undefined && <Toolbox player={player} view={view} scene={scene} frame={frame} />}
-      {kind === 'level' && <Course {...props} />}
-      <div className="actions">
-        <Buttons {...props} scene={scene} />
-      </div>
+      {hasTools && <Toolbox {...props} />}
+      {kind === 'level' && (
+        <div className="course roomy">
+          <small>{`${LEVELS.filter(({ name }) => solved.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
+          <Ticks {...props} levels={LEVELS} />
+        </div>
+      )}
+      <div className="actions">{listChoices(props).map(drawChoice)}</div>
     </article>
-  );
-}
-
-function Course(props: PanelProps): ReactNode {
-  return (
-    <div className="course roomy">
-      <small>
-        {LEVELS.filter(({ name }) => props.progress.solved.includes(name)).length} of {LEVELS.length} levels
-        solved
-      </small>
-      <div className="progress">
-        {CHAPTERS.map(({ title, levels }) => (
-          <Ticks key={title} {...props} levels={levels} />
-        ))}
-      </div>
-    </div>
-  );
-}
-
-function Failure({ text }: { text: string }): ReactNode {
-  return (
-    <main className="failure">
-      <h1>This link cannot be opened</h1>
-      <p role="alert">{text}</p>
-      <a className="button primary" href="#opening">
-        Go to the start page
-      </a>
-    </main>
   );
 }
 
@@ -123,18 +77,6 @@ function describeScene({ kind, name, position }: Scene, story: Story | undefined
   return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';
 }
 
-function Paragraphs({ text }: { text: string }): ReactNode {
-  return (
-    <div className="prose" aria-live="polite">
-      {text.split('\n\n').map((paragraph) => (
-        <p key={paragraph}>
-          <Prose text={paragraph} />
-        </p>
-      ))}
-    </div>
-  );
-}
-
 function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Level }): ReactNode {
   const goal = goalsOf(level)
     .map(({ says }) => says)
@@ -146,71 +88,53 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
         <b>{isSolved ? 'Solved' : 'Goal'}</b>
         {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${best === 0 ? '' : ` · best ${best}`}`}
       </small>
-      <Prose text={`${isSolved ? 'You reached' : 'Reach'} a state in which ${goal}.`} />
+      {formatText(`${isSolved ? 'You reached' : 'Reach'} a state in which ${goal}.`)}
     </p>
   );
 }
 
+/** Offers all choices until one is taken. Then it shows that one, and at the end also the right one. */
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isSolved } = view;
   const { text, choices, right } = question;
+  const shown = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === right));
+  const verdict = answer === right ? 'Your prediction was right.' : `The answer is: ${choices.get(right)}`;
   return (
     <div className="prediction" role="group" aria-label="Prediction">
-      <b>
-        <Prose text={text} />
-      </b>
-      <div>
-        {[...choices].map(([key, choice]) =>
-          answer !== undefined && key !== answer && !(isSolved && key === right) ? undefined : (
-            <button key={key} aria-pressed={key === answer} onClick={() => void player.predict(key)}>
-              {isSolved && answer !== undefined && <Icon name={key === right ? 'check' : 'crash'} />}
-              <span>
-                <Prose text={choice} />
-              </span>
-            </button>
-          ),
-        )}
-      </div>
+      <b>{formatText(text)}</b>
+      {shown.map(([key, choice]) => (
+        <button key={key} aria-pressed={key === answer} onClick={() => void player.predict(key)}>
+          {isSolved && <Icon name={key === right ? 'check' : 'crash'} />}
+          <span>{formatText(choice)}</span>
+        </button>
+      ))}
       <small role="status">
-        {answer !== undefined && !isSolved && 'The run will show whether you are right.'}
-        {answer !== undefined &&
-          isSolved &&
-          (answer === right ? (
-            'Your prediction was right.'
-          ) : (
-            <Prose text={`The answer is: ${choices.get(right)}`} />
-          ))}
+        {answer !== undefined && formatText(isSolved ? verdict : 'The run will show whether you are right.')}
       </small>
     </div>
   );
 }
 
-function Ticks({ view, progress, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
+function Ticks({ scene, solved, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
   return (
-    <span>
+    <span className="ticks">
       {levels.map(({ name }) => (
-        <i
-          key={name}
-          className={name === view.scene?.name ? 'here' : progress.solved.includes(name) ? 'done' : ''}
-        />
+        <i key={name} className={name === scene.name ? 'here' : solved.includes(name) ? 'done' : ''} />
       ))}
     </span>
   );
 }
 
+/** Each chapter leads to its first unsolved level. */
 function Chapters(props: PanelProps): ReactNode {
+  const isOpen = ({ name }: Level): boolean => !props.solved.includes(name);
   return (
     <nav className="chapters" aria-label="Chapters">
       {CHAPTERS.map(({ title, levels }, i) => (
-        <a
-          key={title}
-          href={`#${(levels.find(({ name }) => !props.progress.solved.includes(name)) ?? levels[0])?.name}`}
-        >
+        <a key={title} href={`#${(levels.find(isOpen) ?? levels[0])?.name}`}>
           <small>{i + 1}</small>
           <span className="grow">{title}</span>
-          <div className="progress">
-            <Ticks {...props} levels={levels} />
-          </div>
+          <Ticks {...props} levels={levels} />
         </a>
       ))}
     </nav>
@@ -221,7 +145,7 @@ function Chapters(props: PanelProps): ReactNode {
 type Choice = readonly [label: string, target: string | (() => unknown)];
 
 /** Returns the buttons of a scene, the main one first. */
-function listChoices({ player, view, scene, onDialog }: SceneProps): readonly Choice[] {
+function listChoices({ player, view, scene, onDialog }: PanelProps): readonly Choice[] {
   const { isSolved, isPlaying, hintCount, moveCount } = view;
   const { kind, name, position } = scene;
   const place = PLACES.get(name);
@@ -232,11 +156,8 @@ function listChoices({ player, view, scene, onDialog }: SceneProps): readonly Ch
   const undo: Choice = ['Undo', () => player.undo()];
   const share: Choice = ['Share', () => onDialog('share')];
   const play: Choice = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
-  if (kind === 'opening')
-    return [
-      ['Start the tour', 'tour-1'],
-      ['Free play', FREE],
-    ];
+  const free: Choice = ['Free play', FREE];
+  if (kind === 'opening') return [['Start the tour', 'tour-1'], free];
   if (kind === 'free') return [share, undo, reset];
   if (kind === 'tour') {
     const back: readonly Choice[] = previous === undefined ? [] : [['Back', previous]];
@@ -251,7 +172,7 @@ function listChoices({ player, view, scene, onDialog }: SceneProps): readonly Ch
       actOf(position) && !isPlaying && moveCount === 0 ? position.solution.find(isAct) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }
-  const onward: Choice = next === undefined ? ['Free play', FREE] : ['Next level', next];
+  const onward: Choice = next === undefined ? free : ['Next level', next];
   if (scene.isRuleRestored === true) return [onward, play, reset];
   if (!isSolved) {
     const hasMoves = hintCount >= position.hints.length && position.solution.length > 0;
@@ -263,8 +184,8 @@ function listChoices({ player, view, scene, onDialog }: SceneProps): readonly Ch
 }
 
 /** The buttons are keyed by position, so that the focus stays on the main one when its meaning changes. */
-function Buttons(props: SceneProps): ReactNode {
-  return listChoices(props).map(([label, target], i) => (
+function drawChoice([label, target]: Choice, i: number): ReactNode {
+  return (
     <button
       key={i}
       className={i === 0 && label !== 'Skip' ? 'primary' : ''}
@@ -274,5 +195,5 @@ function Buttons(props: SceneProps): ReactNode {
     >
       {label}
     </button>
-  ));
+  );
 }

@@ -2,6 +2,7 @@
  * The state of the page and all that a learner can do with it, without any DOM. The player owns no clock: its owner calls
  * `tick` for every animation frame while it plays, so a paused page does no work at all.
  */
+import { at } from '../../lib/assert.ts';
 import { messageOf, OxideError } from '../../lib/errors.ts';
 import { type Act, actText } from '../../sim/script/action.ts';
 import { endOf } from '../../sim/script/script.ts';
@@ -60,16 +61,16 @@ const LOAD_MS_MAX = 30_000;
 const TICK_MS_MAX = 100;
 /** The speed is chosen again after this much virtual time, which is less than any message takes. */
 const SLICE_MS = 1.5;
+const SPEED_MIN = DEFAULT_SPEED / 8;
 const STEP_MS_MAX = 1000;
 const UNPLAYED: Playthrough = { moves: [], endMs: 0 };
+const NO_SCENE = { scene: undefined, trace: [], violation: undefined } as const;
 const FRESH = { isSolved: false, isOwnRun: true, isPlaying: false, notice: '', response: '' } as const;
 
 export class Player {
   view: PlayerView = {
     ...FRESH,
-    scene: undefined,
-    trace: [],
-    violation: undefined,
+    ...NO_SCENE,
     nowMs: 0,
     endMs: 0,
     speed: DEFAULT_SPEED,
@@ -104,13 +105,7 @@ export class Player {
         await this.#load(scene, shared ?? UNPLAYED, { hintCount: 0, answer: undefined, isPlaying, isOwnRun });
       } catch (error) {
         await this.#closeRun();
-        this.#update({
-          ...FRESH,
-          scene: undefined,
-          trace: [],
-          violation: undefined,
-          notice: messageOf(error),
-        });
+        this.#update({ ...FRESH, ...NO_SCENE, notice: messageOf(error) });
       }
     });
   }
@@ -147,11 +142,8 @@ export class Player {
     return this.#withRun(async ({ moves }, scene) => {
       const last = moves.at(-1);
       if (last === undefined) throw new OxideError('bad_request', 'There is no move to undo');
-      await this.#load(
-        scene,
-        { moves: moves.slice(0, -1), endMs: last.atMs },
-        { notice: `Undone: \`${last.text}\`` },
-      );
+      const played = { moves: moves.slice(0, -1), endMs: last.atMs };
+      await this.#load(scene, played, { notice: `Undone: \`${last.text}\`` });
     });
   }
 
@@ -212,14 +204,15 @@ export class Player {
   }
 
   setPlaying(isPlaying: boolean): void {
+    if (this.view.scene === undefined) return;
     this.#pauses = undefined;
     this.noteInput();
-    this.#update(isPlaying ? { isPlaying: this.view.scene !== undefined, notice: '' } : { isPlaying });
+    this.#update(isPlaying ? { isPlaying, notice: '' } : { isPlaying });
   }
 
-  setSpeed(speed: number): void {
-    this.#update({ speed });
-  }
+  readonly setSpeed = (speed: number): void => {
+    this.#update({ speed: Math.max(SPEED_MIN, Math.min(1, speed)) });
+  };
 
   /** Tells the player that somebody is there, which postpones the pause of an unattended page. */
   noteInput(): void {
@@ -238,11 +231,8 @@ export class Player {
       const { nowMs, endMs } = this.view;
       const findStopMs = (): number | undefined => {
         const trace = run.stage.time.trace();
-        for (
-          let i = findFrameIndex(trace, nowMs), frame = trace[i];
-          frame !== undefined;
-          frame = trace[(i += direction)]
-        ) {
+        for (let i = findFrameIndex(trace, nowMs); i >= 0 && i < trace.length; i += direction) {
+          const frame = at(trace, i);
           const isBeyond = direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * SETTLE_MS;
           if (isBeyond && isNotable(frame, trace[i - 1])) return frame.atMs + SETTLE_MS;
         }

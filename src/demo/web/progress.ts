@@ -1,48 +1,28 @@
 /** Keeps what the learner has solved and predicted in the browser. The page works without storage, too. */
-import { PLACES } from '../lessons/address.ts';
-import type { Report } from '../lessons/classroom.ts';
-import { encodeReport, parseReport } from '../lessons/classroom.ts';
-import type { PlayerView } from './player.ts';
+import { encodeReport, parseReport, type Report } from '../lessons/classroom.ts';
 
-export type Progress = Omit<Report, 'place'>;
+const unsaved = new Map<string, string>();
 
-const STORAGE_KEY = 'oxide-kv.progress';
-const NO_PROGRESS: Progress = { solved: [], answers: new Map() };
-
-/** Returns the stored progress, or none if the storage is blocked or holds anything else. */
-export function loadProgress(): Progress {
+/** Stores `value` if there is one, and returns what is stored. If the browser denies storage, values last until the page is closed. */
+export function remember(name: 'progress' | 'learner' | 'teacher', value?: string): string | undefined {
   try {
-    return parseReport(new URLSearchParams(localStorage.getItem(STORAGE_KEY) ?? '')) ?? NO_PROGRESS;
+    if (value !== undefined) localStorage.setItem(`oxide-kv.${name}`, value);
+    return unsaved.get(name) ?? localStorage.getItem(`oxide-kv.${name}`) ?? undefined;
   } catch {
-    return NO_PROGRESS;
+    if (value !== undefined) unsaved.set(name, value);
+    return unsaved.get(name);
   }
 }
 
-/** Adds what a view shows, and stores the result. Returns the same object if there is nothing new. */
-export function recordProgress(
-  progress: Progress,
-  { scene, isSolved, isOwnRun, answer }: PlayerView,
-): Progress {
-  if (scene === undefined || !PLACES.has(scene.name)) return progress;
-  const { name } = scene;
-  const isNewlySolved = isSolved && isOwnRun && !progress.solved.includes(name);
+/** Adds the result at one place to the stored progress, and returns all of it. Damaged storage counts as no progress. */
+export function recordProgress(place: string, isSolved: boolean, answer: string | undefined): Report {
+  const stored = parseReport(new URLSearchParams(remember('progress')));
+  const solved = new Set(stored?.solved);
+  const answers = new Map(stored?.answers);
+  if (isSolved) solved.add(place);
   // Only the first prediction counts, since afterwards the right one is known.
-  const isNewAnswer = answer !== undefined && !progress.answers.has(name);
-  if (!isNewlySolved && !isNewAnswer) return progress;
-  // Another tab may have stored more in the meantime.
-  const stored = loadProgress();
-  const next = {
-    solved: [...new Set([...stored.solved, ...progress.solved, ...(isNewlySolved ? [name] : [])])],
-    answers: new Map([
-      ...(isNewAnswer ? [[name, answer] as const] : []),
-      ...stored.answers,
-      ...progress.answers,
-    ]),
-  };
-  try {
-    localStorage.setItem(STORAGE_KEY, encodeReport({ ...next, place: name }));
-  } catch {
-    // Without storage, progress lasts until the page is closed.
-  }
-  return next;
+  if (answer !== undefined && !answers.has(place)) answers.set(place, answer);
+  const report = { place, solved: [...solved], answers };
+  remember('progress', encodeReport(report));
+  return report;
 }

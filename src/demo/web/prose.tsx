@@ -6,19 +6,23 @@ const MARKUP = /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b)/;
 
 /** Draws a text inline, with `code`, **bold**, and "term 3" in the colour of that term. */
 export function Prose({ text }: { readonly text: string }): ReactNode {
+  return formatText(text);
+}
+
+export function formatText(text: string): ReactNode {
   return text.split(MARKUP).map((part, i) => {
     if (i % 2 === 0) return part;
     if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
-    if (part.startsWith('**'))
-      return (
-        <b key={i}>
-          <Prose text={part.slice(2, -2)} />
-        </b>
-      );
+    if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
     return (
       <span key={i} className="term" style={termStyle(Number(part.slice('term '.length)))}>
         {part}
       </span>
     );
   });
+}
+
+/** Draws one paragraph for each text, and leaves out those that are empty or absent. */
+export function Paragraphs({ texts }: { readonly texts: readonly (string | undefined)[] }): ReactNode {
+  return texts.map((text = '', i) => text !== '' && <p key={i}>{formatText(text)}</p>);
 }

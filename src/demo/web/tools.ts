@@ -1,4 +1,5 @@
 /** Turns the commands that a scene allows into buttons: for the selected server, the selected message and the whole cluster. */
+import { at } from '../../lib/assert.ts';
 import { actText } from '../../sim/script/action.ts';
 import { isUseOf } from '../../sim/script/commands.ts';
 import type { Frame, ServerState } from '../../sim/time-travel/trace.ts';
@@ -13,9 +14,6 @@ export interface Action {
   /** The key that does the same. */
   readonly key?: string | undefined;
 }
-
-/** The key of the requests that no level has chosen. */
-const KEY = 'x';
 
 /** Whether a scene allows a command. A level offers only its tools, and the tour none until its page is done. */
 export function isAllowed({ kind, position }: Scene, isSolved: boolean, command: string): boolean {
@@ -33,20 +31,14 @@ function listKnownCommands({ position }: Scene): readonly string[] {
 /** Returns the level's own writes and reads. Elsewhere every write has a new value, so that entries can be told apart. */
 function listRequests(scene: Scene, moveCount: number): readonly Action[] {
   const known = listKnownCommands(scene).filter((command) => actIn(command).kind === 'request');
-  const defaults = [
-    `set ${KEY} ${moveCount + 1}`,
-    `get ${KEY}`,
-    ...(isLevel(scene.position) ? [`del ${KEY}`] : []),
-  ];
+  const defaults = [`set x ${moveCount + 1}`, 'get x', ...(isLevel(scene.position) ? ['del x'] : [])];
   const missing = defaults.filter((command) => !known.some((each) => each.startsWith(command.slice(0, 4))));
   const commands = [...new Set([...known.map((command) => command.replace(/ via n\d$/, '')), ...missing])];
+  const [write, read] = ['set', 'get'].map((name) => commands.find((each) => each.startsWith(name)));
   return commands.map((command) => ({
     label: command.replace(/^set (\S+) /, 'set $1='),
     command,
-    key: [
-      ['set', 'w'],
-      ['get', 'g'],
-    ].find(([name = '']) => commands.find((each) => each.startsWith(name)) === command)?.[1],
+    key: command === write ? 'w' : command === read ? 'g' : undefined,
   }));
 }
 
@@ -123,7 +115,7 @@ export function listClusterActions(scene: Scene, moveCount: number): readonly Ac
     return act.act === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
   });
   return [
-    ...listRequests(scene, moveCount).map(({ label, command }) => ({ label, command })),
+    ...listRequests(scene, moveCount),
     ...broad.map((command) => ({ label: command, command })),
     { label: 'Heal links', command: 'heal' },
     { label: 'Release held', command: 'release' },
@@ -136,29 +128,18 @@ export function listClusterActions(scene: Scene, moveCount: number): readonly Ac
 
 /** Returns the faults of the one-way link between two servers. */
 export function listLinkActions(from: number, to: number): readonly Action[] {
-  const link = `n${from}>n${to}`;
+  const [link, arrow] = [`n${from}>n${to}`, `n${from}→n${to}`];
   return [
-    { label: 'Cut', command: `cut ${link}` },
-    { label: 'Slow', command: `slow ${link} 80ms` },
-    { label: 'Lossy', command: `lossy ${link} 50%` },
-    { label: 'Heal', command: `heal ${link}` },
+    { label: `Cut ${arrow}`, command: `cut ${link}` },
+    { label: `Slow ${arrow}`, command: `slow ${link} 80ms` },
+    { label: `Lossy ${arrow}`, command: `lossy ${link} 50%` },
+    { label: `Heal ${arrow}`, command: `heal ${link}` },
   ];
-}
-
-/** Returns a text that is equal for equal groups, whatever their order. */
-function normalize(all: readonly (readonly number[])[]): string {
-  return all
-    .map((group) => group.toSorted((a, b) => a - b).join())
-    .toSorted()
-    .join('|');
 }
 
 /** Returns the command that separates some servers from the rest, in the level's own spelling if it has one. */
 export function createPartition(scene: Scene, ids: readonly number[], chosen: readonly number[]): string {
-  const groups = [chosen, ids.filter((id) => !chosen.includes(id))];
-  const known = listKnownCommands(scene).find((command) => {
-    const act = actIn(command);
-    return act.kind === 'partition' && normalize(act.groups) === normalize(groups);
-  });
-  return known ?? actText({ kind: 'partition', groups });
+  const groups = [ids.filter((id) => chosen.includes(id)), ids.filter((id) => !chosen.includes(id))];
+  const commands = [groups, groups.toReversed()].map((each) => actText({ kind: 'partition', groups: each }));
+  return listKnownCommands(scene).find((known) => commands.includes(known)) ?? at(commands, 0);
 }

@@ -10,12 +10,12 @@
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type IncomingMessage, type Server, type ServerResponse, createServer } from 'node:http';
+import { isIPv4 } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { gzipSync } from 'node:zlib';
 import { packageFile } from '../../../cluster/package-files.ts';
 import { messageOf } from '../../../lib/errors.ts';
 import { Classroom, parseReport } from '../../lessons/classroom.ts';
-import { isOwnHost } from './own-host.ts';
 
 /** If the default port is in use, the server takes the next free one. */
 const DEFAULT_PORTS = Array.from({ length: 10 }, (_, i) => 9080 + i);
@@ -149,6 +149,16 @@ export class PageServer {
   #sendSummary(teacher: ServerResponse): void {
     if (!teacher.writableNeedDrain) teacher.write(`data: ${JSON.stringify(this.#classroom.summarize())}\n\n`);
   }
+}
+
+/**
+ * Whether the `Host` header of a request names this server. In a DNS rebinding attack, a page of another site sends that site's name. IP
+ * addresses and the machine's own `names` (in lower case) are safe, since no attacker controls them.
+ */
+function isOwnHost(host: string | undefined, names: ReadonlySet<string>): boolean {
+  const url = `http://${host ?? ''}`;
+  const name = URL.canParse(url) ? new URL(url).hostname : '';
+  return name.startsWith('[') || isIPv4(name) || names.has(name);
 }
 
 /** Closes the connection without reading the body of the request. */
