@@ -12,16 +12,17 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
   const toggle = (id: number): void =>
     setClicked(chosen.includes(id) ? chosen.filter((each) => each !== id) : [...chosen, id]);
   const allows = ({ command }: Action): boolean => isAllowed(scene, view.isSolved, command);
-  const drawButtons = (actions: readonly Action[]): ReactNode =>
+  const drawButtons = (actions: readonly Action[], isReady = true): ReactNode =>
     actions.filter(allows).map(({ label, command }) => (
-      <button key={label} title={command} onClick={() => void player.move(command)}>
+      <button key={label} title={command} disabled={!isReady} onClick={() => void player.move(command)}>
         {label}
       </button>
     ));
-  const [from = 1, to = 2] = chosen;
-  const partition = { label: 'Partition', command: createPartition(scene, ids, chosen) };
+  const [from = 1, to = 2] = chosen.length === 2 ? chosen : ids;
+  const isSplit = chosen.length > 0 && chosen.length < ids.length;
+  const partition = { label: 'Partition', command: createPartition(scene, ids, isSplit ? chosen : [from]) };
   const uses = [
-    ...(isAllowed(scene, view.isSolved, 'partition n1 | n2') ? ['one side of a partition'] : []),
+    ...(allows(partition) ? ['one side of a partition'] : []),
     ...(listLinkActions(from, to).some(allows) ? ['the sender and then the receiver of a link'] : []),
   ];
   return (
@@ -35,8 +36,8 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
           {ids.map((id) => (
             <button key={id} aria-pressed={chosen.includes(id)} onClick={() => toggle(id)}>{`n${id}`}</button>
           ))}
-          {chosen.length > 0 && chosen.length < ids.length && drawButtons([partition])}
-          {chosen.length === 2 && drawButtons(listLinkActions(from, to))}
+          {drawButtons([partition], isSplit)}
+          {drawButtons(listLinkActions(from, to), chosen.length === 2)}
         </div>
       )}
       {scene.kind === 'free' && <CommandLine onCommand={(command) => void player.move(command)} />}

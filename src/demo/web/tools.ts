@@ -128,12 +128,12 @@ export function listClusterActions(scene: Scene, moveCount: number): readonly Ac
 
 /** Returns the faults of the one-way link between two servers. */
 export function listLinkActions(from: number, to: number): readonly Action[] {
-  const [link, arrow] = [`n${from}>n${to}`, `n${from}→n${to}`];
+  const link = `n${from}>n${to}`;
   return [
-    { label: `Cut ${arrow}`, command: `cut ${link}` },
-    { label: `Slow ${arrow}`, command: `slow ${link} 80ms` },
-    { label: `Lossy ${arrow}`, command: `lossy ${link} 50%` },
-    { label: `Heal ${arrow}`, command: `heal ${link}` },
+    { label: 'Cut', command: `cut ${link}` },
+    { label: 'Slow', command: `slow ${link} 80ms` },
+    { label: 'Lossy', command: `lossy ${link} 50%` },
+    { label: 'Heal', command: `heal ${link}` },
   ];
 }
 

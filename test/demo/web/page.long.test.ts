@@ -129,6 +129,18 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('heading', { name: at(LEVELS, 1).title }).waitFor();
   });
 
+  test('cuts a link, partitions the cluster and takes a typed command in free play', async () => {
+    const page = await open('free', { reducedMotion: 'reduce' });
+    const network = page.getByRole('group', { name: 'Network' });
+    for (const name of ['n2', 'n1', 'Cut', 'Partition']) await network.getByRole('button', { name }).click();
+    await page.getByLabel('Command').fill('crash n4');
+    await page.keyboard.press('Enter');
+    for (const move of ['crash n4', 'partition n1 n2 | n3 n4 n5', 'cut n2>n1']) {
+      await click(page, 'Undo');
+      await page.getByText(`Undone: ${move}`).waitFor();
+    }
+  });
+
   test('pauses when it is left alone, and then has no timer and no animation frame', async () => {
     const page = await open('', {}, PROBE);
     await page.getByRole('button', { name: 'Pause' }).waitFor();
