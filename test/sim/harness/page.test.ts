@@ -21,7 +21,6 @@ async function play(marks: readonly string[], seeds: number): Promise<void> {
     // As an import it would follow what the module has now.
     sleep: (ms: number) => sleep(ms),
     OxideError,
-    Redlock: load('redlock'),
     Fastify: load('fastify'),
     expect,
     simulate: (options: SimulateOptions, body: (simulation: Simulation) => unknown) =>
@@ -38,7 +37,7 @@ function told(error: unknown): string {
   return text.replace(' // Object.is equality', '');
 }
 
-test.each([...MISTAKES, 'redlock'])('%s: the mistake is found, and told as the page has it', async (mark) => {
+test.each(MISTAKES)('%s: the mistake is found, and told as the page has it', async (mark) => {
   const error: unknown = await play([mark], 100).catch((reason: unknown) => reason);
   expect(`${told(error)}\n`).toBe(blocks(mark, PAGE)[1]);
 });
