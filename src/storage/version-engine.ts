@@ -62,14 +62,9 @@ export type EngineStats =
       /** Size of the memtables that are being flushed. */
       readonly flushingBytes: number;
       readonly levels: readonly LevelStats[];
-      readonly cacheBytes: number;
-      readonly cacheHits: number;
-      readonly cacheMisses: number;
       /** Describes the running compaction ("L0 4 + L1 6 → L1"); undefined without one. */
       readonly compacting: string | undefined;
       readonly compactionsDone: number;
-      /** Bytes that compactions have written since the start. */
-      readonly compactedBytes: number;
       readonly flushesDone: number;
       readonly pressurePercent: number;
     };

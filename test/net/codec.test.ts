@@ -110,12 +110,8 @@ const TREE: NodeStatus['engine'] = {
   memtableBytesMax: 2,
   flushingBytes: 2,
   levels: [{ tables: 3, bytes: 2 ** 40 }],
-  cacheBytes: 4,
-  cacheHits: 5,
-  cacheMisses: 6,
   compacting: undefined,
   compactionsDone: 7,
-  compactedBytes: 8,
   flushesDone: 9,
   pressurePercent: 0,
 };

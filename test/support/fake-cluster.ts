@@ -40,12 +40,8 @@ export const TREE: Extract<EngineStats, { readonly kind: 'lsm' }> = {
     { tables: 0, bytes: 0 },
     { tables: 0, bytes: 0 },
   ],
-  cacheBytes: 12 * 2 ** 20,
-  cacheHits: 930,
-  cacheMisses: 70,
   compacting: 'L0 4 + L1 6 → L1',
   compactionsDone: 5,
-  compactedBytes: 480 * 2 ** 20,
   flushesDone: 9,
   pressurePercent: 0,
 };

@@ -30,10 +30,6 @@ interface CachedBlock {
 /** Keeps the cache within its limit, and chooses the blocks to evict. */
 export class BlockCache {
   bytes: number = 0;
-  /** Cache hits since the start. */
-  hits: number = 0;
-  /** Cache misses since the start. */
-  misses: number = 0;
   readonly #bytesMax: number;
   readonly #clock: CachedBlock[] = [];
   #hand = 0;
@@ -41,12 +37,6 @@ export class BlockCache {
   /** @param bytesMax limit for blocks with their entries; 0 keeps nothing */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
-  }
-
-  /** For {@link CacheSlots}. */
-  count(isHit: boolean): void {
-    if (isHit) this.hits++;
-    else this.misses++;
   }
 
   /**
@@ -127,7 +117,6 @@ export class CacheSlots {
   /** A cached block. Counts as a hit or a miss. */
   get(ordinal: number): Block | undefined {
     const entry = this.#entries[ordinal];
-    this.#cache.count(entry !== undefined);
     if (entry === undefined) return undefined;
     entry.isUsed = true;
     return entry.block;

@@ -51,8 +51,6 @@ interface Running {
 export class Compactions {
   /** Compactions finished since the start. */
   doneCount: number = 0;
-  /** Bytes that they have written. */
-  writtenBytes: number = 0;
   readonly #tree: Tree;
   readonly #compactor: Compactor | undefined;
   readonly #cursors: (string | undefined)[] = Array.from({ length: LEVELS_MAX }, () => undefined);
@@ -187,7 +185,6 @@ export class Compactions {
       removed: job.inputs.map(({ number }) => number),
     });
     this.doneCount += 1;
-    for (const { bytes } of result.outputs) this.writtenBytes += bytes;
     this.#backoff = BACKOFF_MIN;
     return true;
   }

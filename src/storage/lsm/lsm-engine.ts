@@ -62,19 +62,15 @@ export class LsmEngine implements VersionEngine {
   }
 
   get stats(): EngineStats {
-    const { state, blocks, options } = this.#tree;
+    const { state, options } = this.#tree;
     return {
       kind: 'lsm',
       memtableBytes: this.#memtable.approximateBytes,
       memtableBytesMax: options.memtableBytesMax,
       flushingBytes: this.#frozenBytes(),
       levels: state.levels.map((tables) => ({ tables: tables.length, bytes: bytesOf(tables) })),
-      cacheBytes: blocks.bytes,
-      cacheHits: blocks.hits,
-      cacheMisses: blocks.misses,
       compacting: this.#compactions.text,
       compactionsDone: this.#compactions.doneCount,
-      compactedBytes: this.#compactions.writtenBytes,
       flushesDone: this.#flushesDone,
       pressurePercent: this.pressurePercent,
     };

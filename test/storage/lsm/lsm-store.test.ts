@@ -32,11 +32,10 @@ describe('LsmStore', () => {
     const levels = tablesOf(store);
     expect(levels.filter((count) => count > 0).length).toBeGreaterThan(2);
     expect(levels[0]).toBeLessThan(TINY.level0Tables);
-    const { levels: sizes, compactionsDone, compactedBytes, flushesDone, compacting } = statsOf(store);
+    const { levels: sizes, compactionsDone, flushesDone, compacting } = statsOf(store);
     expect(sizes[1]?.bytes).toBeLessThanOrEqual(TINY.level1Bytes);
     expect(sizes[2]?.bytes).toBeLessThanOrEqual(TINY.level1Bytes * TINY.levelFactor);
     expect(compactionsDone).toBeGreaterThan(10);
-    expect(compactedBytes).toBeGreaterThan(10_000);
     expect([flushesDone, compacting]).toEqual([20, undefined]);
     expect(answersOf(store.engine)).toEqual(answersOf(model));
     for (let key = 0; key < 1000; key += 7) {

@@ -83,6 +83,7 @@ describe('the block cache', () => {
     const cache = new BlockCache(6000);
     const open = metas.map((meta) => openTable(fs, meta, cache));
     const random = new Random(1);
+    const { calls } = fs;
     for (let i = 0; i < 500; i++) {
       const which = below(random, 4);
       const row = at(rows(50, String(which)), below(random, 50));
@@ -90,11 +91,10 @@ describe('the block cache', () => {
       expect(found === undefined ? [] : plain([found])).toEqual(plain([row]));
       expect(cache.bytes).toBeLessThanOrEqual(6000);
     }
-    expect(cache.hits + cache.misses).toBe(500);
-    expect(cache.misses).toBeGreaterThan(100);
+    expect(fs.calls - calls).toBeGreaterThan(100);
   });
 
-  test('answers from memory what was read before, and counts it', () => {
+  test('answers from memory what was read before', () => {
     const { fs, metas } = tables(1);
     const cache = new BlockCache(2 ** 20);
     const table = openTable(fs, at(metas, 0), cache);
@@ -103,7 +103,6 @@ describe('the block cache', () => {
     table.get('000007', 99);
     table.get('000008', 99);
     expect(fs.calls).toBe(calls);
-    expect([cache.misses, cache.hits]).toEqual([1, 2]);
   });
 
   test('keeps what is used rather than what a long scan reads', () => {
