@@ -57,8 +57,6 @@ export interface RaftConfig {
    * heartbeats.
    */
   readonly quiesceAfterMs: number;
-  /** 0 to {@link PRIORITY_MAX}: the lower, the longer a node waits before it stands for election. It has no other effect. */
-  readonly priority: number;
   /**
    * Election timeouts are drawn from a range that begins `timeoutOffset` times `electionMs` later, and is `timeoutSpread` times
    * `electionMs` wide. Lessons give nodes ranges that do not overlap, so that they time out in a known order.
@@ -89,8 +87,6 @@ export const WITHOUT_EXTENSIONS = {
   leaseReads: false,
 } as const;
 
-export const PRIORITY_MAX = 10;
-
 /** Defaults for three to seven nodes on one machine or one local network. */
 export const RAFT_CONFIG: RaftConfig = {
   electionMs: 250,
@@ -103,7 +99,6 @@ export const RAFT_CONFIG: RaftConfig = {
   leaseDrift: 0.1,
   storageStallMs: 500,
   quiesceAfterMs: 0,
-  priority: PRIORITY_MAX,
   timeoutOffset: 0,
   timeoutSpread: 1,
   preVote: true,

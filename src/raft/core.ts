@@ -6,7 +6,7 @@ import { assert, unreachable } from '../lib/assert.ts';
 import type { Delays, Ids } from '../lib/random.ts';
 import { LeaderStickiness } from './leader-stickiness.ts';
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
-import { PRIORITY_MAX, type RaftConfig, type RaftOptions, raftConfigOf } from './config.ts';
+import { type RaftConfig, type RaftOptions, raftConfigOf } from './config.ts';
 import { HeldMessages } from './held-messages.ts';
 import { RaftLog } from './log.ts';
 import { type Config, type Quorums, bootstrapConfig, isVoter, membersOf } from './membership.ts';
@@ -143,10 +143,9 @@ export class Core {
   constructor(options: RaftOptions) {
     const { id, voters, hard, base, entries, rules = RULES } = options;
     this.config = raftConfigOf(options.config ?? {});
-    const { heartbeatMs, electionMs, leaseDrift, priority } = this.config;
+    const { heartbeatMs, electionMs, leaseDrift } = this.config;
     assert(heartbeatMs * 2 <= electionMs, 'Heartbeats must be well below the election timeout');
     assert(leaseDrift >= 0 && leaseDrift < 1, 'A lease drift is a part of an election timeout');
-    assert(priority >= 0 && priority <= PRIORITY_MAX, 'A priority is 0 to 10');
     const { leaseReads, preVote, checkQuorum, stickiness } = this.config;
     assert(
       !leaseReads || (preVote && checkQuorum && stickiness),
@@ -267,9 +266,9 @@ export class Core {
 
   /** Draws a new election timeout, once for each reset, so that ties between candidates break (§5.2). */
   resetElectionTimer(): void {
-    const { electionMs, priority, timeoutOffset, timeoutSpread } = this.config;
-    // Priority and disk change only how long a node waits, never whether it may win.
-    let patience = timeoutOffset + (PRIORITY_MAX - priority) / PRIORITY_MAX;
+    const { electionMs, timeoutOffset, timeoutSpread } = this.config;
+    // The offset and a slow disk change only how long a node waits, never whether it may win.
+    let patience = timeoutOffset;
     if (this.isShort || this.nowMs < this.#standBackUntilMs) patience += STAND_BACK_PATIENCE;
     this.deadlineMs = this.nowMs + electionMs * (1 + patience + timeoutSpread * this.#random.ratio());
   }

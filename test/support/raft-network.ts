@@ -43,7 +43,7 @@ export interface NetworkOptions {
   /** Speed of each node's clock; 1 by default. */
   readonly rates?: ReadonlyMap<NodeId, number>;
   /** By node; by default that of `config`. */
-  readonly priorities?: ReadonlyMap<NodeId, number>;
+  readonly timeoutOffsets?: ReadonlyMap<NodeId, number>;
   readonly rules?: Rules;
   /** Number of first voters; all nodes by default. */
   readonly voters?: number;
@@ -346,15 +346,15 @@ function prepare({ id, clock, disk }: Replica, { disks, rates }: NetworkOptions)
 }
 
 /** A plan without randomness. */
-function planOf({ nodes, seed, config, priorities, voters = nodes }: NetworkOptions): CorePlan {
-  const own = (id: NodeId): number => priorities?.get(id) ?? config?.priority ?? RAFT_CONFIG.priority;
+function planOf({ nodes, seed, config, timeoutOffsets, voters = nodes }: NetworkOptions): CorePlan {
+  const own = (id: NodeId): number => timeoutOffsets?.get(id) ?? config?.timeoutOffset ?? 0;
   return {
     seed: 0,
     name: String(seed),
     nodes,
     voters,
     raft: { ...RAFT_CONFIG, ...config },
-    priorities: Array.from({ length: nodes }, (_, i) => own(i + 1)),
+    timeoutOffsets: Array.from({ length: nodes }, (_, i) => own(i + 1)),
     clockSpread: 0,
     snapshotEntries: Infinity,
     snapshotKeeps: 0,

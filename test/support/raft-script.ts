@@ -2,7 +2,7 @@
  * Scripts for a network of Raft cores: what only they can do, beside the commands in script.ts. Nothing arrives before it is
  * handed over, and no timer fires before time passes.
  *
- *   cluster … [n1=1,1,2] [t1=3] [p2=5] [clock2=0.9]   the terms of a log, a node's durable term, its priority, how
+ *   cluster … [n1=1,1,2] [t1=3] [offset2=1] [clock2=0.9]   the terms of a log, a node's durable term, its timeout offset, how
  *                              fast its clock runs
  *   campaign 1                 stands for election now
  *   propose 1 x [y…]           commands, each name once;  read 1 r [s…]  linearizable reads;  lease 1 r [s…]  by lease
@@ -160,7 +160,7 @@ class Cores implements Cast<Packet> {
       seed: option(args, 'seed') ?? 1,
       config: raftConfigOf(args),
       rates: ofEach('clock'),
-      priorities: ofEach('p'),
+      timeoutOffsets: ofEach('offset'),
       disks,
       ...(rules === undefined ? {} : { rules }),
       ...(voters === undefined ? {} : { voters: voters.split(',').length }),

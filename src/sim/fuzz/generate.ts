@@ -3,7 +3,7 @@
  * testing (Groce and others, 2012): runs that each omit some kinds of faults reach more states than runs with a little of all kinds.
  */
 import { Random } from '../../lib/random.ts';
-import { PRIORITY_MAX, type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
+import { type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { LsmOptions } from '../../storage/lsm/table-format.ts';
 import { clockSpread } from '../engine/clock.ts';
@@ -56,8 +56,8 @@ export interface RunPlan {
   readonly node: Omit<NodePlan, 'id'> & { readonly raft: Pick<RaftConfig, 'leaseDrift' | 'storageStallMs'> };
   readonly electionMs: number;
   readonly heartbeatMs: number;
-  /** In the order of `nodes`. */
-  readonly priorities: readonly number[];
+  /** See `RaftConfig.timeoutOffset`: one for each node. */
+  readonly timeoutOffsets: readonly number[];
   /** Largest deviation of a clock's rate from 1, which leases allow for. */
   readonly clockSpread: number;
   readonly pace: Pace;
@@ -152,7 +152,8 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
     },
     electionMs,
     heartbeatMs,
-    priorities: drawPriorities(new Random(`${name}/priorities`), size + spares),
+    // The word "priorities" is part of the seed: with another one, all known seeds would be different runs.
+    timeoutOffsets: drawTimeoutOffsets(new Random(`${name}/priorities`), size + spares),
     clockSpread: clockSpread(tuning.raft.leaseDrift),
     pace: {
       turnMs: 0.02 + random.ratio() * 0.1,
@@ -175,10 +176,10 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
   };
 }
 
-/** Draws priorities: usually the same for all nodes, sometimes different ones. */
-export function drawPriorities(random: Random, count: number, alike = 0.8): readonly number[] {
-  if (random.chance(alike)) return Array.from({ length: count }, () => PRIORITY_MAX);
-  return Array.from({ length: count }, () => random.int(0, PRIORITY_MAX));
+/** Draws how much later each node stands for election: usually 0 for all, sometimes up to one election timeout. */
+export function drawTimeoutOffsets(random: Random, count: number, alike = 0.8): readonly number[] {
+  if (random.chance(alike)) return Array.from({ length: count }, () => 0);
+  return Array.from({ length: count }, () => (10 - random.int(0, 10)) / 10);
 }
 
 /** Settings of the nodes, including unreasonable ones. */

@@ -90,7 +90,7 @@ class Simulation implements RunState, SchedulerObserver {
     const { node, calm: quality, electionMs } = plan;
     const { seed } = node;
     const tuneNode = (id: NodeId): NodePlan['raft'] => ({
-      priority: at(plan.priorities, plan.nodes.indexOf(id)),
+      timeoutOffset: at(plan.timeoutOffsets, plan.nodes.indexOf(id)),
     });
     const scheduler = new Scheduler({
       ...plan,

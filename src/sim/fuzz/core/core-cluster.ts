@@ -141,10 +141,7 @@ export class CoreCluster {
       entries: disk.real?.recovered.entries ?? disk.log.entries,
       random,
       ids: random,
-      config: {
-        ...this.plan.raft,
-        priority: at(this.plan.priorities, node.id - 1),
-      },
+      config: { ...this.plan.raft, timeoutOffset: at(this.plan.timeoutOffsets, node.id - 1) },
       rules: this.#code.rules,
     });
     node.applied = position.index;

@@ -65,10 +65,10 @@ function drawMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
   return [...dead];
 }
 
-/** The limit for an election: longer if nodes let others stand first, because of a slow disk or a low priority. */
+/** The limit for an election: longer if nodes let others stand first, because of a slow disk or a timeout offset. */
 function electionsMs({ plan }: CoreCluster): number {
-  const { raft, priorities } = plan;
-  const patience = priorities.some((priority) => priority < 10) ? 3 : 2;
+  const { raft, timeoutOffsets } = plan;
+  const patience = timeoutOffsets.some((offset) => offset > 0) ? 3 : 2;
   return ELECTIONS_MAX * (2 + patience) * raft.electionMs;
 }
 

@@ -7,7 +7,7 @@ import { Random } from '../../../lib/random.ts';
 import type { RaftOptions } from '../../../raft/config.ts';
 import { clockSpread } from '../../engine/clock.ts';
 import type { Planned } from '../fault-schedule.ts';
-import { drawPriorities } from '../generate.ts';
+import { drawTimeoutOffsets } from '../generate.ts';
 import type { SyncSpeed } from './replica.ts';
 
 /** Disturbances that last for the whole run. */
@@ -99,8 +99,8 @@ export interface CorePlan {
   readonly nodes: number;
   readonly voters: number;
   readonly raft: Tuning;
-  /** The election priority of each node. */
-  readonly priorities: readonly number[];
+  /** See `RaftConfig.timeoutOffset`: one for each node. */
+  readonly timeoutOffsets: readonly number[];
   /** Largest deviation of a clock's rate from 1. */
   readonly clockSpread: number;
   /** Entries between two snapshots of a node; Infinity for none. */
@@ -181,7 +181,7 @@ export function planCore(seed: number, name = `core/${seed}`): CorePlan {
     nodes,
     voters,
     raft,
-    priorities: drawPriorities(random, nodes, 0.85),
+    timeoutOffsets: drawTimeoutOffsets(random, nodes, 0.85),
     clockSpread: clockSpread(raft.leaseDrift),
     snapshotEntries: random.pick([Infinity, Infinity, 1, 3, 10, 40, 150]),
     snapshotKeeps: random.pick([0, 0, 2, 20]),
