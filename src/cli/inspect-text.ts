@@ -74,15 +74,11 @@ function logLines(log: LogReport | undefined, isRunning: boolean): readonly stri
 }
 
 function segmentLines(segment: SegmentReport, isRunning: boolean): readonly string[] {
-  const { name, bytes, records, shards, tornBytes } = segment;
+  const { name, bytes, records, entries, firstIndex, lastIndex, firstTerm, lastTerm, tornBytes } = segment;
   const lines = [`    wal/${name}  ${bytesText(bytes)}, ${counted(records, 'record')}`];
-  for (const { shard, entries, firstIndex, lastIndex, firstTerm, lastTerm } of shards) {
-    if (entries === 0) continue;
-    const terms = termsText(firstTerm, lastTerm);
-    lines.push(
-      `      shard ${shard}: ${counted(entries, 'entry', 'entries')}, ${firstIndex} to ${lastIndex}, ${terms}`,
-    );
-  }
+  const terms = termsText(firstTerm, lastTerm);
+  if (entries > 0)
+    lines.push(`      ${counted(entries, 'entry', 'entries')}, ${firstIndex} to ${lastIndex}, ${terms}`);
   const what = isRunning ? 'still being written' : 'never durable, removed at the next start';
   if (tornBytes > 0) lines.push(`      ${counted(tornBytes, 'byte')} at the end: ${what}`);
   return lines;

@@ -4,11 +4,12 @@
  */
 import { at } from '../../lib/assert.ts';
 import { decodeLogRecord, emptyReplay, type Replay, replayRecord } from '../../node/log-replay.ts';
+import type { Entry } from '../../raft/entry.ts';
 import { readFile } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { type WalRecord, readSegment, segmentName, segmentNumber } from '../../storage/wal/segment.ts';
 import type { Findings } from './findings.ts';
-import type { LogReport, ReadProgress, SegmentReport, ShardEntries } from './report.ts';
+import type { EntryRange, LogReport, ReadProgress, SegmentReport } from './report.ts';
 
 /** The report on the log, and the state after its replay. */
 export interface LogContents {
@@ -49,11 +50,13 @@ export function* inspectLog(
         `offset ${offset}: ${why}`,
       );
     }
+    const entries = found.records.flatMap(decodeEntries);
     reading.segments.push({
       name,
       bytes: found.bytes,
       records: found.records.length,
-      shards: shardsOf(found.records),
+      entries: entries.length,
+      ...findRange(entries),
       tornBytes: found.isTorn ? found.bytes - found.end : 0,
     });
     // These are the records before the damage, if there is any.
@@ -61,7 +64,13 @@ export function* inspectLog(
     if (found.faults.some(({ segment }) => segment === number)) reading.isBroken = true;
     yield { file: `wal/${name}`, bytes: bytes.length };
   }
-  return { report: reportOf(reading), replay: reading.replay };
+  const { hard, entries } = reading.replay;
+  const report = {
+    segments: reading.segments,
+    hard: reading.hasRecords ? hard : undefined,
+    ...findRange(entries),
+  };
+  return { report, replay: reading.replay };
 }
 
 function replay(reading: Reading, file: string, record: WalRecord, findings: Findings): void {
@@ -74,47 +83,19 @@ function replay(reading: Reading, file: string, record: WalRecord, findings: Fin
   reading.isBroken = true;
 }
 
-function shardsOf(records: readonly WalRecord[]): readonly ShardEntries[] {
-  const shards = new Map<number, ShardEntries>();
-  for (const { type, shard, payload } of records) {
-    const before = shards.get(shard) ?? {
-      shard,
-      records: 0,
-      entries: 0,
-      firstIndex: 0,
-      lastIndex: 0,
-      firstTerm: 0,
-      lastTerm: 0,
-    };
-    const decoded = decodeLogRecord(type, payload);
-    const entries = typeof decoded === 'string' || decoded.kind === 'restart' ? [] : (decoded.entries ?? []);
-    const [first] = entries;
-    const last = entries.at(-1);
-    shards.set(shard, {
-      shard,
-      records: before.records + 1,
-      entries: before.entries + entries.length,
-      // An index may be repeated: a new leader replaces uncommitted entries.
-      firstIndex:
-        first === undefined ? before.firstIndex : Math.min(before.firstIndex || first.index, first.index),
-      lastIndex: Math.max(before.lastIndex, last?.index ?? 0),
-      firstTerm: before.firstTerm === 0 ? (first?.term ?? 0) : before.firstTerm,
-      lastTerm: last?.term ?? before.lastTerm,
-    });
-  }
-  return [...shards.values()].toSorted((a, b) => a.shard - b.shard);
+function decodeEntries({ type, payload }: WalRecord): readonly Entry[] {
+  const record = decodeLogRecord(type, payload);
+  return typeof record === 'string' || record.kind === 'restart' ? [] : (record.entries ?? []);
 }
 
-function reportOf({ segments, replay: { hard, entries }, hasRecords }: Reading): LogReport {
+/** An index may be repeated, since a new leader replaces uncommitted entries. */
+function findRange(entries: readonly Entry[]): EntryRange {
   const [first] = entries;
-  const last = entries.at(-1);
   return {
-    segments,
-    hard: hasRecords ? hard : undefined,
-    firstIndex: first?.index ?? 0,
-    lastIndex: last?.index ?? 0,
+    firstIndex: entries.reduce((lowest, { index }) => Math.min(lowest, index), first?.index ?? 0),
+    lastIndex: entries.reduce((highest, { index }) => Math.max(highest, index), 0),
     firstTerm: first?.term ?? 0,
-    lastTerm: last?.term ?? 0,
+    lastTerm: entries.at(-1)?.term ?? 0,
   };
 }
 

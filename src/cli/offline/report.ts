@@ -10,38 +10,29 @@ export interface Finding {
   readonly message: string;
 }
 
-/** Entries of one shard in one segment. */
-export interface ShardEntries {
-  readonly shard: number;
-  readonly records: number;
-  readonly entries: number;
-  /** Zeros without entries. */
+/** The first and the last of some entries; zeros when there is none. */
+export interface EntryRange {
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly firstTerm: number;
   readonly lastTerm: number;
 }
 
-/** One file of the write-ahead log. */
-export interface SegmentReport {
+/** One file of the write-ahead log. Its entries include those that a later leader has replaced. */
+export interface SegmentReport extends EntryRange {
   readonly name: string;
   readonly bytes: number;
   readonly records: number;
-  readonly shards: readonly ShardEntries[];
+  readonly entries: number;
   /** Size of the torn write at the end, which the next start truncates. */
   readonly tornBytes: number;
 }
 
-/** The log as a node would read it. */
-export interface LogReport {
+/** The log as a node would read it, without the entries that were replaced. */
+export interface LogReport extends EntryRange {
   readonly segments: readonly SegmentReport[];
   /** Term, vote and commit index in the last record; undefined without a record. */
   readonly hard: { readonly term: number; readonly vote: number; readonly commit: number } | undefined;
-  /** The range of entries, without those that were replaced; zeros when there is none. */
-  readonly firstIndex: number;
-  readonly lastIndex: number;
-  readonly firstTerm: number;
-  readonly lastTerm: number;
 }
 
 /** One snapshot file, or the checkpoint of an LSM tree. */

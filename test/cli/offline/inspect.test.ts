@@ -60,12 +60,9 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
         lastTerm: 2,
       });
       const [first, second] = report.log?.segments ?? [];
-      const shard = { shard: 0, firstIndex: 1, lastIndex: 6, firstTerm: 1, lastTerm: 2 };
-      expect(first).toMatchObject({ name: '000001.wal', records: 2, tornBytes: 0 });
-      expect(first?.shards).toEqual([{ ...shard, records: 2, entries: 7 }]);
-      expect(second?.shards).toEqual([
-        { ...shard, records: 2, entries: 4, firstIndex: 7, lastIndex: 10, firstTerm: 2 },
-      ]);
+      expect(first).toMatchObject({ name: '000001.wal', records: 2, entries: 7, tornBytes: 0 });
+      expect(first).toMatchObject({ firstIndex: 1, lastIndex: 6, firstTerm: 1, lastTerm: 2 });
+      expect(second).toMatchObject({ records: 2, entries: 4, firstIndex: 7, lastIndex: 10, firstTerm: 2 });
     }
     expect(imageOf(fs)).toEqual(before);
     expect(fs.openFiles).toBe(0);
