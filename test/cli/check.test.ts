@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { formatHistory, type Operation } from '../../src/sim/linearizability/history.ts';
+import type { Operation } from '../../src/sim/linearizability/history.ts';
 import { script } from '../sim/linearizability/history-script.ts';
 import { type Ended, runHere } from './fake-context.ts';
+import { formatHistory } from '../support/history.ts';
 
 let folder = '';
 let file = '';

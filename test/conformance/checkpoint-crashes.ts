@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 
 import { InterruptedError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { type CrashFileSystem, type Fault, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import {
   type Contents,
@@ -20,6 +20,7 @@ import {
 } from '../support/checkpoints.ts';
 import { often } from '../support/often.ts';
 import { VersionWriter, answersOf } from '../support/version-model.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 const FAULTS: readonly Fault[] = [
   { kind: 'powerCut' },

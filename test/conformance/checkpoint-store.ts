@@ -6,7 +6,7 @@ import { crc32 } from '../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
-import { type CrashFileSystem, nthCall } from '../../src/sim/engine/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import {
   DIRECTORY,
@@ -27,6 +27,7 @@ import {
 import { EVERYTHING } from '../../src/lib/key-range.ts';
 import { NOW, VersionWriter, answersOf, workOut } from '../support/version-model.ts';
 import { checkpointCrashes } from './checkpoint-crashes.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 const STATE = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
 

@@ -8,9 +8,9 @@ import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { textOf, utf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
-import { parseHistory } from '../../src/sim/linearizability/history.ts';
 import { DamageCounter, type TortureTarget } from './target.ts';
 import { type TortureResult, torture } from './torture-campaign.ts';
+import { parseHistory } from '../support/history.ts';
 
 type Rows = Map<string, string>;
 

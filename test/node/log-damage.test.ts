@@ -7,11 +7,12 @@ import type { Request } from '../../src/net/protocol.ts';
 import { DUTIES } from '../../src/node/safety-hooks.ts';
 import { LogStore } from '../../src/node/log-store.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
-import { type CrashFileSystem, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { scanSegment } from '../../src/storage/wal/segment.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, newDisk, setEntries } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 const set = (key: string): Request => writeOf(putOf(key, 'v'));
 const FIRST = 'data/wal/000001.wal';

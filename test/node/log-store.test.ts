@@ -14,8 +14,9 @@ import type { Checkpoint } from '../../src/storage/checkpoint.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { CrashFileSystem, type Fault, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
+import { CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
 import { bring, snapshotBytes } from '../support/snapshots.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 const CONFIG = bootstrapConfig([1, 2, 3]);
 const HARD: HardState = { term: 1, vote: 2, commit: 0 };

@@ -11,7 +11,7 @@ import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { RULES } from '../../src/raft/rules.ts';
-import { type CrashFileSystem, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { manifestName } from '../../src/storage/lsm/file-names.ts';
 import { findManifest } from '../../src/storage/lsm/manifest.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
@@ -19,6 +19,7 @@ import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, newDisk, setEntries, snapshotPart } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(40)));
 const get = (key: string): Request => getOf(key);

@@ -11,8 +11,9 @@ import type { DataDirectoryOptions } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
-import { CrashFileSystem, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
+import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { stride } from '../support/often.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 const PATH = '/var/data/node-1';
 

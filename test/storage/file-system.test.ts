@@ -20,8 +20,9 @@ import { parentOf, readTextFile, replaceFile } from '../../src/storage/files.ts'
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import type { File } from '../../src/storage/fs.ts';
 import { fileSystemConformance } from '../conformance/file-system.ts';
-import { CrashFileSystem, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
+import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { requireLinux } from '../support/requirements.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 function temporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
   const root = mkdtempSync(`${tmpdir()}/oxide-kv-fs-`);

@@ -3,10 +3,11 @@ import { describe, expect, test } from 'vitest';
 import { equalBytes } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { CrashFileSystem, nthCall } from '../../src/sim/engine/disk.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { IncomingSnapshot, UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
 import { identityOf, slicesOf, snapshotBytes } from '../support/snapshots.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 const POSITION = { index: 9, term: 2 };
 const DIRECTORY = 'snapshots';

@@ -7,8 +7,9 @@ import { CheckpointSteps } from '../../src/storage/checkpoint-steps.ts';
 import { incomingName } from '../../src/storage/incoming-snapshot.ts';
 import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../src/storage/snapshot-store.ts';
-import { CrashFileSystem, PowerCut, nthCall } from '../../src/sim/engine/disk.ts';
+import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { bring, snapshotBytes } from '../support/snapshots.ts';
+import { nthCall } from '../support/disk-faults.ts';
 
 const DIRECTORY = 'snapshots';
 

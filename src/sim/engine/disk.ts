@@ -83,14 +83,6 @@ export interface DiskFault {
   readonly fault: Fault;
 }
 
-/** Injects `fault` into the call with this number. With `kind`, only calls of that kind are counted. */
-export function nthCall(number: number, fault: Fault, kind?: CallKind): Intercept {
-  return (call) => {
-    if (kind === undefined) return call.number === number ? fault : undefined;
-    return call.kind === kind && call.numberOfKind === number ? fault : undefined;
-  };
-}
-
 /** `worst`: all pending operations are lost. `best`: all are kept. `any`: each is kept or lost at random. */
 export type CrashMode = 'worst' | 'best' | 'any';
 

@@ -131,13 +131,6 @@ export function formatOperation({ process, action, start, end, outcome }: Operat
   return JSON.stringify({ process, ...what, ...times, outcome });
 }
 
-/** The history as JSON lines. */
-export function formatHistory(history: Iterable<Operation>): string {
-  let lines = '';
-  for (const operation of history) lines += `${formatOperation(operation)}\n`;
-  return lines;
-}
-
 function stepFields(step: Step, hasResponse: boolean): object {
   const { kind: op, key } = step;
   switch (step.kind) {
@@ -218,13 +211,6 @@ export class HistoryReader {
       throw error;
     }
   }
-}
-
-/** Reads a whole history. Throws {@link HistoryError}. */
-export function parseHistory(bytes: Uint8Array): readonly Operation[] {
-  const reader = new HistoryReader();
-  reader.push(bytes);
-  return reader.finish();
 }
 
 const outcomeOf = oneOf('ok', 'fail', 'unknown');

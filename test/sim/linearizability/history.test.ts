@@ -4,16 +4,15 @@ import { at } from '../../../src/lib/assert.ts';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
-  formatHistory,
   formatOperation,
   HISTORY_LIMITS,
   HistoryClock,
   HistoryError,
   HistoryReader,
-  parseHistory,
 } from '../../../src/sim/linearizability/history.ts';
 import { often } from '../../support/often.ts';
 import { type Shape, correctHistory, script } from './history-script.ts';
+import { formatHistory, parseHistory } from '../../support/history.ts';
 
 const SHAPE: Shape = {
   operations: 60,

@@ -3,13 +3,7 @@ import { describe, expect, test } from 'vitest';
 
 import { StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import {
-  type CrashFileSystem,
-  type Errno,
-  type Intercept,
-  PowerCut,
-  nthCall,
-} from '../../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, type Errno, type Intercept, PowerCut } from '../../../src/sim/engine/disk.ts';
 import type { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import type { LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import {
@@ -35,6 +29,7 @@ import {
   randomOptions,
   scatter,
 } from './lsm-support.ts';
+import { nthCall } from '../../support/disk-faults.ts';
 
 tryMore();
 

@@ -2,7 +2,6 @@
 import { describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { nthCall } from '../../../src/sim/engine/disk.ts';
 import {
   contentsOf,
   deliver,
@@ -14,6 +13,7 @@ import {
 } from '../../support/checkpoints.ts';
 import { VersionWriter, answersOf, workOut } from '../../support/version-model.ts';
 import { DIRECTORY, TINY, expectTidy, grown, newDisk, openStore, scatter, tablesOf } from './lsm-support.ts';
+import { nthCall } from '../../support/disk-faults.ts';
 
 describe('sending and receiving', () => {
   test('files go into their places: installing copies and renames nothing but CURRENT', () => {

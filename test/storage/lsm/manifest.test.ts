@@ -5,7 +5,7 @@ import { utf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { type CrashFileSystem, type Fault, PowerCut, nthCall } from '../../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, type Fault, PowerCut } from '../../../src/sim/engine/disk.ts';
 import { CURRENT, Manifest } from '../../../src/storage/lsm/manifest.ts';
 import {
   EMPTY_STATE,
@@ -19,6 +19,7 @@ import {
 import { RecordEncoder, hex32 } from '../../../src/storage/wal/record.ts';
 import { often, stride } from '../../support/often.ts';
 import { DIRECTORY, metaOf, newDisk } from './lsm-support.ts';
+import { nthCall } from '../../support/disk-faults.ts';
 
 function newDirectory(): CrashFileSystem {
   const fs = newDisk();

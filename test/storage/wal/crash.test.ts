@@ -5,9 +5,10 @@ import { StorageError, codeOf } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, Intercept } from '../../../src/sim/engine/disk.ts';
-import { PowerCut, nthCall } from '../../../src/sim/engine/disk.ts';
+import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import { often } from '../../support/often.ts';
 import { newDisk, openWal, put, recovered, texts, worst } from './support.ts';
+import { nthCall } from '../../support/disk-faults.ts';
 
 /** Runs `scenario` with the power cut at every call in turn, several times each, and hands each disk to `check`. */
 function cutEverywhere(

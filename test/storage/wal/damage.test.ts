@@ -2,12 +2,13 @@
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { PowerCut, nthCall } from '../../../src/sim/engine/disk.ts';
+import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, setDamageAside } from '../../../src/storage/wal/damage.ts';
 import type { WalPlace } from '../../../src/storage/wal/damage.ts';
 import { newDisk, openWal, put, recovered, texts, worst } from './support.ts';
+import { nthCall } from '../../support/disk-faults.ts';
 
 /** Three segments with the records a1 b1 c1, a2 b2 c2, a3 b3 c3; and where each record begins. */
 function threeSegments(): { readonly fs: CrashFileSystem; readonly at: ReadonlyMap<string, number> } {

@@ -6,7 +6,6 @@ import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { SEGMENT_HEADER_BYTES, encodeSegmentHeader } from '../../../src/storage/wal/segment.ts';
 import type { Wal } from '../../../src/storage/wal/wal.ts';
-import { nthCall } from '../../../src/sim/engine/disk.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
   diskWith,
@@ -19,6 +18,7 @@ import {
   threeSegments,
   worst,
 } from './support.ts';
+import { nthCall } from '../../support/disk-faults.ts';
 
 const FIRST = 'wal/000001.wal';
 
