@@ -357,7 +357,11 @@ export class Player {
     this.#loading = loading;
     const tooLong = new OxideError('too_large', 'This run takes too long to play in a browser');
     const watchdog = setTimeout(() => loading.abort(tooLong), LOAD_MS_MAX);
-    const run = await Run.start(scene, played, loading.signal).finally(() => clearTimeout(watchdog));
+    // The first prelude is slow, since its code is not compiled yet. A visitor sees the new servers in the meantime.
+    const preview = (trace: Trace): void => {
+      if (scene.kind === 'opening' && this.view.scene === undefined) this.#update({ ...FRESH, scene, trace });
+    };
+    const run = await Run.start(scene, played, loading.signal, preview).finally(() => clearTimeout(watchdog));
     await this.#closeRun();
     this.#run = run;
     this.noteInput();

@@ -9,6 +9,7 @@ import { parseCommand } from '../../sim/script/commands.ts';
 import { Stage } from '../../sim/script/executor.ts';
 import { nextLineAfter } from '../../sim/script/script.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
+import type { Trace } from '../../sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../sim/time-travel/virtual-cluster.ts';
 import { takePosition } from '../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
@@ -39,8 +40,16 @@ export class Run {
     this.stage = new Stage(cluster);
   }
 
-  /** Plays the prelude of a scene, and then the given moves. Rejects with the signal's reason once that is aborted. */
-  static async start(scene: Scene, played: Playthrough, signal: AbortSignal): Promise<Run> {
+  /**
+   * Plays the prelude of a scene, and then the given moves. Rejects with the signal's reason once that is aborted.
+   * `onPrelude` gets the trace so far before each line of the prelude.
+   */
+  static async start(
+    scene: Scene,
+    played: Playthrough,
+    signal: AbortSignal,
+    onPrelude: (trace: Trace) => void,
+  ): Promise<Run> {
     const beginning = { engine: 'memory', ...scene.position } as const;
     // Both a prelude and a recording start the servers themselves, so `isToPlay` saves starting them twice.
     const run = new Run(
@@ -49,7 +58,7 @@ export class Run {
     const stop = (): void => void run.#cluster.stop();
     signal.addEventListener('abort', stop);
     try {
-      await run.#replay(scene, played, signal);
+      await run.#replay(scene, played, signal, onPrelude);
       signal.throwIfAborted();
       return run;
     } catch (error) {
@@ -84,10 +93,16 @@ export class Run {
     await this.#cluster.stop();
   }
 
-  async #replay({ position, recording }: Scene, played: Playthrough, signal: AbortSignal): Promise<void> {
+  async #replay(
+    { position, recording }: Scene,
+    played: Playthrough,
+    signal: AbortSignal,
+    onPrelude: (trace: Trace) => void,
+  ): Promise<void> {
     if (recording === undefined) {
       await takePosition(position, this.stage, (act, stage) => {
         signal.throwIfAborted();
+        onPrelude(stage.time.trace());
         return performAct(act, stage);
       });
       this.startMs = this.nowMs;

@@ -4,7 +4,7 @@ import { actIn } from '../../../src/demo/lessons/lesson.ts';
 import { isAct } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { IDLE_MS, PAUSED } from '../../../src/demo/web/player.ts';
+import { IDLE_MS, PAUSED, type PlayerView } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { runOfText, textOfRun } from '../../../src/sim/time-travel/run-text.ts';
 import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
@@ -70,6 +70,16 @@ describe('a level', () => {
     await player.open('free');
     expect(player.view.scene?.position).not.toHaveProperty('broken');
   });
+});
+
+test('the opening shows its servers before its prelude is played', async () => {
+  const player = await openPlayer('no-such-page');
+  const views: PlayerView[] = [];
+  player.subscribe(() => views.push(player.view));
+  await player.open('');
+  const first = views.find(({ scene }) => scene !== undefined);
+  expect(first).toMatchObject({ isBusy: true, endMs: 0 });
+  expect(first?.trace.at(-1)?.servers).toHaveLength(5);
 });
 
 test('a page of the tour waits for the prediction', async () => {
