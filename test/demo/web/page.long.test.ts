@@ -5,7 +5,7 @@ import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { at } from '../../../src/lib/assert.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
@@ -88,17 +88,10 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await click(page, 'Levels');
     await page.getByRole('dialog').getByRole('link', { name: FIRST.title }).tap();
     await page.getByRole('heading', { name: FIRST.title }).waitFor();
-    const parts = ['.prose', '.goal', '.prediction', '.stage', 'aside'];
-    const tops = await Promise.all(
-      parts.map(async (part) => (await page.locator(part).boundingBox())?.y ?? -1),
-    );
-    expect(tops).toEqual(tops.toSorted((a, b) => a - b));
-    expect(await page.locator('.goal').innerText()).toContain('Reach a state in which');
     await page.getByLabel('Speed').selectOption('1');
     await click(page, 'Crash');
     await click(page, 'Run');
     await waitUntilSolved(page);
-    expect(await page.locator('.prediction').count()).toBe(0);
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.viewport.width);
     await click(page, 'Share');
     const link = page.getByRole('textbox', { name: 'Link' });
@@ -108,6 +101,26 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await other.locator('.course').innerText()).toMatch(/^0 of/);
     await page.reload();
     await expect.poll(() => page.locator('.course').textContent()).toMatch(/^1 of/);
+  });
+
+  test('puts the task of a level first on a phone, and withdraws its question once it is solved', async () => {
+    const page = await open(
+      at(
+        LEVELS.filter(({ question }) => question !== undefined),
+        0,
+      ).name,
+      PHONE,
+    );
+    const tops: number[] = [];
+    for (const part of ['.prose', '.goal', '.prediction', '.stage', 'aside'])
+      tops.push(defined((await page.locator(part).boundingBox()) ?? undefined, part).y);
+    expect(tops).toEqual(tops.toSorted((a, b) => a - b));
+    expect(await page.locator('.goal').innerText()).toContain('Reach a state in which');
+    while ((await page.locator('.app[data-solved=true]').count()) === 0) {
+      await page.locator('[data-hint]').click();
+      await page.locator('.app[aria-busy=false]').waitFor();
+    }
+    expect(await page.locator('.prediction').count()).toBe(0);
   });
 
   test('works with the keyboard alone, with AltGr and without storage', async () => {

@@ -29,7 +29,10 @@ describe('a level', () => {
   });
 
   test('takes no prediction once it is solved', async () => {
-    const { name, question } = at(LEVELS, 0);
+    const { name, question } = at(
+      LEVELS.filter((level) => level.question !== undefined),
+      0,
+    );
     const player = await openPlayer(name);
     await revealSolution(player);
     await player.predict(defined(question, 'question').right);
