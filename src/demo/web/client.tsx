@@ -1,47 +1,40 @@
-/** The client in the corner of the cluster picture: its latest request, and what it has been told. */
+/** The client in the corner of the cluster picture: its latest request, and what became of it. */
 import { type ReactNode, useMemo } from 'react';
-import type { Frame, Occurrence, Trace } from '../../sim/time-travel/trace.ts';
+import { REQUEST_TIMEOUT_MS } from '../../sim/script/executor.ts';
+import type { Frame, Trace } from '../../sim/time-travel/trace.ts';
 import { At, Box } from './glyphs.tsx';
 
-type Request = Extract<Occurrence, { kind: 'request' }>;
-type Response = Extract<Occurrence, { kind: 'response' }>;
-
-const CHARACTERS_MAX = 16;
-
 /** Draws the request that was sent or answered last, up to a frame. */
-export function Client({ trace, frame }: { readonly trace: Trace; readonly frame: Frame }): ReactNode {
-  const { request, response } = useMemo(() => findExchange(trace, trace.lastIndexOf(frame)), [frame]);
+export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; nowMs: number }): ReactNode {
+  const events = useMemo(
+    () =>
+      trace
+        .slice(0, trace.lastIndexOf(frame) + 1)
+        .flatMap(({ atMs, occurrences }) => occurrences.map((each) => ({ ...each, atMs })))
+        .filter((each) => each.kind !== 'command'),
+    [frame],
+  );
+  const last = events.at(-1);
+  const request = events.find(({ id }) => id === last?.id);
   if (request === undefined) return undefined;
-  const answer = response?.text ?? 'waiting…';
-  const isFailure = response !== undefined && response.outcome !== 'ok';
+  const response = last?.kind === 'response' ? last : undefined;
+  // The trace has only what servers answer. The client may have given up before that.
+  const hasTimedOut = (response?.atMs ?? nowMs) >= request.atMs + REQUEST_TIMEOUT_MS;
+  const answer = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');
   const label = `The client sent ${request.text} to n${request.server}: ${answer}`;
   return (
-    <At point={[72, 30]} role="img" aria-label={label}>
+    <At point={[71, 30]} role="img" aria-label={label}>
       <title>{label}</title>
-      <Box width={128} height={52} rx={8} fill="var(--raised)" stroke="var(--wire)" />
+      <Box width={134} height={52} rx={8} fill="var(--raised)" stroke="var(--wire)" />
       <text y={-15}>{`client → n${request.server}`}</text>
       <text className="request">{shorten(request.text)}</text>
-      <text y={15} className={isFailure ? 'failure' : response && 'success'}>
+      <text y={15} className={hasTimedOut ? 'unknown' : response?.outcome}>
         {shorten(answer)}
       </text>
     </At>
   );
 }
 
-function findExchange(
-  trace: Trace,
-  frameIndex: number,
-): { request?: Request; response?: Response | undefined } {
-  let response: Response | undefined;
-  for (let i = frameIndex; i >= 0; i--) {
-    for (const each of trace[i]?.occurrences.toReversed() ?? []) {
-      if (each.kind === 'response') response ??= each;
-      if (each.kind === 'request' && each.id === (response ?? each).id) return { request: each, response };
-    }
-  }
-  return {};
-}
-
 function shorten(text: string): string {
-  return text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX - 1)}…` : text;
+  return text.length > 16 ? `${text.slice(0, 15)}…` : text;
 }

@@ -11,23 +11,34 @@ export interface Ring {
   readonly places: ReadonlyMap<number, Point>;
 }
 
+/** The room that a text takes, which messages keep clear of. */
+export interface Area {
+  readonly centre: Point;
+  readonly halfWidth: number;
+  readonly halfHeight: number;
+}
+
 export interface PlacedMessage extends PendingMessage {
   readonly point: Point;
-  /** The unit vector towards the receiver. */
-  readonly direction: Point;
-  /** How many of its entries the message pulls behind it. */
-  readonly cargoCount: number;
+  /** The direction towards the receiver. */
+  readonly degrees: number;
+  /** Where the entries that it pulls are, relative to the message. */
+  readonly cargo: readonly Point[];
   /** The ids of further messages on a crowded link, for which this message stands. */
   readonly hiddenIds: readonly number[];
+  /** Where their number is written. */
+  readonly countPoint: Point;
 }
 
 /** The distance between a message and its entries, and the least distance between two messages. */
 export const PITCH = 22;
+export const LINE_HEIGHT = 15;
+const MESSAGES_PER_LINK_MAX = 4;
 
 /** The places that a message tries, nearest first, as distances along its link and to the right of it. */
-const DETOURS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77]
+const DETOURS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77, -22, -44, -66]
   .flatMap((aside) => Array.from({ length: 81 }, (_, i): Point => [(i - 40) * 4, aside]))
-  .toSorted((a, b) => Math.abs(a[0]) + 4 * a[1] - Math.abs(b[0]) - 4 * b[1]);
+  .toSorted((a, b) => Math.abs(a[0]) + 4 * Math.abs(a[1]) - Math.abs(b[0]) - 4 * Math.abs(b[1]));
 
 /** Places the servers clockwise, with the first one at the top. */
 export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
@@ -47,6 +58,29 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   return { width, height: top + height, radius, places: new Map(places) };
 }
 
+/** Measures the line from one server to another. */
+export function measureLink(
+  ring: Ring,
+  from: number,
+  to: number,
+): { centre: Point; length: number; degrees: number } {
+  const [[x, y], [u, v]] = [ring.places.get(from) ?? [0, 0], ring.places.get(to) ?? [0, 0]];
+  const degrees = (Math.atan2(v - y, u - x) * 180) / Math.PI;
+  return { centre: [(x + u) / 2, (y + v) / 2], length: Math.hypot(u - x, v - y), degrees };
+}
+
+/** Places the label of a server on the outer side of the ring, as far as the picture allows. */
+export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount: number): Area {
+  const [x, y] = ring.places.get(id) ?? [0, 0];
+  const halfHeight = (lineCount * LINE_HEIGHT) / 2;
+  const lean = ring.places.size > 6 ? (x - ring.width / 2) / 6 : 0;
+  const centre: Point = [
+    Math.max(halfWidth, Math.min(ring.width - halfWidth, x + lean)),
+    y + (y > ring.height * 0.56 ? 1 : -1) * (ring.radius + 14 + halfHeight),
+  ];
+  return { centre, halfWidth, halfHeight };
+}
+
 /**
  * Places each message where it is at `nowMs`, or at the nearest free place. If `nowMs` is undefined, messages rest in the
  * middle of their links.
@@ -54,6 +88,7 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
 export function placeMessages(
   pending: readonly PendingMessage[],
   ring: Ring,
+  labels: readonly Area[],
   nowMs: number | undefined,
   selectedId: number | undefined,
 ): readonly PlacedMessage[] {
@@ -61,11 +96,15 @@ export function placeMessages(
   const servers = [...ring.places.values()];
   const isFree = ([x, y]: Point): boolean =>
     servers.every(([u, v]) => Math.hypot(x - u, y - v) > ring.radius + 8) &&
+    labels.every(
+      ({ centre: [u, v], halfWidth, halfHeight }) =>
+        Math.abs(x - u) > halfWidth + 6 || Math.abs(y - v) > halfHeight + 9,
+    ) &&
     taken.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= PITCH ** 2);
   return thinOut(pending, selectedId).flatMap((each) => {
     const [from, to] = [ring.places.get(each.message.from), ring.places.get(each.message.to)];
     if (from === undefined || to === undefined || from === to) return [];
-    const length = Math.hypot(to[0] - from[0], to[1] - from[1]);
+    const { length, degrees } = measureLink(ring, each.message.from, each.message.to);
     const [dx, dy] = [(to[0] - from[0]) / length, (to[1] - from[1]) / length];
     const clearance = ring.radius + 17;
     const room = Math.max(0, Math.floor((length - 2 * clearance) / PITCH) - 1);
@@ -77,15 +116,19 @@ export function placeMessages(
       const [along, right] = [wanted + ahead - car * PITCH, 8 + aside];
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
-    // The first place keeps the arrowhead free, and the others are those of the message and its entries.
-    const cars = [-0.45, ...Array.from({ length: cargoCount + 1 }, (_, car) => car)];
+    // The first place keeps the arrowhead free, and the others are those of the message, its entries and its "+N".
+    const cars = [
+      -0.45,
+      ...Array.from({ length: cargoCount + (each.hiddenIds.length > 0 ? 2 : 1) }, (_, car) => car),
+    ];
     const fits = (detour: Point): boolean =>
       wanted + detour[0] >= first &&
       wanted + detour[0] <= last &&
       cars.every((car) => isFree(locate(detour, car)));
     const detour = DETOURS.find(fits) ?? [0, 0];
     taken.push(...cars.map((car) => locate(detour, car)));
-    return [{ ...each, point: locate(detour), direction: [dx, dy], cargoCount }];
+    const cargo = cars.slice(2, 2 + cargoCount).map((car): Point => [-dx * car * PITCH, -dy * car * PITCH]);
+    return [{ ...each, point: locate(detour), degrees, cargo, countPoint: locate(detour, cargoCount + 1) }];
   });
 }
 
@@ -95,8 +138,6 @@ function measureProgress({ message, status }: PendingMessage, nowMs: number | un
   if (status === 'held' || nowMs === undefined || dueMs === undefined || dueMs <= sentMs) return 0.5;
   return Math.max(0, Math.min(status === 'lost' ? 0.5 : 1, (nowMs - sentMs) / (dueMs - sentMs)));
 }
-
-const MESSAGES_PER_LINK_MAX = 4;
 
 /**
  * Keeps a few messages of each link, and heartbeats last of all. The last one that is kept stands for the rest, and gives way

@@ -2,14 +2,22 @@
 import type { ReactNode, SVGProps } from 'react';
 import type { Frame, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { Client } from './client.tsx';
-import { layOutRing, PITCH, type PlacedMessage, placeMessages, type Ring } from './cluster-layout.ts';
+import {
+  type Area,
+  layOutRing,
+  LINE_HEIGHT,
+  measureLink,
+  PITCH,
+  type PlacedMessage,
+  placeLabel,
+  placeMessages,
+  type Ring,
+} from './cluster-layout.ts';
 import {
   At,
   Box,
-  EntryBox,
   Glyph,
   type IconName,
-  type Point,
   Sample,
   type Selection,
   Sign,
@@ -20,8 +28,7 @@ import {
 
 export interface ClusterProps {
   readonly frame: Frame;
-  /** The run that the frame belongs to. Without it, the client is not drawn. */
-  readonly trace?: Trace;
+  readonly trace: Trace;
   /** The moment to draw, at or after the time of the frame. */
   readonly nowMs: number;
   readonly selection: Selection;
@@ -34,7 +41,13 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
   const ids = frame.servers.map(({ id }) => id);
   const ring = layOutRing(ids, useIsPhone());
   const messageId = selection?.kind === 'message' ? selection.id : undefined;
-  const messages = placeMessages(frame.pending, ring, isStill ? undefined : nowMs, messageId);
+  const labels = [
+    ...frame.servers.map((server) => layOutLabel(server, ring).area),
+    ...frame.links
+      .filter(({ fault }) => fault !== 'cut')
+      .map(({ from, to }) => ({ centre: measureLink(ring, from, to).centre, halfWidth: 18, halfHeight: 7 })),
+  ];
+  const messages = placeMessages(frame.pending, ring, labels, isStill ? undefined : nowMs, messageId);
   return (
     <>
       <svg
@@ -47,18 +60,13 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
         {frame.servers.map((server) => (
           <Server
             key={server.id}
-            {...{ server, ring, onSelect }}
+            {...{ server, ring, selection, onSelect }}
             nowMs={isStill ? frame.atMs : nowMs}
-            isSelected={selection?.kind === 'server' && selection.id === server.id}
           />
         ))}
-        {trace !== undefined && <Client trace={trace} frame={frame} />}
+        <Client {...{ trace, frame, nowMs }} />
         {messages.map((placed) => (
-          <InFlight
-            key={placed.message.id}
-            {...{ placed, ring, onSelect }}
-            isSelected={placed.message.id === messageId}
-          />
+          <InFlight key={placed.message.id} {...{ placed, selection, onSelect }} />
         ))}
       </svg>
       <Legend frame={frame} />
@@ -66,57 +74,49 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
   );
 }
 
+type Selector = Pick<ClusterProps, 'selection' | 'onSelect'>;
+
 /** Makes a part of the picture a button. It acts on the press, because a moving message has left by the time of the release. */
-function makeButton(
-  label: string | undefined,
-  isSelected: boolean,
-  onPress: () => void,
-): SVGProps<SVGGElement> {
+function makeButton(part: NonNullable<Selection>, { selection, onSelect }: Selector): SVGProps<SVGGElement> {
+  const isSelected = selection?.kind === part.kind && selection.id === part.id;
   return {
     role: 'button',
     tabIndex: 0,
-    'aria-label': label,
     'aria-pressed': isSelected,
-    onPointerDown: onPress,
+    onPointerDown: () => onSelect(part),
     // Screen readers send a click without a press.
-    onClick: ({ detail }) => detail === 0 && onPress(),
+    onClick: ({ detail }) => detail === 0 && onSelect(part),
     onKeyDown: (event) => {
       // Once a part is selected, these keys are left to the page.
       if (isSelected || (event.key !== 'Enter' && event.key !== ' ')) return;
       event.preventDefault();
-      event.stopPropagation();
-      onPress();
+      onSelect(part);
     },
   };
 }
 
 /** A cut is marked near the server that has lost more links. If one direction still works, an arrowhead shows which. */
 function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring: Ring }): ReactNode {
-  const [[ax, ay], [bx, by]] = [ring.places.get(a) ?? [0, 0], ring.places.get(b) ?? [0, 0]];
-  const faults = frame.links.filter(({ from, to }) => (from === a && to === b) || (from === b && to === a));
+  const listFaults = (id: number): Frame['links'] =>
+    frame.links.filter(({ from, to }) => from === id || to === id);
+  const faults = listFaults(a).filter(({ from, to }) => from === b || to === b);
   const cuts = faults.filter(({ fault }) => fault === 'cut');
   const isDown = frame.servers.some(({ id, status }) => (id === a || id === b) && status === 'crashed');
-  const half = Math.hypot(bx - ax, by - ay) / 2 - ring.radius - 12;
-  const angle = (Math.atan2(by - ay, bx - ax) * 180) / Math.PI + (cuts[0]?.from === a ? 180 : 0);
-  const countCuts = (id: number): number =>
-    frame.links.filter(({ from, to }) => from === id || to === id).length;
-  const cutAt =
-    Math.sign(countCuts(b) - countCuts(a)) * (cuts[0]?.from === a ? -1 : 1) * Math.max(0, half - 24);
-  const dashes = isDown || cuts.length > 1 ? '2 6' : undefined;
+  const [tail, head] = cuts[0]?.from === a ? [b, a] : [a, b];
+  const { centre, length, degrees } = measureLink(ring, tail, head);
+  const half = length / 2 - ring.radius - 12;
+  const cutAt = Math.sign(listFaults(head).length - listFaults(tail).length) * Math.max(0, half - 24);
   return (
-    <At point={[(ax + bx) / 2, (ay + by) / 2]}>
-      {faults.length > 0 && (
-        <title>{faults.map(({ from, to, fault }) => `n${from} → n${to}: ${fault}`).join(', ')}</title>
-      )}
-      <g transform={`rotate(${angle})`} stroke="var(--wire)" strokeWidth={1.2}>
+    <At point={centre}>
+      <g transform={`rotate(${degrees})`} strokeWidth={1.7}>
         <Stroke
-          d={cuts.length > 0 ? `M${-half} 0H${cutAt - 7}m14 0H${half}` : `M${-half} 0H${half}`}
-          strokeDasharray={dashes}
+          d={`M${-half} 0${cuts.length > 0 ? `H${cutAt - 7}m14 0` : ''}H${half}`}
+          stroke="var(--wire)"
+          strokeWidth={1.2}
+          strokeDasharray={isDown || cuts.length > 1 ? '2 6' : undefined}
         />
-        {cuts.length > 0 && (
-          <Stroke d={`M${cutAt - 1}-6l-4 12m6 0l4-12`} stroke="var(--bad)" strokeWidth={1.7} />
-        )}
-        {cuts.length === 1 && <Stroke d={`M${half - 7}-5l7 5-7 5`} stroke="var(--muted)" strokeWidth={1.7} />}
+        {cuts.length > 0 && <Stroke d={`M${cutAt - 1}-6l-4 12m6 0l4-12`} stroke="var(--bad)" />}
+        {cuts.length === 1 && <Stroke d={`M${half - 7}-5l7 5-7 5`} stroke="var(--muted)" />}
       </g>
       {cuts.length === 0 && faults[0] !== undefined && <text className="halo">{faults[0].fault}</text>}
     </At>
@@ -143,180 +143,109 @@ export function chooseBadge({ status, role }: ServerState): IconName | undefined
   return role === 'leader' ? 'leader' : undefined;
 }
 
-interface PartProps extends Pick<ClusterProps, 'onSelect'> {
-  readonly ring: Ring;
-  readonly isSelected: boolean;
+/** The label of a server has its role in the first line, and its faults below. */
+function layOutLabel(server: ServerState, ring: Ring): { word: string; notes: string[]; area: Area } {
+  const { id, status, membership, faults } = server;
+  const word = status === 'frozen' ? status : describeRole(server);
+  const notes = membership === 'joining' || membership === 'leaving' ? [membership, ...faults] : [...faults];
+  const halfWidth = Math.max(
+    word.length * 4.3 + (chooseBadge(server) === undefined ? 4 : 15),
+    ...notes.map(({ length }) => length * 3.2),
+  );
+  return { word, notes, area: placeLabel(ring, id, halfWidth, 1 + notes.length) };
 }
 
-function Server(props: PartProps & { server: ServerState; nowMs: number }): ReactNode {
-  const { server, ring, nowMs, isSelected, onSelect } = props;
-  const { id, status, currentTerm, electionTimer: timer, membership } = server;
-  const point = ring.places.get(id) ?? [0, 0];
-  const role = describeRole(server);
-  const word = status === 'frozen' ? status : role;
-  const notes = [
-    ...(membership === 'joining' || membership === 'leaving' ? [membership] : []),
-    ...server.faults,
-  ];
+function Server(props: Selector & { server: ServerState; ring: Ring; nowMs: number }): ReactNode {
+  const { server, ring, nowMs } = props;
+  const { id, status, currentTerm, electionTimer: timer } = server;
+  const [x, y] = ring.places.get(id) ?? [0, 0];
+  const { word, notes, area } = layOutLabel(server, ring);
   const badge = chooseBadge(server);
-  const side = point[1] > ring.height * 0.56 ? 1 : -1;
-  const y = side * (ring.radius + 22);
-  // A label leans away from the ring, where the links and the neighbours are, as far as the picture allows.
-  const reach = word.length * 4.4 + (badge === undefined ? 4 : 15);
-  const lean = ring.places.size > 6 ? (point[0] - ring.width / 2) / 6 : 0;
-  const x = Math.max(reach, Math.min(ring.width - reach, point[0] + lean)) - point[0];
   const left =
-    timer === undefined || status !== 'running'
-      ? 0
-      : (timer.deadlineMs - nowMs) / (timer.deadlineMs - timer.startMs);
+    timer && status === 'running' ? (timer.deadlineMs - nowMs) / (timer.deadlineMs - timer.startMs) : 0;
   return (
     <At
-      point={point}
+      point={[x, y]}
       term={currentTerm}
-      className={`server is-${role} is-${status}`}
-      data-server={id}
-      {...makeButton(undefined, isSelected, () => onSelect({ kind: 'server', id }))}
+      className={`server is-${describeRole(server)} is-${status}`}
+      {...makeButton({ kind: 'server', id }, props)}
     >
       <circle className="outline" r={ring.radius + (left > 0 ? 10.5 : 6)} />
       {left > 0 && (
-        <circle
-          className="timer"
-          r={ring.radius + 6}
-          pathLength={1}
-          strokeDasharray={`${Math.min(1, left)} 1`}
-          transform="rotate(-90)"
-        />
+        <circle className="timer" r={ring.radius + 6} pathLength={1} strokeDasharray={`${left} 1`} />
       )}
       <circle className="body" r={ring.radius} />
       <text y={-7} className="big">{`n${id}`}</text>
       <text y={12} className="in-color">{`term ${currentTerm}`}</text>
-      {badge !== undefined && <Sign name={badge} at={[x - reach + 9, y]} paint="var(--ink)" size={15} />}
-      <text
-        x={badge === undefined ? x : x - reach + 21}
-        y={y}
-        className={`name role halo ${badge === undefined ? '' : 'start'}`}
-      >
-        {word.charAt(0).toUpperCase() + word.slice(1)}
-      </text>
-      {notes.map((note, i) => (
-        <text key={note} className="note" x={x} y={y + side * 15 * (i + 1)}>
-          {note}
+      <At point={[area.centre[0] - x, area.centre[1] - y - (notes.length * LINE_HEIGHT) / 2]}>
+        <text x={badge === undefined ? 0 : 11} className="name role halo">
+          {word.charAt(0).toUpperCase() + word.slice(1)}
         </text>
-      ))}
+        {badge !== undefined && (
+          <Sign name={badge} at={[-word.length * 4.3 - 3, 0]} paint="var(--ink)" size={15} />
+        )}
+        {notes.map((note, i) => (
+          <text key={note} className="note" y={LINE_HEIGHT * (i + 1)}>
+            {note}
+          </text>
+        ))}
+      </At>
     </At>
   );
 }
 
-const STATUS_WORDS = { inFlight: '', held: ', held', lost: ', lost' } as const;
-
 /** A message keeps to the right of its link, points at its receiver, and pulls its entries behind it. */
-function InFlight(props: PartProps & { placed: PlacedMessage }): ReactNode {
-  const { placed, ring, isSelected, onSelect } = props;
-  const { message, status, point, cargoCount, hiddenIds } = placed;
-  const [dx, dy] = placed.direction;
-  const { id, rpc, kind, entries } = message;
-  const tail = PITCH * cargoCount;
+function InFlight(props: Selector & { placed: PlacedMessage }): ReactNode {
+  const { message, status, point, cargo, degrees, hiddenIds, countPoint } = props.placed;
+  const { id, name, from, to, term, rpc, kind, entries } = message;
+  const tail = PITCH * cargo.length;
   const nose = rpc === 'heartbeat' && kind === 'request' ? 8.5 : 11.5;
-  const name = message.name + STATUS_WORDS[status];
-  const label = `${name}, from n${message.from} to n${message.to}, term ${message.term}`;
-  const behind = (distance: number): Point => [-dx * distance, -dy * distance];
-  const [nextId] = hiddenIds;
   return (
-    <>
-      <At
-        point={point}
-        term={message.term}
-        className={`message is-${status}`}
-        data-message={id}
-        {...makeButton(label, isSelected, () => onSelect({ kind: 'message', id }))}
-      >
-        <g transform={`rotate(${(Math.atan2(dy, dx) * 180) / Math.PI})`}>
+    <g className={`message is-${status}`}>
+      <At point={point} term={term} {...makeButton({ kind: 'message', id }, props)}>
+        <title>{`${name} from n${from} to n${to}, term ${term}${status === 'inFlight' ? '' : `, ${status}`}`}</title>
+        <g transform={`rotate(${degrees})`}>
           <rect className="outline" x={-14 - tail} y={-14} width={35 + tail} height={28} rx={14} />
           <Stroke d={`M0 0H${-tail}`} stroke="var(--c)" strokeWidth={1.5} />
           {status !== 'lost' && <path d={`M${nose} -4l6 4-6 4z`} fill="var(--c)" />}
           {status === 'held' && <Stroke d={`M${nose + 7} -6v12`} stroke="var(--ink)" strokeWidth={2} />}
           {status === 'lost' && <Sign name="crash" at={[nose + 4, 0]} paint="var(--bad)" size={14} />}
         </g>
-        {entries.slice(0, cargoCount).map(({ index, term }, i) =>
-          i === cargoCount - 1 && entries.length > cargoCount ? (
-            <At key={index} point={behind(tail)}>
-              <Box width={18} height={18} rx={5} fill="var(--raised)" stroke="var(--wire)" />
-              <text>⋯</text>
-            </At>
-          ) : (
-            <EntryBox
-              key={index}
-              point={behind(PITCH * (i + 1))}
-              term={term}
-              isCommitted={false}
-              width={18}
-              height={18}
-            />
-          ),
-        )}
+        {cargo.map((offset, i) => (
+          <At key={i} point={offset} term={entries[i]?.term ?? 0}>
+            <Box width={18} height={18} rx={5} className="cargo" />
+            <text className="in-color">
+              {i === cargo.length - 1 && entries.length > cargo.length ? '⋯' : entries[i]?.term}
+            </text>
+          </At>
+        ))}
         <Glyph rpc={rpc} kind={kind} />
-        <Tip name={name} placed={placed} ring={ring} />
       </At>
-      {nextId !== undefined && (
-        <At
-          point={[point[0] - dy * 23, point[1] + dx * 21]}
-          {...makeButton(`+${hiddenIds.length} more messages on this link`, false, () =>
-            onSelect({ kind: 'message', id: nextId }),
-          )}
-        >
+      {hiddenIds[0] !== undefined && (
+        <At point={countPoint} {...makeButton({ kind: 'message', id: hiddenIds[0] }, props)}>
+          <title>{`+${hiddenIds.length} more messages on this link`}</title>
           <text className="halo">{`+${hiddenIds.length}`}</text>
         </At>
       )}
-    </>
+    </g>
   );
 }
-
-/** The name of a message, on the side that faces away from the centre of the picture. */
-function Tip({ name, placed, ring }: { name: string; placed: PlacedMessage; ring: Ring }): ReactNode {
-  const { point, direction } = placed;
-  const tipWidth = name.length * 7.6 + 18;
-  const isSteep = Math.abs(direction[1]) > 0.8;
-  const outwards = (point[0] < ring.width / 2 ? -1 : 1) * (tipWidth / 2 + (isSteep ? 24 : -16));
-  const tipX =
-    Math.max(tipWidth / 2 + 6, Math.min(ring.width - tipWidth / 2 - 6, point[0] + outwards)) - point[0];
-  const tipY = isSteep && Math.abs(tipX) > tipWidth / 2 + 12 ? 0 : -38;
-  return (
-    <At point={[tipX, tipY]} className="tip">
-      <Box width={tipWidth} height={24} rx={6} fill="var(--ink)" />
-      <text className="on-fill">{name}</text>
-    </At>
-  );
-}
-
-/** The names of a request, of its positive reply and of its negative reply. */
-const LEGEND: readonly (readonly [Message['rpc'], string, string, string])[] = [
-  ['PreVote', 'PreVote', 'granted', 'refused'],
-  ['RequestVote', 'RequestVote', 'granted', 'refused'],
-  ['AppendEntries', 'AppendEntries', 'success', 'rejected'],
-  ['heartbeat', 'heartbeat', 'heartbeat reply', 'rejected'],
-  ['InstallSnapshot', 'InstallSnapshot', 'snapshot reply', 'rejected'],
-  ['other', 'other message', 'reply', 'rejected'],
-];
 
 /** Explains the shapes that are in the picture now. */
 function Legend({ frame }: { readonly frame: Frame }): ReactNode {
-  const present = LEGEND.flatMap(([rpc, ...names]) =>
-    (['request', 'accepted', 'rejected'] as const)
-      .map((kind, i) => ({ rpc, kind, name: names[i] }))
-      .filter(({ kind }) =>
-        frame.pending.some(({ message }) => message.rpc === rpc && message.kind === kind),
-      ),
-  );
+  const shapes = new Map(frame.pending.map(({ message }) => [message.rpc + message.kind, message]));
   return (
     <div className="legend cluster-legend">
-      {present.map(({ rpc, kind, name }) => (
-        <span key={rpc + kind}>
-          <Sample>
-            <Glyph rpc={rpc} kind={kind} />
-          </Sample>
-          {name}
-        </span>
-      ))}
+      {[...shapes]
+        .toSorted(([a], [b]) => b.localeCompare(a))
+        .map(([key, message]) => (
+          <span key={key}>
+            <Sample>
+              <Glyph {...message} />
+            </Sample>
+            {nameShape(message)}
+          </span>
+        ))}
       <span>
         <Sample>
           <Stroke d="M0-7A7 7 0 11-7 0" stroke="var(--muted)" strokeWidth={2.5} />
@@ -325,4 +254,12 @@ function Legend({ frame }: { readonly frame: Frame }): ReactNode {
       </span>
     </div>
   );
+}
+
+function nameShape({ rpc, kind }: Message): string {
+  if (kind === 'request') return rpc === 'other' ? 'other message' : rpc;
+  if (rpc === 'RequestVote' || rpc === 'PreVote') return kind === 'accepted' ? 'granted' : 'refused';
+  if (kind === 'rejected') return kind;
+  if (rpc === 'AppendEntries') return 'success';
+  return rpc === 'other' ? 'reply' : `${rpc} reply`;
 }

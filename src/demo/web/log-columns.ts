@@ -1,5 +1,6 @@
 /** Decides what the table of logs shows: the indexes that get a column, and the entries that were just overwritten. */
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import { findEntry, hasEntry, isSameEntry } from '../lessons/run-history.ts';
 
 /** One index, or a range of indexes that is folded into a `⋯`. */
 export interface Column {
@@ -17,11 +18,6 @@ export interface RemovedEntry extends LogEntry {
 
 /** How long a removed entry stays in view, in virtual time. */
 const REMOVED_MS = 2000;
-
-/** Returns the entry at an index, if the server has it. */
-export function findEntry({ log }: ServerState, index: number): LogEntry | undefined {
-  return log[index - (log[0]?.index ?? 0)];
-}
 
 /** Returns the index and term at which the log ends, which may be the end of the snapshot. */
 export function findLogEnd({ log, snapshot }: ServerState): Pick<LogEntry, 'index' | 'term'> {
@@ -54,11 +50,7 @@ export function findRemovedEntries(trace: Trace, frameIndex: number): readonly R
 }
 
 function lacksEntry(server: ServerState, entry: LogEntry): boolean {
-  return entry.index > findCompactedEnd(server) && !isSameEntry(entry, findEntry(server, entry.index));
-}
-
-function isSameEntry(a: LogEntry, b: LogEntry | undefined): boolean {
-  return a.term === b?.term && a.command === b.command;
+  return entry.index > findCompactedEnd(server) && !hasEntry(server, entry);
 }
 
 /**

@@ -1,13 +1,13 @@
 /** The logs of all servers, aligned by index as in Figures 6 to 8 of the paper. */
-import { type CSSProperties, type ReactNode, useMemo, useState } from 'react';
+import { type ReactNode, useMemo, useState } from 'react';
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import { findEntry } from '../lessons/run-history.ts';
 import { chooseBadge, describeRole, findLeader } from './cluster.tsx';
 import { Icon, type Selection, Term, termStyle, useIsPhone } from './glyphs.tsx';
 import {
   chooseColumns,
   type Column,
   findCompactedEnd,
-  findEntry,
   findRemovedEntries,
   type RemovedEntry,
 } from './log-columns.ts';
@@ -38,7 +38,11 @@ export function Logs(props: LogsProps): ReactNode {
   const arriving = pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   )?.message;
-  const columns = chooseColumns(servers, listMarked(servers, removed, isUnfolded), capacity);
+  // Folded logs still show where the removed entries of each server begin.
+  const marked = isUnfolded
+    ? [...removed, ...servers.flatMap(({ log }) => log)]
+    : removed.filter(({ server }, i) => server !== removed[i - 1]?.server || i === removed.length - 1);
+  const columns = chooseColumns(servers, [...new Set(marked.map(({ index }) => index))], capacity);
   const size = ballots.length > 0 ? 'flat' : servers.length > 5 ? 'low' : '';
   return (
     <>
@@ -53,7 +57,7 @@ export function Logs(props: LogsProps): ReactNode {
           className={`logs ${size} ${columns.length > 3 ? 'long' : ''} ${isUnfolded ? 'unfolded' : ''}`}
           aria-label="The logs, aligned by index"
         >
-          <Heading columns={columns} servers={servers} onUnfold={() => setUnfolded(true)} />
+          <Heading columns={columns} onUnfold={() => setUnfolded(true)} />
           <tbody>
             {servers.map((server) => (
               <Row
@@ -62,7 +66,6 @@ export function Logs(props: LogsProps): ReactNode {
                 isSelected={server === chosen}
                 removed={removed.filter((entry) => entry.server === server.id)}
                 arriving={arriving?.to === server.id ? arriving.entries : []}
-                onUnfold={() => setUnfolded(true)}
               />
             ))}
           </tbody>
@@ -79,56 +82,28 @@ export function Logs(props: LogsProps): ReactNode {
   );
 }
 
-/** Lists the indexes that must get a column: where each server's removed entries begin, or all of them when unfolded. */
-function listMarked(
-  servers: readonly ServerState[],
-  removed: readonly RemovedEntry[],
-  isUnfolded: boolean,
-): readonly number[] {
-  const entries = isUnfolded
-    ? [...removed, ...servers.flatMap(({ log }) => log)]
-    : [
-        ...servers.flatMap(({ id }) => removed.find(({ server }) => server === id) ?? []),
-        ...removed.slice(-1),
-      ];
-  return [...new Set(entries.map(({ index }) => index))];
-}
-
-function Heading(props: {
-  columns: readonly Column[];
-  servers: readonly ServerState[];
-  onUnfold: () => void;
-}): ReactNode {
-  const { columns, servers, onUnfold } = props;
-  // Indexes before this one exist only in snapshots, so there is nothing to unfold.
-  const oldest = Math.min(...servers.map(({ log }) => log[0]?.index ?? Infinity));
+function Heading({ columns, onUnfold }: { columns: readonly Column[]; onUnfold: () => void }): ReactNode {
   return (
     <thead>
       <tr>
-        <th scope="col">index</th>
+        <th>index</th>
         {columns.map(({ first, last, isFolded }) => (
-          <th key={first} scope="col" className={isFolded ? 'fold' : 'index'}>
-            {!isFolded ? (
-              first
-            ) : last < oldest ? (
-              '⋯'
-            ) : (
-              <button
-                aria-label={`Show indexes ${first} to ${last}`}
-                title={`Show indexes ${first} to ${last}`}
-                onClick={onUnfold}
-              >
+          <th key={first} className={isFolded ? 'fold' : 'index'}>
+            {isFolded ? (
+              <button aria-label={`Show indexes ${first} to ${last}`} onClick={onUnfold}>
                 ⋯
               </button>
+            ) : (
+              first
             )}
           </th>
         ))}
-        <th scope="col" className="known">
-          next<span>Index</span>
-        </th>
-        <th scope="col" className="known">
-          match<span>Index</span>
-        </th>
+        {['next', 'match'].map((word) => (
+          <th key={word} className="known">
+            {word}
+            <span>Index</span>
+          </th>
+        ))}
       </tr>
     </thead>
   );
@@ -144,7 +119,6 @@ interface RowProps {
   readonly arriving: readonly LogEntry[];
   readonly isSelected: boolean;
   readonly onSelect: LogsProps['onSelect'];
-  readonly onUnfold: () => void;
 }
 
 function Row(props: RowProps): ReactNode {
@@ -155,9 +129,8 @@ function Row(props: RowProps): ReactNode {
   const compactedCount = columns.filter(({ last }) => last <= compactedEnd).length;
   const progress = source?.progress.find((each) => each.id === id);
   const mark = (index: number): string => (index === commitIndex && status !== 'crashed' ? 'commit' : '');
-  const snapshotText = `Snapshot up to index ${snapshot?.lastIncludedIndex}, term ${snapshot?.lastIncludedTerm}`;
   return (
-    <tr data-log={id} data-commit-index={commitIndex} className={`is-${status}`}>
+    <tr data-log={id} className={`is-${status}`}>
       <th scope="row" className={mark(0)}>
         <button
           aria-pressed={isSelected}
@@ -170,14 +143,11 @@ function Row(props: RowProps): ReactNode {
       </th>
       {compactedCount > 0 && (
         <td colSpan={compactedCount} className={mark(compactedEnd)} data-snapshot={compactedEnd}>
-          <div
-            className="cell snapshot committed"
-            style={termStyle(snapshot?.lastIncludedTerm ?? 0)}
-            title={snapshotText}
-          >
-            <b>{snapshot?.lastIncludedTerm}</b>
-            <span>{compactedCount > 1 ? 'snapshot' : 'snap.'}</span>
-          </div>
+          <Entry
+            entry={{ index: compactedEnd, term: snapshot?.lastIncludedTerm ?? 0, command: 'snapshot' }}
+            look="snapshot committed"
+            remark="It replaces the log up to here."
+          />
         </td>
       )}
       {columns.slice(compactedCount).map((column) => (
@@ -186,11 +156,7 @@ function Row(props: RowProps): ReactNode {
         </td>
       ))}
       {[progress?.nextIndex, progress?.matchIndex].map((value, i) => (
-        <td
-          key={i}
-          className={value === undefined ? 'known muted' : 'known'}
-          title={source && `What the leader n${source.id} has recorded`}
-        >
+        <td key={i} className={value === undefined ? 'known muted' : 'known'}>
           {value ?? '–'}
         </td>
       ))}
@@ -198,55 +164,44 @@ function Row(props: RowProps): ReactNode {
   );
 }
 
-function Cell({ server, column, removed, arriving, onUnfold }: RowProps & { column: Column }): ReactNode {
-  const { first: index, last, isFolded } = column;
+function Cell({ server, column, removed, arriving }: RowProps & { column: Column }): ReactNode {
+  const index = column.first;
   const entry = findEntry(server, index);
-  if (isFolded)
-    return (
-      entry && (
-        <div className="folded" data-folded={`${index}-${last}`} onClick={onUnfold}>
-          ⋯
-        </div>
-      )
-    );
+  if (column.isFolded) return entry && <div className="folded">⋯</div>;
   const old = removed.find((each) => each.index === index);
-  const isArriving = arriving.some((each) => each.index === index);
+  const outline = arriving.some((each) => each.index === index) ? 'arriving' : '';
   const isCommitted = index <= server.commitIndex;
+  if (entry === undefined && old === undefined)
+    return <div className={`cell ${outline}`}>{outline && <span>in flight</span>}</div>;
   return (
     <>
       {entry !== undefined && (
-        <div
-          className={`cell ${isCommitted ? 'committed' : 'uncommitted'} ${isArriving ? 'arriving' : ''}`}
-          style={termStyle(entry.term)}
-          title={`Index ${index}, term ${entry.term}: ${entry.command}. n${server.id} ${isCommitted ? 'knows' : 'does not know'} it to be committed.`}
-          data-index={index}
-          data-term={entry.term}
-        >
-          <b>{entry.term}</b>
-          <span style={fitText(entry.command)}>{entry.command}</span>
-        </div>
+        <Entry
+          entry={entry}
+          look={`${isCommitted ? 'committed' : 'uncommitted'} ${outline}`}
+          remark={`n${server.id} ${isCommitted ? 'knows' : 'does not know'} it to be committed.`}
+        />
       )}
-      {entry === undefined && old === undefined && (
-        <div className={`cell ${isArriving ? 'arriving' : ''}`}>{isArriving && <span>in flight</span>}</div>
-      )}
-      {old !== undefined && (
-        <del
-          className="cell removed"
-          style={termStyle(old.term)}
-          data-removed={index}
-          title={`Index ${index}, term ${old.term}: ${old.command} was ${old.cause}.`}
-        >
-          <b>{old.term}</b>
-          <span style={fitText(old.command)}>{old.command}</span>
-        </del>
-      )}
+      {old !== undefined && <Entry entry={old} look="removed" remark={`It was ${old.cause}.`} />}
     </>
   );
 }
 
-/** Makes a long command smaller, so that it fits the width of its cell. */
-function fitText({ length }: string): CSSProperties | undefined {
-  return length > 5 ? { fontSize: `clamp(0.5rem, ${Math.floor(165 / length)}cqw, 0.75rem)` } : undefined;
+/** A long command is written smaller, so that it fits the width of its cell. */
+function Entry({ entry, look, remark }: { entry: LogEntry; look: string; remark: string }): ReactNode {
+  const { index, term, command } = entry;
+  const Tag = look === 'removed' ? 'del' : 'div';
+  const fontSize = `clamp(0.5rem, ${Math.floor(155 / Math.max(5, command.length))}cqw, var(--command))`;
+  return (
+    <Tag
+      className={`cell ${look}`}
+      style={termStyle(term)}
+      title={`Index ${index}, term ${term}: ${command}. ${remark}`}
+    >
+      <b>{term}</b>
+      <span style={{ fontSize }}>{command}</span>
+    </Tag>
+  );
 }
 
 /** Says in words what the struck-out entries mean. */

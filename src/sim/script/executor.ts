@@ -30,7 +30,8 @@ import { visitRecorder } from '../time-travel/visits.ts';
 import { type FollowedWrite, followWrite, seenIn } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
 
-const REQUEST_TIMEOUT_MS = 5000;
+/** How long a client waits for the response to a request. */
+export const REQUEST_TIMEOUT_MS = 5000;
 /** The timeout of a change. To remove a half-added node again may take a little longer. */
 const CHANGE_TIMEOUT_MS = 15_000;
 /** In a cluster that was slowed down, a request must outlast an election or two, and both timeouts are this many times as long. */

@@ -43,10 +43,12 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
       return command === undefined ? [] : [{ html, index, term: Number(term), command }];
     });
   return {
-    entries: read(/data-index[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(({ html, ...entry }) => ({
-      ...entry,
-      isFilled: html.includes('cell committed'),
-    })),
+    entries: read(/class="cell (?:un)?committed[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(
+      ({ html, ...entry }) => ({
+        ...entry,
+        isFilled: html.includes('cell committed'),
+      }),
+    ),
     struckOut: read(/<del[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(({ index, term, command }) => ({
       index,
       term,

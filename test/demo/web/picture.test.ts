@@ -1,6 +1,9 @@
 /** The rules of the pictures, on traces that are written by hand. */
+import { createElement } from 'react';
+import { renderToStaticMarkup } from 'react-dom/server';
 import { expect, test } from 'vitest';
-import { layOutRing, PITCH, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
+import { Client } from '../../../src/demo/web/client.tsx';
+import { layOutRing, PITCH, placeLabel, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
 import { findLeader } from '../../../src/demo/web/cluster.tsx';
 import { findSplitVote } from '../../../src/demo/web/votes.tsx';
 import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
@@ -112,7 +115,7 @@ test('votes are shown while candidates compete, and no longer once one of them h
   expect(findSplitVote(trace, 1)).toEqual([]);
 });
 
-test.each([2, 3, 5, 7, 9])('messages between %i servers do not cover each other', (count) => {
+test.each([2, 3, 5, 7, 9])('messages between %i servers cover neither each other nor a label', (count) => {
   const ids = Array.from({ length: count }, (_, i) => i + 1);
   const pending = ids
     .slice(1)
@@ -122,8 +125,16 @@ test.each([2, 3, 5, 7, 9])('messages between %i servers do not cover each other'
       createHeld(3 * id + 2, id, 1),
     ]);
   for (const isPhone of [false, true]) {
-    const points = placeMessages(pending, layOutRing(ids, isPhone), 0, undefined).map(({ point }) => point);
+    const ring = layOutRing(ids, isPhone);
+    const labels = ids.map((id) => placeLabel(ring, id, 43, 1));
+    const points = placeMessages(pending, ring, labels, 0, undefined).map(({ point }) => point);
     expect(points).toHaveLength(pending.length);
+    for (const { centre, halfWidth, halfHeight } of labels)
+      expect(
+        points.filter(
+          ([x, y]) => Math.abs(x - centre[0]) < halfWidth + 5 && Math.abs(y - centre[1]) < halfHeight + 8,
+        ),
+      ).toEqual([]);
     const distances = points.flatMap(([x, y], i) =>
       points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)),
     );
@@ -136,9 +147,30 @@ test('every message of a crowded link can be reached', () => {
   const seen = new Set<number>();
   let selectedId: number | undefined;
   for (const _ of pending) {
-    const placed = placeMessages(pending, layOutRing([1, 2, 3], false), 0, selectedId);
+    const placed = placeMessages(pending, layOutRing([1, 2, 3], false), [], 0, selectedId);
     for (const { message } of placed) seen.add(message.id);
     [selectedId] = placed.flatMap(({ hiddenIds }) => hiddenIds);
   }
   expect(seen.size).toBe(pending.length);
 });
+
+test.each([
+  { nowMs: 4999, responseMs: undefined, answer: 'waiting…' },
+  { nowMs: 5000, responseMs: undefined, answer: 'timed out' },
+  { nowMs: 9000, responseMs: 20, answer: 'ok' },
+  { nowMs: 9000, responseMs: 7000, answer: 'timed out' },
+])(
+  'at $nowMs ms, with a response at $responseMs, the client says $answer',
+  ({ nowMs, responseMs, answer }) => {
+    const request = { kind: 'request', id: 1, server: 1, text: 'set x=1' } as const;
+    const response = { ...request, kind: 'response', outcome: 'ok', text: 'ok', entry: undefined } as const;
+    const frame = {
+      ...createFrame(responseMs ?? 1),
+      occurrences: responseMs === undefined ? [] : [response],
+    };
+    const trace = [{ ...createFrame(0), occurrences: [request] }, frame];
+    expect(renderToStaticMarkup(createElement(Client, { trace, frame, nowMs }))).toContain(
+      `to n1: ${answer}`,
+    );
+  },
+);
