@@ -2,7 +2,7 @@
  * The shapes that all pictures share. A colour always means a term: `termStyle` sets the CSS variable `--c`, and the shapes
  * inside that element paint with it.
  */
-import { type CSSProperties, type ReactNode, type SVGProps, useCallback, useSyncExternalStore } from 'react';
+import { type CSSProperties, type ReactNode, type SVGProps, useSyncExternalStore } from 'react';
 import type { Message } from '../../sim/time-travel/trace.ts';
 
 /** What the learner has selected, and the inspector shows. */
@@ -11,31 +11,23 @@ export type Selection = { readonly kind: 'server' | 'message'; readonly id: numb
 /** A position in the coordinates of an SVG picture. */
 export type Point = readonly [x: number, y: number];
 
-/** Returns the CSS colour of a term. Six colours repeat, and term 0 is grey. */
-export function termColor(term: number): string {
-  return term > 0 ? `var(--t${((term - 1) % 6) + 1})` : 'var(--muted)';
-}
-
-/** Returns the style that gives an element and its children the colour of a term. */
+/** Returns the style that gives an element and its children the colour of a term. Six colours repeat, and term 0 is grey. */
 export function termStyle(term: number): CSSProperties & { readonly '--c': string } {
-  return { '--c': termColor(term) };
+  return { '--c': term > 0 ? `var(--t${((term - 1) % 6) + 1})` : 'var(--muted)' };
 }
 
-/** Follows a media query. Outside a browser, no query matches. */
+/** Evaluates a media query, again whenever the window changes its size. Outside a browser, no query matches. */
 export function useMedia(query: string): boolean {
-  const subscribe = useCallback(
-    (onChange: () => void) => {
-      const list = matchMedia(query);
-      list.addEventListener('change', onChange);
-      return () => list.removeEventListener('change', onChange);
-    },
-    [query],
-  );
   return useSyncExternalStore(
-    subscribe,
+    watchSize,
     () => matchMedia(query).matches,
     () => false,
   );
+}
+
+function watchSize(onChange: () => void): () => void {
+  addEventListener('resize', onChange);
+  return () => removeEventListener('resize', onChange);
 }
 
 /** Whether the page has one column. */
@@ -92,11 +84,11 @@ export function At(props: SVGProps<SVGGElement> & { point: Point; term?: number 
   return <g transform={`translate(${point[0]} ${point[1]})`} style={termStyle(term)} {...rest} />;
 }
 
-/** A log entry in an SVG picture: its term, and its command if one is given. It is filled once it is committed. */
+/** A log entry in an SVG picture: its term and its command. It is filled once it is committed. */
 export function EntryBox(props: {
   point: Point;
   term: number;
-  command?: string;
+  command: string;
   isCommitted: boolean;
   width: number;
   height: number;
@@ -105,27 +97,21 @@ export function EntryBox(props: {
   const paint = isCommitted
     ? { fill: 'var(--c)' }
     : { fill: 'var(--tint)', stroke: 'var(--c)', strokeWidth: 1.2, strokeDasharray: '3.5 2.5' };
-  const className = `${height > 20 ? 'name' : ''} ${isCommitted ? 'on-fill' : 'in-color'}`;
   return (
     <At point={point} term={term}>
       <Box width={width} height={height} rx={5} {...paint} />
-      <text y={command === undefined ? 0.5 : -7.5} className={className}>
+      <text y={-7.5} className={isCommitted ? 'name on-fill' : 'name in-color'}>
         {term}
       </text>
-      {command !== undefined && (
-        <text y={8.5} style={{ fill: isCommitted ? 'var(--page)' : 'var(--text)' }}>
-          {command}
-        </text>
-      )}
+      <text y={8.5} style={{ fill: isCommitted ? 'var(--page)' : 'var(--text)' }}>
+        {command}
+      </text>
     </At>
   );
 }
 
-/** The part of a message that decides its shape. */
-export type MessageType = Pick<Message, 'rpc' | 'kind'>;
-
 /** The shape tells the RPC. A request is filled, and a reply is outlined with ✓ or ✕. */
-export function Glyph({ rpc, kind }: MessageType): ReactNode {
+export function Glyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
   const isReply = kind !== 'request';
   const paint = isReply
     ? { fill: 'var(--raised)', stroke: 'var(--c)', strokeWidth: 1.7 }

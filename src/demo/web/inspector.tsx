@@ -43,10 +43,10 @@ export function Inspector({ frame, selection, reception, actions, onCommand }: I
   );
 }
 
-function Fields({ fields }: { fields: readonly { name: string; value: ReactNode }[] }): ReactNode {
+function Fields({ fields }: { fields: readonly (readonly [name: string, value: ReactNode])[] }): ReactNode {
   return (
     <dl className="fields">
-      {fields.map(({ name, value }) => (
+      {fields.map(([name, value]) => (
         <div key={name}>
           <dt>{name}</dt>
           <dd>{value}</dd>
@@ -78,7 +78,7 @@ function ServerDetails({ server, frame }: { server: ServerState; frame: Frame })
         </span>
         <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
       </h2>
-      <Fields fields={Object.entries(state).map(([name, value]) => ({ name, value }))} />
+      <Fields fields={Object.entries(state)} />
       <p>
         <Prose text={describeSituation(server, frame)} />
       </p>
@@ -107,32 +107,24 @@ function describeSituation(server: ServerState, frame: Frame): string {
   return `As far as n${id} knows, index ${index} (term ${term}) is on ${count} of ${frame.servers.length} servers. It cannot mark it as committed yet.`;
 }
 
-const STATUS_WORDS = { inFlight: '', held: 'held · ', lost: 'lost · ' } as const;
-
 function MessageDetails(props: { pending: PendingMessage; reception: Reception | undefined }): ReactNode {
   const { message, status } = props.pending;
-  const { name, rpc, kind, term, from, to, entries, note } = message;
+  const { term, from, to, entries, note } = message;
   const [first] = entries;
-  const fields: { name: string; value: ReactNode }[] = [...message.fields];
+  const fields = message.fields.map(({ name, value }): [string, ReactNode] => [name, value]);
   if (first !== undefined) {
-    const value =
-      entries.length === 1 ? (
-        <>
-          {first.command}, <Term term={first.term} />
-        </>
-      ) : (
-        `index ${first.index} to ${entries.at(-1)?.index}`
-      );
+    const range = `index ${first.index} to ${entries.at(-1)?.index}`;
+    const text = entries.length > 1 ? range : <Prose text={`${first.command}, term ${first.term}`} />;
     // Figure 2 lists the entries before leaderCommit, which is the last argument.
-    fields.splice(-1, 0, { name: 'entries', value });
+    fields.splice(-1, 0, ['entries', text]);
   }
   return (
     <>
       <h2>
         <Sample term={term}>
-          <Glyph rpc={rpc} kind={kind} />
+          <Glyph {...message} />
         </Sample>
-        {name} <small>{`${STATUS_WORDS[status]}n${from} → n${to}`}</small>
+        {message.name} <small>{`${status === 'inFlight' ? '' : `${status} · `}n${from} → n${to}`}</small>
       </h2>
       <Fields fields={fields} />
       {status !== 'lost' && props.reception !== undefined && (

@@ -1,6 +1,6 @@
 /** The timeline of a run: its terms and events, and the controls of time. */
-import { type ReactNode, useMemo } from 'react';
-import type { Frame, Trace, Violation } from '../../sim/time-travel/trace.ts';
+import { type CSSProperties, type ReactNode, useMemo } from 'react';
+import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { Icon, type IconName, termStyle, useIsPhone } from './glyphs.tsx';
 
 export interface TimelineProps {
@@ -73,7 +73,10 @@ function Track(props: TimelineProps): ReactNode {
   // Nothing happens before the first election, so the track leaves out most of that time.
   const startMs = Math.max(trace[0]?.atMs ?? 0, Math.min(nowMs, (terms[0]?.atMs ?? 0) - 20));
   const spanMs = (Math.floor((endMs - startMs) / GROWTH_MS) + 1) * GROWTH_MS;
-  const percent = (ms: number): string => `${(100 * ms) / spanMs}%`;
+  const place = (fromMs: number, toMs?: number): CSSProperties => ({
+    left: `${(100 * (fromMs - startMs)) / spanMs}%`,
+    width: toMs && `${(100 * (toMs - fromMs)) / spanMs}%`,
+  });
   const violatedMs = violation && trace[violation.frameIndex]?.atMs;
   const shownMarks = spreadOut(marks, spanMs / (useIsPhone() ? 14 : 42));
   return (
@@ -82,12 +85,7 @@ function Track(props: TimelineProps): ReactNode {
         <div
           key={term}
           className="band"
-          aria-hidden="true"
-          style={{
-            ...termStyle(term),
-            left: percent(atMs - startMs),
-            width: percent((terms[i + 1]?.atMs ?? endMs) - atMs),
-          }}
+          style={{ ...termStyle(term), ...place(atMs, terms[i + 1]?.atMs ?? endMs) }}
         >
           <span>
             <span>term </span>
@@ -110,21 +108,15 @@ function Track(props: TimelineProps): ReactNode {
           key={i}
           className="mark"
           role="img"
-          aria-label={text}
           title={text}
-          style={{ left: percent(placeMs - startMs) }}
+          style={place(placeMs)}
           onClick={() => onSeek(atMs)}
         >
           <Icon name={icon} />
         </span>
       ))}
-      {violatedMs !== undefined && (
-        <i className="head violated" style={{ left: percent(violatedMs - startMs) }} />
-      )}
-      <i
-        className={`head ${nowMs >= (violatedMs ?? Infinity) ? 'violated' : ''}`}
-        style={{ left: percent(nowMs - startMs) }}
-      />
+      {violatedMs !== undefined && <i className="head violated" style={place(violatedMs)} />}
+      <i className={nowMs >= (violatedMs ?? Infinity) ? 'head violated' : 'head'} style={place(nowMs)} />
     </div>
   );
 }
@@ -133,31 +125,24 @@ function Track(props: TimelineProps): ReactNode {
 function summarize(trace: Trace): { terms: { term: number; atMs: number }[]; marks: Mark[] } {
   const terms: { term: number; atMs: number }[] = [];
   const marks: Mark[] = [];
-  for (const [i, frame] of trace.entries()) {
+  for (const [i, { atMs, servers, links }] of trace.entries()) {
     const before = trace[i - 1];
-    if (frame.servers === before?.servers && frame.links === before.links) continue;
-    const term = Math.max(...frame.servers.map(({ currentTerm }) => currentTerm));
-    if (term > (terms.at(-1)?.term ?? 0)) terms.push({ term, atMs: frame.atMs });
-    if (before !== undefined) marks.push(...findEvents(before, frame));
+    const moreFaults = links.length - (before?.links ?? links).length;
+    if (moreFaults > 0) marks.push({ atMs, icon: 'cut', text: 'Links fail' });
+    if (moreFaults < 0) marks.push({ atMs, icon: 'check', text: 'Links are repaired' });
+    for (const server of servers === before?.servers ? [] : servers) {
+      const { id, role, status, currentTerm: term } = server;
+      const old = before?.servers.find((each) => each.id === id) ?? server;
+      if (term > (terms.at(-1)?.term ?? 0)) terms.push({ term, atMs });
+      if (role === 'leader' && old.role !== 'leader')
+        marks.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${term}` });
+      if (status === old.status) continue;
+      if (status === 'crashed') marks.push({ atMs, icon: 'crash', text: `n${id} crashes` });
+      else if (status === 'frozen') marks.push({ atMs, icon: 'pause', text: `n${id} freezes` });
+      else if (old.currentTerm > 0) marks.push({ atMs, icon: 'restart', text: `n${id} runs again` });
+    }
   }
   return { terms, marks };
-}
-
-function findEvents(before: Frame, { atMs, servers, links }: Frame): readonly Mark[] {
-  const marks: Mark[] = [];
-  for (const { id, role, status, currentTerm } of servers) {
-    const old = before.servers.find((each) => each.id === id);
-    if (old === undefined) continue;
-    if (role === 'leader' && old.role !== 'leader')
-      marks.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${currentTerm}` });
-    if (status === old.status) continue;
-    if (status === 'crashed') marks.push({ atMs, icon: 'crash', text: `n${id} crashes` });
-    else if (status === 'frozen') marks.push({ atMs, icon: 'pause', text: `n${id} freezes` });
-    else if (old.currentTerm > 0) marks.push({ atMs, icon: 'restart', text: `n${id} runs again` });
-  }
-  if (links.length > before.links.length) marks.push({ atMs, icon: 'cut', text: 'Links fail' });
-  if (links.length < before.links.length) marks.push({ atMs, icon: 'check', text: 'Links are repaired' });
-  return marks;
 }
 
 /** Moves a mark aside if it would cover the one before. A mark that would move too far joins the text of that one instead. */
