@@ -1,7 +1,7 @@
 /** The frame of the page: header, lesson, picture, side panel and timeline, and the keys that work everywhere. */
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState, useSyncExternalStore } from 'react';
 import { explainReception } from '../lessons/reception.ts';
-import { tellStory } from '../lessons/story.ts';
+import { type Story, tellStory } from '../lessons/story.ts';
 import { useClassroom } from './classroom.tsx';
 import { Cluster, findLeader } from './cluster.tsx';
 import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
@@ -11,7 +11,7 @@ import { Inspector } from './inspector.tsx';
 import { LessonPanel } from './lesson-panel.tsx';
 import { Logs } from './logs.tsx';
 import { findFrameIndex } from './pace.ts';
-import type { Player } from './player.ts';
+import type { Player, PlayerView } from './player.ts';
 import { recordProgress } from './progress.ts';
 import { SpaceTime } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
@@ -20,26 +20,13 @@ import { type Action, isAllowed, listMessageActions, listServerActions } from '.
 /** Draws the view of a player. */
 export function App({ player }: { readonly player: Player }): ReactNode {
   const view = useSyncExternalStore(player.subscribe, () => player.view);
-  const { scene, trace, violation, nowMs, isPlaying } = view;
+  const { scene, trace, nowMs, isPlaying } = view;
   const [dialog, setDialog] = useState<DialogName>();
   const [place, isSolved, answer] = [scene?.name ?? '', view.isSolved && view.isOwnRun, view.answer];
   const progress = useMemo(() => recordProgress(place, isSolved, answer), [place, isSolved, answer]);
   useClassroom(progress);
 
-  // A violation opens the diagram. The learner's own choice lasts until the scene or the violation changes.
-  const situation = `${scene?.address} ${violation?.text}`;
-  const [choice, setChoice] = useState({ situation, showsDiagram: false });
-  const wantsDiagram = choice.situation === situation ? choice.showsDiagram : violation !== undefined;
-  const showsDiagram = wantsDiagram && !isPlaying && trace.length > 0;
-  const broken = scene?.position.broken;
-  const story = useMemo(
-    () => (showsDiagram ? tellStory(trace, violation, broken) : undefined),
-    [showsDiagram, trace, violation, broken],
-  );
-  const setDiagram = (isShown: boolean): void => {
-    if (isShown) player.setPlaying(false);
-    setChoice({ situation, showsDiagram: isShown });
-  };
+  const [story, setDiagram] = useDiagram(player, view);
   // Moving through time leaves the diagram, which does not move.
   const playOrPause = (): void => {
     setDiagram(false);
@@ -60,7 +47,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     '[': () => player.setSpeed(view.speed / 2),
     ']': () => player.setSpeed(view.speed * 2),
     u: () => void player.undo(),
-    v: () => setDiagram(!showsDiagram),
+    v: () => setDiagram(story === undefined),
     '?': () => setDialog('glossary'),
   });
 
@@ -69,8 +56,8 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   if (scene === undefined || frame === undefined) return <Placeholder failure={view.notice} />;
   const shared = { player, view, scene, frame, solved: progress.solved, onDialog: setDialog };
   const toggle = (
-    <button className="view-toggle" onClick={() => setDiagram(!showsDiagram)}>
-      {showsDiagram ? 'Show cluster' : 'Diagram'}
+    <button className="view-toggle" onClick={() => setDiagram(story === undefined)}>
+      {story === undefined ? 'Diagram' : 'Show cluster'}
     </button>
   );
   return (
@@ -90,6 +77,26 @@ export function App({ player }: { readonly player: Player }): ReactNode {
       {dialog !== undefined && <Dialogs name={dialog} {...shared} />}
     </div>
   );
+}
+
+/** Returns the story of the diagram while that is shown, and a function that shows or hides it. */
+function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isShown: boolean) => void] {
+  const { scene, trace, violation, isPlaying } = view;
+  // A violation opens the diagram. The learner's own choice lasts until the scene or the violation changes.
+  const situation = `${scene?.address} ${violation?.text}`;
+  const [choice, setChoice] = useState({ situation, isShown: false });
+  const isWanted = choice.situation === situation ? choice.isShown : violation !== undefined;
+  const isVisible = isWanted && !isPlaying && trace.length > 0;
+  const broken = scene?.position.broken;
+  const story = useMemo(
+    () => (isVisible ? tellStory(trace, violation, broken) : undefined),
+    [isVisible, trace, violation, broken],
+  );
+  const setDiagram = (isShown: boolean): void => {
+    if (isShown) player.setPlaying(false);
+    setChoice({ situation, isShown });
+  };
+  return [story, setDiagram];
 }
 
 /** Takes the place of a scene that is still being played to its start, or that has failed to open. */
