@@ -9,6 +9,7 @@ export function Prose({ text }: { readonly text: string }): ReactNode {
   return formatText(text);
 }
 
+/** Does the same as {@link Prose}, for use in an expression. */
 export function formatText(text: string): ReactNode {
   return text.split(MARKUP).map((part, i) => {
     if (i % 2 === 0) return part;
