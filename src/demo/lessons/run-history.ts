@@ -1,4 +1,5 @@
 /** Reduces a trace to what happened in it. Moments are positions of frames, because a trace need not have a real clock. */
+import { findEntry, isSameEntry } from '../../sim/time-travel/safety.ts';
 import type { LogEntry, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 
 /** A message that arrived, with the frames in which it was sent and received. */
@@ -8,12 +9,17 @@ export interface Delivery {
   readonly receivedAt: number;
 }
 
-/** A change of one server. The state in the first frame counts as a change from nothing. */
-export interface RunEvent {
-  readonly kind: 'elected' | 'crashed' | 'appended' | 'removed' | 'committed' | 'applied';
+/** One server after one frame. */
+export interface Moment {
   readonly at: number;
-  /** The server after the change. */
   readonly server: ServerState;
+}
+
+type RoleChange = 'campaigned' | 'elected' | 'crashed' | 'restarted';
+
+/** A change of one server. The state in the first frame counts as a change from nothing. */
+export interface RunEvent extends Moment {
+  readonly kind: RoleChange | 'appended' | 'removed' | 'committed' | 'applied';
   readonly entry?: LogEntry;
 }
 
@@ -57,10 +63,11 @@ function listChanges(before: ServerState | undefined, server: ServerState, at: n
   };
   const between = (from: number, to: number): readonly LogEntry[] =>
     from < to ? server.log.filter(({ index }) => index > from && index <= to) : [];
-  if (isLeading(server) && !(isLeading(before) && before?.currentTerm === server.currentTerm))
-    events.push({ kind: 'elected', at, server });
-  if (server.status === 'crashed' && before?.status !== 'crashed')
-    events.push({ kind: 'crashed', at, server });
+  const isNewRole = server.role !== before?.role || server.currentTerm !== before.currentTerm;
+  const [isDown, wasDown] = [server.status === 'crashed', before?.status === 'crashed'];
+  if (isDown !== wasDown) events.push({ kind: isDown ? 'crashed' : 'restarted', at, server });
+  if (isNewRole && server.role === 'candidate') events.push({ kind: 'campaigned', at, server });
+  if (isNewRole && isLeading(server)) events.push({ kind: 'elected', at, server });
   if (server.log !== before?.log) {
     const compacted = server.snapshot?.lastIncludedIndex ?? 0;
     add('removed', before?.log.filter((entry) => entry.index > compacted && !hasEntry(server, entry)) ?? []);
@@ -75,48 +82,35 @@ function listChanges(before: ServerState | undefined, server: ServerState, at: n
 }
 
 /** Returns the state of a server in a frame. */
-export function findServer(trace: Trace, at: number, id: number | undefined): ServerState | undefined {
+export function findServer(trace: Trace, at: number, id: number): ServerState | undefined {
   return trace[at]?.servers.find((server) => server.id === id);
-}
-
-/** Returns the entry at an index, unless the log ends before it or a snapshot has replaced it. */
-export function findEntry(server: ServerState | undefined, index: number): LogEntry | undefined {
-  return server?.log[index - (server.log[0]?.index ?? 1)];
-}
-
-/** Compares the commands too, because index and term identify an entry only while Raft's rules hold. */
-export function isSameEntry(a: LogEntry | undefined, b: LogEntry | undefined): boolean {
-  return a !== undefined && a.index === b?.index && a.term === b.term && a.command === b.command;
 }
 
 /** Whether the entry is in the server's log. */
 export function hasEntry(server: ServerState | undefined, entry: LogEntry): boolean {
-  return isSameEntry(entry, findEntry(server, entry.index));
+  return server !== undefined && isSameEntry(entry, findEntry(server, entry.index));
 }
 
 /** Whether the server believes that it is the leader. */
-export function isLeading(server: ServerState | undefined): boolean {
-  return server?.role === 'leader' && server.status !== 'crashed';
+export function isLeading(server: ServerState): boolean {
+  return server.role === 'leader' && server.status !== 'crashed';
 }
 
 /** Returns the events of one kind that concern an entry. */
 export function listEvents(
   { events }: History,
   kind: RunEvent['kind'],
-  entry: LogEntry | undefined,
+  entry: LogEntry,
 ): readonly RunEvent[] {
-  return events.filter((event) => event.kind === kind && isSameEntry(event.entry, entry));
+  return events.filter(
+    (event) => event.kind === kind && event.entry?.index === entry.index && isSameEntry(entry, event.entry),
+  );
 }
 
-/** Returns the event of one kind, such as its election, that a server had in its current term. */
-export function findInTerm(
-  { events }: History,
-  kind: RunEvent['kind'],
-  state: ServerState | undefined,
-): RunEvent | undefined {
+/** Returns the election that a server won in its current term. */
+export function findElection({ events }: History, { id, currentTerm }: ServerState): RunEvent | undefined {
   return events.find(
-    ({ kind: other, server }) =>
-      other === kind && server.id === state?.id && server.currentTerm === state.currentTerm,
+    ({ kind, server }) => kind === 'elected' && server.id === id && server.currentTerm === currentTerm,
   );
 }
 
@@ -124,7 +118,7 @@ export function findInTerm(
 export function listReplies(
   { deliveries }: History,
   rpc: Message['rpc'],
-  { at, server }: RunEvent,
+  { at, server }: Moment,
 ): readonly Delivery[] {
   return deliveries.filter(
     ({ message, receivedAt }) =>
@@ -151,7 +145,7 @@ export function addRequest({ deliveries }: History, reply: Delivery): readonly D
 }
 
 /** Returns the AppendEntries requests that the server of an event received in that step or, if there are none, the heartbeats. */
-export function listCauses({ deliveries }: History, { at, server }: RunEvent): readonly Delivery[] {
+export function listCauses({ deliveries }: History, { at, server }: Moment): readonly Delivery[] {
   const requests = deliveries.filter(
     ({ message, receivedAt }) => receivedAt === at && message.to === server.id && message.kind === 'request',
   );

@@ -1,12 +1,16 @@
-/** The sentences of which stories are made. Each function returns no step if the trace does not show what it would say. */
+/**
+ * The steps of which stories are made. Each `tell` function says what one server did, and returns no step if the trace does not
+ * show it. Its text is a predicate, such as "crashes.": `narrate` adds the subject once the order of the steps is known.
+ */
+import { findEntry } from '../../sim/time-travel/safety.ts';
 import type { LogEntry, ServerState } from '../../sim/time-travel/trace.ts';
 import {
   type Delivery,
   type History,
+  type Moment,
   type RunEvent,
   addRequest,
-  findEntry,
-  findInTerm,
+  findElection,
   findServer,
   hasEntry,
   isLeading,
@@ -16,28 +20,16 @@ import {
 } from './run-history.ts';
 
 /** One lettered step of a story. */
-export interface Step {
-  /** The position of its frame in the trace. */
-  readonly at: number;
-  readonly serverId: number;
+export interface Step extends Moment {
+  /** The entry that the step is about. */
+  readonly entry?: LogEntry | undefined;
   /** A few plain words for the diagram. */
   readonly label: string;
-  /** Sentences in lesson markup. */
+  /** Lesson markup. */
   readonly text: string;
-  readonly deliveries: readonly Delivery[];
-  /** Whether the trace shows that a server did here what Raft forbids. */
-  readonly isFaulty: boolean;
-}
-
-/** Creates a step at the frame and server of an event. */
-export function createStep(
-  { at, server }: Pick<RunEvent, 'at' | 'server'>,
-  label: string,
-  text: string,
-  deliveries: readonly Delivery[] = [],
-  isFaulty = false,
-): Step {
-  return { at, serverId: server.id, label, text, deliveries, isFaulty };
+  readonly deliveries?: readonly Delivery[];
+  /** Whether the trace shows that the server did here what Raft forbids. */
+  readonly isFaulty?: boolean;
 }
 
 /** Marks a text as code. It may come from a learner, so it must not end the markup. */
@@ -46,25 +38,60 @@ export function quote(text: string): string {
 }
 
 /** Formats ids as `n1, n2 and n3`. */
-export function formatServers(ids: readonly number[]): string {
+export function formatServers(ids: readonly number[], conjunction = 'and'): string {
   const names = [...new Set(ids)].toSorted((a, b) => a - b).map((id) => `n${id}`);
-  return names.join(', ').replace(/, (?=n\d+$)/, ' and ');
+  return names.join(', ').replace(/, (?=n\d+$)/, ` ${conjunction} `);
 }
 
-/** Returns the size of the cluster, unless its membership changes: then no single number says what a majority is. */
-function countVoters({ trace }: History): number | undefined {
-  const count = trace[0]?.servers.length;
+/**
+ * Completes the sentences of steps that are in time order. A step also tells of its server's election or crash, but only if that
+ * lies between the step and its neighbour, so that the story never goes back in time.
+ */
+export function narrate(history: History, steps: readonly Step[]): readonly Step[] {
+  return steps.map((step, i) => {
+    const { at, server, deliveries = [] } = step;
+    const [name, previous, next] = [`n${server.id}`, steps[i - 1], steps[i + 1]];
+    const hasCrashed = history.events.some(
+      (event) =>
+        event.kind === 'crashed' &&
+        event.server.id === server.id &&
+        event.at > at &&
+        event.at < (next?.at ?? 0),
+    );
+    const text =
+      hasCrashed && next?.server.id !== server.id ? `${step.text} Then ${name} crashes.` : step.text;
+    const election = findElection(history, server);
+    // In the frame of its election, a server is leader only when it appends or commits.
+    const isElected =
+      election !== undefined && (election.at < at || (election.at === at && step.entry !== undefined));
+    if (!isElected || !isLeading(server)) return { ...step, text: `${name} ${text}` };
+    const term = `term ${server.currentTerm}`;
+    if (election.at > (previous?.at ?? at - 1)) {
+      const votes = listVotes(history, election);
+      return { ...step, text: `${name} wins ${term}. It ${text}`, deliveries: [...votes, ...deliveries] };
+    }
+    if (previous?.server.id === server.id) return { ...step, text: `${name} ${text}` };
+    const isDeposed = history.events.some(
+      (event) => event.kind === 'elected' && event.at < at && event.server.currentTerm > server.currentTerm,
+    );
+    const subject = isDeposed ? `${name} still acts as leader of ${term}. It` : `${name}, leader of ${term},`;
+    return { ...step, text: `${subject} ${text}` };
+  });
+}
+
+/** Returns words such as `only 2 of 5 servers` if a count is no majority. It cannot tell while the membership changes. */
+function describeMinority({ trace }: History, count: number): string | undefined {
+  const size = trace[0]?.servers.length ?? 0;
   const isFixed = trace.every(
     ({ servers }) =>
-      servers.length === count &&
+      servers.length === size &&
       servers.every(({ membership, status }) => membership === 'voter' || status === 'crashed'),
   );
-  return isFixed ? count : undefined;
+  return isFixed && count * 2 <= size ? `only ${count} of ${size} servers` : undefined;
 }
 
 /** Returns the requests and replies that won an election. */
-function listVotes(history: History, election: RunEvent | undefined): readonly Delivery[] {
-  if (election === undefined) return [];
+function listVotes(history: History, election: Moment): readonly Delivery[] {
   return listReplies(history, 'RequestVote', election).flatMap((reply) => addRequest(history, reply));
 }
 
@@ -74,236 +101,160 @@ function findLast(server: ServerState | undefined): Omit<LogEntry, 'command'> {
   return server?.log.at(-1) ?? { index, term };
 }
 
-/** Returns a positive number if log `a` is more up-to-date than log `b` (§5.4.1). */
-function compareLogs(a: ServerState | undefined, b: ServerState): number {
-  return findLast(a).term - findLast(b).term || findLast(a).index - findLast(b).index;
-}
-
 /** Tells how a leader was elected in its current term, and what was wrong with its votes. */
-export function tellElection(history: History, leader: ServerState | undefined): readonly Step[] {
-  const election = findInTerm(history, 'elected', leader);
+export function tellElection(history: History, leader: ServerState): readonly Step[] {
+  const election = findElection(history, leader);
   if (election === undefined) return [];
-  const { id, currentTerm } = election.server;
-  const label = `n${id} wins term ${currentTerm}`;
-  const replies = listReplies(history, 'RequestVote', election);
-  if (replies.length === 0)
-    return [createStep(election, `n${id} leads`, `n${id} leads term ${currentTerm}.`)];
-  const voters = new Set(replies.map(({ message }) => message.from));
-  const candidate = findServer(history.trace, election.at - 1, id) ?? election.server;
-  const ballots = replies.map(({ message: { from }, sentAt }) => ({
-    from,
-    voter: findServer(history.trace, sentAt, from),
+  const wins = `wins term ${leader.currentTerm}`;
+  const step = { ...election, label: `n${leader.id} ${wins}`, deliveries: listVotes(history, election) };
+  const own = findLast(findServer(history.trace, election.at - 1, leader.id));
+  const voters = listReplies(history, 'RequestVote', election).map(({ message: { from }, sentAt }) => ({
+    id: from,
+    ...findLast(findServer(history.trace, sentAt, from)),
   }));
-  const better = ballots.filter(({ voter }) => compareLogs(voter, candidate) > 0).map(({ from }) => from);
-  const size = countVoters(history);
-  const isMinority = size !== undefined && (voters.size + 1) * 2 <= size;
-  const votes = `votes from itself${voters.size === 1 ? ' and' : ','} ${formatServers([...voters])}`;
-  let text = `${label} with ${votes}.`;
-  if (isMinority) text = `${label} with ${votes}: only ${voters.size + 1} of ${size} servers.`;
-  else if (better.length > 0)
-    text = `${label} with ${votes}, although the log of n${better[0]} is more up-to-date.`;
-  else if (ballots.every(({ voter }) => findLast(voter).term < findLast(candidate).term))
-    text = `${label}: its last entry has a later term than that of ${formatServers([...voters]).replace(' and ', ' or ')}.`;
-  return [createStep(election, label, text, listVotes(history, election), isMinority || better.length > 0)];
+  const ids = [...new Set(voters.map(({ id }) => id))];
+  if (ids.length === 0) return [{ ...step, text: `leads term ${leader.currentTerm}.` }];
+  const votes = `${wins} with votes from itself${ids.length === 1 ? ' and' : ','} ${formatServers(ids)}`;
+  const minority = describeMinority(history, ids.length + 1);
+  if (minority !== undefined) return [{ ...step, text: `${votes}: ${minority}.`, isFaulty: true }];
+  // The last terms decide which log is more up-to-date, and then the lengths (§5.4.1).
+  const better = voters.find(({ term, index }) => (term - own.term || index - own.index) > 0);
+  if (better !== undefined)
+    return [
+      { ...step, text: `${votes}, although the log of n${better.id} is more up-to-date.`, isFaulty: true },
+    ];
+  const byTerm = `${wins}: its last entry has a later term than that of ${formatServers(ids, 'or')}.`;
+  return [{ ...step, text: voters.every(({ term }) => term < own.term) ? byTerm : `${votes}.` }];
 }
 
 /** Tells of the latest election if nobody has won it, as after a split vote. */
 export function tellOpenElection({ trace, events, deliveries }: History): readonly Step[] {
   const term = Math.max(0, ...(trace.at(-1)?.servers ?? []).map(({ currentTerm }) => currentTerm));
   if (events.some(({ kind, server }) => kind === 'elected' && server.currentTerm === term)) return [];
-  const isCandidate = ({ role, currentTerm }: ServerState): boolean =>
-    role === 'candidate' && currentTerm === term;
-  const at = trace.findIndex(({ servers }) => servers.some(isCandidate));
-  const server = trace[at]?.servers.find(isCandidate);
-  if (server === undefined) return [];
-  const ids = new Set(
-    trace.slice(at).flatMap(({ servers }) => servers.filter(isCandidate).map(({ id }) => id)),
+  const [first, ...rivals] = events.filter(
+    ({ kind, server }) => kind === 'campaigned' && server.currentTerm === term,
   );
-  const text = `${formatServers([...ids])} ${ids.size > 1 ? 'become candidates' : 'becomes a candidate'} in term ${term}. Nobody has won this election.`;
+  if (first === undefined) return [];
+  const others = rivals.length > 0 ? `, like ${formatServers(rivals.map(({ server }) => server.id))}` : '';
+  const text = `becomes a candidate in term ${term}${others}. Nobody has won this election.`;
   const votes = deliveries.filter(({ message }) => message.rpc === 'RequestVote' && message.term === term);
-  return [createStep({ at, server }, `election of term ${term}`, text, votes)];
+  return [{ ...first, label: `election of term ${term}`, text, deliveries: votes }];
 }
 
-/** Tells where entries come from and how far their leaders replicated them, in the order of their creation. */
-export function tellOrigins(history: History, entries: readonly (LogEntry | undefined)[]): readonly Step[] {
-  const origins = entries
-    .flatMap((entry) => listEvents(history, 'appended', entry).slice(0, 1))
-    .toSorted((a, b) => a.at - b.at);
-  return origins.flatMap((origin, i) => {
-    const { at, server, entry } = origin;
-    if (entry === undefined) return [];
-    const label = `${entry.command} at index ${entry.index}`;
-    const what = `${quote(entry.command)} at ${origins[i - 1]?.entry?.index === entry.index ? 'the same index' : `index ${entry.index}`}`;
-    if (at === 0 || !isLeading(server))
-      return [createStep(origin, label, `n${server.id} has ${what}, from term ${entry.term}.`)];
-    const election = findInTerm(history, 'elected', server);
-    const isNew = election !== undefined && election.at > (origins[0]?.at ?? at);
-    const copies = listEvents(history, 'appended', entry).filter(
-      (copy) => copy.server.id !== server.id && copy.server.currentTerm === entry.term,
-    );
-    const ids = new Set(copies.map((copy) => copy.server.id));
-    const isPartial = ids.size + 1 < (history.trace[at]?.servers.length ?? 0);
-    const crashAt = findInTerm(history, 'crashed', server)?.at ?? Infinity;
-    const clauses = [
-      ...(isNew ? [`wins term ${entry.term}`] : []),
-      `appends ${what}`,
-      ...(ids.size > 0 ? [`replicates it to ${formatServers([...ids])}${isPartial ? ' only' : ''}`] : []),
-      ...(crashAt < (listEvents(history, 'committed', entry)[0]?.at ?? Infinity) ? ['crashes'] : []),
-    ];
-    const predicate =
-      clauses.length > 2
-        ? `${clauses.slice(0, -1).join(', ')}, and ${clauses.at(-1)}`
-        : clauses.join(' and ');
-    const isStale = history.events.some(
-      (event) => event.kind === 'elected' && event.at < at && event.server.currentTerm > entry.term,
-    );
-    const subject = isNew
-      ? `n${server.id}`
-      : `n${server.id}, ${isStale ? 'still ' : ''}leader of term ${entry.term},`;
-    const deliveries = [
-      ...(isNew ? listVotes(history, election) : []),
-      ...copies.flatMap((copy) => listCauses(history, copy)),
-    ];
-    const isAlone = clauses.length < 3 && listEvents(history, 'appended', entry).length === 1;
-    return [
-      createStep(
-        origin,
-        label,
-        `${subject} ${predicate}.${isAlone ? ' No other server has it.' : ''}`,
-        deliveries,
-      ),
-    ];
-  });
+/** Tells where an entry comes from, and how far its leader replicated it. */
+export function tellOrigin(history: History, entry: LogEntry): readonly Step[] {
+  const [origin, ...later] = listEvents(history, 'appended', entry);
+  if (origin === undefined) return [];
+  const step = { ...origin, label: `${entry.command} at index ${entry.index}` };
+  const what = `${quote(entry.command)} at index ${entry.index}`;
+  if (origin.at === 0 || !isLeading(origin.server))
+    return [{ ...step, text: `has ${what}, from term ${entry.term}.` }];
+  if (later.length === 0) return [{ ...step, text: `appends ${what}. No other server has it.` }];
+  const copies = later.filter(
+    ({ server }) => server.id !== origin.server.id && server.currentTerm === entry.term,
+  );
+  const ids = [...new Set(copies.map(({ server }) => server.id))];
+  const only = ids.length + 1 < (history.trace[origin.at]?.servers.length ?? 0) ? ' only' : '';
+  const text = `appends ${what}${ids.length > 0 ? ` and replicates it to ${formatServers(ids)}${only}` : ''}.`;
+  return [{ ...step, text, deliveries: copies.flatMap((copy) => listCauses(history, copy)) }];
 }
 
 /** Tells how an entry was first committed. */
 export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
   const [commit] = listEvents(history, 'committed', entry);
   if (commit === undefined) return [];
-  const { at, server } = commit;
-  const [name, command] = [`n${server.id}`, quote(entry.command)];
-  const label = `commits ${entry.command}`;
+  const { server } = commit;
+  const [step, command] = [{ ...commit, label: `commits ${entry.command}` }, quote(entry.command)];
   const followers = server.progress.filter(
     ({ id, matchIndex }) => id !== server.id && matchIndex >= entry.index,
   );
   if (followers.length === 0)
-    return [
-      createStep(commit, label, `${name} marks ${command} as **committed**.`, listCauses(history, commit)),
-    ];
+    return [{ ...step, text: `marks ${command} as **committed**.`, deliveries: listCauses(history, commit) }];
   const replies = listReplies(history, 'AppendEntries', commit);
-  const acknowledgements = followers.flatMap(({ id }) => {
-    const reply = replies.findLast(({ message }) => message.from === id);
-    return reply === undefined ? [] : addRequest(history, reply);
-  });
-  const size = countVoters(history);
-  const isMinority = size !== undefined && (followers.length + 1) * 2 <= size;
-  const count = `counts ${isMinority ? `replicas on only ${followers.length + 1} of ${size} servers` : `${followers.length + 1} replicas`}`;
-  const crash = findInTerm(history, 'crashed', server) === undefined ? '' : ' Later it crashes.';
-  if (entry.term === server.currentTerm)
-    return [
-      createStep(
-        commit,
-        label,
-        `${name} ${count} and **commits** ${command}.${crash}`,
-        acknowledgements,
-        isMinority,
-      ),
-    ];
-  const copies = listEvents(history, 'appended', entry).filter(
-    (copy) => copy.at <= at && copy.server.currentTerm === server.currentTerm,
-  );
-  const copying =
-    copies.length > 0
-      ? ` and copies ${command} to ${formatServers(copies.map((copy) => copy.server.id))}`
-      : '';
+  const deliveries = followers
+    .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
+    .flatMap((reply) => addRequest(history, reply));
+  // The step of an entry's origin tells only of the copies that were made in the entry's own term.
+  const copiers = listEvents(history, 'appended', entry)
+    .filter((copy) => copy.at <= commit.at && copy.server.currentTerm > entry.term)
+    .filter((copy) => copy.server.currentTerm === server.currentTerm)
+    .map((copy) => copy.server.id);
+  const copying = copiers.length > 0 ? `copies ${command} to ${formatServers(copiers)}, ` : '';
+  const minority = describeMinority(history, followers.length + 1);
+  const count = minority === undefined ? `${followers.length + 1} replicas` : `replicas on ${minority}`;
   const isOldTerm = (findEntry(server, server.commitIndex)?.term ?? Infinity) < server.currentTerm;
-  const object = isOldTerm ? `this entry of term ${entry.term}` : command;
-  const text = `${name} wins term ${server.currentTerm}${copying}. It ${count} and **commits** ${object}.`;
-  const votes = listVotes(history, findInTerm(history, 'elected', server));
-  return [
-    createStep(
-      commit,
-      label,
-      text,
-      [...votes, ...copies.flatMap((copy) => listCauses(history, copy)), ...acknowledgements],
-      isMinority || isOldTerm,
-    ),
-  ];
+  const text = `${copying}counts ${count} and **commits** ${isOldTerm ? `this entry of term ${entry.term}` : command}.`;
+  return [{ ...step, text, deliveries, isFaulty: minority !== undefined || isOldTerm }];
 }
 
 /** Tells how servers lost an entry although no other entry took its place. */
 export function tellLoss(history: History, entry: LogEntry): readonly Step[] {
-  const losses = listEvents(history, 'removed', entry).filter(
+  const [loss, ...others] = listEvents(history, 'removed', entry).filter(
     ({ server }) => findEntry(server, entry.index) === undefined,
   );
-  const isFromDisk = ({ at, server }: RunEvent): boolean =>
-    server.status === 'crashed' || findServer(history.trace, at - 1, server.id)?.status === 'crashed';
-  const [loss] = losses;
   if (loss === undefined) return [];
-  const [name, command] = [`n${loss.server.id}`, quote(entry.command)];
+  const command = quote(entry.command);
+  const isFromDisk = ({ at, server }: Moment): boolean =>
+    server.status === 'crashed' || findServer(history.trace, at - 1, server.id)?.status === 'crashed';
   if (isFromDisk(loss)) {
-    const ids = [...new Set(losses.filter(isFromDisk).map(({ server }) => server.id))];
-    const text = `${formatServers(ids)} ${ids.length > 1 ? 'go' : 'goes'} down, and ${command} is **missing** from ${ids.length > 1 ? 'their' : 'its'} stable storage afterwards.`;
-    return [createStep(loss, `loses ${entry.command}`, text, [], true)];
+    const ids = others.filter(isFromDisk).map(({ server }) => server.id);
+    const likewise = ids.length > 0 ? ` The same happens to ${formatServers(ids)}.` : '';
+    const text = `goes down, and ${command} is **missing** from its stable storage afterwards.${likewise}`;
+    return [{ ...loss, label: `loses ${entry.command}`, text, isFaulty: true }];
   }
-  const causes = listCauses(history, loss);
-  const message = causes.at(-1)?.message;
+  const step = { ...loss, label: `deletes ${entry.command}`, deliveries: listCauses(history, loss) };
+  const cause = step.deliveries.at(-1);
+  if (cause === undefined) return [{ ...step, text: `**deletes** ${command}.` }];
   const before = findServer(history.trace, loss.at - 1, loss.server.id);
-  const isDelayed = causes.some(
-    ({ sentAt }) => sentAt < (listEvents(history, 'appended', entry)[0]?.at ?? 0),
-  );
-  const isNeedless = message?.entries.every((each) => hasEntry(before, each)) ?? false;
-  const text =
-    message === undefined
-      ? `${name} **deletes** ${command}.`
-      : `${name} receives ${isDelayed ? 'a delayed' : 'an'} AppendEntries from n${message.from} and **deletes** ${command}${isNeedless ? ', although no entry conflicts' : ''}.`;
-  return [createStep(loss, `deletes ${entry.command}`, text, causes, isNeedless)];
+  const isDelayed = cause.sentAt < (listEvents(history, 'appended', entry)[0]?.at ?? 0);
+  const isFaulty = cause.message.entries.every((each) => hasEntry(before, each));
+  const text = `receives ${isDelayed ? 'a delayed' : 'an'} AppendEntries from n${cause.message.from} and **deletes** ${command}${isFaulty ? ', although no entry conflicts' : ''}.`;
+  return [{ ...step, text, isFaulty }];
 }
 
-/** Tells of a server whose vote counted twice in one term: for both leaders, or twice for one. */
-export function tellDoubleVote(
-  history: History,
-  leaders: readonly (ServerState | undefined)[],
-): readonly Step[] {
-  const replies = leaders
-    .flatMap((leader) => findInTerm(history, 'elected', leader) ?? [])
+/** Creates a step at a frame in which the server need not have changed. */
+function tellAt({ trace }: History, at: number, id: number, step: Omit<Step, keyof Moment>): readonly Step[] {
+  const server = findServer(trace, at, id);
+  return server === undefined ? [] : [{ ...step, at, server }];
+}
+
+/** Tells of a server whose vote counted twice in the elections of one term: for both leaders, or twice for one. */
+export function tellDoubleVote(history: History, elections: readonly Moment[]): readonly Step[] {
+  const replies = elections
     .flatMap((election) => listReplies(history, 'RequestVote', election))
     .toSorted((a, b) => a.sentAt - b.sentAt);
-  const findEarlier = (reply: Delivery): Delivery | undefined =>
-    replies.find(
-      (other) => other.message.from === reply.message.from && replies.indexOf(other) < replies.indexOf(reply),
-    );
-  const second = replies.find(findEarlier);
-  const first = second && findEarlier(second);
+  const [first, second] =
+    replies
+      .map((reply) => replies.filter(({ message }) => message.from === reply.message.from))
+      .find((votes) => votes.length > 1) ?? [];
   if (first === undefined || second === undefined) return [];
   const { from, to, term } = second.message;
-  const step = { serverId: from, deliveries: [], isFaulty: true };
+  const tell = (at: number, id: number, label: string, text: string): readonly Step[] =>
+    tellAt(history, at, id, { label, text, isFaulty: true });
   if (first.message.to === to)
-    return [
-      {
-        ...step,
-        serverId: to,
-        at: second.receivedAt,
-        label: `the vote of n${from} again`,
-        text: `n${to} receives the same vote from n${from} more than once.`,
-      },
-    ];
-  const forgotAt = history.trace.findIndex((_, at) => {
-    const voter = at > first.sentAt && at < second.sentAt ? findServer(history.trace, at, from) : undefined;
-    return voter?.status === 'running' && voter.votedFor === undefined;
-  });
-  const forgetting = `n${from} restarts. Its \`votedFor\` is empty, although it has voted for n${first.message.to}.`;
-  const hasCrashed = history.events.some(
-    ({ kind, at, server }) => kind === 'crashed' && server.id === from && at > first.sentAt && at < forgotAt,
+    return tell(
+      second.receivedAt,
+      to,
+      `the vote of n${from} again`,
+      `receives the same vote from n${from} more than once.`,
+    );
+  const amnesia = history.events.find(
+    ({ kind, at, server }) =>
+      kind === 'restarted' &&
+      server.id === from &&
+      server.votedFor === undefined &&
+      at > first.sentAt &&
+      at < second.sentAt,
   );
+  const forgets = `restarts. Its \`votedFor\` is empty, although it has voted for n${first.message.to}.`;
   return [
-    ...(hasCrashed ? [{ ...step, at: forgotAt, label: `n${from} forgets its vote`, text: forgetting }] : []),
-    {
-      ...step,
-      at: second.sentAt,
-      label: `n${from} votes again`,
-      text: `n${from} votes a second time in term ${term}, now for n${to}.`,
-    },
+    ...(amnesia === undefined ? [] : tell(amnesia.at, from, `n${from} forgets its vote`, forgets)),
+    ...tell(
+      second.sentAt,
+      from,
+      `n${from} votes again`,
+      `votes a second time in term ${term}, now for n${to}.`,
+    ),
   ];
 }
 
@@ -311,27 +262,20 @@ export function tellDoubleVote(
 export function tellApply(history: History, event: RunEvent | undefined): readonly Step[] {
   if (event?.entry === undefined) return [];
   const { server, entry } = event;
-  const text = `n${server.id} **applies** ${quote(entry.command)} at index ${entry.index} to its state machine.`;
+  const text = `**applies** ${quote(entry.command)} at index ${entry.index} to its state machine.`;
   const commit = listEvents(history, 'committed', entry).find((each) => each.server.id === server.id);
-  return [createStep(event, `applies ${entry.command}`, text, listCauses(history, commit ?? event))];
+  return [
+    { ...event, label: `applies ${entry.command}`, text, deliveries: listCauses(history, commit ?? event) },
+  ];
 }
 
 /** Tells of the latest InstallSnapshot request that arrived. */
-export function tellSnapshot({ deliveries }: History): readonly Step[] {
-  const delivery = deliveries.findLast(
+export function tellSnapshot(history: History): readonly Step[] {
+  const delivery = history.deliveries.findLast(
     ({ message }) => message.rpc === 'InstallSnapshot' && message.kind === 'request',
   );
   if (delivery === undefined) return [];
-  const { from, to } = delivery.message;
-  const text = `n${to} receives a **snapshot** from n${from}.`;
-  return [
-    {
-      at: delivery.receivedAt,
-      serverId: to,
-      label: 'snapshot',
-      text,
-      deliveries: [delivery],
-      isFaulty: false,
-    },
-  ];
+  const { message, receivedAt } = delivery;
+  const text = `receives a **snapshot** from n${message.from}.`;
+  return tellAt(history, receivedAt, message.to, { label: 'snapshot', text, deliveries: [delivery] });
 }

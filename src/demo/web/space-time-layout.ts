@@ -2,30 +2,40 @@
  * Places a story on the time axis of the space-time diagram. Only the order of events is kept: each gets the room that its
  * label needs, however much or little time has passed. Lengths are in units of the SVG.
  */
-import type { LogEntry, ServerState } from '../../sim/time-travel/trace.ts';
-import { type Delivery, findServer, isLeading, isSameEntry } from '../lessons/run-history.ts';
+import type { Frame, LogEntry } from '../../sim/time-travel/trace.ts';
+import { type Delivery, isLeading, listEvents } from '../lessons/run-history.ts';
+import type { Step } from '../lessons/story-steps.ts';
 import type { Story } from '../lessons/story.ts';
 
 /** A stretch of a lane in which a server keeps its role. Terms in which nothing else happens share one band. */
 export interface Band {
-  readonly serverId: number;
-  readonly at: number;
   readonly kind: 'follower' | 'leader' | 'crashed';
   readonly term: number;
-  readonly lastTerm: number;
+  lastTerm: number;
 }
 
-/** A position on the time axis. */
-export type Placed<T> = T & { readonly time: number };
+/** What is drawn for one server in one frame. It begins at `start` with its band, and its last entry lies at `end`. */
+export interface Mark {
+  readonly at: number;
+  readonly serverId: number;
+  band?: Band;
+  /** The servers from which it is cut off from here on, if that changes. */
+  cutFrom?: readonly number[];
+  readonly chips: { readonly entry: LogEntry; time: number }[];
+  start: number;
+  end: number;
+}
 
-/** The bands of all lanes in the order of time, and where everything else lies. */
+/** Where everything lies. */
 export interface Layout {
   readonly length: number;
-  readonly bands: readonly Placed<Band>[];
-  readonly chips: readonly Placed<{ readonly serverId: number; readonly entry: LogEntry }>[];
-  readonly arrows: readonly { readonly delivery: Delivery; readonly from: number; readonly to: number }[];
-  /** The time of each step of the story. */
-  readonly pins: readonly number[];
+  /** The servers of the lanes, in their order. */
+  readonly ids: readonly number[];
+  /** Oldest first. */
+  readonly marks: readonly Mark[];
+  readonly arrows: readonly (Delivery & { readonly from: Mark; readonly to: Mark })[];
+  /** The letter of a step stands before the first lane (rail -1) or after the last (1). */
+  readonly pins: readonly (Step & { readonly mark: Mark; readonly rail: number })[];
 }
 
 /** Shortens a command to what fits into an entry. It keeps the end, where the value is. */
@@ -44,72 +54,62 @@ export function formatTerms({ term, lastTerm }: Band): string {
   return term === lastTerm ? `${term}` : `${term}–${lastTerm}`;
 }
 
-function classify(server: ServerState): Band['kind'] {
-  if (server.status === 'crashed') return 'crashed';
-  return isLeading(server) ? 'leader' : 'follower';
+/** A cut link is drawn on the lane of only one of its servers: the one that has lost more links, or else the first. */
+function listCuts({ links }: Frame, id: number): readonly number[] {
+  const cuts = links.filter(({ fault }) => fault === 'cut');
+  const listPeers = (own: number): readonly number[] => [
+    ...new Set(cuts.flatMap(({ from, to }) => (from === own ? [to] : to === own ? [from] : []))),
+  ];
+  return listPeers(id).filter((peer, _, { length }) => (length - listPeers(peer).length || peer - id) > 0);
 }
 
-function listBands(
-  { history: { trace }, startAt, steps }: Story,
+/** Finds everything that is drawn, without a position yet. */
+function collectMarks(
+  { history, startAt, steps, entries }: Story,
   deliveries: readonly Delivery[],
-): readonly Band[] {
+): Omit<Layout, 'length'> {
+  const marks = new Map<string, Mark>();
+  const obtain = (at: number, serverId: number): Mark => {
+    const mark = marks.get(`${at} ${serverId}`) ?? { at, serverId, chips: [], start: 0, end: 0 };
+    marks.set(`${at} ${serverId}`, mark);
+    return mark;
+  };
+  // The arrows come first, so that a sender precedes its receiver within a frame.
+  const arrows = deliveries.map((each) => ({
+    ...each,
+    from: obtain(each.sentAt, each.message.from),
+    to: obtain(each.receivedAt, each.message.to),
+  }));
   const busyTerms = new Set([
     ...deliveries.map(({ message }) => message.term),
-    ...steps.map(({ at, serverId }) => findServer(trace, at, serverId)?.currentTerm),
+    ...steps.map(({ server }) => server.currentTerm),
   ]);
-  const bands: Band[] = [];
-  const latest = new Map<number, number>();
-  for (let at = Math.max(0, startAt - 1); at < trace.length; at++) {
-    for (const server of trace[at]?.servers ?? []) {
-      const [kind, term, position] = [classify(server), server.currentTerm, latest.get(server.id) ?? -1];
-      const band = bands[position];
+  const [bands, cuts] = [new Map<number, Band>(), new Map<number, string>()];
+  for (const [at, frame] of [...history.trace.entries()].slice(Math.max(0, startAt - 1))) {
+    for (const server of frame.servers) {
+      const { id, currentTerm: term } = server;
+      const cutFrom = listCuts(frame, id);
+      if (cutFrom.join() !== (cuts.get(id) ?? '')) obtain(at, id).cutFrom = cutFrom;
+      cuts.set(id, cutFrom.join());
+      const kind = server.status === 'crashed' ? 'crashed' : isLeading(server) ? 'leader' : 'follower';
+      const band = bands.get(id);
       if (band?.kind === kind && (kind === 'crashed' || band.lastTerm === term)) continue;
-      const isIdle = kind === 'follower' && !busyTerms.has(term) && !busyTerms.has(band?.lastTerm);
-      if (isIdle && band?.kind === kind && term > band.lastTerm)
-        bands[position] = { ...band, lastTerm: term };
-      else latest.set(server.id, bands.push({ serverId: server.id, at, kind, term, lastTerm: term }) - 1);
+      const isIdle = band?.kind === 'follower' && !busyTerms.has(term) && !busyTerms.has(band.lastTerm);
+      if (isIdle && kind === 'follower' && term > band.lastTerm) band.lastTerm = term;
+      else bands.set(id, (obtain(at, id).band = { kind, term, lastTerm: term }));
     }
   }
-  return bands;
-}
-
-/** What happens to one server in one frame. */
-interface Moment {
-  readonly at: number;
-  readonly serverId: number;
-  band?: Band;
-  isStep?: true;
-  readonly entries: LogEntry[];
-  /** The moments at which the messages that arrive here were sent. */
-  readonly senders: Moment[];
-}
-
-function toKey(at: number, serverId: number): string {
-  return `${at} ${serverId}`;
-}
-
-/** Returns the moments that are drawn, oldest first. Within a frame, senders come before receivers. */
-function listMoments(story: Story, deliveries: readonly Delivery[]): readonly Moment[] {
-  const moments = new Map<string, Moment>();
-  const obtain = (at: number, serverId: number): Moment => {
-    const moment = moments.get(toKey(at, serverId)) ?? { at, serverId, entries: [], senders: [] };
-    moments.set(toKey(at, serverId), moment);
-    return moment;
-  };
-  for (const { message, sentAt, receivedAt } of deliveries) {
-    const sender = obtain(sentAt, message.from);
-    obtain(receivedAt, message.to).senders.push(sender);
-  }
-  for (const band of listBands(story, deliveries)) obtain(band.at, band.serverId).band = band;
-  for (const { at, serverId } of story.steps) obtain(at, serverId).isStep = true;
-  for (const { kind, at, server, entry } of story.history.events) {
-    const shown =
-      kind === 'appended' && at >= story.startAt
-        ? story.entries.find((each) => isSameEntry(each, entry))
-        : undefined;
-    if (shown !== undefined) obtain(at, server.id).entries.push(shown);
-  }
-  return [...moments.values()].toSorted((a, b) => a.at - b.at);
+  for (const entry of entries)
+    for (const { at, server } of listEvents(history, 'appended', entry))
+      if (at >= startAt) obtain(at, server.id).chips.push({ entry, time: 0 });
+  const ids = [...bands.keys()].toSorted((a, b) => a - b);
+  const pins = steps.map((step, i) => {
+    const nearest = Math.sign(ids.indexOf(step.server.id) - (ids.length - 1) / 2);
+    // Steps of the middle lane take turns on the rails. So do those of one frame, which may lie at the same point.
+    const takesTurns = nearest === 0 || steps.some((other) => other !== step && other.at === step.at);
+    return { ...step, mark: obtain(step.at, step.server.id), rail: takesTurns ? (i % 2) * 2 - 1 : nearest };
+  });
+  return { ids, arrows, pins, marks: [...marks.values()].toSorted((a, b) => a.at - b.at) };
 }
 
 function measureBandLabel(band: Band, isVertical: boolean): number {
@@ -118,48 +118,38 @@ function measureBandLabel(band: Band, isVertical: boolean): number {
   return formatTerms(band).length * 8 + (band.kind === 'leader' ? 32 : 12);
 }
 
-/** Places each moment as early as its labels and messages allow, with `gap` to spare. */
-function placeMoments(
-  moments: readonly Moment[],
-  { steps }: Story,
-  deliveries: readonly Delivery[],
+/** Moves each mark to the earliest position that its labels and messages allow, with `gap` to spare. Returns the length of the axis. */
+function placeMarks(
+  { marks, arrows, pins }: Omit<Layout, 'length'>,
   gap: number,
   isVertical: boolean,
-): Layout {
-  // A moment begins with its band and ends with its last entry.
-  const [starts, ends] = [new Map<string, number>(), new Map<string, number>()];
-  const findEnd = (at: number, serverId: number): number => ends.get(toKey(at, serverId)) ?? 0;
-  const free = new Map<number, number>();
-  const bands: Placed<Band>[] = [];
-  const chips: Layout['chips'][number][] = [];
-  let [now, pinned] = [0, -Infinity];
-  for (const { at, serverId, band, isStep, entries, senders } of moments) {
-    const arrivals = senders.map((sender) => findEnd(sender.at, sender.serverId) + 6 + gap * 2);
-    const earliest = [now + gap / 2, isStep ? pinned + 26 : 0, band ? (free.get(serverId) ?? 0) : 0];
-    const start = Math.max(0, ...arrivals, ...(at === moments[0]?.at ? [] : earliest));
-    let end = start;
-    if (band !== undefined) {
-      bands.push({ ...band, time: start });
-      free.set(serverId, start + measureBandLabel(band, isVertical) + gap);
+): number {
+  // These are the positions from which each lane and each rail is free.
+  const [lanes, rails] = [new Map<number, number>(), new Map<number, number>()];
+  let now = 0;
+  for (const mark of marks) {
+    const { at, serverId, band, chips } = mark;
+    const ownPins = pins.filter((pin) => pin.mark === mark);
+    // The label of the last step stands before its letter, and the others stand after theirs.
+    const measureLabel = (pin: Layout['pins'][number], isBefore: boolean): number =>
+      14 + (!isVertical && isBefore === (pin === pins.at(-1)) ? pin.label.length * 9 + 10 : 0);
+    mark.start = Math.max(
+      at === marks[0]?.at ? 0 : now + gap / 2,
+      band === undefined ? 0 : (lanes.get(serverId) ?? 0),
+      ...arrows.filter(({ to }) => to === mark).map(({ from }) => from.end + 6 + gap * 2),
+      ...ownPins.map((pin) => (rails.get(pin.rail) ?? -50) + measureLabel(pin, true)),
+    );
+    mark.end = mark.start;
+    if (band !== undefined) lanes.set(serverId, mark.start + measureBandLabel(band, isVertical) + gap);
+    for (const chip of chips) {
+      const half = isVertical ? 12 : measureCommand(chip.entry.command) / 2 + 2;
+      chip.time = mark.end = Math.max(mark.end, (lanes.get(serverId) ?? 0) + half);
+      lanes.set(serverId, mark.end + half + 2);
     }
-    for (const entry of entries) {
-      const half = isVertical ? 12 : measureCommand(entry.command) / 2 + 2;
-      end = Math.max(end, (free.get(serverId) ?? 0) + half);
-      chips.push({ serverId, entry, time: end });
-      free.set(serverId, end + half + 2);
-    }
-    starts.set(toKey(at, serverId), start);
-    ends.set(toKey(at, serverId), end);
-    now = Math.max(now, end);
-    if (isStep) pinned = end;
+    for (const pin of ownPins) rails.set(pin.rail, mark.end + measureLabel(pin, false));
+    now = Math.max(now, mark.end);
   }
-  const arrows = deliveries.map((delivery) => {
-    const { message, sentAt, receivedAt } = delivery;
-    const to = (message.entries.length > 0 ? ends : starts).get(toKey(receivedAt, message.to)) ?? now;
-    return { delivery, from: findEnd(sentAt, message.from), to };
-  });
-  const pins = steps.map(({ at, serverId }) => findEnd(at, serverId));
-  return { bands, chips, arrows, pins, length: Math.max(now + 30, ...free.values()) };
+  return Math.max(now + 30, ...lanes.values(), ...rails.values());
 }
 
 /**
@@ -173,53 +163,10 @@ export function layOut(
   length: number,
   isVertical: boolean,
 ): Layout {
-  const moments = listMoments(story, deliveries);
-  const place = (gap: number): Layout => placeMoments(moments, story, deliveries, gap, isVertical);
+  const parts = collectMarks(story, deliveries);
   // A binary search finds the widest gap that fits.
   let gap = 2;
-  for (let step = 32; step >= 0.25; step /= 2) if (place(gap + step).length <= length) gap += step;
-  const layout = place(gap);
-  return { ...layout, length: Math.max(length, layout.length) };
-}
-
-/** The letter of a step stands before the first lane (rail -1) or after the last (1). Its label is on the left (side -1), right (1), or left out (0). */
-export interface Callout {
-  readonly rail: number;
-  readonly side: number;
-  /** The stretch of the rail that it takes. */
-  readonly from: number;
-  readonly to: number;
-  readonly cost: number;
-}
-
-/**
- * Chooses rails and sides so that nothing overlaps, few labels are left out, and few lanes are crossed.
- *
- * @param pins `offset` is the number of lanes by which the step lies after the middle of the diagram
- */
-export function placeCallouts(
-  pins: readonly { readonly time: number; readonly width: number; readonly offset: number }[],
-  length: number,
-): readonly Callout[] {
-  let plans: (readonly Callout[])[] = [[]];
-  for (const { time, width, offset } of pins) {
-    const choices = [-1, 1]
-      .flatMap((rail) =>
-        [1, -1, 0].map((side) => {
-          const [from, to] = [time - 12 - (side < 0 ? width : 0), time + 12 + (side > 0 ? width : 0)];
-          return { rail, side, from, to, cost: (side === 0 ? 10 : 0) - rail * offset };
-        }),
-      )
-      // The second rail goes on below the logs.
-      .filter(({ rail, from, to }) => from > -50 && to < length + (rail < 0 ? 20 : 90));
-    plans = plans.flatMap((plan) =>
-      choices
-        .filter(({ rail, from, to }) =>
-          plan.every((other) => other.rail !== rail || other.to < from || other.from > to),
-        )
-        .map((choice) => [...plan, choice]),
-    );
-  }
-  const sumCosts = (plan: readonly Callout[]): number => plan.reduce((sum, { cost }) => sum + cost, 0);
-  return plans.toSorted((a, b) => sumCosts(a) - sumCosts(b))[0] ?? [];
+  for (let step = 32; step >= 0.25; step /= 2)
+    if (placeMarks(parts, gap + step, isVertical) <= length) gap += step;
+  return { ...parts, length: Math.max(length, placeMarks(parts, gap, isVertical)) };
 }

@@ -6,7 +6,7 @@ import { type Story, tellStory } from '../../../src/demo/lessons/story.ts';
 import { layOut, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
-import type { Trace } from '../../../src/sim/time-travel/trace.ts';
+import type { ServerState, Trace } from '../../../src/sim/time-travel/trace.ts';
 import { newStage } from './new-stage.ts';
 
 function parseIds(text = ''): readonly number[] {
@@ -15,7 +15,8 @@ function parseIds(text = ''): readonly number[] {
 
 /** Looks up what each step claims in the frames, without the help of the story's own history. */
 function expectTruth({ steps, deliveries }: Story, trace: Trace): void {
-  for (const { at, serverId, text } of steps) {
+  for (const { at, text, ...step } of steps) {
+    const serverId = step.server.id;
     const server = defined(
       trace[at]?.servers.find(({ id }) => id === serverId),
       text,
@@ -63,21 +64,53 @@ function expectTruth({ steps, deliveries }: Story, trace: Trace): void {
   }
 }
 
-function expectOrderlyLayout(story: Story): void {
-  const { arrows, chips, pins, length } = layOut(
-    story,
-    story.history.deliveries.filter(({ sentAt }) => sentAt >= story.startAt),
-    650,
-    false,
-  );
-  expect(arrows.filter(({ from, to }) => from >= to || to > length)).toEqual([]);
-  expect(pins).toEqual(pins.toSorted((a, b) => a - b));
-  for (const [i, chip] of chips.entries()) {
-    const next = chips.slice(i + 1).find(({ serverId }) => serverId === chip.serverId);
-    if (next !== undefined)
+/** Finds the frame of every election, crash and step that the story mentions, in the order in which it is read. */
+function expectTimeOrder({ steps }: Story, trace: Trace): void {
+  const frames = steps.flatMap(({ at, server: { id }, text }) => {
+    const find = (from: number, matches: (server: ServerState) => boolean): number =>
+      trace.findIndex(
+        ({ servers }, i) => i >= from && servers.some((each) => each.id === id && matches(each)),
+      );
+    const [, term] = /wins term (\d+)/.exec(text) ?? [];
+    return [
+      ...(term === undefined
+        ? []
+        : [find(0, (each) => each.role === 'leader' && each.currentTerm === Number(term))]),
+      at,
+      ...(text.includes('crashes') ? [find(at, ({ status }) => status === 'crashed')] : []),
+    ];
+  });
+  expect(frames, steps.map(({ text }) => text).join('\n')).toEqual(frames.toSorted((a, b) => a - b));
+}
+
+function expectOrderlyLayout(story: Story, trace: Trace): void {
+  const all = story.history.deliveries.filter(({ sentAt }) => sentAt >= story.startAt);
+  const { arrows, marks, pins, ids, length } = layOut(story, all, 650, false);
+  expect(arrows.filter(({ from, to }) => from.end >= to.start || to.end > length)).toEqual([]);
+  const times = pins.map(({ mark }) => mark.end);
+  expect(times).toEqual(times.toSorted((a, b) => a - b));
+  for (const id of ids) {
+    const chips = marks.flatMap((mark) => (mark.serverId === id ? mark.chips : []));
+    for (const [i, next] of chips.slice(1).entries()) {
+      const chip = defined(chips[i], 'the chip before');
       expect(next.time - chip.time).toBeGreaterThan(
         (measureCommand(chip.entry.command) + measureCommand(next.entry.command)) / 2,
       );
+    }
+  }
+  // In every frame, the lanes show the links that are cut, and no others.
+  const nameLink = (a: number, b: number): string => `${Math.min(a, b)}-${Math.max(a, b)}`;
+  for (let at = story.startAt; at < story.history.trace.length; at++) {
+    const drawn = ids.flatMap((id) => {
+      const last = marks.findLast(
+        (mark) => mark.serverId === id && mark.at <= at && mark.cutFrom !== undefined,
+      );
+      return (last?.cutFrom ?? []).map((peer) => nameLink(id, peer));
+    });
+    const cuts = trace[at]?.links
+      .filter(({ fault }) => fault === 'cut')
+      .map(({ from, to }) => nameLink(from, to));
+    expect(drawn.toSorted()).toEqual([...new Set(cuts)].toSorted());
   }
 }
 
@@ -92,7 +125,7 @@ const FAULTS: Readonly<Record<string, RegExp>> = {
   'longest-log-wins': /although the log of n\d is more up-to-date/,
   'looks-only-at-the-index': /accepts an AppendEntries/,
   'cuts-on-every-append': /delayed AppendEntries .* although no entry conflicts/,
-  'log-without-sync': /missing\*\* from their stable storage/,
+  'log-without-sync': /missing\*\* from its stable storage afterwards\. The same happens to n2 and n3/,
   'welcomes-the-wiped': /missing\*\* from its stable storage/,
   'repeats-retries': /the same request again/,
   'reads-before-its-no-op': /its `commitIndex` is still/,
@@ -117,11 +150,12 @@ describe('the solution of a level', () => {
       const story = tellStory(trace, violation, level.broken);
       expect(story.steps.length).toBeLessThanOrEqual(4);
       expectTruth(story, trace);
-      expectOrderlyLayout(story);
+      expectTimeOrder(story, trace);
+      expectOrderlyLayout(story, trace);
       if (level.broken === undefined) return expect(story.property).toBeUndefined();
       expect(story.steps.at(-1)).toMatchObject({
         at: violation?.frameIndex,
-        serverId: violation?.servers[0],
+        server: { id: violation?.servers[0] },
       });
       expect(story.steps.find(({ isFaulty }) => isFaulty)?.text).toMatch(
         defined(FAULTS[level.broken], level.broken),

@@ -167,8 +167,8 @@ describe('a trace without a clock or messages', () => {
       ...RIVALS,
       ...Array.from({ length: 500 }, (_, i): Change => [3, { currentTerm: i + 3 }]),
     ]);
-    const { bands, length } = layOut(tellStory(trace, undefined), [], 650, false);
-    expect(bands.at(-1)).toMatchObject({ serverId: 3, term: 3, lastTerm: 502 });
+    const { marks, length } = layOut(tellStory(trace, undefined), [], 650, false);
+    expect(marks.at(-1)).toMatchObject({ serverId: 3, band: { term: 3, lastTerm: 502 } });
     expect(length).toBe(650);
   });
 });
