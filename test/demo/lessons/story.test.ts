@@ -79,7 +79,7 @@ describe('a trace without a clock or messages', () => {
       [
         "A leader changed its own log",
         "n1 leads term 1.",
-        "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
+        "n1 appends \`x=1\` at index 1. No other server has it.",
         "n1 **deletes** \`x=1\` at index 1 while it leads term 1.",
       ]
     `);
@@ -92,7 +92,7 @@ describe('a trace without a clock or messages', () => {
       [
         "Two logs differ before a shared entry",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
-        "n2 wins term 2 and appends \`x=2\` at the same index. No other server has it.",
+        "n2 wins term 2. It appends \`x=2\` at index 1. No other server has it.",
         "n1 now has an entry of term 2 at index 2, like n2. **But their logs differ at index 1:** \`x=1\` and \`x=2\`.",
       ]
     `);
@@ -103,9 +103,9 @@ describe('a trace without a clock or messages', () => {
       [
         "Two entries applied at one index",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
-        "n2 wins term 2 and appends \`x=2\` at the same index. No other server has it.",
+        "n2 wins term 2. It appends \`x=2\` at index 1. No other server has it.",
         "n2 **applies** \`x=2\` at index 1 to its state machine.",
-        "n1 **applies** \`x=1\` at index 1 to its state machine. **n2 has applied a different entry there.**",
+        "n1 still acts as leader of term 1. It **applies** \`x=1\` at index 1 to its state machine. **n2 has applied a different entry there.**",
       ]
     `);
   });
@@ -116,7 +116,7 @@ describe('a trace without a clock or messages', () => {
         "A leader lacks a committed entry",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
         "n2 leads term 2.",
-        "n1 marks \`x=1\` as **committed**. **n2 lacks the committed entry** \`x=1\`.",
+        "n1 still acts as leader of term 1. It marks \`x=1\` as **committed**. **n2 lacks the committed entry** \`x=1\`.",
       ]
     `);
   });
@@ -144,8 +144,7 @@ describe('a trace without a clock or messages', () => {
         "An acknowledged write was lost",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
         "n1 **acknowledges** the write \`x=1\` to its client.",
-        "n2 leads term 2.",
-        "n2 answers a client’s \`get x\` with \`not found\`. **That misses the acknowledged write.**",
+        "n2 wins term 2. It answers a client’s \`get x\` with \`not found\`. **That misses the acknowledged write.**",
       ]
     `);
   });
