@@ -4,7 +4,7 @@ import { findEntry } from '../../sim/time-travel/safety.ts';
 import { findServer } from '../lessons/run-history.ts';
 import { formatServers } from '../lessons/story-steps.ts';
 import { STEP_LETTERS, type Story } from '../lessons/story.ts';
-import { At, Box, EntryBox, Glyph, type Point, Sign, termStyle } from './glyphs.tsx';
+import { At, Box, EntryBox, Glyph, type MessageType, type Point, Sign, termStyle } from './glyphs.tsx';
 import { type Band, type Layout, formatTerms, measureCommand, shortenCommand } from './space-time-layout.ts';
 
 /** What all parts of the diagram share. */
@@ -13,6 +13,11 @@ export interface Canvas extends Layout {
   readonly isPhone: boolean;
   /** The distance between two lanes. */
   readonly pitch: number;
+  /** The log indexes that are shown, and the room of each on the time axis. */
+  readonly indexes: readonly number[];
+  readonly cellLength: number;
+  /** The lower right corner of the picture. */
+  readonly corner: Point;
   /** Returns the point of a lane at a time, moved `aside` towards the next lane. */
   readonly place: (serverId: number | undefined, time: number, aside?: number) => Point;
 }
@@ -29,6 +34,15 @@ function Line({ from, to, className = '' }: { from: Point; to: Point; className?
 
 function Label({ at, ...rest }: SVGProps<SVGTextElement> & { at: Point }): ReactNode {
   return <text x={at[0]} y={at[1]} {...rest} />;
+}
+
+/** The shape of a message, in the size that fits on an arrow. */
+export function SmallGlyph({ at, rpc, kind }: MessageType & { at: Point }): ReactNode {
+  return (
+    <g transform={`translate(${at.join()}) scale(.7)`}>
+      <Glyph rpc={rpc} kind={kind} />
+    </g>
+  );
 }
 
 /** One server: its terms and roles, its cut links, and the entries that it appends. */
@@ -133,6 +147,7 @@ export function Arrows({ place, ids, pitch, arrows }: Canvas): ReactNode {
     const angle = (Math.atan2(toY - y, toX - x) * 180) / Math.PI;
     // The shape stands in the gap before the receiver's lane, where no band hides it.
     const share = 1 - (pitch / 2 - 11) / (Math.abs(lanes) * pitch - 26);
+    const middle: Point = [x + (toX - x) * share, y + (toY - y) * share];
     return (
       <g key={i} style={termStyle(message.term)}>
         <title>{`${message.name}, n${message.from} → n${message.to}, term ${message.term}`}</title>
@@ -142,11 +157,7 @@ export function Arrows({ place, ids, pitch, arrows }: Canvas): ReactNode {
           className={message.kind !== 'request' ? 'reply' : hasEntries ? 'loaded' : ''}
         />
         <path d="M1 0l-9-4v8z" fill="var(--c)" transform={`translate(${toX} ${toY}) rotate(${angle})`} />
-        {message.kind !== 'accepted' && (
-          <g transform={`translate(${x + (toX - x) * share} ${y + (toY - y) * share}) scale(.7)`}>
-            <Glyph rpc={message.rpc} kind={message.kind} />
-          </g>
-        )}
+        {message.kind !== 'accepted' && <SmallGlyph {...message} at={middle} />}
       </g>
     );
   });
@@ -187,9 +198,17 @@ export function Callouts({ story, pins, length, ids, place, isPhone }: Canvas): 
   });
 }
 
-/** The logs at the end of the story, each in line with its lane. `cellLength` is the room of an index on the time axis. */
-export function FinalLogs(props: Canvas & { indexes: readonly number[]; cellLength: number }): ReactNode {
-  const { story, length, ids, pitch, indexes, cellLength, place, isPhone } = props;
+/** The logs at the end of the story, each in line with its lane. */
+export function FinalLogs({
+  story,
+  length,
+  ids,
+  pitch,
+  indexes,
+  cellLength,
+  place,
+  isPhone,
+}: Canvas): ReactNode {
   const { trace } = story.history;
   const [first = 1, last = 0] = [indexes[0], indexes.at(-1)];
   const toTime = (index: number): number => length + 26 + (index - first + 0.5) * cellLength;

@@ -1,10 +1,10 @@
 /** The space-time diagram of a story: one lane for each server. Time runs to the right, and on a phone downwards. */
 import { type ReactNode, useMemo, useState } from 'react';
 import { STEP_LETTERS, type Story } from '../lessons/story.ts';
-import { Box, Glyph, Sample, Sign, useIsPhone } from './glyphs.tsx';
+import { Box, type Point, Sample, Sign, useIsPhone } from './glyphs.tsx';
 import { Prose } from './prose.tsx';
-import { type Layout, layOut, measureCommand } from './space-time-layout.ts';
-import { Arrows, Callouts, type Canvas, FinalLogs, Lane } from './space-time-parts.tsx';
+import { layOut, measureCommand } from './space-time-layout.ts';
+import { Arrows, Callouts, type Canvas, FinalLogs, Lane, SmallGlyph } from './space-time-parts.tsx';
 
 /** "Show all" draws at most this many of the latest messages. */
 const MESSAGES_MAX = 150;
@@ -12,77 +12,67 @@ const MESSAGES_MAX = 150;
 const WIDE = { length: 928, breadth: 452, lanes: 304 };
 const PHONE = { length: 710, breadth: 390, lanes: 270 };
 
-/** Returns the log indexes that are shown: the last three, or up to five around the conflicts. */
-function listIndexes({ history, conflicts }: Story): readonly number[] {
-  const servers = history.trace.at(-1)?.servers ?? [];
-  const end = Math.max(0, ...servers.map(({ log }) => log.at(-1)?.index ?? 0), ...conflicts);
-  const first = Math.max(1, Math.min(end - 1, ...conflicts) - 1);
-  const last = Math.min(end, Math.max(first + 2, ...conflicts), first + 4);
-  return Array.from({ length: last - first + 1 }, (_, i) => first + i);
+/** Divides the picture between the time axis and the logs, and spreads the lanes. */
+function createCanvas(story: Story, deliveries: Story['deliveries'], isPhone: boolean): Canvas {
+  const size = isPhone ? PHONE : WIDE;
+  const entries = story.history.trace.at(-1)?.servers.flatMap(({ log }) => log) ?? [];
+  // The logs show their last three indexes, or up to five around the conflicts.
+  const end = entries.reduce((max, { index }) => Math.max(max, index), Math.max(0, ...story.conflicts));
+  const first = Math.max(1, Math.min(end - 1, ...story.conflicts) - 1);
+  const last = Math.min(end, Math.max(first + 2, ...story.conflicts), first + 4);
+  const indexes = Array.from({ length: last - first + 1 }, (_, i) => first + i);
+  const shown = entries.filter(({ index }) => indexes.includes(index));
+  const cellLength = isPhone ? 46 : Math.max(52, ...shown.map(({ command }) => measureCommand(command))) + 4;
+  const margins = 100 + indexes.length * cellLength;
+  const layout = layOut(story, deliveries, size.length - margins, isPhone);
+  const gaps = Math.max(1, layout.ids.length - 1);
+  const pitch = Math.max(46, Math.min(120, size.lanes / gaps));
+  const [length, breadth] = [layout.length + margins, size.breadth + Math.max(0, pitch * gaps - size.lanes)];
+  const place: Canvas['place'] = (serverId, time, aside = 0) => {
+    const across = (breadth - pitch * gaps) / 2 + layout.ids.indexOf(serverId ?? 0) * pitch + aside;
+    return isPhone ? [across, 48 + time] : [48 + time, across + 6];
+  };
+  const corner: Point = isPhone ? [breadth, length] : [length, breadth];
+  return { ...layout, story, isPhone, pitch, indexes, cellLength, corner, place };
 }
 
 /** Draws a story, with the property that was violated and the rule that was off. */
 export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
   const isPhone = useIsPhone();
   const [showsAll, setShowsAll] = useState(false);
-  const size = isPhone ? PHONE : WIDE;
-  const indexes = listIndexes(story);
-  const entries =
-    story.history.trace
-      .at(-1)
-      ?.servers.flatMap(({ log }) => log.filter(({ index }) => indexes.includes(index))) ?? [];
-  const cellLength = isPhone
-    ? 46
-    : Math.max(52, ...entries.map(({ command }) => measureCommand(command))) + 4;
-  // The names of the servers stand before the time axis, and the logs after it.
-  const margins = 100 + indexes.length * cellLength;
   const all = useMemo(
     () => story.history.deliveries.filter(({ sentAt }) => sentAt >= story.startAt),
     [story],
   );
-  const layout = useMemo(() => {
+  const canvas = useMemo(() => {
     const deliveries = new Set([...story.deliveries, ...(showsAll ? all.slice(-MESSAGES_MAX) : [])]);
-    return layOut(story, [...deliveries], size.length - margins, isPhone);
-  }, [story, all, showsAll, size, margins, isPhone]);
-
-  const gaps = Math.max(1, layout.ids.length - 1);
-  const pitch = Math.max(46, Math.min(120, size.lanes / gaps));
-  const length = layout.length + margins;
-  const breadth = size.breadth + Math.max(0, pitch * gaps - size.lanes);
-  const place: Canvas['place'] = (serverId, time, aside = 0) => {
-    const across = (breadth - pitch * gaps) / 2 + layout.ids.indexOf(serverId ?? 0) * pitch + aside;
-    return isPhone ? [across, 48 + time] : [48 + time, across + 6];
-  };
-  const canvas = { ...layout, story, isPhone, pitch, place };
+    return createCanvas(story, [...deliveries], isPhone);
+  }, [story, all, showsAll, isPhone]);
   // A diagram that is much too long scrolls instead of shrinking until nobody can read it.
-  const scrolls = !isPhone && length > WIDE.length * 1.25;
+  const stretch = canvas.corner[0] / WIDE.length;
+  const [tabIndex, minWidth] = stretch > 1.25 ? [0, `${stretch * 90}%`] : [];
   return (
     <div className="space-time">
-      <div
-        className="space-time-scroll"
-        role="group"
-        aria-label="Space-time diagram"
-        tabIndex={scrolls ? 0 : undefined}
-      >
+      <div className="space-time-scroll" role="group" aria-label="Space-time diagram" tabIndex={tabIndex}>
         <svg
-          viewBox={isPhone ? `0 0 ${breadth} ${length}` : `0 0 ${length} ${breadth}`}
-          style={scrolls ? { minWidth: `${(length / WIDE.length) * 90}%` } : undefined}
+          viewBox={`0 0 ${canvas.corner.join(' ')}`}
+          style={{ minWidth }}
           role="img"
           aria-label={story.title}
         >
           <desc>{story.steps.map(({ text }) => text.replaceAll(/`|\*\*/g, '')).join(' ')}</desc>
           <Callouts {...canvas} />
           <Arrows {...canvas} />
-          {layout.ids.map((id) => (
+          {canvas.ids.map((id) => (
             <Lane key={id} canvas={canvas} id={id} />
           ))}
-          <FinalLogs {...canvas} indexes={indexes} cellLength={cellLength} />
+          <FinalLogs {...canvas} />
         </svg>
       </div>
       <div className="legend">
-        <Symbols {...layout} />
+        <Symbols {...canvas} />
         <span>
-          {layout.arrows.length} of {all.length} messages
+          {canvas.arrows.length} of {all.length} messages
           {all.length > story.deliveries.length && (
             <button type="button" onClick={() => setShowsAll(!showsAll)}>
               {showsAll ? 'show fewer' : `show ${all.length > MESSAGES_MAX ? 'more' : 'all'}`}
@@ -96,26 +86,12 @@ export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
 }
 
 /** Explains the symbols that a diagram uses. */
-function Symbols({ arrows, marks }: Layout): ReactNode {
-  const symbols = new Map<string, ReactNode>([
-    [
-      'currentTerm',
-      <text key="term" className="in-color">
-        2
-      </text>,
-    ],
-    ['leader', <Sign key="leader" name="leader" paint="var(--c)" />],
-  ]);
-  for (const {
-    message: { rpc, kind },
-  } of arrows)
-    if (kind === 'request')
-      symbols.set(
-        rpc,
-        <g transform="scale(.7)">
-          <Glyph rpc={rpc} kind={kind} />
-        </g>,
-      );
+function Symbols({ arrows, marks }: Canvas): ReactNode {
+  const symbols = new Map<string, ReactNode>();
+  symbols.set('currentTerm', <text className="in-color">2</text>);
+  symbols.set('leader', <Sign name="leader" paint="var(--c)" />);
+  for (const { message } of arrows)
+    if (message.kind === 'request') symbols.set(message.rpc, <SmallGlyph {...message} at={[0, 0]} />);
   symbols.set('reply', <path d="M-10 0H10" className="line reply" />);
   symbols.set('new entry', <Box width={20} height={14} rx={4} className="chip" />);
   if (marks.some(({ cutFrom }) => cutFrom !== undefined))
