@@ -107,7 +107,11 @@ function collectMarks(
     const nearest = Math.sign(ids.indexOf(step.server.id) - (ids.length - 1) / 2);
     // Steps of the middle lane take turns on the rails. So do those of one frame, which may lie at the same point.
     const takesTurns = nearest === 0 || steps.some((other) => other !== step && other.at === step.at);
-    return { ...step, mark: obtain(step.at, step.server.id), rail: takesTurns ? (i % 2) * 2 - 1 : nearest };
+    return {
+      ...step,
+      mark: obtain(step.at, step.server.id),
+      rail: takesTurns ? ((steps.length - i) % 2) * 2 - 1 : nearest,
+    };
   });
   return { ids, arrows, pins, marks: [...marks.values()].toSorted((a, b) => a.at - b.at) };
 }
@@ -132,7 +136,7 @@ function placeMarks(
     const ownPins = pins.filter((pin) => pin.mark === mark);
     // The label of the last step stands before its letter, and the others stand after theirs.
     const measureLabel = (pin: Layout['pins'][number], isBefore: boolean): number =>
-      14 + (!isVertical && isBefore === (pin === pins.at(-1)) ? pin.label.length * 9 + 10 : 0);
+      14 + (!isVertical && isBefore === (pin === pins.at(-1)) ? pin.label.length * 9 + 14 : 0);
     mark.start = Math.max(
       at === marks[0]?.at ? 0 : now + gap / 2,
       band === undefined ? 0 : (lanes.get(serverId) ?? 0),

@@ -83,6 +83,10 @@ function expectTimeOrder({ steps }: Story, trace: Trace): void {
   expect(frames, steps.map(({ text }) => text).join('\n')).toEqual(frames.toSorted((a, b) => a - b));
 }
 
+function nameLink(a: number, b: number): string {
+  return `${Math.min(a, b)}-${Math.max(a, b)}`;
+}
+
 function expectOrderlyLayout(story: Story, trace: Trace): void {
   const all = story.history.deliveries.filter(({ sentAt }) => sentAt >= story.startAt);
   const { arrows, marks, pins, ids, length } = layOut(story, all, 650, false);
@@ -99,7 +103,6 @@ function expectOrderlyLayout(story: Story, trace: Trace): void {
     }
   }
   // In every frame, the lanes show the links that are cut, and no others.
-  const nameLink = (a: number, b: number): string => `${Math.min(a, b)}-${Math.max(a, b)}`;
   for (let at = story.startAt; at < story.history.trace.length; at++) {
     const drawn = ids.flatMap((id) => {
       const last = marks.findLast(
