@@ -1,5 +1,4 @@
 /** Reduces a trace to what happened in it. Moments are positions of frames, because a trace need not have a real clock. */
-import { findEntry, isSameEntry } from '../../sim/time-travel/safety.ts';
 import type { LogEntry, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 
 /** A message that arrived, with the frames in which it was sent and received. */
@@ -86,9 +85,19 @@ export function findServer(trace: Trace, at: number, id: number): ServerState | 
   return trace[at]?.servers.find((server) => server.id === id);
 }
 
+/** Returns the entry at an index, unless the log ends before it or a snapshot has replaced it. */
+export function findEntry(server: ServerState | undefined, index: number): LogEntry | undefined {
+  return server?.log[index - (server.log[0]?.index ?? 1)];
+}
+
+/** Compares the commands too, because index and term identify an entry only while Raft's rules hold. */
+export function isSameEntry(a: LogEntry | undefined, b: LogEntry | undefined): boolean {
+  return a !== undefined && a.index === b?.index && a.term === b.term && a.command === b.command;
+}
+
 /** Whether the entry is in the server's log. */
 export function hasEntry(server: ServerState | undefined, entry: LogEntry): boolean {
-  return server !== undefined && isSameEntry(entry, findEntry(server, entry.index));
+  return isSameEntry(entry, findEntry(server, entry.index));
 }
 
 /** Whether the server believes that it is the leader. */
@@ -102,9 +111,7 @@ export function listEvents(
   kind: RunEvent['kind'],
   entry: LogEntry,
 ): readonly RunEvent[] {
-  return events.filter(
-    (event) => event.kind === kind && event.entry?.index === entry.index && isSameEntry(entry, event.entry),
-  );
+  return events.filter((event) => event.kind === kind && isSameEntry(entry, event.entry));
 }
 
 /** Returns the election that a server won in its current term. */

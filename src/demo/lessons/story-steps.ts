@@ -2,7 +2,6 @@
  * The steps of which stories are made. Each `tell` function says what one server did, and returns no step if the trace does not
  * show it. Its text is a predicate, such as "crashes.": `narrate` adds the subject once the order of the steps is known.
  */
-import { findEntry } from '../../sim/time-travel/safety.ts';
 import type { LogEntry, ServerState } from '../../sim/time-travel/trace.ts';
 import {
   type Delivery,
@@ -11,6 +10,7 @@ import {
   type RunEvent,
   addRequest,
   findElection,
+  findEntry,
   findServer,
   hasEntry,
   isLeading,

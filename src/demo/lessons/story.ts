@@ -1,14 +1,15 @@
 /** Explains a run in at most four steps. It reads only the trace, so the run may be that of any implementation of Raft. */
-import { findEntry, isSameEntry } from '../../sim/time-travel/safety.ts';
 import type { LogEntry, SafetyProperty, ServerState, Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { type Rule, describeProperty, describeRule } from './rules.ts';
 import {
   type Delivery,
   type History,
   addRequest,
+  findEntry,
   findServer,
   hasEntry,
   isLeading,
+  isSameEntry,
   listCauses,
   listEvents,
   listReplies,
@@ -215,9 +216,7 @@ const plotDivergedStates: Plotter = (history, [server], { entry }) => {
     (event) => event.kind === 'applied' && event.entry?.index === entry?.index,
   );
   const second = applied.findLast((event) => event.server.id === server?.id);
-  const first = applied.find(
-    (event) => event.entry !== undefined && !isSameEntry(event.entry, second?.entry),
-  );
+  const first = applied.find((event) => !isSameEntry(event.entry, second?.entry));
   if (first?.entry === undefined || second?.entry === undefined) return undefined;
   return {
     title: 'Two entries applied at one index',

@@ -1,10 +1,10 @@
 /** The parts of the space-time diagram. They are positioned by lane and time, so they fit both directions of the time axis. */
 import type { ReactNode, SVGProps } from 'react';
-import { findEntry } from '../../sim/time-travel/safety.ts';
-import { findServer } from '../lessons/run-history.ts';
+import type { Message } from '../../sim/time-travel/trace.ts';
+import { findEntry, findServer } from '../lessons/run-history.ts';
 import { formatServers } from '../lessons/story-steps.ts';
 import { STEP_LETTERS, type Story } from '../lessons/story.ts';
-import { At, Box, EntryBox, Glyph, type MessageType, type Point, Sign, termStyle } from './glyphs.tsx';
+import { At, Box, EntryBox, Glyph, type Point, Sign, termStyle } from './glyphs.tsx';
 import { type Band, type Layout, formatTerms, measureCommand, shortenCommand } from './space-time-layout.ts';
 
 /** What all parts of the diagram share. */
@@ -37,7 +37,7 @@ function Label({ at, ...rest }: SVGProps<SVGTextElement> & { at: Point }): React
 }
 
 /** The shape of a message, in the size that fits on an arrow. */
-export function SmallGlyph({ at, rpc, kind }: MessageType & { at: Point }): ReactNode {
+export function SmallGlyph({ at, rpc, kind }: Pick<Message, 'rpc' | 'kind'> & { at: Point }): ReactNode {
   return (
     <g transform={`translate(${at.join()}) scale(.7)`}>
       <Glyph rpc={rpc} kind={kind} />
