@@ -8,11 +8,11 @@ export const NETWORK_LEVELS: readonly string[] = [
 # cluster: 5 nodes, n3 n1 first
 # broken: counts-votes-twice
 # tools: duplicate, deliver, drop, heal
-# text: n1 leads term 1 with three votes. Across the partition, n3 is a candidate in the same term. It has its own vote, and the reply with n2’s vote is held back. That makes two of five. **In this level, a candidate counts replies instead of voters.** Make n3 a leader of term 1 too.
+# text: n1 leads term 1 with three votes. Across the partition, n3 is a candidate in the same term. It has its own vote, and n2’s vote is held back. Click that message, between n2 and n3, to act on it. **In this level, a candidate counts replies instead of voters.** Make n3 a leader of term 1 too.
 # goal: violated Election Safety
 # hint: n3 needs three votes. Here they need not come from three servers.
 # hint: A network may deliver the same message more than once.
-# hint: Duplicate n2’s reply to n3, then deliver the original as well.
+# hint: Click n2’s reply to n3, or press \`m\` to select it. Duplicate it, then deliver the original as well.
 # try: deliver voteReply n2>n3 => n3 has two votes of five, and the reply is used up. Go back, and get more out of it.
 # close: n3 in term 2 => n3 has timed out and left term 1, so votes for that term no longer count. Go back, and act before its election timeout.
 # why: n2 voted once, but its reply arrived twice. Raft assumes that the network may duplicate messages, so a candidate has to keep the set of servers that voted for it, not a counter.
@@ -30,7 +30,7 @@ run 100ms`,
 # cluster: 3 nodes, n1 n3 first
 # broken: forgets-its-vote
 # tools: deliver, drop, crash, restart
-# text: n1 and n3 are candidates in term 1, and cannot reach each other. Their RequestVote messages to n2 are held back. Their clocks are slow, so you have time. **In this level, a server forgets \`votedFor\` when it restarts.** Get both of them elected in term 1.
+# text: n1 and n3 are candidates in term 1, and cannot reach each other. Their RequestVote messages to n2 are held back: click one to act on it. All clocks are slow, so you have time. **In this level, a server forgets \`votedFor\` when it restarts.** Get both of them elected in term 1.
 # goal: violated Election Safety
 # hint: n2 decides the election, and grants only one vote in a term.
 # hint: What would make n2 believe that it has not voted yet?
@@ -63,7 +63,7 @@ run 100ms`,
 # cluster: 3 nodes, n1 n2 first
 # broken: cuts-on-every-append
 # tools: deliver, drop, crash, restart
-# text: n3 is down. n1 has committed \`x=1\` and \`y=2\` with n2. An early AppendEntries with only \`x=1\` was delayed, and is still on its way to n2. **In this level, a follower deletes everything after the entries that it receives.** Get a leader elected that lacks \`y=2\`.
+# text: n3 is down. n1 has committed \`x=1\` and \`y=2\` with n2. An early AppendEntries with only \`x=1\` was delayed, and is still on its way to n2: click it to act on it. **In this level, a follower deletes everything after the entries that it receives.** Get a leader elected that lacks \`y=2\`.
 # goal: violated Leader Completeness
 # hint: What will n2 do with \`y=2\` when the old message arrives?
 # hint: After that, only n1 has \`y=2\`. The other two servers are a majority.
@@ -101,7 +101,7 @@ run 2s`,
 # answer: Yes, if it took a leader of a later term to get it there (right)
 # goal: violated Leader Completeness
 # hint: (b) Crash n1. n2 to n4 have slow clocks, so n5 times out, and wins term 3 with the votes of n3, n4 and itself. Send it a write, for index 2.
-# hint: (c) Crash n5 and restart n1. n1 wins term 4, and replicates \`x=7\` until a majority has it. Do not write in term 4.
+# hint: (c) Crash n5 and restart n1. n1 loses term 3, in which n3 and n4 voted for n5. It wins term 4, and replicates \`x=7\`. Do not write in term 4.
 # hint: (d) Crash n1 and restart n5. Its last entry is of term 3, so n2, n3 and n4 all vote for it.
 # try: crash n1; run until leader n5; crash n5; restart n1 => n5 crashed before it had an entry of term 3. Without one, it cannot win against servers that have \`x=7\`.
 # close: 3 copies of entry 3 of term 4 => This is case (e) of the figure: an entry of term 4 is on a majority, so n5 cannot win, and \`x=7\` is safely committed. Go back, and let no write reach n1 in term 4.
@@ -109,7 +109,8 @@ run 2s`,
 # close: leader n5; n5 in term 5; n5 has entry 2 of term 3 => n5 has won, but \`x=7\` was never committed, so it may be overwritten. Go back to (c), and wait until n1’s commitIndex is 2.
 # close: n1 crashed; n5 crashed; 3 copies of entry 2 of term 2 => \`x=7\` is on a majority, and n1 is down. To finish (d), restart n5.
 # close: n1 committed 2; n5 has entry 2 of term 3 => That is (c): n1 has committed \`x=7\` of term 2 by counting replicas. For (d), n5 has to come back while n1 is down.
-# close: leader n1 in term 4; n5 has entry 2 of term 3 => n1 leads term 4. To finish (c), let it replicate \`x=7\` until its commitIndex is 2.
+# close: leader n1 in term 4; n5 has entry 2 of term 3 => n1 could not win term 3, because n3 and n4 had voted for n5 in it. Now it leads term 4. To finish (c), let it replicate \`x=7\` until its commitIndex is 2.
+# close: candidate n1; n1 in term 3; n5 has entry 2 of term 3 => n1 restarted in term 2, so it first stands in term 3. It cannot win that term: n3 and n4 have already voted for n5 in it. Let time run, until n1 tries again in term 4.
 # close: leader n5 in term 3; n5 has entry 2 of term 3 => That is (b): n5 has a different entry at index 2. For (c), crash n5 and restart n1.
 # close: leader n5 in term 3 => n5 leads term 3, but has nothing at index 2 yet. To finish (b), send a write to n5.
 # close: n1 crashed; n5 crashed => Both n1 and n5 are down. For (c), restart n1.

@@ -7,15 +7,18 @@ export const PERSISTENCE_LEVELS: readonly string[] = [
 # teaches: serial numbers make a retried command take effect once
 # cluster: 3 nodes, n1 n2 first
 # broken: repeats-retries
-# tools: del, set, get, crash, isolate
-# text: The store has \`x=1\`, and replies to n1 are slow. The client of the buttons below retries a command that gets no response, with the same serial number. (A request to a selected server is sent only once.) **In this level, the state machine ignores serial numbers.** Make a client get a response that is wrong.
+# tools: del, crash
+# text: The store has \`x=1\`, and replies to n1 are slow. The buttons under this text belong to a client that retries a command, with the same serial number, if the leader crashes before it responds. **In this level, the state machine ignores serial numbers.** Make that client delete x, and be told that x did not exist.
 # goal: violated Linearizability
-# hint: A client retries if the leader crashes before it responds. The first attempt may be committed all the same.
-# hint: Setting x twice gives the same response both times. Deleting it twice does not.
-# hint: Delete x without choosing a server, so that the client retries. Once a follower has the entry, crash n1.
-# try: del x; run until ok; crash n1 => The client already had its response, so it had no reason to retry.
-# try: crash n1; del x => The command reached only the new leader, so it is in the log once.
+# hint: The second of two deletes finds no x. So the first attempt has to survive in the log, while the client gets no response to it.
+# hint: Press \`del x\` under the text, and run. (The button of a selected server sends it only once.) Time stops when a follower has the entry.
+# hint: At that stop, select n1 and crash it. Then keep running: n2 is elected, and the client sends its retry there.
+# try: del x; run until ok; crash n1 => The client already had its response, so it had no reason to retry. Reset, and crash n1 as soon as a follower has the entry.
+# try: del x; crash n1 => n1 crashed before it sent the entry, so only the retry is applied. Reset, and let time run until a follower has the entry.
+# try: crash n1; del x => The command reached only the new leader, so it is in the log once. Reset, and send it while n1 leads.
 # close: leader n1; waiting; 2 copies of entry 4 of term 1 => A follower has the entry, and the client has no response yet. What would make it retry now?
+# close: leader n1; ok; n1 applied 4 => The client has its response, so it will not retry. Reset, press \`del x\` under the text, and crash n1 before it can respond.
+# close: n1 crashed; unknown => That request went to one server, and is not retried. Reset, and use \`del x\` under the text instead.
 # why: The next leader committed the first attempt, which deleted x. Then it applied the retry, and responded that x did not exist. With serial numbers, the state machine recognizes a retry and repeats its first response.
 # rule: Raft §8: clients assign a unique serial number to every command
 run until leader n1
