@@ -36,7 +36,7 @@ function listRequests(scene: Scene, moveCount: number): readonly Action[] {
   const commands = [...new Set([...known.map((command) => command.replace(/ via n\d$/, '')), ...missing])];
   const [write, read] = ['set', 'get'].map((name) => commands.find((each) => each.startsWith(name)));
   return commands.map((command) => ({
-    label: command.replace(/^set (\S+) /, 'set $1='),
+    label: command,
     command,
     key: command === write ? 'w' : command === read ? 'g' : undefined,
   }));

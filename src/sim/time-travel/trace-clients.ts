@@ -118,11 +118,11 @@ function describeRequest(step: Step): string {
     case 'get':
       return `get ${step.key}`;
     case 'set':
-      return `set ${step.key}=${step.value}`;
+      return `set ${step.key} ${step.value}`;
     case 'delete':
       return `del ${step.key}`;
     case 'cas':
-      return `cas ${step.key} ${step.expected ?? '∅'}→${step.value}`;
+      return `cas ${step.key} ${step.expected ?? '∅'} ${step.value}`;
     default:
       return unreachable(step);
   }
