@@ -47,62 +47,40 @@ export const command: CliCommand = {
     if (verb === CHECK) return await check(level, args.has('json'), context);
     const { levelAddress } = await import('../../demo/lessons/level-link.ts');
     const fragment = await levelAddress(source);
-    if (verb === LINK) return printLink(fragment, args.has('json'), context);
-    return await servePage(args, context, fragment);
+    if (verb === undefined) return await servePage(args, context, fragment);
+    const link = `oxide-kv.html#${fragment}`;
+    if (args.has('json')) context.out.json({ link });
+    else context.out.line(link);
+    return EXIT.ok;
   },
 };
 
-function printLink(fragment: string, json: boolean, { out }: Context): number {
-  const address = `oxide-kv.html#${fragment}`;
-  if (json) out.json({ link: address });
-  else out.line(address);
-  return EXIT.ok;
-}
-
-/** Starts a cluster as the page does: without threads, directories and ports. */
-async function start({ nodes, seed, eager }: Level): Promise<ShownCluster> {
-  const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
-  const { breaker } = await import('../../sim/mutants/index.ts');
-  return await VirtualCluster.start({ nodes, seed, eager, breaker });
-}
-
+/** Prints each finding at once. The cluster runs as on the page: without threads, directories and ports. */
 async function check(level: Level, json: boolean, context: Context): Promise<number> {
-  let failedCount = 0;
-  await runUntilStopped(
-    () => start(level),
-    context,
-    async (cluster, stopped) => {
-      const isStopped = stopped.then(() => {
-        throw new CommandError('stopped', 'The check was stopped');
-      });
-      const isDone = printFindings(level, await cluster, json, context);
-      await Promise.race([isDone, isStopped]);
-      failedCount = await isDone;
-    },
-  );
-  return failedCount === 0 ? EXIT.ok : EXIT.failed;
-}
-
-/** Prints each finding at once. @returns the number of failed checks */
-async function printFindings(
-  level: Level,
-  cluster: ShownCluster,
-  json: boolean,
-  { out, err }: Context,
-): Promise<number> {
+  const { out, err } = context;
   const { checkLevel } = await import('../../demo/lessons/level-check.ts');
+  const { breaker } = await import('../../sim/mutants/index.ts');
   const { Stage } = await import('../../sim/script/executor.ts');
-  const stage = new Stage(cluster);
+  const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const counts = { good: 0, bad: 0 };
-  try {
-    for await (const { isGood, text } of checkLevel(level, stage)) {
-      counts[isGood ? 'good' : 'bad'] += 1;
-      if (json) out.json({ ok: isGood, text });
-      else out.line(`${isGood ? 'ok    ' : 'FAILED'} ${text}`);
+  const printFindings = async (cluster: ShownCluster): Promise<void> => {
+    const stage = new Stage(cluster);
+    try {
+      for await (const { isGood, text } of checkLevel(level, stage)) {
+        counts[isGood ? 'good' : 'bad'] += 1;
+        if (json) out.json({ ok: isGood, text });
+        else out.line(`${isGood ? 'ok    ' : 'FAILED'} ${text}`);
+      }
+    } finally {
+      await stage.close();
     }
-  } finally {
-    await stage.close();
-  }
+  };
+  const start = (): Promise<ShownCluster> =>
+    VirtualCluster.start({ nodes: level.nodes, seed: level.seed, breaker });
+  await runUntilStopped(start, context, async (cluster, stopped) => {
+    const isDone = await Promise.race([cluster.then(printFindings).then(() => true), stopped]);
+    if (isDone !== true) throw new CommandError('stopped', 'The check was stopped');
+  });
   if (!json) err.line(`"${level.title}": ${counts.good} checks passed, ${counts.bad} failed`);
-  return counts.bad;
+  return counts.bad === 0 ? EXIT.ok : EXIT.failed;
 }

@@ -14,8 +14,7 @@ import type { Stage } from '../../sim/script/executor.ts';
 export interface Lesson {
   /** One word, for links and commands. */
   readonly name: string;
-  readonly title: string;
-  /** True: only the keys shown on the screen work. False: all keys work. */
+  /** Whether its positions play their own solutions, as the pages of the tour do. */
   readonly isGuided: boolean;
   readonly positions: readonly Position[];
 }
@@ -59,23 +58,26 @@ export interface Position extends Beginning {
   readonly solution: readonly string[];
 }
 
-/**
- * Starts the run of a position, and plays its prelude.
- *
- * @param perform carries out the acts of the prelude, which cannot be undone
- * @param isBegun the cluster has just started in the state of this position
- * @throws OxideError if the cluster runs in real time, or started with existing data
- */
+/** Ends the right answer to a question. */
+export const RIGHT_MARK: RegExp = / \(right\)$/;
+
+/** Creates a question whose choices have the keys 1, 2, and so on. One of them ends with `(right)`. */
+export function createQuestion(text: string, ...choices: readonly string[]): Question {
+  return {
+    text,
+    choices: new Map(choices.map((choice, i) => [`${i + 1}`, choice.replace(RIGHT_MARK, '')])),
+    right: `${choices.findIndex((choice) => RIGHT_MARK.test(choice)) + 1}`,
+  };
+}
+
+/** Starts the run of a position, and plays its prelude. `perform` carries out those acts, which cannot be undone. */
 export async function takePosition(
   position: Position,
   stage: Stage,
   perform: (act: Act, stage: Stage) => Promise<unknown> = performAct,
-  isBegun = false,
 ): Promise<void> {
-  if (!isBegun) {
-    await stage.time.restart({ ...position, isTraced: true });
-    stage.resume();
-  }
+  await stage.time.restart({ ...position, isTraced: true });
+  stage.resume();
   for (const line of position.before) {
     const act = atNode(actIn(line), stage.cluster.view().leader);
     await nextLineAfter(act, perform(act, stage));

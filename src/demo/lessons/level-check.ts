@@ -5,7 +5,7 @@
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { isUseOf } from '../../sim/script/commands.ts';
-import { goalsOf } from './lesson.ts';
+import { actIn, goalsOf } from './lesson.ts';
 import { type Level, isAct } from './level.ts';
 import { type Played, explainMismatch, playLevel } from './level-play.ts';
 import type { Stage } from '../../sim/script/executor.ts';
@@ -20,61 +20,73 @@ export interface LevelFinding {
 const TEXT_CHARACTERS_MAX = 320;
 const HINT_CHARACTERS_MAX = 160;
 
-/** Commands, each with its line in the level's text. */
-type Script = readonly { readonly text: string; readonly line: number }[];
+/** A request or a change that the cluster keeps rejecting is retried for less than this. */
+const RETRY_MS_MAX = 40_000;
 
 /** Checks a level. Yields each finding at once, since every play takes a moment. */
 export async function* checkLevel(level: Level, stage: Stage): AsyncGenerator<LevelFinding> {
-  const { lineNumbers } = level;
-  const solution = level.solution.map((text, i) => ({ text, line: at(lineNumbers.solution, i) }));
-  const tries = level.tries.map(({ acts }, i) =>
-    acts.map((text) => ({ text, line: at(lineNumbers.tries, i) })),
-  );
-  yield* checkTexts(level, [solution, ...tries].flat());
+  const { lineNumbers, before, solution, tries } = level;
+  yield* checkLengths(level);
   try {
-    if (solution.length > 0) yield* checkSolution(level, solution, stage);
-    for (const script of tries) {
-      const played = await play(level, script, stage);
-      const subject = `The try "${script.map(({ text }) => text).join('; ')}" (line ${at(script, 0).line})`;
-      const [impossible] = describeFailures(played, script, 'impossible');
-      yield impossible === undefined ? expectUnsolved(subject, played) : { isGood: false, text: impossible };
+    yield* checkTools(level, solution, lineNumbers.solution);
+    const played = await playLevel(level, solution, stage);
+    const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, stage) : [];
+    await waitForOutcomes(played.outcomes, stage);
+    const [setupFailure] = describeFailures(played.outcomes, before, lineNumbers.before);
+    if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
+    const problems = [
+      ...describeFailures(played.outcomes.slice(before.length), solution, lineNumbers.solution),
+      ...unmetGoals,
+    ];
+    for (const problem of problems) yield { isGood: false, text: `The solution fails: ${problem}` };
+    // The variants of a solution that does not work would prove nothing.
+    if (solution.length > 0 && problems.length === 0) {
+      yield { isGood: true, text: `The solution ${describeOutcome(played)}` };
+      yield* checkVariants(level, stage);
     }
+    for (const [i, { acts }] of tries.entries())
+      yield* checkTry(level, acts, at(lineNumbers.tries, i), stage);
   } catch (error) {
     if (!(error instanceof OxideError)) throw error;
     yield { isGood: false, text: `The level cannot be played: ${error.message}` };
   }
 }
 
-async function* checkSolution(level: Level, solution: Script, stage: Stage): AsyncGenerator<LevelFinding> {
-  const played = await play(level, solution, stage);
-  const problems = [...describeFailures(played, solution, 'impossible')];
-  if (played.evidence === undefined)
-    problems.push(...describeFailures(played, solution, 'timedOut'), ...describeUnmetGoals(level, stage));
-  for (const problem of problems) yield { isGood: false, text: `The solution fails: ${problem}` };
-  // The variants of a solution that does not work would prove nothing.
-  if (problems.length > 0) return;
-  yield { isGood: true, text: `The solution ${describeOutcome(played)}` };
+async function* checkVariants(level: Level, stage: Stage): AsyncGenerator<LevelFinding> {
   const { broken, ...withAllRules } = level;
+  const { solution, lineNumbers } = level;
   if (broken !== undefined)
     yield expectUnsolved(
       `With the rule on (without "${broken}"), the solution`,
-      await play(withAllRules, solution, stage),
+      await playLevel(withAllRules, solution, stage),
     );
-  for (const omitted of solution.filter(({ text }) => isAct(text))) {
-    const others = solution.filter((each) => each !== omitted);
-    yield expectUnsolved(
-      `Without "${omitted.text}" (line ${omitted.line}), the solution`,
-      await play(level, others, stage),
-    );
+  for (const [i, text] of solution.entries()) {
+    if (!isAct(text)) continue;
+    const played = await playLevel(level, solution.toSpliced(i, 1), stage);
+    yield expectUnsolved(`Without "${text}" (line ${lineNumbers.solution[i]}), the solution`, played);
   }
 }
 
-function play(level: Level, script: Script, stage: Stage): Promise<Played> {
-  return playLevel(
-    level,
-    script.map(({ text }) => text),
-    stage,
-  );
+async function* checkTry(
+  level: Level,
+  acts: readonly string[],
+  line: number,
+  stage: Stage,
+): AsyncGenerator<LevelFinding> {
+  const lines = acts.map(() => line);
+  yield* checkTools(level, acts, lines);
+  const played = await playLevel(level, acts, stage);
+  const outcomes = played.outcomes.slice(level.before.length);
+  // A try may well send a request that gets no response, so only its changes are followed to their end.
+  if (acts.some((text) => actIn(text).kind === 'change')) await waitForOutcomes(outcomes, stage);
+  for (const text of describeFailures(outcomes, acts, lines)) yield { isGood: false, text };
+  yield expectUnsolved(`The try "${acts.join('; ')}" (line ${line})`, played);
+}
+
+/** A rejection is final only when the client gives up, which may be long after the play has ended. */
+async function waitForOutcomes(outcomes: Played['outcomes'], { time }: Stage): Promise<void> {
+  const isDone = (): boolean => !outcomes.some(({ isPending }) => isPending);
+  if (!isDone()) await time.runFor(RETRY_MS_MAX, isDone);
 }
 
 function expectUnsolved(subject: string, played: Played): LevelFinding {
@@ -87,13 +99,14 @@ function describeOutcome({ evidence, tookMs }: Played): string {
 }
 
 function describeFailures(
-  { failures }: Played,
-  script: Script,
-  kind: Played['failures'][number]['kind'],
+  outcomes: Played['outcomes'],
+  commands: readonly string[],
+  lines: readonly number[],
 ): readonly string[] {
-  return failures
-    .filter((failure) => failure.kind === kind)
-    .map(({ index, why }) => `line ${at(script, index).line}: "${at(script, index).text}": ${why}`);
+  return commands.flatMap((text, i) => {
+    const failure = outcomes[i]?.failure;
+    return failure === undefined ? [] : `line ${lines[i]}: "${text}": ${failure}`;
+  });
 }
 
 function describeUnmetGoals(level: Level, stage: Stage): readonly string[] {
@@ -105,13 +118,22 @@ function describeUnmetGoals(level: Level, stage: Stage): readonly string[] {
   });
 }
 
-function checkTexts({ text, why, hints, tools }: Level, commands: Script): readonly LevelFinding[] {
-  const long = [
+function checkLengths({ text, why, hints }: Level): readonly LevelFinding[] {
+  return [
     ...[text, why].filter(({ length }) => length > TEXT_CHARACTERS_MAX),
     ...hints.filter(({ length }) => length > HINT_CHARACTERS_MAX),
-  ].map((each) => `Too long to be read at a glance, with ${each.length} characters: "${each.slice(0, 40)}…"`);
-  const missing = commands
-    .filter((command) => isAct(command.text) && !tools.some((tool) => isUseOf(tool, command.text)))
-    .map((command) => `line ${command.line}: "${command.text}": "# tools" does not offer this command`);
-  return [...long, ...missing].map((problem) => ({ isGood: false, text: problem }));
+  ].map((each) => ({
+    isGood: false,
+    text: `Too long to be read at a glance, with ${each.length} characters: "${each.slice(0, 40)}…"`,
+  }));
+}
+
+function* checkTools(
+  { tools }: Level,
+  commands: readonly string[],
+  lines: readonly number[],
+): Generator<LevelFinding> {
+  for (const [i, text] of commands.entries())
+    if (isAct(text) && !tools.some((tool) => isUseOf(tool, text)))
+      yield { isGood: false, text: `line ${lines[i]}: "${text}": "# tools" does not offer this command` };
 }

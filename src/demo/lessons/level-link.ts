@@ -1,7 +1,7 @@
 /** A level in a link: after `#`, `level=` and its compressed text. */
 import { type Level, CHARACTERS_MAX, readLevel } from './level.ts';
 import { textOf, utf8 } from '../../lib/bytes.ts';
-import { messageOf, OxideError } from '../../lib/errors.ts';
+import { messageOf, refuse } from '../../lib/errors.ts';
 import { packed, unpacked } from '../../sim/time-travel/run-text.ts';
 
 const MARK = 'level=';
@@ -22,24 +22,13 @@ export function isLevelAddress(address: string): boolean {
 
 /** The level in an address, which may come from anywhere. @throws OxideError with the first wrong line */
 export async function levelIn(address: string): Promise<Level> {
-  const source = await sourceIn(address.slice(MARK.length));
+  const text = address.slice(MARK.length);
+  const isPacked = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);
+  const source = isPacked ? await unpacked(text, BYTES_MAX).then(textOf, () => undefined) : undefined;
+  if (source === undefined) refuse('The level in this link is incomplete or too long');
   try {
     return readLevel(source);
   } catch (error) {
-    throw new OxideError('bad_request', `Cannot read the level in this link, ${messageOf(error)}`, {
-      cause: error,
-    });
+    return refuse(`Cannot read the level in this link, ${messageOf(error)}`);
   }
-}
-
-async function sourceIn(text: string): Promise<string> {
-  const why = 'The level in this link is incomplete or too long';
-  if (text.length > LINK_CHARS_MAX || !/^[\w-]+$/.test(text)) throw new OxideError('bad_request', why);
-  try {
-    const source = textOf(await unpacked(text, BYTES_MAX));
-    if (source !== undefined) return source;
-  } catch (error) {
-    throw new OxideError('bad_request', why, { cause: error });
-  }
-  throw new OxideError('bad_request', why);
 }

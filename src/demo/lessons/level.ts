@@ -2,23 +2,22 @@
  * Parses levels. A level is a text: headers `# name: value`, the commands of the prelude, `# you`, and the commands of the solution. Since
  * scripts have the same commands, a level also runs as a script.
  */
+import { at } from '../../lib/assert.ts';
 import { nearest } from '../../lib/nearest.ts';
 import { sanitize } from '../../lib/text.ts';
-import { nodeOf } from '../../sim/engine/selectors.ts';
 import { COMMANDS, type StageCommand, findCommand, parseCommand } from '../../sim/script/commands.ts';
 import { BREAKABLE } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
-import { EXTENSIONS, type Extension } from '../../sim/time-travel/api.ts';
-import { type Position, type Question, actIn } from './lesson.ts';
+import { EXTENSIONS } from '../../sim/time-travel/api.ts';
+import { type Position, type Question, RIGHT_MARK, actIn, createQuestion } from './lesson.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';
 
 /** A position that is solved with a few acts. A rule of Raft may be switched off in it. */
 export interface Level extends Position {
   /** The title for links and commands: `two-kings`. */
   readonly name: string;
-  readonly title: string;
+  /** It is empty for a teacher's level. */
   readonly chapter: string;
-  readonly teaches: string;
   /** The section of the paper. */
   readonly rule: string;
   /** The commands that the level offers, in their order. */
@@ -45,18 +44,15 @@ export interface FirstTry {
   readonly answer: string;
 }
 
-interface Header {
-  readonly name: HeaderName;
+/** The value of a header, or a command, with the number of its line. */
+interface Line {
   readonly value: string;
   readonly line: number;
 }
 
 /** The required headers. */
-const NEEDED = ['cluster', 'tools', 'text', 'goal', 'hint', 'why'] as const;
-const HEADERS = [
-  ...NEEDED,
-  'chapter',
-  'teaches',
+const NEEDED = ['cluster', 'tools', 'text', 'goal', 'hint', 'why', 'you'] as const;
+const OPTIONAL = [
   'broken',
   'extensions',
   'messages',
@@ -66,9 +62,10 @@ const HEADERS = [
   'try',
   'close',
   'rule',
-  'you',
 ] as const;
+const HEADERS = [...NEEDED, ...OPTIONAL];
 type HeaderName = (typeof HEADERS)[number];
+type Part = HeaderName | 'before' | 'solution';
 
 /** The size limit of a level, which may come from a link. */
 export const CHARACTERS_MAX = 20_000;
@@ -76,9 +73,6 @@ export const CHARACTERS_MAX = 20_000;
 const BEFORE_MS_MAX = 600_000;
 const NODES_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
-const SINGLE_ENTRIES = 'one entry each';
-/** Ends the right answer to a question. */
-const RIGHT_MARK = ' (right)';
 const ANSWERS_MAX = 6;
 
 /** Parses a level. @throws ScriptFailure with the first wrong line and the nearest valid word */
@@ -86,55 +80,96 @@ export function readLevel(source: string): Level {
   if (source.length > CHARACTERS_MAX)
     throw new ScriptFailure(1, `A level has at most ${CHARACTERS_MAX} characters`);
   // From here on it has no control characters.
-  const [first = '', ...lines] = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
-  const title = /^#\s*(\S.*)$/.exec(first)?.[1];
+  const lines = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
+  const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
   if (title === undefined) throw new ScriptFailure(1, 'Begin with the title, such as: # Two kings');
-  const headers: Header[] = [];
-  const commands = { before: [] as string[], solution: [] as string[] };
-  const commandLines = { before: [] as number[], solution: [] as number[] };
-  for (const [i, text] of lines.entries()) {
-    const line = i + 2;
-    // Indented lines are output of an earlier run as a script.
-    if (text.trim() === '' || /^\s/.test(text)) continue;
-    if (text.startsWith('#')) headers.push(readHeader(text, line));
-    else {
-      const part = headers.some(({ name }) => name === 'you') ? 'solution' : 'before';
-      commands[part].push(command(text, line));
-      commandLines[part].push(line);
-    }
-  }
-  const missing = [...NEEDED, 'you' as const].find((name) => !headers.some((header) => header.name === name));
+  const parts = sortLines(lines);
+  const all = (part: Part): readonly Line[] => parts.get(part) ?? [];
+  const values = (part: Part): readonly string[] => all(part).map(({ value }) => value);
+  const numbers = (part: Part): readonly number[] => all(part).map(({ line }) => line);
+  const hasSwitch = (name: HeaderName, word: string): boolean => {
+    const wrong = all(name).find(({ value }) => value !== word);
+    if (wrong !== undefined) throw misspelled(wrong.line, `${name}: ${word}`);
+    return parts.has(name);
+  };
+  const missing = NEEDED.find((name) => !parts.has(name));
   if (missing !== undefined)
     throw new ScriptFailure(
-      lines.length + 1,
+      lines.length,
       `The line "# ${missing}${missing === 'you' ? '' : ': …'}" is missing`,
     );
-  const fields = fieldsOf(headers);
-  const problem = excessIn(fields.nodes, commands.before);
-  if (problem !== undefined) throw new ScriptFailure(lines.length + 1, problem);
-  const findLines = (name: HeaderName): readonly number[] =>
-    headers.filter((header) => header.name === name).map(({ line }) => line);
-  const lineNumbers = { ...commandLines, goals: findLines('goal'), tries: findLines('try') };
-  return { name: nameOf(title), title, ...fields, ...commands, lineNumbers };
+  const rules = BREAKABLE.map(({ name }) => name);
+  const [broken] = all('broken').map((line) => readWord(line, 'broken rule', rules));
+  const question = readQuestion(all('question'), all('answer'));
+  const extensions = all('extensions')
+    .flatMap(splitList)
+    .map((line) => readWord(line, 'extension', EXTENSIONS));
+  const level: Level = {
+    ...readCluster(at(all('cluster'), 0)),
+    ...(broken !== undefined && { broken }),
+    ...(hasSwitch('messages', 'one entry each') && { singleEntries: true }),
+    ...(hasSwitch('no-op', 'off') && { omitsNoop: true }),
+    ...(question !== undefined && { question }),
+    name: createName(title),
+    title,
+    chapter: '',
+    extensions: [...new Set(extensions)],
+    text: values('text').join(' '),
+    why: values('why').join(' '),
+    rule: values('rule').join(' '),
+    hints: values('hint'),
+    tools: all('tools').flatMap(splitList).map(readTool),
+    goals: all('goal').map(readGoal),
+    tries: all('try').map(readTry),
+    nearMisses: all('close').map(readNearMiss),
+    before: all('before').map(readCommand),
+    solution: all('solution').map(readCommand),
+    lineNumbers: {
+      before: numbers('before'),
+      solution: numbers('solution'),
+      goals: numbers('goal'),
+      tries: numbers('try'),
+    },
+  };
+  checkPrelude(level, lines.length);
+  return level;
 }
 
-/** Why the prelude exceeds a limit; undefined if it does not. */
-function excessIn(nodes: number, before: readonly string[]): string | undefined {
-  const added = before.filter((line) => /^add\b/.test(line)).length;
-  if (nodes + added > NODES_MAX)
-    return `At most ${NODES_MAX} nodes, with those that are added before "# you"`;
+/** Sorts the lines after the title by their header, and the commands into prelude and solution. */
+function sortLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]> {
+  const parts = new Map<Part, readonly Line[]>();
+  for (const [i, text] of lines.entries()) {
+    // Indented lines are output of an earlier run as a script.
+    if (i === 0 || !/^\S/.test(text)) continue;
+    const line = i + 1;
+    const [, header, rest = ''] = /^#\s*([^\s:]*)\s*(?::(.*))?$/.exec(text) ?? [];
+    const commandPart = parts.has('you') ? 'solution' : 'before';
+    const part = text.startsWith('#')
+      ? readWord({ value: header ?? '', line }, 'header', HEADERS)
+      : commandPart;
+    const value = header === undefined ? text : rest.trim();
+    if (value === '' && part !== 'you') throw misspelled(line, `${part}: …`);
+    parts.set(part, [...(parts.get(part) ?? []), { value, line }]);
+  }
+  return parts;
+}
+
+/** @throws ScriptFailure if the prelude exceeds a limit */
+function checkPrelude({ nodes, before }: Level, line: number): void {
+  if (nodes + before.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
+    throw new ScriptFailure(line, `At most ${NODES_MAX} nodes, with those that are added before "# you"`);
   // A `run until` counts in full, since its condition may never hold.
   const beforeMs = before.map(actIn).reduce((sum, act) => sum + (act.kind === 'runFor' ? act.ms : 0), 0);
-  return beforeMs > BEFORE_MS_MAX ? 'At most ten minutes may pass before "# you"' : undefined;
+  if (beforeMs > BEFORE_MS_MAX) throw new ScriptFailure(line, 'At most ten minutes may pass before "# you"');
 }
 
 /** `Schroedinger's write` is `schroedingers-write`. */
-export function nameOf(title: string): string {
-  const letters = title.normalize('NFD').toLowerCase();
-  return letters
-    .replaceAll(/[^a-z\d\s-]/g, '')
-    .trim()
-    .replaceAll(/[\s-]+/g, '-');
+function createName(title: string): string {
+  const letters = title
+    .normalize('NFD')
+    .toLowerCase()
+    .replaceAll(/[^a-z\d\s-]/g, '');
+  return letters.trim().replaceAll(/[\s-]+/g, '-');
 }
 
 /** Whether a position of a lesson is a level. */
@@ -152,160 +187,76 @@ export function parOf({ solution }: Pick<Level, 'solution'>): number {
   return solution.filter(isAct).length;
 }
 
-function readHeader(text: string, line: number): Header {
-  const [, typed = '', value = ''] = /^#\s*([^\s:]*)\s*(?::\s*(.*))?$/.exec(text) ?? [];
-  const name = HEADERS.find((each) => each === typed);
-  if (name === undefined) throw unknown(line, 'header', typed, HEADERS);
-  if (name !== 'you' && value.trim() === '')
-    throw new ScriptFailure(line, `Write it like this: # ${name}: …`);
-  return { name, value: value.trim(), line };
-}
-
-function fieldsOf(
-  headers: readonly Header[],
-): Omit<Level, 'name' | 'title' | 'before' | 'solution' | 'lineNumbers'> {
-  const all = (name: HeaderName): readonly Header[] => headers.filter((header) => header.name === name);
-  const text = (name: HeaderName): string =>
-    all(name)
-      .map(({ value }) => value)
-      .join(' ');
-  const each = <T>(name: HeaderName, read: (value: string, line: number) => T): readonly T[] =>
-    all(name).map(({ value, line }) => read(value, line));
-  const [cluster] = each('cluster', readCluster);
-  const [broken] = each('broken', readBroken);
-  const [singleEntries] = each('messages', readMessages);
-  const [omitsNoop] = each('no-op', readNoop);
-  const question = readQuestion(all('question'), all('answer'));
-  return {
-    ...(cluster ?? { nodes: 0, seed: 0, eager: [] }),
-    ...(broken === undefined ? {} : { broken }),
-    ...(singleEntries === undefined ? {} : { singleEntries }),
-    ...(omitsNoop === undefined ? {} : { omitsNoop }),
-    ...(question === undefined ? {} : { question }),
-    extensions: [...new Set(each('extensions', readExtensions).flat())],
-    chapter: text('chapter'),
-    teaches: text('teaches'),
-    text: text('text'),
-    why: text('why'),
-    rule: text('rule'),
-    tools: each('tools', readTools).flat(),
-    goals: each('goal', readGoal),
-    hints: each('hint', (hint) => hint),
-    tries: each('try', readTry),
-    nearMisses: each('close', readNearMiss),
-  };
-}
-
 /** Parses `5 nodes, seed 27, n3 n1 first`. Only the number of nodes is required. */
-function readCluster(value: string, line: number): Pick<Level, 'nodes' | 'seed' | 'eager'> {
-  const [, count = '', number = '1', first = ''] =
-    /^(\d) nodes(?:, seed (\d{1,10}))?(?:, ((?:n\d )+)first)?$/.exec(value) ?? [];
+function readCluster({ value, line }: Line): Pick<Level, 'nodes' | 'seed' | 'eager'> {
+  const [, count, number = '1', first = ''] =
+    /^([1-9]) nodes(?:, seed (\d{1,10}))?(?:, ((?:n[1-9] )+)first)?$/.exec(value) ?? [];
   const [nodes, seed] = [Number(count), Number(number)];
-  const eager = first
-    .trim()
-    .split(' ')
-    .flatMap((name) => nodeOf(name) ?? []);
-  const isPossible =
-    nodes >= 1 &&
-    nodes <= NODES_MAX &&
-    seed <= SEED_MAX &&
-    eager.every((id, i) => id <= nodes && eager.indexOf(id) === i);
-  if (!isPossible)
-    throw new ScriptFailure(line, 'Write it like this: # cluster: 5 nodes, seed 27, n3 n1 first');
+  const eager = first.match(/\d/g)?.map(Number) ?? [];
+  if (count === undefined || seed > SEED_MAX || eager.some((id, i) => id > nodes || eager.indexOf(id) < i))
+    throw misspelled(line, 'cluster: 5 nodes, seed 27, n3 n1 first');
   return { nodes, seed, eager };
 }
 
-function readBroken(value: string, line: number): string {
-  const names = BREAKABLE.map(({ name }) => name);
-  if (!names.includes(value)) throw unknown(line, 'broken rule', value, names);
-  return value;
-}
-
-function readExtensions(value: string, line: number): readonly Extension[] {
-  return value.split(/,\s*/).map((typed) => {
-    const found = EXTENSIONS.find((name) => name === typed);
-    if (found === undefined) throw unknown(line, 'extension', typed, EXTENSIONS);
-    return found;
-  });
-}
-
-/** Parses the prediction of a level. The keys of its answers are `1`, `2` and so on. */
-function readQuestion(questions: readonly Header[], answers: readonly Header[]): Question | undefined {
+/** Parses the prediction of a level, if it has one. */
+function readQuestion(questions: readonly Line[], answers: readonly Line[]): Question | undefined {
   const first = questions[0] ?? answers[0];
   if (first === undefined) return undefined;
-  const rightKeys = answers.flatMap(({ value }, i) => (value.endsWith(RIGHT_MARK) ? [`${i + 1}`] : []));
-  const [right] = rightKeys;
-  const hasParts = questions.length > 0 && answers.length >= 2 && answers.length <= ANSWERS_MAX;
-  if (!hasParts || right === undefined || rightKeys.length > 1)
-    throw new ScriptFailure(
-      first.line,
-      `A prediction needs "# question: …" and 2 to ${ANSWERS_MAX} lines "# answer: …", exactly one of which ends with "${RIGHT_MARK.trim()}"`,
-    );
-  const texts = answers.map(({ value }) =>
-    value.endsWith(RIGHT_MARK) ? value.slice(0, -RIGHT_MARK.length) : value,
-  );
-  const choices = new Map(texts.map((text, i) => [`${i + 1}`, text]));
-  return { text: questions.map(({ value }) => value).join(' '), choices, right };
-}
-
-function readMessages(value: string, line: number): true {
-  if (value !== SINGLE_ENTRIES)
-    throw new ScriptFailure(line, `Write it like this: # messages: ${SINGLE_ENTRIES}`);
-  return true;
-}
-
-function readNoop(value: string, line: number): true {
-  if (value !== 'off') throw new ScriptFailure(line, 'Write it like this: # no-op: off');
-  return true;
-}
-
-/** Each tool is the beginning of a command's form: `heal` means all links, and `heal n1>n2` a single one. */
-function readTools(value: string, line: number): readonly StageCommand[] {
-  return value.split(/,\s*/).map((tool) => {
-    const found = findCommand(tool);
-    if (found !== undefined) return found;
-    const names = new Set(COMMANDS.flatMap(({ form }) => [form, form.split(' ')[0] ?? form]));
-    throw unknown(line, 'command', tool, [...names]);
-  });
-}
-
-function readGoal(value: string, line: number): string {
-  if (parseCondition(value) !== undefined) return value;
-  throw unknown(
-    line,
-    'condition',
-    value,
-    CONDITIONS.map(({ form }) => form),
+  const choices = answers.map(({ value }) => value);
+  const hasParts = questions.length > 0 && choices.length >= 2 && choices.length <= ANSWERS_MAX;
+  if (hasParts && choices.filter((choice) => RIGHT_MARK.test(choice)).length === 1)
+    return createQuestion(questions.map(({ value }) => value).join(' '), ...choices);
+  throw new ScriptFailure(
+    first.line,
+    `A prediction needs "# question: …" and 2 to ${ANSWERS_MAX} lines "# answer: …", exactly one of which ends with "(right)"`,
   );
 }
 
-/** `crash n1; heal => What to say.` */
-function readTry(value: string, line: number): FirstTry {
-  const [acts = '', answer] = value.split(/\s*=>\s*/);
-  if (answer === undefined)
-    throw new ScriptFailure(line, 'Write it like this: # try: crash n1; heal => What to say then.');
-  return { acts: acts.split(/;\s*/).map((text) => command(text, line)), answer };
+/** A tool is the beginning of a command's form: `heal` means all links, and `heal n1>n2` a single one. */
+function readTool(tool: Line): StageCommand {
+  const names = new Set(COMMANDS.flatMap(({ form }) => [form, form.split(' ')[0] ?? form]));
+  return findCommand(tool.value) ?? rejectWord(tool, 'command', [...names]);
+}
+
+function readGoal(goal: Line): string {
+  const forms = CONDITIONS.map(({ form }) => form);
+  return parseCondition(goal.value) === undefined ? rejectWord(goal, 'condition', forms) : goal.value;
+}
+
+/** Parses `crash n1; heal => What to say.` */
+function readTry({ value, line }: Line): FirstTry {
+  const [acts = '', answer = ''] = value.split(/\s*=>\s*/);
+  if (answer === '') throw misspelled(line, 'try: crash n1; heal => What to say then.');
+  return { acts: acts.split(/;\s*/).map((act) => readCommand({ value: act, line })), answer };
 }
 
 /** Parses `leader n2; copies 2 => What is missing.` */
-function readNearMiss(value: string, line: number): NearMiss {
+function readNearMiss({ value, line }: Line): NearMiss {
   const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
-  if (text === '')
-    throw new ScriptFailure(
-      line,
-      'Write it like this: # close: leader n2; copies 2 => What is still missing.',
-    );
-  return { conditions: conditions.split(/;\s*/).map((condition) => readGoal(condition, line)), text };
+  if (text === '') throw misspelled(line, 'close: leader n2; copies 2 => What is still missing.');
+  return { conditions: conditions.split(/;\s*/).map((each) => readGoal({ value: each, line })), text };
 }
 
-function command(text: string, line: number): string {
-  const parsed = parseCommand(text);
+function readCommand({ value, line }: Line): string {
+  const parsed = parseCommand(value);
   if (parsed.kind === 'error') throw new ScriptFailure(line, parsed.why);
-  return text;
+  return value;
 }
 
-function unknown(line: number, what: string, typed: string, known: readonly string[]): ScriptFailure {
-  const near = nearest(typed, known);
+function splitList({ value, line }: Line): readonly Line[] {
+  return value.split(/,\s*/).map((item) => ({ value: item, line }));
+}
+
+function readWord<Word extends string>(typed: Line, what: string, known: readonly Word[]): Word {
+  return known.find((word) => word === typed.value) ?? rejectWord(typed, what, known);
+}
+
+function rejectWord({ value, line }: Line, what: string, known: readonly string[]): never {
+  const near = nearest(value, known);
   const hint = near === undefined ? `there are ${known.slice(0, 20).join(', ')}` : `did you mean "${near}"?`;
-  return new ScriptFailure(line, `There is no ${what} "${typed.slice(0, 40)}": ${hint}`);
+  throw new ScriptFailure(line, `There is no ${what} "${value.slice(0, 40)}": ${hint}`);
+}
+
+function misspelled(line: number, example: string): ScriptFailure {
+  return new ScriptFailure(line, `Write it like this: # ${example}`);
 }

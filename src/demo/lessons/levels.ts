@@ -11,14 +11,14 @@ import { UP_TO_DATE_LEVELS } from './levels/up-to-date.ts';
 import { SNAPSHOT_AND_MEMBERSHIP_LEVELS } from './levels/snapshots-and-membership.ts';
 
 /** All levels, in the order in which the page lists them. */
-export const LEVELS: readonly Level[] = [
-  ...ELECTION_LEVELS,
-  ...REPLICATION_LEVELS,
-  ...MAJORITY_LEVELS,
-  ...UP_TO_DATE_LEVELS,
-  ...PERSISTENCE_LEVELS,
-  ...NETWORK_LEVELS,
-  ...SNAPSHOT_AND_MEMBERSHIP_LEVELS,
-  ...EXTENSION_LEVELS,
-  FINAL_LEVEL,
-].map(readLevel);
+export const LEVELS: readonly Level[] = Object.entries({
+  'Leader election': ELECTION_LEVELS,
+  'Log replication': REPLICATION_LEVELS,
+  'Why a majority': MAJORITY_LEVELS,
+  'Up-to-date logs': UP_TO_DATE_LEVELS,
+  'Persistence and clients': PERSISTENCE_LEVELS,
+  'Unreliable networks': NETWORK_LEVELS,
+  'Snapshots and membership': SNAPSHOT_AND_MEMBERSHIP_LEVELS,
+  Extensions: EXTENSION_LEVELS,
+  'The complete algorithm': [FINAL_LEVEL],
+}).flatMap(([chapter, texts]) => texts.map((text) => Object.assign(readLevel(text), { chapter })));

@@ -18,26 +18,24 @@ export interface Objection {
   readonly text: string;
 }
 
-/** The time that is left for the effects of the last move. */
-const AFTER_MS = 3000;
 /** Once a rule has had an effect, the same messages may take this much longer in one run than in the other. */
 const SETTLE_MS = 15;
 /** This is shorter than the time between any two events, so that a move follows the event that led to it. */
 const JUST_MS = 1e-6;
 
-/** A step of a run that a rule might prevent. */
+/** A step of a server that a rule might prevent. */
 interface Step {
+  readonly serverId: number;
   /** The same step has the same key in both runs. */
   readonly key: string;
   readonly atMs: number;
   /** Says why the step does not happen, given the other run up to then. It returns undefined if no rule stands in the way. */
-  readonly explain: (frame: Frame, trace: Trace) => string | undefined;
+  readonly explain: (server: ServerState, frame: Frame, trace: Trace) => string | undefined;
 }
 
 /**
- * Plays the learner's moves without and with the rule, and leaves the run with the rule stopped at the objection.
+ * Repeats the learner's moves with the rule on. This replaces the run of the stage, which must be the one that solved the level.
  *
- * @param acts `stage.time.commands()` of the run that solved the level, read before this starts other runs
  * @returns undefined when the rule makes no difference to these moves
  */
 export async function findObjection(
@@ -46,31 +44,20 @@ export async function findObjection(
   stage: Stage,
 ): Promise<Objection | undefined> {
   const { broken: _, ...correct } = level;
-  await play(level, acts, stage);
-  const violatedMs = stage.time.trace()[stage.time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
-  const steps = listSteps(stage.time.trace()).filter(({ atMs }) => atMs <= violatedMs);
-  await play(correct, acts, stage);
-  const objection = findPrevented(steps, stage.time.trace(), acts[0]?.atMs ?? 0);
-  if (objection !== undefined) await play(correct, acts, stage, objection.atMs);
-  return objection;
-}
-
-/** Plays each move at its time, and stops at `untilMs`. */
-async function play(
-  level: Level,
-  acts: readonly TimedCommand[],
-  stage: Stage,
-  untilMs: number = (acts.at(-1)?.atMs ?? 0) + AFTER_MS,
-): Promise<void> {
-  await takePosition(level, stage);
+  const { time } = stage;
+  const violatedMs = time.trace()[time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
+  const steps = listSteps(time.trace()).filter(
+    ({ atMs }) => atMs >= (acts[0]?.atMs ?? 0) && atMs <= violatedMs,
+  );
+  await takePosition(correct, stage);
   for (const { atMs, text } of acts) {
-    if (atMs > untilMs) break;
     await runTo(atMs, stage);
     const act = actIn(text);
     // With the rule on, a move may be impossible, for example because its message was never sent.
     await nextLineAfter(act, stage.perform(act)).catch(() => undefined);
   }
-  await runTo(untilMs, stage);
+  await runTo((steps.at(-1)?.atMs ?? 0) + SETTLE_MS, stage);
+  return findPrevented(steps, time.trace());
 }
 
 async function runTo(atMs: number, { time }: Stage): Promise<void> {
@@ -78,16 +65,21 @@ async function runTo(atMs: number, { time }: Stage): Promise<void> {
   if (ms > 0) await time.runFor(ms, () => false);
 }
 
-/** Finds the first of the steps from `startMs` on that a rule keeps out of `trace`. */
-function findPrevented(steps: readonly Step[], trace: Trace, startMs: number): Objection | undefined {
+/** Finds the first of the steps that a rule keeps out of `trace`. */
+function findPrevented(steps: readonly Step[], trace: Trace): Objection | undefined {
   const ownSteps = listSteps(trace);
-  for (const { key, atMs: stepMs, explain } of steps) {
-    if (stepMs < startMs) continue;
-    if (ownSteps.some((own) => own.key === key && Math.abs(own.atMs - stepMs) <= SETTLE_MS)) continue;
+  for (const { serverId, key, atMs: stepMs, explain } of steps) {
+    if (
+      ownSteps.some(
+        (own) => own.serverId === serverId && own.key === key && Math.abs(own.atMs - stepMs) <= SETTLE_MS,
+      )
+    )
+      continue;
     const past = trace.filter(({ atMs }) => atMs <= stepMs + SETTLE_MS);
     for (const atMs of [stepMs, stepMs + SETTLE_MS]) {
       const frame = past.findLast((each) => each.atMs <= atMs);
-      const text = frame && explain(frame, past);
+      const server = findServer(frame, serverId);
+      const text = frame && server && explain(server, frame, past);
       if (text !== undefined) return { atMs, text };
     }
   }
@@ -98,61 +90,44 @@ function listSteps(trace: Trace): readonly Step[] {
   const steps: Step[] = [];
   const requests = new Map<number, string>();
   for (const [i, { atMs, servers, occurrences }] of trace.entries()) {
-    for (const server of servers) {
-      const before = findServer(trace[i - 1], server.id);
-      if (before !== undefined && before !== server) steps.push(...listChanges(before, server, atMs));
-    }
+    for (const server of servers)
+      for (const [key, explain] of listChanges(findServer(trace[i - 1], server.id) ?? server, server))
+        steps.push({ serverId: server.id, key, atMs, explain });
     for (const each of occurrences) {
       if (each.kind === 'request') requests.set(each.id, each.text);
       if (each.kind !== 'response' || each.outcome !== 'ok') continue;
       const request = requests.get(each.id) ?? '';
-      const explain: Step['explain'] = (frame, past) =>
-        explainResponse(request, findServer(frame, each.server), past);
-      steps.push({ key: `${request}: ${each.text}`, atMs, explain });
+      const explain: Step['explain'] = (server, _, past) => explainResponse(request, server, past);
+      steps.push({ serverId: each.server, key: `${request}: ${each.text}`, atMs, explain });
     }
   }
   return steps;
 }
 
 /** Lists what one server did between two frames. */
-function listChanges(before: ServerState, after: ServerState, atMs: number): readonly Step[] {
+function* listChanges(before: ServerState, after: ServerState): Generator<[key: string, Step['explain']]> {
   const { id, currentTerm: term, votedFor, role, commitIndex } = after;
-  const steps: Step[] = [];
-  const add = (
-    what: string,
-    explain: (server: ServerState, frame: Frame, trace: Trace) => string | undefined,
-  ): void => {
-    const explainAt: Step['explain'] = (frame, trace) => {
-      const server = findServer(frame, id);
-      return server && explain(server, frame, trace);
-    };
-    steps.push({ key: `n${id} ${what}`, atMs, explain: explainAt });
-  };
   const isNewVote = votedFor !== before.votedFor || term !== before.currentTerm;
   if (isNewVote && votedFor !== undefined && votedFor !== id)
-    add(`votes for n${votedFor} in ${term}`, (voter, frame, trace) =>
-      explainVote(voter, findServer(frame, votedFor), term, trace),
-    );
+    yield [
+      `votes for n${votedFor} in ${term}`,
+      (voter, frame, trace) => explainVote(voter, findServer(frame, votedFor), term, trace),
+    ];
   if (role === 'leader' && before.role !== 'leader')
-    add(`leads ${term}`, (candidate, frame) => explainElection(candidate, term, frame));
+    yield [`leads ${term}`, (candidate, frame) => explainElection(candidate, term, frame)];
   const committed = findEntry(after, commitIndex);
   if (role === 'leader' && commitIndex > before.commitIndex && committed !== undefined)
-    add(`commits ${commitIndex}`, (leader, frame) => explainCommit(leader, committed, frame));
-  if (after.log === before.log) return steps;
-  const deleted = before.log.findLast(({ index }) => index > (after.log.at(-1)?.index ?? 0));
-  if (deleted !== undefined) add(`deletes ${deleted.index}`, (server) => explainKept(server, deleted, after));
-  const previous = before.log.at(-1);
-  const appended = previous && findEntry(after, previous.index + 1);
-  if (
-    role === 'follower' &&
-    appended !== undefined &&
-    findTerm(after, appended.index - 1) === previous?.term &&
-    previous !== undefined
-  )
-    add(`appends ${appended.term} after ${previous.index} of ${previous.term}`, (_, frame) =>
-      explainRejection(id, previous, frame),
-    );
-  return steps;
+    yield [`commits ${commitIndex}`, (leader, frame) => explainCommit(leader, committed, frame)];
+  const last = before.log.at(-1);
+  if (last === undefined || after.log === before.log) return;
+  if (last.index > (after.log.at(-1)?.index ?? 0))
+    yield [`deletes ${last.index}`, (server) => explainKept(server, last, after)];
+  const appendedTerm = findTerm(after, last.index + 1);
+  if (role === 'follower' && appendedTerm !== undefined && findTerm(after, last.index) === last.term)
+    yield [
+      `appends ${appendedTerm} after ${last.index} of ${last.term}`,
+      (_, frame) => explainRejection(id, last, frame),
+    ];
 }
 
 function explainVote(
@@ -217,8 +192,7 @@ function explainRejection(id: number, previous: LogEntry, { servers }: Frame): s
   return `n${id} rejects AppendEntries, because the consistency check fails: \`prevLogTerm\` is ${term}, but its entry at index ${previous.index} is of term ${previous.term}. The leader will lower nextIndex, and overwrite that entry.`;
 }
 
-function explainResponse(request: string, server: ServerState | undefined, trace: Trace): string | undefined {
-  if (server === undefined) return undefined;
+function explainResponse(request: string, server: ServerState, trace: Trace): string | undefined {
   const occurrences = trace.flatMap((frame) => frame.occurrences);
   const asked = occurrences.findLast((each) => each.kind === 'request' && each.text === request);
   if (asked?.kind !== 'request') return undefined;

@@ -1,22 +1,15 @@
-/** The guided tour. A test plays each page, and compares what its texts say with the servers' state. */
-import type { Lesson, Position, Question } from './lesson.ts';
+/** The opening and the guided tour. A test plays each page, and compares what its texts say with the servers' state. */
+import { createQuestion, type Lesson, type Position } from './lesson.ts';
 
+/** Without goals, a page only shows a state. */
+const NO_TASK = { goals: [], hints: [], why: '', solution: [] } as const;
 /** n1 has the shortest election timeout, and n2 the next. */
-const CLUSTER = { nodes: 5, seed: 27, eager: [1, 2], extensions: [], hints: [] } as const;
+const CLUSTER = { ...NO_TASK, nodes: 5, seed: 27, eager: [1, 2], extensions: [] } as const;
 const N1_LEADS = ['run until leader n1', 'run until equal'];
 const X_IS_APPLIED = [...N1_LEADS, 'set x 1 via n1', 'run until ok', 'run until equal'];
 const BOTH_ARE_APPLIED = [...X_IS_APPLIED, 'set y 2 via n1', 'run until ok', 'run until equal'];
 const X_IS_SENT = [...N1_LEADS, 'slow n1>n4 80ms', 'slow n1>n5 80ms', 'set x 1 via n1', 'run until copies 1'];
 const N1_IS_REPLACED = ['run until leader n2', 'run until committed 3'];
-
-/** Creates a question whose choices have the keys 1, 2, and so on. The right choice begins with `=`. */
-function createQuestion(text: string, ...choices: readonly string[]): Question {
-  return {
-    text,
-    choices: new Map(choices.map((choice, i) => [String(i + 1), choice.replace(/^=/, '')])),
-    right: String(choices.findIndex((choice) => choice.startsWith('=')) + 1),
-  };
-}
 
 const PAGES: readonly Position[] = [
   {
@@ -24,16 +17,13 @@ const PAGES: readonly Position[] = [
     title: 'Replicated state machines',
     before: BOTH_ARE_APPLIED,
     text: 'These five **servers** act as one key-value store. Each has a **log**, a sequence of commands such as `x=1`, and a **state machine**, which executes them in order. Equal logs give equal states.\n\nRaft makes all servers execute the same commands in the same order, even if some crash and messages are lost or late (§2).',
-    goals: [],
-    why: '',
-    solution: [],
   },
   {
     ...CLUSTER,
     title: 'The election timeout',
     before: [],
     text: 'One server, the **leader**, decides the order of the log. All servers start as **followers**, which only respond.\n\nA follower that hears from no leader for its **election timeout** starts an election. Each timeout is random; the arc shows what is left of it.',
-    question: createQuestion('Which server starts an election?', '=n1', 'n3', 'All five at once'),
+    question: createQuestion('Which server starts an election?', 'n1 (right)', 'n3', 'All five at once'),
     goals: ['candidate'],
     why: 'The timeout of n1 elapsed first. n1 became a **candidate**, began term 1 and voted for itself.\n\nRaft divides time into **terms**, which are numbered consecutively. Each begins with an election (§5.1).',
     solution: ['run until candidate'],
@@ -43,7 +33,12 @@ const PAGES: readonly Position[] = [
     title: 'RequestVote',
     before: ['run until candidate'],
     text: 'The candidate n1 sends a **RequestVote** to every other server. A server votes for at most one candidate per term, first come, first served. So far n1 has only its own vote.',
-    question: createQuestion('How many votes does n1 need, with its own?', 'Two', '=Three', 'All five'),
+    question: createQuestion(
+      'How many votes does n1 need, with its own?',
+      'Two',
+      'Three (right)',
+      'All five',
+    ),
     goals: ['leader n1'],
     why: 'Three of five are a **majority**: more than half of all servers, whether they run or not. n1 is now the leader of term 1. It need not wait for the other two, which might have crashed (§5.2).',
     solution: ['run until leader n1'],
@@ -53,7 +48,11 @@ const PAGES: readonly Position[] = [
     title: 'One leader per term',
     before: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
     text: 'In this run, the timeout of n2 elapsed before the RequestVote of n1 arrived. Now n1 and n2 are both candidates in term 1, and compete for the other three votes.',
-    question: createQuestion('Can both become leader of term 1?', 'Yes, if messages are late', '=No, never'),
+    question: createQuestion(
+      'Can both become leader of term 1?',
+      'Yes, if messages are late',
+      'No, never (right)',
+    ),
     goals: ['leader', 'equal'],
     why: 'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader: this is **Election Safety**.\n\nThe loser became a follower when it heard from the winner (§5.2).',
     solution: ['run until leader', 'run until equal'],
@@ -66,7 +65,7 @@ const PAGES: readonly Position[] = [
     question: createQuestion(
       'What prevents another election?',
       'A leader is elected for a fixed time',
-      '=The leader keeps sending messages',
+      'The leader keeps sending messages (right)',
     ),
     goals: ['equal'],
     why: 'The leader sends **heartbeats**, and each restarts the election timer of a follower (§5.2).\n\nIn the paper, a heartbeat is an empty AppendEntries, the message that replicates the log. Our servers send a shorter one, which omits the position in the log (`prevLogIndex` and `prevLogTerm`).',
@@ -89,7 +88,7 @@ const PAGES: readonly Position[] = [
     question: createQuestion(
       'When may n1 report success?',
       'At once',
-      '=When it knows that three servers store it',
+      'When it knows that three servers store it (right)',
       'When all five store it',
     ),
     goals: ['ok'],
@@ -101,7 +100,7 @@ const PAGES: readonly Position[] = [
     title: 'Applying an entry',
     before: [...X_IS_SENT, 'run until ok'],
     text: 'A server **applies** an entry by executing its command in the state machine. That cannot be undone.\n\nn1 has applied `x=1`: its `commitIndex`, the highest index that it knows to be committed, is 2. n2 stores the entry too.',
-    question: createQuestion('Has n2 applied `x=1`?', 'Yes, when it stored the entry', '=Not yet'),
+    question: createQuestion('Has n2 applied `x=1`?', 'Yes, when it stored the entry', 'Not yet (right)'),
     goals: ['x = 1 on n2'],
     why: 'n2 did not know that the entry was committed. The leader includes its `commitIndex` in every AppendEntries and heartbeat. Only when that arrived did n2 apply `x=1`, and raise its `lastApplied` to 2 (§5.3).',
     solution: ['run until x = 1 on n2'],
@@ -115,7 +114,7 @@ const PAGES: readonly Position[] = [
       'How do the followers find out?',
       'n1 tells them',
       'A client tells them',
-      '=The heartbeats stop',
+      'The heartbeats stop (right)',
     ),
     goals: ['leader n2'],
     why: 'No heartbeat restarted the election timers. The timeout of n2 elapsed first, and n2 won the election for term 2.\n\nFive servers keep working with any two of them down, because three are still a majority.',
@@ -134,7 +133,7 @@ const PAGES: readonly Position[] = [
       'heal',
     ],
     text: '`x=1` is committed, but only n1, n2 and n3 store it: n4 and n5 were unreachable. Then n1 crashed. Next, the election timeout of n5 elapses first.',
-    question: createQuestion('Will n5 win this election?', 'Yes, it asks first', '=No'),
+    question: createQuestion('Will n5 win this election?', 'Yes, it asks first', 'No (right)'),
     goals: ['leader n2'],
     why: 'n2 and n3 refused, because their logs are more **up-to-date**: compare the terms of the last entries, and if equal, the lengths.\n\nEvery majority includes a server that refuses a candidate without the committed `x=1`. n2 won term 3 instead (§5.4.1).',
     solution: ['timeout n5', 'run until leader n2'],
@@ -144,7 +143,7 @@ const PAGES: readonly Position[] = [
     title: 'A stale leader',
     before: [...X_IS_APPLIED, 'isolate n1', ...N1_IS_REPLACED],
     text: 'In this run n1 did not crash, but was isolated by the network. It still acts as the leader of term 1, while the others have elected n2 in term 2. Next, the network heals.',
-    question: createQuestion('Which leader steps down?', '=n1', 'n2', 'Both'),
+    question: createQuestion('Which leader steps down?', 'n1 (right)', 'n2', 'Both'),
     goals: ['equal'],
     why: 'Every message carries the term of its sender. A server rejects requests with an older term, and when it sees a newer one, it adopts that term and becomes a follower. So n1 now follows n2 in term 2 (§5.1).',
     solution: ['heal', 'run until equal'],
@@ -158,7 +157,7 @@ const PAGES: readonly Position[] = [
       'What becomes of `y=2`?',
       'All servers get it',
       'It moves to index 4',
-      '=It is overwritten',
+      'It is overwritten (right)',
     ),
     goals: ['equal'],
     why: 'Two entries **conflict** if they have the same index and different terms. The follower deletes its own, with all that follow it: the log of the leader **overwrites** them (§5.3).\n\n`y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
@@ -169,11 +168,29 @@ const PAGES: readonly Position[] = [
     title: 'The safety properties',
     before: BOTH_ARE_APPLIED,
     text: 'With a few more rules, Raft guarantees the five **safety properties** of Figure 3. The last is the purpose of the others: no two servers ever apply different entries at the same index.\n\nThis page checks all five after every step. In the levels you put them to the test, and see what fails when a rule is switched off.',
-    goals: [],
-    why: '',
-    solution: [],
   },
 ];
 
 /** The guided tour, which introduces the terms of the paper. */
-export const TOUR: Lesson = { name: 'tour', title: 'Tour', isGuided: true, positions: PAGES };
+export const TOUR: Lesson = { name: 'tour', isGuided: true, positions: PAGES };
+
+/** What a visitor sees first: a running cluster, and an invitation to disturb it. */
+export const OPENING: Position = {
+  ...CLUSTER,
+  name: 'opening',
+  title: 'Five servers, one log',
+  eager: [3, 2],
+  // A change of leader gives the logs entries of two terms.
+  before: [
+    'run until leader n3',
+    'set x 3 via n3',
+    'run until ok',
+    'run until equal',
+    'timeout n1',
+    'run until leader n1',
+    'load on',
+    'run 100ms',
+  ],
+  isRunning: true,
+  text: 'The **leader** appends each write to its log and sends it to the **followers**. When a majority has stored an entry of the current term, the leader **commits** it.\n\nThis cluster is live. Crash the leader and see what happens.',
+};

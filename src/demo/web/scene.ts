@@ -2,11 +2,10 @@
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { runOfText, type SharedRun } from '../../sim/time-travel/run-text.ts';
-import { FREE, nameOf, PLACES, WRITTEN } from '../lessons/address.ts';
+import { FREE, nameOf, PLACES, START, WRITTEN } from '../lessons/address.ts';
 import type { Position } from '../lessons/lesson.ts';
 import { isLevelAddress, levelIn } from '../lessons/level-link.ts';
 import { isLevel } from '../lessons/level.ts';
-import { START } from '../lessons/opening.ts';
 
 /** The opening, a page of the tour, a level or free play. */
 export interface Scene {

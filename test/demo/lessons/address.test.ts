@@ -1,9 +1,10 @@
 /** The names of steps and levels in links. */
 import { expect, test } from 'vitest';
 import { PLACES } from '../../../src/demo/lessons/address.ts';
-import { LESSONS } from '../../../src/demo/lessons/lessons.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
 
 test('each position has a name of its own that an address can hold', () => {
   for (const name of PLACES.keys()) expect(name).toMatch(/^[a-z][a-z\d-]*$/);
-  expect(PLACES.size).toBe(LESSONS.flatMap(({ positions }) => positions).length);
+  expect(PLACES.size).toBe([OPENING, ...TOUR.positions, ...LEVELS].length);
 });

@@ -1,11 +1,12 @@
 /** The level "Figure 8" follows the figure of the paper, however a learner goes through its steps. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { actIn } from '../../../src/demo/lessons/lesson.ts';
+import { actIn, takePosition } from '../../../src/demo/lessons/lesson.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { findNearMiss } from '../../../src/demo/lessons/level-steps.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
+import { nextLineAfter } from '../../../src/sim/script/script.ts';
 import { newStage } from './new-stage.ts';
 
 const LEVEL = defined(
@@ -68,4 +69,13 @@ test('n5 overwrites index 2 once its messages are released', async () => {
   for (const line of ['release', 'run 200ms']) await stage.perform(actIn(line));
   const servers = stage.time.trace().at(-1)?.servers ?? [];
   expect(servers.map(({ log }) => log[1]?.command)).toEqual(['x=7', 'x=9', 'x=9', 'x=9', 'x=9']);
+});
+
+test('the level explains why n1 loses term 3', async () => {
+  await takePosition(LEVEL, stage);
+  for (const line of `${B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; '))
+    await nextLineAfter(actIn(line), stage.perform(actIn(line)));
+  expect(findNearMiss(LEVEL, stage)).toContain('n3 and n4 have already voted for n5');
+  const servers = stage.time.trace().at(-1)?.servers ?? [];
+  expect(servers.slice(2, 4)).toMatchObject([3, 4].map((id) => ({ id, currentTerm: 3, votedFor: 5 })));
 });

@@ -110,6 +110,17 @@ test.each([
   ],
   ['# you', '# you\nheal', 'line 16: "heal": "# tools" does not offer this command'],
   ['# you', '# you\ncrash n3', 'Without "crash n3" (line 16), the solution solves the level'],
+  [
+    'run 70ms',
+    'add learner\nrun 300ms\ntransfer n4',
+    'cannot be played: line 16: "transfer n4": Node 4 is a learner',
+  ],
+  ['run 70ms', 'hold vote n1>n7', 'line 14: "hold vote n1>n7": there is no n7'],
+  ['timeout n2', 'add learner\nrun 300ms\ntransfer n4', 'fails: line 18: "transfer n4": Node 4 is a learner'],
+  ['try: crash n3', 'try: crash n2; crash n3; remove n3', 'line 7: "remove n3": '],
+  ['# you', '# you\ncrash n3\nset x 1 via n3', 'The solution fails: line 17: "set x 1 via n3": '],
+  ['# you', '# you\nrun until candidate within 1s', 'The solution fails: line 16: "run until candidate'],
+  ['try: crash n3', 'try: run until candidate within 1s', 'line 7: "run until candidate within 1s": after'],
   ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
   ['try: crash n3', 'try: timeout n2', 'The try "timeout n2" (line 7) solves the level'],
 ])('names what fails with %j as %j', async (right, wrong, why) => {

@@ -2,7 +2,6 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { findObjection } from '../../../src/demo/lessons/objection.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
 import { OBJECTIONS } from './objections.ts';
@@ -17,26 +16,20 @@ async function openStage(): Promise<Stage> {
   return stage;
 }
 
-test('each rule objects to the acts that have won without it', async () => {
-  const stage = await openStage();
-  const broken = LEVELS.filter((level) => level.broken !== undefined);
-  expect(broken.map(({ name }) => name)).toEqual([...OBJECTIONS.keys()]);
-  for (const level of broken) {
-    await playLevel(level, level.solution, stage);
-    const objection = await findObjection(level, stage.time.commands(), stage);
-    expect(objection?.text, level.name).toMatch(OBJECTIONS.get(level.name) ?? /^$/);
-  }
-}, 600_000);
-
-test('no check of any level fails', async () => {
+test('no check of any level fails, and each rule objects to the acts that have won without it', async () => {
   const stage = await openStage();
   const bad: string[] = [];
+  const objections: [string, string | undefined][] = [];
   let count = 0;
   for (const level of LEVELS)
     for await (const { isGood, text } of checkLevel(level, stage)) {
       count += 1;
       if (!isGood) bad.push(`${level.name}: ${text}`);
+      // At this finding the stage still has the run of the solution, so it need not be played again.
+      if (level.broken !== undefined && text.startsWith('The solution solves'))
+        objections.push([level.name, (await findObjection(level, stage.time.commands(), stage))?.text]);
     }
   expect(bad).toEqual([]);
   expect(count).toBeGreaterThan(120);
+  expect(objections).toEqual([...OBJECTIONS].map(([name, text]) => [name, expect.stringMatching(text)]));
 }, 600_000);

@@ -40,7 +40,7 @@ test.each(SAMPLE)('$name is solved by its solution', async (level) => {
 });
 
 test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
-  'findObjection() says what the rule of %s changes, and stops there',
+  'findObjection() says what the rule of %s changes',
   async (name) => {
     const level = defined(
       LEVELS.find((each) => each.name === name),
@@ -49,7 +49,6 @@ test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
     await playLevel(level, level.solution, stage);
     const objection = await findObjection(level, stage.time.commands(), stage);
     expect(objection?.text).toMatch(defined(OBJECTIONS.get(name), name));
-    expect(stage.clock.nowMs()).toBeCloseTo(objection?.atMs ?? 0, 3);
     expect(stage.evidence(goalsOf(level))).toBeUndefined();
   },
 );
@@ -93,7 +92,6 @@ describe('readLevel()', () => {
       lineNumbers: { before: [12], solution: [15, 16], goals: [8], tries: [10] },
       why: 'n1 sleeps.',
       chapter: '',
-      teaches: '',
       rule: '',
       before: ['run until leader n1'],
       solution: ['freeze n1', 'run until two leaders'],

@@ -1,8 +1,7 @@
 /** Plays each page of the tour and the opening, and compares the servers with what the texts say. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { actIn, goalsOf, takePosition } from '../../../src/demo/lessons/lesson.ts';
-import { START } from '../../../src/demo/lessons/opening.ts';
-import { TOUR } from '../../../src/demo/lessons/tour.ts';
+import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
 import { nextLineAfter } from '../../../src/sim/script/script.ts';
@@ -145,7 +144,7 @@ test('the tour defines the terms of the paper', () => {
 });
 
 test('the cluster of the opening commits writes, also after its leader has crashed', async () => {
-  await takePosition(at(START.lesson.positions, START.index), stage);
+  await takePosition(OPENING, stage);
   for (const line of ['expect leader n1', 'crash n1', 'run until committed 20']) {
     const act = actIn(line);
     await nextLineAfter(act, stage.perform(act));

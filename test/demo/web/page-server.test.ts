@@ -1,10 +1,11 @@
 /** The server of `oxide-kv learn`, with honest and with hostile clients. */
+import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { PLACES } from '../../../src/demo/lessons/address.ts';
 import { Classroom, LEARNERS_MAX, encodeReport, parseReport } from '../../../src/demo/lessons/classroom.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
@@ -134,4 +135,45 @@ test('a machine that invents learners displaces only its own', () => {
     classroom.record(String(i), '10.0.0.66', { ...honest, place: 'free' });
   classroom.record(BEN, '10.0.0.2', honest);
   expect(classroom.summarize()).toMatchObject({ learnerCount: LEARNERS_MAX, places: { [STEP]: 2 } });
+});
+
+/** Replaces the server by one whose limits a test can reach. */
+async function restartWith(limits: Parameters<typeof PageServer.start>[1]): Promise<void> {
+  await server.close();
+  server = await PageServer.start({ host: '127.0.0.1', port: 0 }, limits);
+}
+
+async function openSocket(): Promise<Socket> {
+  const socket = connect(Number(new URL(server.addresses[0]).port), '127.0.0.1');
+  onTestFinished(() => void socket.destroy());
+  await once(socket, 'connect');
+  // The server may reset a connection that it ends.
+  return socket.on('error', () => undefined).resume();
+}
+
+test('refuses connections beyond its limit, until one closes', async () => {
+  await restartWith({ connectionsMax: 2 });
+  const [first, second] = [await openSocket(), await openSocket()];
+  await expect(getStatus('GET', '')).rejects.toThrow(/ECONNRESET|EPIPE|hang up/);
+  first.destroy();
+  await expect.poll(() => getStatus('GET', '')).toBe(200);
+  expect(second.closed).toBe(false);
+});
+
+test("closes a silent connection, but not the teacher's stream", async () => {
+  await restartWith({ idleMs: 300, headersMs: 200_000 });
+  const summaries = watchClass();
+  await summaries.next();
+  const silent = await openSocket();
+  await expect.poll(() => silent.closed).toBe(true);
+  await getStatus('PUT', `report?learner=${ANN}&place=free`);
+  expect((await summaries.next()).value).toMatchObject({ learnerCount: 1 });
+  await summaries.return();
+});
+
+test('closes a connection that trickles its request', async () => {
+  await restartWith({ idleMs: 600_000, headersMs: 50 });
+  const socket = await openSocket();
+  socket.write('GET / HTTP/1.1\r\nX-Slow: ');
+  await expect.poll(() => socket.writable && socket.write('x')).toBe(false);
 });

@@ -3,6 +3,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { levelAddress } from '../../../src/demo/lessons/level-link.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
@@ -12,6 +13,17 @@ const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 const FIRST = at(LEVELS, 0);
 const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true, isMobile: true };
+
+const TEACHERS_LEVEL = `# Away with n1
+# cluster: 3 nodes, n1 n2 first
+# tools: crash
+# text: Stop the leader.
+# goal: n1 crashed
+# hint: Select it.
+# why: It is down now.
+run until leader n1
+# you
+crash n1`;
 
 /** Counts what could wake the page, and lets a test move its clock. */
 const PROBE = `{
@@ -123,7 +135,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await page.locator('.prediction').count()).toBe(0);
   });
 
-  test('works with the keyboard alone, with AltGr and without storage', async () => {
+  test('works with the keyboard alone, with AltGr and without storage, and opens a level from a link', async () => {
     const page = await open(
       FIRST.name,
       {},
@@ -140,6 +152,10 @@ describe('the page', NEEDS_CHROMIUM, () => {
     for (let i = 0; i < 20 && (await readFocus()) !== 'Next level'; i++) await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await page.getByRole('heading', { name: at(LEVELS, 1).title }).waitFor();
+    await page.goto(`${PAGE.href}#${await levelAddress(TEACHERS_LEVEL)}`);
+    await page.getByRole('heading', { name: 'Away with n1' }).waitFor();
+    await click(page, 'Crash');
+    await page.getByText('It is down now.').waitFor();
   });
 
   test('cuts a link, partitions the cluster and takes a typed command in free play', async () => {

@@ -1,9 +1,5 @@
 /** The last level, which has all rules on and no solution. See level.ts for the format. */
-
-/** The text of the level. */
 export const FINAL_LEVEL = `# Try to break it
-# chapter: The complete algorithm
-# teaches: no combination of crashes, delays and lost messages violates safety
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: crash, restart, restart all, timeout, isolate, partition, heal, set, get, del, freeze, thaw, clock n1 slow, disk n1 slow, cut n1>n2, slow n1>n2, hold, release, deliver, duplicate, drop
 # text: Every rule is on, and you control the servers, the clients and the network. Try to violate a safety property. Raft has been proved safe under all these faults, so if you succeed, you have found a bug in this implementation.

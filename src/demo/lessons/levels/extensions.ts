@@ -12,8 +12,6 @@ run until ok`;
 /** The texts of the levels, in the order in which they are played. */
 export const EXTENSION_LEVELS: readonly string[] = [
   `# A disruptive server
-# chapter: Extensions
-# teaches: a server that rejoins with a higher term deposes a healthy leader
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: heal
 # text: n5 has just been isolated, and has missed \`x=1\`. It cannot win an election, and the other four work well without it. All you can do is heal the network. Make the leader n1 step down.
@@ -30,8 +28,6 @@ run until candidate
 heal
 run until follower n1`,
   `# Pre-vote
-# chapter: Extensions
-# teaches: a server begins a term only if it could win the election
 # cluster: 5 nodes, seed 27, n1 n2 first
 # extensions: pre-vote
 # tools: heal
@@ -51,8 +47,6 @@ run 2s
 heal
 run until equal`,
   `# Check-quorum
-# chapter: Extensions
-# teaches: a leader that no majority responds to steps down
 # cluster: 5 nodes, seed 27, n1 n2 first
 # extensions: check-quorum
 # tools: isolate
@@ -69,8 +63,6 @@ run 100ms
 isolate n1
 run until follower n1`,
   `# One broken link
-# chapter: Extensions
-# teaches: one follower that misses its heartbeats can depose a healthy leader
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: cut n1>n2
 # text: No extension is on. n1 is a healthy leader, and all five logs are equal. Make n2 the leader by cutting a single link, in one direction.
@@ -86,8 +78,6 @@ run 100ms
 cut n1>n2
 run until leader n2`,
   `# Leader stickiness
-# chapter: Extensions
-# teaches: a server that hears from a leader ignores candidates
 # cluster: 5 nodes, seed 27, n1 n2 first
 # extensions: stickiness
 # tools: cut n1>n2

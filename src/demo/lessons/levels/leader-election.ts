@@ -1,10 +1,6 @@
 /** Levels on leader election (§5.1, §5.2), with all rules on. See level.ts for the format. */
-
-/** The texts of the levels, in the order in which they are played. */
 export const ELECTION_LEVELS: readonly string[] = [
   `# Crash the leader
-# chapter: Leader election
-# teaches: a follower that hears no heartbeat starts an election
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: crash, restart
 # text: n1 is the leader of term 1, and its **heartbeats** keep restarting the election timers of the followers. Of these, n2 has the shortest **election timeout**. Make n2 the leader.
@@ -22,8 +18,6 @@ run 100ms
 crash n1
 run until leader n2`,
   `# Two leaders, two terms
-# chapter: Leader election
-# teaches: at most one leader per term, not one at a time
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: crash, restart, isolate, heal
 # text: It is often said that Raft has only one leader at a time. That is not what it guarantees. Make two servers act as leaders at the same moment.
@@ -41,8 +35,6 @@ run 100ms
 isolate n1
 run until two leaders`,
   `# No majority
-# chapter: Leader election
-# teaches: a majority is more than half of all servers, not of those that run
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: crash
 # text: After each crash of a leader, the others elect a new one. Make the elections fail for good, with as few crashes as possible: reach term 4 without a leader.
@@ -67,8 +59,6 @@ crash n4
 crash n5
 run until term 4`,
   `# Split vote
-# chapter: Leader election
-# teaches: why election timeouts are randomized
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: timeout
 # text: The leader n1 has just crashed. In this network, n3 is close to n2, and n4 is close to n5. You decide whose election timeout elapses, and when. Divide the four votes so that no candidate wins.

@@ -1,10 +1,6 @@
 /** Levels on log replication and clients (§5.3, §5.4.1, §8), with all rules on. See level.ts for the format. */
-
-/** The texts of the levels, in the order in which they are played. */
 export const REPLICATION_LEVELS: readonly string[] = [
   `# An overwritten write
-# chapter: Log replication
-# teaches: an uncommitted entry may be overwritten
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: isolate, heal, set
 # text: Now you are a client, too. Get a write into the log of the leader n1, and then make it disappear from every log.
@@ -26,8 +22,6 @@ run until leader n2
 heal
 run until lost`,
   `# An unknown outcome
-# chapter: Log replication
-# teaches: a write without a response may still be committed
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: set, crash
 # text: A client that gets no response often assumes that its write failed. Show that this is wrong: make the outcome of a write unknown to the client, and have it committed anyway. The replies of the followers to n1 are slow.
@@ -53,8 +47,6 @@ run until copies 5
 crash n1
 run until write committed`,
   `# The consistency check
-# chapter: Log replication
-# teaches: Log Matching, and how a leader repairs a log
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: timeout, heal
 # text: The log of the isolated n1 conflicts with the others from index 3. Each AppendEntries names the entry just before the new ones, by \`prevLogIndex\` and \`prevLogTerm\`. A follower without that entry rejects the request. Make n1 reject one, and then get its log repaired.
@@ -83,8 +75,6 @@ run until leader n3
 heal
 run until equal`,
   `# The election restriction
-# chapter: Log replication
-# teaches: a server votes only for a log that is at least as up-to-date as its own
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: timeout, heal
 # text: \`x=1\` was committed while n5 was isolated. You decide whose election timeout elapses, and when. Make n5 the leader.
@@ -108,8 +98,6 @@ run until copies 5
 timeout n5
 run until leader n5`,
   `# Reads need a majority
-# chapter: Log replication
-# teaches: a leader confirms that it still leads before it responds to a read
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: isolate, heal, get
 # text: \`x=1\` is committed, and all five servers have applied it. A read adds nothing to the log. Still, make the leader n1 fail to serve a read of \`x\`.

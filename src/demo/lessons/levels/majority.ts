@@ -1,10 +1,6 @@
 /** Levels in which less than a majority decides. See level.ts for the format. */
-
-/** The chapter "Why a majority". */
 export const MAJORITY_LEVELS: readonly string[] = [
   `# Elected by half
-# chapter: Why a majority
-# teaches: any two majorities share a server
 # cluster: 4 nodes, n1 n3 first
 # broken: half-is-a-majority
 # tools: partition, isolate, timeout, crash, heal
@@ -25,8 +21,6 @@ export const MAJORITY_LEVELS: readonly string[] = [
 partition n1 n2 | n3 n4
 run until two leaders`,
   `# Committed one short
-# chapter: Why a majority
-# teaches: the majority that stores an entry overlaps the majority that elects the next leader
 # cluster: 5 nodes, n1 n3 first
 # broken: commits-one-short
 # tools: partition, isolate, set, crash, heal
@@ -47,8 +41,6 @@ partition n1 n2 | n3 n4 n5
 set x 1 via n1
 run 2s`,
   `# A stale read
-# chapter: Why a majority
-# teaches: only a majority can confirm that a leader has not been deposed
 # cluster: 5 nodes, n1 n3 first
 # broken: trusts-one-peer
 # tools: partition, isolate, set, get, crash, heal

@@ -1,10 +1,6 @@
 /** Levels in which messages are duplicated or delayed, and Figure 8 of the paper. See level.ts for the format. */
-
-/** The chapter "Unreliable networks". */
 export const NETWORK_LEVELS: readonly string[] = [
   `# A vote counted twice
-# chapter: Unreliable networks
-# teaches: a candidate counts voters, not replies
 # cluster: 5 nodes, n3 n1 first
 # broken: counts-votes-twice
 # tools: duplicate, deliver, drop, heal
@@ -25,8 +21,6 @@ duplicate voteReply n2>n3
 deliver voteReply n2>n3
 run 100ms`,
   `# A forgotten vote
-# chapter: Unreliable networks
-# teaches: votedFor has to survive a restart
 # cluster: 3 nodes, n1 n3 first
 # broken: forgets-its-vote
 # tools: deliver, drop, crash, restart
@@ -58,8 +52,6 @@ run 60ms
 deliver vote n3>n2
 run 100ms`,
   `# A delayed AppendEntries
-# chapter: Unreliable networks
-# teaches: a follower deletes entries only if they conflict with the leader’s
 # cluster: 3 nodes, n1 n2 first
 # broken: cuts-on-every-append
 # tools: deliver, drop, crash, restart
@@ -89,8 +81,6 @@ crash n1
 restart n3
 run 2s`,
   `# Figure 8
-# chapter: Unreliable networks
-# teaches: a leader commits by counting replicas only entries of its own term
 # cluster: 5 nodes, n5 n1 first
 # broken: commits-old-terms-by-counting
 # no-op: off

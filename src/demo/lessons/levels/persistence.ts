@@ -1,10 +1,6 @@
 /** Levels in which servers forget their state, or do not know it yet. See level.ts for the format. */
-
-/** The chapter "Persistence and clients". */
 export const PERSISTENCE_LEVELS: readonly string[] = [
   `# A command applied twice
-# chapter: Persistence and clients
-# teaches: serial numbers make a retried command take effect once
 # cluster: 3 nodes, n1 n2 first
 # broken: repeats-retries
 # tools: del, crash
@@ -17,7 +13,7 @@ export const PERSISTENCE_LEVELS: readonly string[] = [
 # try: del x; crash n1 => n1 crashed before it sent the entry, so only the retry is applied. Reset, and let time run until a follower has the entry.
 # try: crash n1; del x => The command reached only the new leader, so it is in the log once. Reset, and send it while n1 leads.
 # close: leader n1; waiting; 2 copies of entry 4 of term 1 => A follower has the entry, and the client has no response yet. What would make it retry now?
-# close: leader n1; ok; n1 applied 4 => The client has its response, so it will not retry. Reset, press \`del x\` under the text, and crash n1 before it can respond.
+# close: leader n1; ok; n1 applied 3 => The client has its response, so it will not retry. Reset, press \`del x\` under the text, and crash n1 before it can respond.
 # close: n1 crashed; unknown => That request went to one server, and is not retried. Reset, and use \`del x\` under the text instead.
 # why: The next leader committed the first attempt, which deleted x. Then it applied the retry, and responded that x did not exist. With serial numbers, the state machine recognizes a retry and repeats its first response.
 # rule: Raft §8: clients assign a unique serial number to every command
@@ -33,8 +29,6 @@ run until 2 copies of entry 4 of term 1
 crash n1
 run 3s`,
   `# No fsync
-# chapter: Persistence and clients
-# teaches: an entry counts as stored only when it is on stable storage
 # cluster: 3 nodes, n1 n2 first
 # broken: log-without-sync
 # tools: get, set, crash, restart, power cut, restart all
@@ -58,8 +52,6 @@ run until leader n1
 get x via n1
 run 1s`,
   `# A wiped disk
-# chapter: Persistence and clients
-# teaches: a server that has lost its persistent state must join as a new server
 # cluster: 3 nodes, n1 n3 first
 # broken: welcomes-the-wiped
 # tools: wipe, crash, restart, timeout
@@ -86,8 +78,6 @@ restart n2
 restart n3
 run 3s`,
   `# The no-op entry
-# chapter: Persistence and clients
-# teaches: a new leader learns what is committed by committing an entry of its own term
 # cluster: 3 nodes, n1 n2 first
 # broken: reads-before-its-no-op
 # tools: set, get, crash, isolate, heal

@@ -1,10 +1,6 @@
 /** Levels on log compaction (§7) and membership changes (§6), with all rules on. See level.ts for the format. */
-
-/** The texts of the levels, in the order in which they are played. */
 export const SNAPSHOT_AND_MEMBERSHIP_LEVELS: readonly string[] = [
   `# InstallSnapshot
-# chapter: Snapshots and membership
-# teaches: a follower that needs discarded entries gets a snapshot
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: snapshot, restart
 # text: A log cannot grow for ever. Each server may save its state machine as a **snapshot**, and discard the entries that it covers. n5 has crashed and missed three writes. Make it catch up without ever receiving their entries.
@@ -33,8 +29,6 @@ restart n5
 run until n5 received InstallSnapshot
 run until equal`,
   `# Joint consensus
-# chapter: Snapshots and membership
-# teaches: a membership change needs a majority of the old and of the new configuration
 # cluster: 3 nodes, seed 27, n1 n2 first
 # tools: restart
 # text: n4 is replacing n3: the old **configuration** is n1, n2, n3, and the new one is n1, n2, n4. Index 2 added n4 as a non-voting member, to catch up. Index 3 is the joint configuration of old and new. Then all followers crashed. Get the new configuration committed, at index 4, with a single restart.

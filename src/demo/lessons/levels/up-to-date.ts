@@ -1,10 +1,6 @@
 /** Levels in which servers compare their logs in the wrong way. See level.ts for the format. */
-
-/** The chapter "Up-to-date logs". */
 export const UP_TO_DATE_LEVELS: readonly string[] = [
   `# Any log wins
-# chapter: Up-to-date logs
-# teaches: the election restriction keeps committed entries in every leader’s log
 # cluster: 3 nodes, n1 n3 first
 # broken: any-log-wins
 # tools: crash, restart, isolate, heal, set, timeout
@@ -29,8 +25,6 @@ crash n1
 heal
 run 2s`,
   `# The longest log wins
-# chapter: Up-to-date logs
-# teaches: the last term decides which log is more up-to-date, and only then the length
 # cluster: 3 nodes, n1 n2 first
 # broken: longest-log-wins
 # tools: crash, restart, isolate, heal, set, timeout
@@ -64,8 +58,6 @@ crash n2
 restart n1
 run 3s`,
   `# No consistency check
-# chapter: Up-to-date logs
-# teaches: prevLogTerm is what makes equal entries imply equal logs
 # cluster: 3 nodes, n1 n2 n3 first
 # broken: looks-only-at-the-index
 # tools: set, heal, timeout

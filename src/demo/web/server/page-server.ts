@@ -19,10 +19,13 @@ import { Classroom, parseReport } from '../../lessons/classroom.ts';
 
 /** If the default port is in use, the server takes the next free one. */
 const DEFAULT_PORTS = Array.from({ length: 10 }, (_, i) => 9080 + i);
-const CONNECTIONS_MAX = 1000;
-/** A connection without traffic is closed after `IDLE_MS`, and one that trickles its request after `headersTimeout`. */
-const IDLE_MS = 20_000;
-const LIMITS = { maxHeaderSize: 8192, headersTimeout: 10_000, connectionsCheckingInterval: 5000 };
+/** A connection without traffic is closed after `idleMs`, and one that trickles its request after `headersMs`. */
+const LIMITS: Readonly<Record<'connectionsMax' | 'idleMs' | 'headersMs', number>> = {
+  connectionsMax: 1000,
+  idleMs: 20_000,
+  headersMs: 10_000,
+};
+const KEEP_ALIVE_MS = 20_000;
 /** Reports that arrive within this time share one update of the teacher's view. */
 const UPDATE_DELAY_MS = 200;
 
@@ -66,12 +69,18 @@ export class PageServer {
   }
 
   /** Starts to listen. @throws if the address cannot be used */
-  static async start(options: PageServerOptions): Promise<PageServer> {
+  static async start(options: PageServerOptions, limits: Partial<typeof LIMITS> = {}): Promise<PageServer> {
+    const { connectionsMax, idleMs, headersMs } = { ...LIMITS, ...limits };
+    const http = {
+      maxHeaderSize: 8192,
+      headersTimeout: headersMs,
+      connectionsCheckingInterval: headersMs / 2,
+    };
     const html = readFileSync(packageFile('#page'), 'utf8');
     let failure: unknown;
     for (const port of options.port === undefined ? DEFAULT_PORTS : [options.port]) {
-      const server = createServer(LIMITS).setTimeout(IDLE_MS);
-      server.maxConnections = CONNECTIONS_MAX;
+      const server = createServer(http).setTimeout(idleMs);
+      server.maxConnections = connectionsMax;
       try {
         // The error listener stays: later errors concern single connections, and must not end the process.
         await new Promise<void>((resolve, fail) => {
@@ -136,7 +145,7 @@ export class PageServer {
     if (given.length !== token.length || !timingSafeEqual(given, token))
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
     // The stream is silent while the class is, so TCP keep-alive replaces the idle timeout.
-    response.socket?.setTimeout(0).setKeepAlive(true, IDLE_MS);
+    response.socket?.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS);
     // `X-Accel-Buffering` stops proxies from buffering.
     response.writeHead(200, { ...HEADERS, 'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'no' });
     response.on('close', () => this.#teachers.delete(response));
