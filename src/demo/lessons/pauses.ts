@@ -1,10 +1,18 @@
-/** Stops time in a level when the learner may want to act, so that no level needs quick reactions. */
+/** Stops time in a level when the learner may want to act, so that no level needs quick reactions, and comments on the moves so far. */
+import { at } from '../../lib/assert.ts';
+import { actText } from '../../sim/script/action.ts';
+import type { ConditionResult } from '../../sim/script/conditions.ts';
 import type { Stage } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
-import type { Frame, ServerState } from '../../sim/time-travel/trace.ts';
-import { findNearMiss, nextStep } from './level-steps.ts';
-import type { Level } from './level.ts';
+import type { ServerState } from '../../sim/time-travel/trace.ts';
+import { actIn, goalsOf } from './lesson.ts';
+import { isAct, type Level } from './level.ts';
 
+/** The learner's moves, oldest first. */
+type Moves = readonly TimedCommand[];
+
+/** Moves with less time between them count as simultaneous. */
+const TOGETHER_MS = 100;
 /** This is longer than two election timeouts, so a candidate that needs a second attempt gets it. */
 const QUIET_MS = 1500;
 /** Under a load the logs never stop changing, and a client may wait for a long time. */
@@ -14,92 +22,58 @@ const RUN_MS_MAX = 6000;
 export const QUIET = 'Nothing more happens by itself.';
 
 /** Ends the reason for a pause at which the solution makes its next move. */
-export const GOOD_MOMENT = 'This may be a good moment to act.';
+const GOOD_MOMENT = 'This may be a good moment to act.';
 
-/** Decides when to pause, for one stretch of running time. */
-export class Pauses {
-  readonly #level: Level;
-  readonly #stage: Stage;
-  readonly #moves: readonly TimedCommand[];
-  readonly #startMs: number;
-  readonly #start: Frame | undefined;
-  readonly #answerCount: number;
-  /** The next step of the solution lets time run, and a move follows at its end. */
-  readonly #followsSolution: boolean;
-  readonly #nearMiss: string | undefined;
-  #state = '';
-  #changedMs: number;
+/** The reason for a pause after a request has ended, by the state of the latest request. The page shows the response beside it. */
+const RESPONSES: Readonly<Record<ConditionResult, string>> = {
+  ok: 'The client has received a response.',
+  refused: 'The request was rejected, and has had no effect.',
+  unknown: 'The client got no response, so the outcome of its request is unknown.',
+  waiting: 'An earlier request has ended.',
+};
 
-  constructor(level: Level, stage: Stage, moves: readonly TimedCommand[]) {
-    this.#moves = moves;
-    this.#level = level;
-    this.#stage = stage;
-    this.#startMs = stage.clock.nowMs();
-    this.#changedMs = this.#startMs;
-    this.#start = stage.time.trace().at(-1);
-    this.#answerCount = stage.answerCount;
-    this.#followsSolution = this.#findNextStep()?.kind === 'runFor';
-    this.#nearMiss = findNearMiss(level, stage);
-  }
-
-  /** Returns why time has to stop now, as a sentence of lesson markup, or undefined if it goes on. */
-  findReason(): string | undefined {
-    const stage = this.#stage;
-    const servers = stage.time.trace().at(-1)?.servers ?? [];
-    const elected = servers.find((server) => isLeader(server) && !this.#wasLeader(server));
-    const news =
-      stage.answerCount === this.#answerCount
-        ? elected && `n${elected.id} has been elected leader of term ${elected.currentTerm}.`
-        : this.#describeResponse();
-    if (this.#followsSolution && (this.#findNextStep()?.kind ?? 'runFor') !== 'runFor')
+/** Watches one stretch of running time. The result says why time has to stop now, in lesson markup, or is undefined if it goes on. */
+export function watchForPause(level: Level, stage: Stage, moves: Moves): () => string | undefined {
+  const getServers = (): readonly ServerState[] => stage.time.trace().at(-1)?.servers ?? [];
+  const [startMs, answerCount] = [stage.clock.nowMs(), stage.answerCount];
+  const startTerms = new Set(
+    getServers()
+      .filter(isLeader)
+      .map(({ id, currentTerm }) => `${id} ${currentTerm}`),
+  );
+  const startNearMiss = findNearMiss(level, stage);
+  const isSolutionWaiting = findNextStep(level, moves, stage) === 'wait';
+  let lastChange = { state: '', atMs: startMs };
+  return () => {
+    const [servers, nowMs] = [getServers(), stage.clock.nowMs()];
+    const elected = servers.find(
+      (each) => isLeader(each) && !startTerms.has(`${each.id} ${each.currentTerm}`),
+    );
+    const election = elected && `n${elected.id} has been elected leader of term ${elected.currentTerm}.`;
+    const news = stage.answerCount === answerCount ? election : RESPONSES[stage.lastVerdict ?? 'waiting'];
+    if (isSolutionWaiting && findNextStep(level, moves, stage) === 'move')
       return `${news ?? ''} ${GOOD_MOMENT}`.trim();
     if (news !== undefined) return news;
-    const nearMiss = findNearMiss(this.#level, stage) ?? this.#nearMiss;
-    if (nearMiss !== this.#nearMiss) return nearMiss;
-    const nowMs = stage.clock.nowMs();
-    const quietMs = this.#measureQuiet(servers, nowMs);
-    const isOver = (quietMs >= QUIET_MS && !stage.isWaiting) || nowMs - this.#startMs >= RUN_MS_MAX;
-    return isOver ? describeQuiet(servers) : undefined;
-  }
-
-  #describeResponse(): string {
-    const { lastVerdict, time } = this.#stage;
-    if (lastVerdict === 'refused') return 'The request was rejected, and has had no effect.';
-    if (lastVerdict === 'unknown')
-      return 'The client got no response, so the outcome of its request is unknown.';
-    const response = time
-      .trace()
-      .findLast(({ occurrences }) => occurrences.some(({ kind }) => kind === 'response'))
-      ?.occurrences.findLast((each) => each.kind === 'response');
-    if (response?.outcome !== 'ok') return 'An earlier request has ended without a result.';
-    const { server, entry, text } = response;
-    return entry === undefined || text !== 'ok'
-      ? `n${server} has responded to the client: \`${text}\`.`
-      : `n${server} has committed \`${entry.command}\` at index ${entry.index}, and responded to the client.`;
-  }
-
-  #wasLeader({ id, currentTerm }: ServerState): boolean {
-    const before = this.#start?.servers.find((server) => server.id === id);
-    return before !== undefined && isLeader(before) && before.currentTerm === currentTerm;
-  }
-
-  #findNextStep(): ReturnType<typeof nextStep> {
-    const stage = this.#stage;
-    return nextStep(this.#level, this.#moves, {
-      atMs: stage.clock.nowMs(),
-      holds: (goal) => stage.holds(goal),
-    });
-  }
-
-  /** Returns the time since the last change that matters. Terms do not count: without pre-vote, failed elections raise them for ever. */
-  #measureQuiet(servers: readonly ServerState[], nowMs: number): number {
+    const nearMiss = findNearMiss(level, stage) ?? startNearMiss;
+    if (nearMiss !== startNearMiss) return nearMiss;
+    // Terms do not count as a change: without pre-vote, failed elections raise them for ever.
     const state = servers
-      .map((server) => [server.status, isLeader(server), server.commitIndex, server.log.at(-1)?.index].join())
-      .join(' ');
-    if (state !== this.#state) this.#changedMs = nowMs;
-    this.#state = state;
-    return nowMs - this.#changedMs;
-  }
+      .map((each) => [each.status, isLeader(each), each.commitIndex, each.log.at(-1)?.index])
+      .join();
+    if (state !== lastChange.state) lastChange = { state, atMs: nowMs };
+    const isQuiet = nowMs - lastChange.atMs >= QUIET_MS && !stage.isWaiting;
+    return isQuiet || nowMs - startMs >= RUN_MS_MAX ? describeQuiet(servers) : undefined;
+  };
+}
+
+/** Returns what a pause should say: what the level has to say about the moves, or else the plain reason. */
+export function commentOnPause(level: Level, stage: Stage, moves: Moves, reason: string): string {
+  const answer = reason === '' ? undefined : level.tries.find(({ acts }) => isTry(acts, moves))?.answer;
+  // A wrong attempt can have the same moves as the solution. Then only its end shows that it has failed.
+  const early = findNextStep(level, moves, stage) === undefined ? answer : undefined;
+  const comment = (reason.endsWith(QUIET) ? answer : undefined) ?? findNearMiss(level, stage) ?? early;
+  if (comment === undefined) return reason;
+  return reason.endsWith(GOOD_MOMENT) ? `${comment} ${GOOD_MOMENT}` : comment;
 }
 
 function describeQuiet(servers: readonly ServerState[]): string {
@@ -112,4 +86,57 @@ function describeQuiet(servers: readonly ServerState[]): string {
 
 function isLeader({ role, status }: ServerState): boolean {
   return role === 'leader' && status !== 'crashed';
+}
+
+/** Returns the text of the level's first near miss whose conditions all hold now. */
+export function findNearMiss({ nearMisses }: Level, stage: Stage): string | undefined {
+  return nearMisses.find(({ conditions }) =>
+    goalsOf({ goals: conditions }).every((each) => stage.holds(each)),
+  )?.text;
+}
+
+/** Whether the moves are those of a try. Time must have run between the same moves, since otherwise their effects may differ. */
+function isTry(lines: readonly string[], moves: Moves): boolean {
+  const acts = lines.flatMap((line, i) =>
+    isAct(line) ? { line, isApart: !isAct(lines[i - 1] ?? line) } : [],
+  );
+  return (
+    acts.length === moves.length &&
+    acts.every(({ line, isApart }, i) => {
+      const { atMs } = at(moves, i);
+      const passedMs = atMs - (moves[i - 1]?.atMs ?? atMs);
+      return isSame(moves, i, line) && (isApart ? passedMs > 0 : passedMs <= TOGETHER_MS);
+    })
+  );
+}
+
+/** Returns what the solution does after these moves, or undefined if they differ from it or complete it. */
+function findNextStep({ solution }: Level, moves: Moves, stage: Stage): 'move' | 'wait' | undefined {
+  const passedMs = stage.clock.nowMs() - (moves.at(-1)?.atMs ?? 0);
+  let index = 0;
+  for (const line of solution) {
+    const step = actIn(line);
+    if (step.kind !== 'runFor') {
+      if (index === moves.length) return 'move';
+      if (!isSame(moves, index, line)) return undefined;
+      index += 1;
+    } else if (
+      index === moves.length &&
+      (step.until === undefined ? passedMs < step.ms : !stage.holds(step.until))
+    )
+      return 'wait';
+  }
+  return undefined;
+}
+
+/**
+ * Whether a move matches a line. If the line names no node, the request may have gone to any node without earlier moves. `next` may be
+ * missing on either side.
+ */
+function isSame(moves: Moves, index: number, line: string): boolean {
+  const { text = '' } = moves[index] ?? {};
+  const [via, node = ''] = / via (n\d)$/.exec(text) ?? [];
+  const isAnyNode = via !== undefined && !moves.slice(0, index).some((act) => act.text.includes(node));
+  const sent = isAnyNode && !line.includes(' via ') ? text.slice(0, -via.length) : text;
+  return sent.replace(/ next\b/, '') === actText(actIn(line)).replace(/ next\b/, '');
 }

@@ -8,10 +8,9 @@ import { type Act, actText } from '../../sim/script/action.ts';
 import { endOf } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { actIn, goalsOf } from '../lessons/lesson.ts';
-import { answerTo, findNearMiss, type Moment, nextStep } from '../lessons/level-steps.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findObjection } from '../lessons/objection.ts';
-import { GOOD_MOMENT, Pauses, QUIET } from '../lessons/pauses.ts';
+import { commentOnPause, QUIET, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './pace.ts';
 import { parseMove, Run, SETTLE_MS } from './run.ts';
 import {
@@ -83,7 +82,7 @@ export class Player {
   #run: Run | undefined;
   #queue: Promise<unknown> = Promise.resolve();
   #loading = new AbortController();
-  #pauses: Pauses | undefined;
+  #pauses: ReturnType<typeof watchForPause> | undefined;
   /** The steps of a tour page that are still to be played, and when the first of them began. */
   #script: { readonly acts: readonly Act[]; readonly sinceMs: number } | undefined;
   #idleMs = 0;
@@ -276,10 +275,10 @@ export class Player {
       return this.#update({ isPlaying: false, notice: 'This run is full. Reset it to go on.' });
     if (scene.kind === 'tour' && !isSolved) return await this.#advanceScript(run, scene, ms);
     if (isLevel(scene.position) && !isSolved)
-      this.#pauses ??= new Pauses(scene.position, run.stage, run.moves);
+      this.#pauses ??= watchForPause(scene.position, run.stage, run.moves);
     let reason: string | undefined;
     await run.advance(ms, () => {
-      reason ??= this.#pauses?.findReason();
+      reason ??= this.#pauses?.();
       return reason !== undefined || (!isSolved && this.#meetsGoals(run, scene));
     });
     this.#showPresent(
@@ -321,13 +320,7 @@ export class Player {
   /** Prefers what the level has to say about the moves to the plain reason for a pause. */
   #comment({ stage, moves }: Run, { position }: Scene, reason: string): string {
     if (!isLevel(position) || this.view.isSolved || moves.length === 0) return reason;
-    const answer = reason === '' ? undefined : answerTo(position, moves);
-    // A wrong attempt can have the same moves as the solution. Then only its end shows that it has failed.
-    const now: Moment = { atMs: stage.clock.nowMs(), holds: (goal) => stage.holds(goal) };
-    const early = nextStep(position, moves, now) === undefined ? answer : undefined;
-    const comment = (reason.endsWith(QUIET) ? answer : undefined) ?? findNearMiss(position, stage) ?? early;
-    if (comment === undefined) return reason;
-    return reason.endsWith(GOOD_MOMENT) ? `${comment} ${GOOD_MOMENT}` : comment;
+    return commentOnPause(position, stage, moves, reason);
   }
 
   #meetsGoals({ stage }: Run, { position }: Scene): boolean {

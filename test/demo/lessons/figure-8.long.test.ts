@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { actIn, takePosition } from '../../../src/demo/lessons/lesson.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
-import { findNearMiss } from '../../../src/demo/lessons/level-steps.ts';
+import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
-import { findNearMiss } from '../../../src/demo/lessons/level-steps.ts';
+import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
 import { readLevel } from '../../../src/demo/lessons/level.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';

@@ -4,7 +4,7 @@ import { actIn, goalsOf, takePosition } from '../../../src/demo/lessons/lesson.t
 import type { Level } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findObjection } from '../../../src/demo/lessons/objection.ts';
-import { Pauses } from '../../../src/demo/lessons/pauses.ts';
+import { watchForPause } from '../../../src/demo/lessons/pauses.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { Stage } from '../../../src/sim/script/executor.ts';
 import { nextLineAfter } from '../../../src/sim/script/script.ts';
@@ -35,9 +35,9 @@ function isSolved(level: Level): boolean {
 
 /** Lets time run until it stops by itself, and returns the reason. */
 async function pressPlay(level: Level): Promise<string | undefined> {
-  const pauses = new Pauses(level, stage, stage.time.commands());
+  const findReason = watchForPause(level, stage, stage.time.commands());
   let reason: string | undefined;
-  await stage.time.runFor(20_000, () => (reason ??= pauses.findReason()) !== undefined || isSolved(level));
+  await stage.time.runFor(20_000, () => (reason ??= findReason()) !== undefined || isSolved(level));
   return reason;
 }
 
