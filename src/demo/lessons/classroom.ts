@@ -48,8 +48,7 @@ export function parseReport(query: URLSearchParams): Report | undefined {
 }
 
 function isChoice(name: string, key: string): boolean {
-  const place = PLACES.get(name);
-  return place?.lesson.positions[place.index]?.question?.choices.has(key) ?? false;
+  return PLACES.get(name)?.question?.choices.has(key) ?? false;
 }
 
 /** The learners who have joined. They stay when they close the page, so that a phone that goes to sleep keeps its votes. */

@@ -10,22 +10,6 @@ import { type Condition, parseCondition } from '../../sim/script/conditions.ts';
 import { nextLineAfter } from '../../sim/script/script.ts';
 import type { Stage } from '../../sim/script/executor.ts';
 
-/** A list of positions. */
-export interface Lesson {
-  /** One word, for links and commands. */
-  readonly name: string;
-  /** Whether its positions play their own solutions, as the pages of the tour do. */
-  readonly isGuided: boolean;
-  readonly positions: readonly Position[];
-}
-
-/** A position in its lesson. */
-export interface Place {
-  readonly lesson: Lesson;
-  /** Its index. */
-  readonly index: number;
-}
-
 /** Asks for a prediction. The run then shows which answer is right. */
 export interface Question {
   readonly text: string;
@@ -37,8 +21,8 @@ export interface Question {
 
 /** A task or a page: a state of a cluster, with goals to reach from there. */
 export interface Position extends Beginning {
-  /** Its name in links and commands. Default: the lesson's name and the position's number, as in `tour-7`. */
-  readonly name?: string;
+  /** Its name in links, such as `tour-7` or `figure-8`. */
+  readonly name: string;
   /** The heading, which names the topic. */
   readonly title: string;
   /** Time runs at the start. Default: it is stopped. */
@@ -54,7 +38,7 @@ export interface Position extends Beginning {
   readonly hints: readonly string[];
   /** The explanation, shown once it is solved. */
   readonly why: string;
-  /** Lines of a script that reach the goals. In a guided lesson at most one of them is an act; the others let time run. */
+  /** Lines of a script that reach the goals. In the tour at most one of them is an act; the others let time run. */
   readonly solution: readonly string[];
 }
 
@@ -82,11 +66,6 @@ export async function takePosition(
     const act = atNode(actIn(line), stage.cluster.view().leader);
     await nextLineAfter(act, perform(act, stage));
   }
-}
-
-/** The one act of a guided position; undefined if only time has to run. */
-export function actOf({ solution }: Position): Act | undefined {
-  return solution.map(actIn).find(({ kind }) => kind !== 'runFor');
 }
 
 /** The goals of a position, parsed. */

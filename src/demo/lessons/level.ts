@@ -14,8 +14,6 @@ import { ScriptFailure } from '../../sim/script/script.ts';
 
 /** A position that is solved with a few acts. A rule of Raft may be switched off in it. */
 export interface Level extends Position {
-  /** The title for links and commands: `two-kings`. */
-  readonly name: string;
   /** It is empty for a teacher's level. */
   readonly chapter: string;
   /** The section of the paper. */

@@ -1,5 +1,5 @@
 /** The opening and the guided tour. A test plays each page, and compares what its texts say with the servers' state. */
-import { createQuestion, type Lesson, type Position } from './lesson.ts';
+import { createQuestion, type Position } from './lesson.ts';
 
 /** Without goals, a page only shows a state. */
 const NO_TASK = { goals: [], hints: [], why: '', solution: [] } as const;
@@ -11,7 +11,7 @@ const BOTH_ARE_APPLIED = [...X_IS_APPLIED, 'set y 2 via n1', 'run until ok', 'ru
 const X_IS_SENT = [...N1_LEADS, 'slow n1>n4 80ms', 'slow n1>n5 80ms', 'set x 1 via n1', 'run until copies 1'];
 const N1_IS_REPLACED = ['run until leader n2', 'run until committed 3'];
 
-const PAGES: readonly Position[] = [
+const PAGES: readonly Omit<Position, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Replicated state machines',
@@ -172,7 +172,7 @@ const PAGES: readonly Position[] = [
 ];
 
 /** The guided tour, which introduces the terms of the paper. */
-export const TOUR: Lesson = { name: 'tour', isGuided: true, positions: PAGES };
+export const TOUR: readonly Position[] = PAGES.map((page, i) => ({ name: `tour-${i + 1}`, ...page }));
 
 /** What a visitor sees first: a running cluster, and an invitation to disturb it. */
 export const OPENING: Position = {

@@ -2,9 +2,10 @@
 import { type ReactNode, useEffect, useState } from 'react';
 import { encode } from 'uqr';
 import { at, defined } from '../../lib/assert.ts';
-import { FREE, PLACES } from '../lessons/address.ts';
+import { FREE } from '../lessons/address.ts';
 import { type ClassSummary, type Report, encodeReport } from '../lessons/classroom.ts';
-import { isLevel } from '../lessons/level.ts';
+import { LEVELS } from '../lessons/levels.ts';
+import { TOUR } from '../lessons/tour.ts';
 import { remember } from './progress.ts';
 import { formatText } from './prose.tsx';
 
@@ -14,12 +15,9 @@ const LOST = 'The server does not respond. Is "oxide-kv learn" still running?';
 const DENIED = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
 
 /** The steps of the tour and the levels, each with its name in links and its number in its lesson. */
-const STEPS = [...PLACES].flatMap(([name, { lesson, index }]) => {
-  const position = at(lesson.positions, index);
-  const kind = isLevel(position) ? 'Level' : 'Tour';
-  const step = { ...position, name, kind, number: index + 1 };
-  return lesson.isGuided || kind === 'Level' ? [step] : [];
-});
+const STEPS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, positions]) =>
+  positions.map(({ name, title, question }, i) => ({ name, title, question, kind, number: i + 1 })),
+);
 type Step = (typeof STEPS)[number];
 
 /** Whether `oxide-kv learn` has served this page. A copy from anywhere else makes no request. */

@@ -1,7 +1,7 @@
 /** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons that lead on. */
 import { type ReactNode, useEffect, useRef } from 'react';
-import { FREE, nameOf, PLACES } from '../lessons/address.ts';
-import { actOf, goalsOf, type Question } from '../lessons/lesson.ts';
+import { FREE } from '../lessons/address.ts';
+import { goalsOf, type Question } from '../lessons/lesson.ts';
 import { isAct, isLevel, type Level, parOf } from '../lessons/level.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import type { Story } from '../lessons/story.ts';
@@ -67,13 +67,13 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
   );
 }
 
-function describeScene({ kind, name, position }: Scene, story: Story | undefined): string {
+function describeScene({ kind, position }: Scene, story: Story | undefined): string {
   if (story !== undefined)
     return story.property === undefined
       ? 'Space-time diagram'
       : `Safety check failed · Raft ${story.property.section}`;
   if (isLevel(position)) return [position.chapter, position.rule.split(':')[0]].filter(Boolean).join(' · ');
-  if (kind === 'tour') return `Tour · ${(PLACES.get(name)?.index ?? 0) + 1} of ${TOUR.positions.length}`;
+  if (kind === 'tour') return `Tour · ${TOUR.indexOf(position) + 1} of ${TOUR.length}`;
   return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';
 }
 
@@ -148,10 +148,9 @@ type Choice = readonly [label: string, target: string | (() => unknown)];
 function listChoices({ player, view, scene, onDialog }: PanelProps): readonly Choice[] {
   const { isSolved, isPlaying, hintCount, moveCount } = view;
   const { kind, name, position } = scene;
-  const place = PLACES.get(name);
-  const findNeighbor = (offset: number): string | undefined =>
-    place?.lesson.positions[place.index + offset] && nameOf({ ...place, index: place.index + offset });
-  const [previous, next] = [findNeighbor(-1), findNeighbor(1)];
+  const names = (kind === 'tour' ? TOUR : LEVELS).map((each) => each.name);
+  const index = names.indexOf(name);
+  const [previous, next] = index === -1 ? [] : [names[index - 1], names[index + 1]];
   const reset: Choice = ['Reset', () => player.reset()];
   const undo: Choice = ['Undo', () => player.undo()];
   const share: Choice = ['Share', () => onDialog('share')];
@@ -168,8 +167,7 @@ function listChoices({ player, view, scene, onDialog }: PanelProps): readonly Ch
     }
     if (position.question !== undefined && view.answer === undefined)
       return [['Skip', next ?? FREE], ...back];
-    const command =
-      actOf(position) && !isPlaying && moveCount === 0 ? position.solution.find(isAct) : undefined;
+    const command = !isPlaying && moveCount === 0 ? position.solution.find(isAct) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }
   const onward: Choice = next === undefined ? free : ['Next level', next];

@@ -2,10 +2,11 @@
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { runOfText, type SharedRun } from '../../sim/time-travel/run-text.ts';
-import { FREE, nameOf, PLACES, START, WRITTEN } from '../lessons/address.ts';
+import { FREE, PLACES, WRITTEN } from '../lessons/address.ts';
 import type { Position } from '../lessons/lesson.ts';
 import { isLevelAddress, levelIn } from '../lessons/level-link.ts';
 import { isLevel } from '../lessons/level.ts';
+import { OPENING } from '../lessons/tour.ts';
 
 /** The opening, a page of the tour, a level or free play. */
 export interface Scene {
@@ -35,6 +36,7 @@ export const RUN_MS_MAX = 900_000;
 export const RUN_SEPARATOR = '&';
 
 const FREE_PLAY: Position = {
+  name: FREE,
   title: 'Free play',
   nodes: 5,
   seed: 27,
@@ -80,10 +82,9 @@ async function findScene(address: string): Promise<Scene> {
   if (address === FREE) return { kind: 'free', name: FREE, address, position: FREE_PLAY };
   if (isLevelAddress(address))
     return { kind: 'level', name: WRITTEN, address, position: await levelIn(address) };
-  const place = address === '' ? START : PLACES.get(address);
-  const position = place?.lesson.positions[place.index];
-  if (place === undefined || position === undefined)
+  const position = address === '' ? OPENING : PLACES.get(address);
+  if (position === undefined)
     throw new OxideError('bad_request', `There is no page or level "${address.slice(0, 40)}"`);
-  const kind = isLevel(position) ? 'level' : place.lesson.isGuided ? 'tour' : 'opening';
-  return { kind, name: nameOf(place), address: nameOf(place), position };
+  const kind = isLevel(position) ? 'level' : position === OPENING ? 'opening' : 'tour';
+  return { kind, name: position.name, address: position.name, position };
 }

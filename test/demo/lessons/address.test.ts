@@ -6,5 +6,5 @@ import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
 
 test('each position has a name of its own that an address can hold', () => {
   for (const name of PLACES.keys()) expect(name).toMatch(/^[a-z][a-z\d-]*$/);
-  expect(PLACES.size).toBe([OPENING, ...TOUR.positions, ...LEVELS].length);
+  expect(PLACES.size).toBe([OPENING, ...TOUR, ...LEVELS].length);
 });

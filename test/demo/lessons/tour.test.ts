@@ -119,7 +119,7 @@ function expectFacts(claims: readonly string[], fromIndex: number): void {
   ).toEqual([]);
 }
 
-test.each(TOUR.positions)('the page "$title" says what happens', async (page) => {
+test.each(TOUR)('the page "$title" says what happens', async (page) => {
   const { start, answer, end = [] } = defined(CLAIMS[page.title], page.title);
   await takePosition(page, stage);
   const startIndex = stage.time.trace().length;
@@ -136,7 +136,7 @@ test.each(TOUR.positions)('the page "$title" says what happens', async (page) =>
 });
 
 test('the tour defines the terms of the paper', () => {
-  const texts = TOUR.positions.map(({ text, why }) => `${text} ${why}`).join(' ');
+  const texts = TOUR.map(({ text, why }) => `${text} ${why}`).join(' ');
   const terms = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
   terms.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
   terms.push('committed', 'applies', 'up-to-date', 'overwrites');

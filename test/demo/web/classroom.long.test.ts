@@ -7,9 +7,9 @@ import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
-const INDEX = TOUR.positions.findIndex(({ question }) => question !== undefined);
+const INDEX = TOUR.findIndex(({ question }) => question !== undefined);
 const STEP = `tour-${INDEX + 1}`;
-const QUESTION = defined(at(TOUR.positions, INDEX).question, 'question');
+const QUESTION = defined(at(TOUR, INDEX).question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
 
 async function choose(learner: Page, index: number): Promise<void> {

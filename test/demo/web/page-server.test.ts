@@ -12,10 +12,9 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at } from '../../../src/lib/assert.ts';
 
-const QUESTIONS = [...PLACES].flatMap(([name, { lesson, index }]) => {
-  const choices = lesson.positions[index]?.question?.choices;
-  return choices === undefined ? [] : [{ name, keys: [...choices.keys()] }];
-});
+const QUESTIONS = [...PLACES].flatMap(([name, { question }]) =>
+  question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
+);
 const { name: STEP, keys } = at(QUESTIONS, 0);
 const [FIRST, SECOND] = [at(keys, 0), at(keys, 1)];
 const LEVEL = at(LEVELS, 0).name;

@@ -81,7 +81,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     const page = await open('');
     await click(page, 'Start the tour');
     await page.getByLabel('Speed').selectOption('1');
-    for (const { title, question, solution } of TOUR.positions) {
+    for (const { title, question, solution } of TOUR) {
       await page.getByRole('heading', { name: title, exact: true, level: 1 }).waitFor();
       if (question !== undefined) {
         await page

@@ -77,15 +77,12 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
   },
 );
 
-test.each(TOUR.positions.map((position, i) => ({ ...position, number: i + 1 })))(
-  'the tour plays "$title" to its end',
-  async (position) => {
-    const player = await openPlayer(position.name ?? `tour-${position.number}`);
-    player.setSpeed(0.1);
-    const { endMs } = player.view;
-    if (!player.view.isSolved) await player.predict(position.question?.right);
-    while (player.view.isPlaying) await player.tick(100);
-    expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
-    if (position.solution.some((line) => !isAct(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
-  },
-);
+test.each(TOUR)('the tour plays "$title" to its end', async (position) => {
+  const player = await openPlayer(position.name);
+  player.setSpeed(0.1);
+  const { endMs } = player.view;
+  if (!player.view.isSolved) await player.predict(position.question?.right);
+  while (player.view.isPlaying) await player.tick(100);
+  expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
+  if (position.solution.some((line) => !isAct(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
+});

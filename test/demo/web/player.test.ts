@@ -86,13 +86,11 @@ test('the opening shows its servers before its prelude is played', async () => {
 });
 
 test('a page of the tour waits for the prediction', async () => {
-  const index = TOUR.positions.findIndex(
-    ({ question, solution }) => question !== undefined && solution.length > 0,
-  );
+  const index = TOUR.findIndex(({ question, solution }) => question !== undefined && solution.length > 0);
   const player = await openPlayer(`tour-${index + 1}`);
   await playUntilPaused(player);
   expect(player.view).toMatchObject({ isSolved: false, notice: 'Choose an answer first.' });
-  await player.predict(at(TOUR.positions, index).question?.right);
+  await player.predict(at(TOUR, index).question?.right);
   await playUntilPaused(player);
   expect(player.view.isSolved).toBe(true);
 });
