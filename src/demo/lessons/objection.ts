@@ -77,7 +77,8 @@ function findPrevented(steps: readonly Step[], trace: Trace): Objection | undefi
       continue;
     const past = trace.filter(({ atMs }) => atMs <= stepMs + SETTLE_MS);
     for (const atMs of [stepMs, stepMs + SETTLE_MS]) {
-      const frame = past.findLast((each) => each.atMs <= atMs);
+      // What a move causes happens just later in this run than in the learner's.
+      const frame = past.findLast((each) => each.atMs <= atMs + 2 * JUST_MS);
       const server = findServer(frame, serverId);
       const text = frame && server && explain(server, frame, past);
       if (text !== undefined) return { atMs, text };
