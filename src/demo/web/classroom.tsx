@@ -16,7 +16,7 @@ const DENIED = 'This view needs the teacher’s link that "oxide-kv learn" print
 
 /** The steps of the tour and the levels, each with its name in links and its number in its lesson. */
 const STEPS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, positions]) =>
-  positions.map(({ name, title, question }, i) => ({ name, title, question, kind, number: i + 1 })),
+  positions.map((position, i) => ({ ...position, kind, number: i + 1 })),
 );
 type Step = (typeof STEPS)[number];
 
