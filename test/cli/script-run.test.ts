@@ -24,12 +24,12 @@ test('with --json commands, events and the verdict are an object each', async ()
   expect(JSON.parse(rows.at(-1) ?? '')).toMatchObject({ ok: true, expectations: 1 });
 });
 
-test.each(['slow n3>n2 1ms', 'write color red', 'crash n3', 'load on', 'snapshot n1'])(
+test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n1'])(
   'the line after "%s" waits until the run is made again that this changes',
   async (act) => {
-    const script = ['run until leader n1', 'write color blue via n1', 'step', 'step', 'step back', act];
+    const script = ['run until leader n1', 'set color blue via n1', 'step', 'step', 'step back', act];
     const { code, err } = await play(
-      [...script, 'write fruit fig', 'run until fruit = fig on n1 within 3s'].join('\n'),
+      [...script, 'set fruit fig', 'run until fruit = fig on n1 within 3s'].join('\n'),
     );
     expect({ code, err }).toEqual({ code: 0, err: expect.stringContaining('The script ran to its end') });
   },

@@ -102,30 +102,15 @@ const WORD_CHARACTERS_MAX = 40;
 /** Longer forms are left out if many are suggested. */
 const SUGGESTED_CHARACTERS_MAX = 12;
 
-/** Other words for the same commands, such as those of other stores. */
-const SYNONYMS: ReadonlyMap<string, string> = new Map([
-  ['write', 'set'],
-  ['put', 'set'],
-  ['read', 'get'],
-  ['delete', 'del'],
-]);
-
-/** Returns the name of the command that a word stands for. With a node instead of a link, `cut` means `isolate`. */
-function resolveSynonym(word: string, rest: string): string {
-  return word === 'cut' && nodeOrLeader(rest) !== undefined ? 'isolate' : (SYNONYMS.get(word) ?? word);
-}
-
 /** Finds the first command whose form begins with these words, such as `restart` or `restart all`. */
 export function findCommand(words: string): StageCommand | undefined {
-  const start = SYNONYMS.get(words) ?? words;
-  return COMMANDS.find(({ form }) => form === start || form.startsWith(`${start} `));
+  return COMMANDS.find(({ form }) => form === words || form.startsWith(`${words} `));
 }
 
 /** Parses one command. */
 export function parseCommand(text: string): Parsed {
-  const [typed, rest] = split(text.trim());
-  if (typed === '') return { kind: 'error', why: 'Type a command, such as: crash n1' };
-  const name = resolveSynonym(typed, rest);
+  const [name, rest] = split(text.trim());
+  if (name === '') return { kind: 'error', why: 'Type a command, such as: crash n1' };
   const forms: string[] = [];
   for (const { form, parse } of COMMANDS) {
     const [word, behind] = split(form);
@@ -135,15 +120,18 @@ export function parseCommand(text: string): Parsed {
     forms.push(behind === '' ? word : form);
   }
   if (forms.length > 0) return { kind: 'error', why: howToType(name, rest, forms) };
-  const near = nearest(name, namesOf(COMMANDS));
+  const near = nearest(
+    name,
+    COMMANDS.map(({ form }) => split(form)[0]),
+  );
   const hint = near === undefined ? 'in the demo, ? lists the commands' : `did you mean "${near}"?`;
-  return { kind: 'error', why: `There is no command "${typed.slice(0, WORD_CHARACTERS_MAX)}": ${hint}` };
+  return { kind: 'error', why: `There is no command "${name.slice(0, WORD_CHARACTERS_MAX)}": ${hint}` };
 }
 
 /** Whether a text is this command, with any arguments. */
 export function isUseOf({ form, parse }: StageCommand, text: string): boolean {
   const [name, rest] = split(text.trim());
-  return resolveSynonym(name, rest) === split(form)[0] && parse(rest) !== undefined;
+  return name === split(form)[0] && parse(rest) !== undefined;
 }
 
 /** Suggests the right form; of many, the one nearest to the text. */
@@ -164,10 +152,6 @@ function howToType(name: string, rest: string, forms: readonly string[]): string
     .map((form) => split(form)[1])
     .filter((behind) => !/\d/.test(behind) && behind.length <= SUGGESTED_CHARACTERS_MAX);
   return `Type "${name}" and one of these: ${others.join(', ')}`;
-}
-
-function namesOf(commands: readonly StageCommand[]): readonly string[] {
-  return [...new Set(commands.map(({ form }) => split(form)[0]))];
 }
 
 /** The first word, and the rest unchanged. */

@@ -38,7 +38,7 @@ test('reports events, answers and the status as sentences', async () => {
   await ask('set color red', /Time is paused/);
   await ask('run 1s', /^set color red: at index \d+\.$[^]*run 1s: done/m);
   await ask('crash n2', /^crash n2: done\.$/m);
-  await ask('cut n3', /done/);
+  await ask('isolate n3', /done/);
   const status = await ask('status', /Acknowledged writes: 1\. The history is linearizable\./);
   expect(status).toMatch(/^n1 is leader in term 1, .*\nn2 is crashed.*\nn3 is follower .*isolated/m);
   await ask('set color blue via n1', /Time is paused/);

@@ -47,9 +47,9 @@ async function writeToFew(stage: Stage): Promise<void> {
   const leader = await leaderAfter(stage, 0);
   const others = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `n${id}`);
   await type(stage, `partition n${leader} ${others[0]} | ${others.slice(1).join(' ')}`);
-  await type(stage, `write color red via n${leader}`).catch(() => undefined);
+  await type(stage, `set color red via n${leader}`).catch(() => undefined);
   const next = await leaderAfter(stage, leader);
-  await type(stage, `read color via n${next}`);
+  await type(stage, `get color via n${next}`);
 }
 
 test('a write that two of five nodes have is lost where that is taken for a majority', async () => {

@@ -19,11 +19,7 @@ describe('parseCommand()', () => {
     },
   );
 
-  test('takes the words of people who come from elsewhere', () => {
-    expect(actOf('set x 1')).toEqual(actOf('write x 1'));
-    expect(actOf('get x')).toEqual(actOf('read x'));
-    expect(actOf('del x')).toEqual(actOf('delete x'));
-    expect(actOf('isolate leader')).toEqual(actOf('cut leader'));
+  test('takes nodes as plain numbers', () => {
     expect(actOf('crash 3')).toEqual({ kind: 'crash', node: 3 });
     expect(actOf('  partition 1 2|3 4 5 ')).toEqual({
       kind: 'partition',
@@ -35,12 +31,12 @@ describe('parseCommand()', () => {
   });
 
   test('asks a certain node, and keeps a value as it was typed', () => {
-    expect(actOf('write color dark  red via n2')).toEqual({
+    expect(actOf('set color dark  red via n2')).toEqual({
       kind: 'request',
       request: { kind: 'set', key: 'color', value: 'dark  red' },
       via: 2,
     });
-    expect(actOf('write road home via rome')).toMatchObject({ request: { value: 'home via rome' }, via: 0 });
+    expect(actOf('set road home via rome')).toMatchObject({ request: { value: 'home via rome' }, via: 0 });
   });
 
   test.each([

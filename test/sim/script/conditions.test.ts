@@ -68,7 +68,7 @@ describe('a condition', () => {
     expect(found(`leader n${other}`, cluster.view())).toBe(`leader n${leader}`);
     expect(found('two leaders', cluster.view())).toBe(`only n${leader}`);
     expect(found('color = red', cluster.view())).toBe(`no color on n${leader}`);
-    const written = act('write color red');
+    const written = act('set color red');
     await act('expect waiting');
     await act('run until ok');
     await written;
@@ -92,8 +92,8 @@ describe('a condition', () => {
 
   test('a write is lost once no node has it any more', async () => {
     const { leader } = cluster.view();
-    await act(`cut n${leader}`);
-    const written = expect(act(`write color pink via n${leader}`)).rejects.toThrow(/may or may not/);
+    await act(`isolate n${leader}`);
+    const written = expect(act(`set color pink via n${leader}`)).rejects.toThrow(/may or may not/);
     await act('run until copies 1');
     await expect(act('expect lost')).rejects.toThrow('a node still has it');
     await act('run 2s');

@@ -33,7 +33,7 @@ test('all other acts work on a real cluster, under load', async () => {
   const { stage, run } = openStage(cluster);
   await run('load 100');
   expect(stage.workload.rate).toBe(100);
-  for (const line of ['disk n1 slow', 'clock n1 slow', 'cut n2', 'slow n1>n3 5ms', 'lossy n3>n1 10%'])
+  for (const line of ['disk n1 slow', 'clock n1 slow', 'isolate n2', 'slow n1>n3 5ms', 'lossy n3>n1 10%'])
     await run(line);
   expect(cluster.view().nodes[0]).toMatchObject({ hardware: { disk: 'slow', clock: 'slow' } });
   const repairs = ['disk n1 healthy', 'clock n1 right', 'rejoin n2', 'partition n1 | n2 n3', 'heal'];

@@ -28,18 +28,18 @@ describe('a story', () => {
   });
 
   test('that ends before an answer says that the outcome is unknown', async () => {
-    const told = await play('run until leader\nwrite color red via n1\nrun 1ms');
+    const told = await play('run until leader\nset color red via n1\nrun 1ms');
     expect(told.at(-1)).toMatch(/^ {2}set color red via n1: unknown: /);
   });
 
   test('that was told is a script again', async () => {
-    const told = await play('run until leader\n\n# a comment\nwrite color red\nrun until ok');
+    const told = await play('run until leader\n\n# a comment\nset color red\nrun until ok');
     expect(told.at(-1)).toBe('  set color red: ok, at index 3');
     expect(readScript(told.join('\n')).map(({ text }) => text)).toEqual([
       'run until leader',
       '',
       '# a comment',
-      'write color red',
+      'set color red',
       'run until ok',
     ]);
   });

@@ -146,7 +146,7 @@ test('another node leads after two seconds without the leader, and no client los
   expect(await run('run until leader n1')).toMatch(/^200/);
   const client = clientOf(1);
   await put(client, 'a');
-  expect(await run('cut leader\nrun 2s\nheal')).toBe('200 ok\nok\nok');
+  expect(await run('isolate leader\nrun 2s\nheal')).toBe('200 ok\nok\nok');
   expect(store.cluster.view().leader).not.toBe(1);
   await put(client, 'b');
   expect(await countOf(client, 'b')).toBe('1');

@@ -30,7 +30,7 @@ async function fates(request: ClientRequest, ...commands: readonly string[]): Pr
   };
   await type('run until leader');
   const { leader } = cluster.view();
-  await type(`cut n${leader}`);
+  await type(`isolate n${leader}`);
   write = followWrite(request, cluster.view());
   const answer = stage.perform({ kind: 'request', request, via: leader }).catch(() => undefined);
   for (const command of commands) {

@@ -10,7 +10,7 @@ import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/tim
 
 const STORY = [
   'run until leader',
-  'write color red',
+  'set color red',
   'run 50ms',
   'add',
   'run 2s',

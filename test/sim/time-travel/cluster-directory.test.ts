@@ -59,7 +59,7 @@ describe('the data directory of a VirtualCluster', () => {
       const second = await started({ dataDir });
       expect(await second.client().getText('color')).toBe('blue');
       expect(await second.client().getText('shape')).toBe('round');
-      await second.time.begin('write color green');
+      await second.time.begin('set color green');
       await second.client().set('color', 'green');
       expect((await second.addNode()).id).toBe(4);
       await second.time.undo();

@@ -78,7 +78,7 @@ const STORY = [
   'run until leader',
   'load on',
   'run 200ms',
-  'write color red',
+  'set color red',
   'run 50ms',
   'load off',
   'add',
@@ -124,7 +124,7 @@ describe('a run as text', () => {
     await first.time.restart(beginning);
     await perform(first, [
       'run until leader',
-      'write color red',
+      'set color red',
       'run until ok',
       'power cut',
       'restart all',

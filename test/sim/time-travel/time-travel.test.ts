@@ -52,7 +52,7 @@ class Teacher {
 describe('TimeTravel', () => {
   test('another run begins, and is the same as in a cluster that begins with it', async () => {
     const teacher = await Teacher.enter({ clientPorts: true });
-    const written = teacher.say('write color red').catch((error: unknown) => error);
+    const written = teacher.say('set color red').catch((error: unknown) => error);
     await teacher.sayAll('run 2ms', 'crash n1');
     const beginning = { nodes: 4, seed: 7, eager: [2] };
     await teacher.cluster.time.restart(beginning);
@@ -78,7 +78,7 @@ describe('TimeTravel', () => {
 
   test('a write that waits is part of the run at once: of one that is shared, and of one that goes back', async () => {
     const teacher = await Teacher.enter();
-    const written = teacher.say('write color red via n1').catch((error: unknown) => error);
+    const written = teacher.say('set color red via n1').catch((error: unknown) => error);
     // Two commands are two events.
     await new Promise((resolve) => setImmediate(resolve));
     const { text } = await teacher.say('share');
@@ -133,7 +133,7 @@ describe('TimeTravel', () => {
     for (let steps = 0; steps < 100 && cluster.view().atMs > atMs; steps++) cluster.time.steer('turnBack');
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: true } });
     const other = 6 - first - second;
-    await teacher.say(`cut n${other}`);
+    await teacher.say(`isolate n${other}`);
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: false } });
     expect(cluster.time.commands().map(({ text }) => text)).toEqual([`crash n${first}`, `isolate n${other}`]);
     await teacher.say('run 1s');
@@ -181,7 +181,7 @@ describe('TimeTravel', () => {
     const address = cluster.node(1).client;
     const socket = connect(Number(address.split(':')[1]), '127.0.0.1');
     await once(socket, 'connect');
-    const writing = teacher.say('write color red');
+    const writing = teacher.say('set color red');
     const refusal = expect(writing).rejects.toThrow(/^The run branches off at \d\.\d{3} s$/);
     await teacher.say('undo');
     await refusal;
@@ -193,7 +193,7 @@ describe('TimeTravel', () => {
     const [answer]: unknown[] = await heard;
     expect(String(answer)).toContain('"ok"');
     socket.destroy();
-    expect(await teacher.say('read color')).toEqual({ text: 'blue' });
+    expect(await teacher.say('get color')).toEqual({ text: 'blue' });
   });
 
   test('the load, new nodes and what clients were told are as they were', async () => {

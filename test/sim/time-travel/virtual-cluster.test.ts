@@ -82,11 +82,11 @@ async function lesson(student: Student): Promise<void> {
   const { cluster } = student;
   await student.goOnUntil(() => cluster.view().leader !== 0);
   const first = cluster.view().leader;
-  await student.type('write color red');
-  await student.goOnUntil(() => student.isDone('write color red'));
+  await student.type('set color red');
+  await student.goOnUntil(() => student.isDone('set color red'));
   await student.type(`crash n${first}`);
-  await student.type('write color blue');
-  await student.goOnUntil(() => student.isDone('write color blue'));
+  await student.type('set color blue');
+  await student.goOnUntil(() => student.isDone('set color blue'));
   expect(cluster.view().leader).not.toBe(first);
   await student.type(`restart n${first}`);
   await student.type(`isolate n${first}`);
@@ -128,8 +128,8 @@ async function changes(student: Student): Promise<void> {
   await student.type('replace leader');
   await student.goOnUntil(() => student.isDone('replace leader'));
   expect(standings()).toMatch(/^(\d voter, ){5}8 voter$/);
-  await student.type('write color green');
-  await student.goOnUntil(() => student.isDone('write color green'));
+  await student.type('set color green');
+  await student.goOnUntil(() => student.isDone('set color green'));
   await student.goOnUntil(() =>
     cluster.view().nodes.every(({ status }) => status?.local.rows[0]?.value === 'green'),
   );
@@ -144,8 +144,8 @@ describe('VirtualCluster', () => {
     const student = await Student.sitDown();
     const { cluster, events } = student;
     await student.goOnUntil(() => cluster.view().leader !== 0);
-    await student.type('write color red');
-    await student.goOnUntil(() => student.isDone('write color red'));
+    await student.type('set color red');
+    await student.goOnUntil(() => student.isDone('set color red'));
     const lost = cluster.view().leader === 1 ? 2 : 1;
     await cluster.node(lost).wipe();
     expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'crashed', status: undefined });
@@ -187,8 +187,8 @@ describe('VirtualCluster', () => {
       const { nodes, term } = cluster.view();
       return nodes.every(({ status }) => status?.raft.term === term && status.raft.leader === leader());
     });
-    await student.type('write color red');
-    await student.goOnUntil(() => student.isDone('write color red'));
+    await student.type('set color red');
+    await student.goOnUntil(() => student.isDone('set color red'));
   });
 
   test('starts in a process that has nothing else to do', () => {
@@ -264,7 +264,7 @@ describe('by commands,', () => {
 
   test('a disk fails in the next write, once, and the node stops', async () => {
     const { student, leader } = await sitDownWithLeader();
-    await student.type(`disk n${leader} failing`, `write color red via n${leader}`);
+    await student.type(`disk n${leader} failing`, `set color red via n${leader}`);
     await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
     await student.type(`crash n${leader}`, `restart n${leader}`);
     await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
@@ -276,8 +276,8 @@ describe('by commands,', () => {
     const crowded = (leader % NODES.length) + 1;
     const status = () => student.cluster.view().nodes[crowded - 1]?.status;
     await student.type(`disk n${crowded} full`);
-    await student.type('write color red');
-    await student.goOnUntil(() => student.isDone('write color red') && status()?.storage === 'full');
+    await student.type('set color red');
+    await student.goOnUntil(() => student.isDone('set color red') && status()?.storage === 'full');
     expect(status()?.raft.durable).toBeLessThan(
       student.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0,
     );
@@ -290,8 +290,8 @@ describe('by commands,', () => {
     const { cluster } = student;
     await student.type(`disk n${leader} slow`);
     const startedMs = cluster.time.nowMs();
-    await student.type('write color red');
-    await student.goOnUntil(() => student.isDone('write color red'));
+    await student.type('set color red');
+    await student.goOnUntil(() => student.isDone('set color red'));
     expect(cluster.time.nowMs() - startedMs).toBeGreaterThan(100);
   });
 });
