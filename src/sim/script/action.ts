@@ -5,7 +5,6 @@ import { OxideError } from '../../lib/errors.ts';
 import { type Groups, LEADER, type Selector, selectorText } from '../engine/selectors.ts';
 import type { Condition } from './conditions.ts';
 import { type ClientRequest, requestText } from './client-request.ts';
-import type { SafeWrite } from './safe-write.ts';
 import type { DemoLoad } from './workload.ts';
 
 /** A change of members or of the leader, or a snapshot. `node`: its target. */
@@ -79,8 +78,6 @@ export type NodeAct = Act<
 /** The result of an act in a few words, or empty. It may contain data of clients: sanitize it before showing it. */
 export interface StageAnswer {
   readonly text: string;
-  /** The write, if it was one. */
-  readonly written?: SafeWrite | undefined;
 }
 
 /** What acts need of the `Stage` that carries them out (executor.ts). */

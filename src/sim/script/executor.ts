@@ -1,7 +1,6 @@
 /** Carries out the user's acts on a cluster, and reports the result of each. */
-import type { Step } from '../linearizability/history.ts';
 import { type Clock, WORLD_CLOCK } from '../../client/clock.ts';
-import type { LogClient, Read } from '../../client/api.ts';
+import type { LogClient } from '../../client/api.ts';
 import type { ShownCluster, TimeControl } from '../time-travel/api.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -23,9 +22,8 @@ import type { ClientRequest } from './client-request.ts';
 import { ClientHistory, type History, type Observed } from '../linearizability/client-history.ts';
 import { parseCommand } from './commands.ts';
 import type { Condition, ConditionResult, Situation } from './conditions.ts';
-import { Promises } from './promises.ts';
 import { RevisionHistory } from './revision-history.ts';
-import { type SafeWrite, safeWrite } from './safe-write.ts';
+import { WriteTally } from '../linearizability/tally.ts';
 import { visitRecorder } from '../time-travel/visits.ts';
 import { type FollowedWrite, followWrite, seenIn } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
@@ -65,7 +63,7 @@ export class Stage implements ActContext {
   readonly history: History;
   /** {@link history}, if the cluster reports all requests, as a simulated one does. */
   readonly #fullHistory: ClientHistory | undefined;
-  readonly #promises: Promises = new Promises();
+  readonly #acknowledged: WriteTally = new WriteTally();
   readonly #loadClient: LogClient;
   /** By the node that gets their requests (0 for the leader), and whether they write only once. */
   readonly #clients: Map<string, LogClient> = new Map();
@@ -91,17 +89,16 @@ export class Stage implements ActContext {
       getClient: () => (isTraced(cluster) ? this.#clientOf(0, { kind: 'set' }) : this.#loadClient),
       clock: this.clock,
       history: this.history,
-      onOk: (what, index) => this.#acknowledge(() => safeWrite(what, index, cluster.view())),
+      onOk: () => this.#acknowledged.add(this.clock.nowMs()),
     });
   }
 
   /** The count of acknowledged writes and the verdict. It is cheap enough to be read for every frame. */
   get summary(): HistorySummary {
-    const { brokenCount } = this.#promises.count;
     const { contradiction, unsure } = this.history.verdict;
     const { atMs, time } = this.cluster.view();
-    const acknowledgedCount = this.#promises.countAcknowledged(time?.isPast === true ? atMs : Infinity);
-    if (contradiction !== undefined || brokenCount > 0) return { acknowledgedCount, verdict: 'violated' };
+    const acknowledgedCount = this.#acknowledged.countUntil(time?.isPast === true ? atMs : Infinity);
+    if (contradiction !== undefined) return { acknowledgedCount, verdict: 'violated' };
     return {
       acknowledgedCount,
       verdict: unsure.length > 0 || this.#hasJoinedLate ? 'unchecked' : 'linearizable',
@@ -161,7 +158,7 @@ export class Stage implements ActContext {
   resume(): void {
     const atMs = this.clock.nowMs();
     if ((this.#lastRequest?.atMs ?? 0) >= atMs) this.#lastRequest = undefined;
-    this.#promises.rewind(atMs);
+    this.#acknowledged.rewind(atMs);
     this.#fullHistory?.rewind(atMs);
     this.workload.rewind(atMs);
     const command = this.cluster.time?.commands().findLast(({ text }) => text.startsWith('load '));
@@ -192,11 +189,10 @@ export class Stage implements ActContext {
     this.#lastRequest = own;
     this.#requestCount += 1;
     try {
-      const answer = await ask(request, this.#clientOf(via, request), this);
+      const text = await ask(request, this.#clientOf(via, request), this.history);
       own.verdict = 'ok';
-      const { written } = answer;
-      if (written !== undefined) this.#acknowledge(() => written);
-      return answer;
+      if (request.kind === 'set') this.#acknowledged.add(this.clock.nowMs());
+      return { text };
     } catch (error) {
       own.verdict = verdictOf(error);
       throw error;
@@ -229,14 +225,6 @@ export class Stage implements ActContext {
     return facts.length === conditions.length ? facts : undefined;
   }
 
-  /**
-   * Counts an acknowledged write. Only a simulated cluster's logs are searched for it: real nodes report at different moments, so a
-   * leader may seem to lack an entry that it has. There the history finds lost writes.
-   */
-  #acknowledge(findWrite: () => SafeWrite): void {
-    this.#promises.acknowledge(this.cluster.time && findWrite(), this.clock.nowMs());
-  }
-
   #situation(): Situation {
     const view = this.cluster.view();
     this.#see(view);
@@ -249,10 +237,9 @@ export class Stage implements ActContext {
     };
   }
 
-  /** Follows the last write and all promises in a new view. Views of the past are ignored. */
+  /** Follows the last write in a new view. Views of the past are ignored. */
   #see(view: ShownView): void {
     if (view.time?.isPast === true) return;
-    if (view.time !== undefined) this.#promises.see(view);
     const last = this.#lastRequest;
     if (last?.write !== undefined) last.write = seenIn(last.write, view);
   }
@@ -290,55 +277,43 @@ export function verdictOf(error: unknown): 'refused' | 'unknown' {
   return hadNoEffect(error) ? 'refused' : 'unknown';
 }
 
-async function ask(
-  request: ClientRequest,
-  client: LogClient,
-  { history, cluster }: Pick<Stage, 'history' | 'cluster'>,
-): Promise<StageAnswer> {
+/** Sends a request and records it in the history. Returns the reply in a few words. */
+async function ask(request: ClientRequest, client: LogClient, history: History): Promise<string> {
   const { kind, key } = request;
-  const record = async <T>(send: () => Promise<T>, answered?: (answer: T) => Observed): Promise<T> =>
-    await history.record('screen', request, send, answered);
+  const record = <T>(send: () => Promise<T>, addReply: (reply: T) => Observed): Promise<T> =>
+    history.record('screen', request, send, addReply);
   switch (kind) {
     case 'set': {
       const { index } = await record(
         () => client.write(key, request.value),
         ({ revision }) => ({ ...request, revision }),
       );
-      return answerOf(request, cluster, index);
+      return `at index ${index}`;
     }
     case 'delete': {
-      const answered = (existed: boolean): Step => ({ ...request, existed });
-      return answerOf(answered(await record(() => client.delete(key), answered)), cluster);
+      const wasThere = await record(
+        () => client.delete(key),
+        (existed) => ({ ...request, existed }),
+      );
+      return wasThere ? 'deleted' : 'was not there';
     }
     case 'cas': {
-      const answered = (swapped: boolean): Step => ({ ...request, swapped });
       const { expected, value } = request;
-      return answerOf(answered(await record(() => client.cas(key, expected, value), answered)), cluster);
+      const isSwapped = await record(
+        () => client.cas(key, expected, value),
+        (swapped) => ({ ...request, swapped }),
+      );
+      return isSwapped ? 'swapped' : `unchanged: it does not hold ${expected}`;
     }
     case 'get': {
-      const answered = (found: Read): Observed => ({ ...request, ...found });
-      return answerOf(answered(await record(() => client.read(key), answered)), cluster);
+      const { value } = await record(
+        () => client.read(key),
+        (found) => ({ ...request, ...found }),
+      );
+      return value ?? 'no such key';
     }
     default:
       return unreachable(kind);
-  }
-}
-
-/** The reply to a request, in a few words. @param index of a write in the log */
-function answerOf(step: Step, cluster: Pick<ShownCluster, 'view'>, index = 0): StageAnswer {
-  switch (step.kind) {
-    case 'set': {
-      const written = safeWrite(`${step.key} = ${step.value}`, index, cluster.view());
-      return { text: `at index ${index}`, written };
-    }
-    case 'delete':
-      return { text: step.existed === true ? 'deleted' : 'was not there' };
-    case 'cas':
-      return { text: step.swapped === true ? 'swapped' : `unchanged: it does not hold ${step.expected}` };
-    case 'get':
-      return { text: step.value ?? 'no such key' };
-    default:
-      return unreachable(step);
   }
 }
 

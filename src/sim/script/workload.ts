@@ -24,7 +24,7 @@ export class DemoLoad {
   readonly #getClient: () => LogClient;
   readonly #clock: Clock;
   readonly #history: History;
-  readonly #onOk: (what: string, index: number) => void;
+  readonly #onOk: () => void;
   #stop: (() => void) | undefined;
   #rate = 0;
   #keys: readonly string[] = KEYS;
@@ -34,13 +34,13 @@ export class DemoLoad {
 
   /**
    * @param options.getClient returns the client for the next request; the caller closes it
-   * @param options.onOk called for each acknowledged write, with its index in the log
+   * @param options.onOk called for each acknowledged write
    */
   constructor(options: {
     readonly getClient: () => LogClient;
     readonly clock: Clock;
     readonly history: History;
-    readonly onOk: (what: string, index: number) => void;
+    readonly onOk: () => void;
   }) {
     this.#getClient = options.getClient;
     this.#clock = options.clock;
@@ -103,12 +103,9 @@ export class DemoLoad {
     if (number % WRITES_PER_READ === 0) void this.#read(key);
     const write = { kind: 'set', key, value: String(number) } as const;
     try {
-      const send = async (): Promise<number> => {
-        const { index, revision } = await this.#getClient().write(key, write.value);
-        this.#onOk(`${key} = ${write.value}`, index);
-        return revision;
-      };
-      await this.#history.record('load', write, send, (revision) => ({ ...write, revision }));
+      const send = (): Promise<{ readonly revision: number }> => this.#getClient().write(key, write.value);
+      await this.#history.record('load', write, send, ({ revision }) => ({ ...write, revision }));
+      this.#onOk();
     } catch {
       // The history has recorded the outcome.
     } finally {
