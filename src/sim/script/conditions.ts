@@ -76,7 +76,7 @@ const FORMS: readonly Form[] = [
   {
     form: 'candidate',
     says: 'a server is a candidate',
-    check: ({ view }) => (candidatesOf(view).length > 0 ? undefined : 'no candidate'),
+    check: ({ view }) => (listCandidates(view).length > 0 ? undefined : 'no candidate'),
   },
   {
     form: 'no leader',
@@ -92,14 +92,7 @@ const FORMS: readonly Form[] = [
       return leaders.length === 0 ? 'no leader' : `only n${leaders.join(' ')}`;
     },
   },
-  proven('two leaders in one term', 'a term has two leaders', 'no such term', ({ view }) => {
-    const [term, [a, b]] = sharedTerm(view, leadersOf(view));
-    return a === undefined ? undefined : `n${a} and n${b} both lead term ${term}`;
-  }),
-  proven('two candidates in one term', 'two nodes ask for votes in one term', 'no such term', ({ view }) => {
-    const [term, [a, b]] = sharedTerm(view, candidatesOf(view));
-    return a === undefined ? undefined : `n${a} and n${b} both ask for votes in term ${term}`;
-  }),
+  proven('two candidates in one term', 'two nodes ask for votes in one term', 'no such term', findRivals),
   {
     form: 'committed 9',
     says: 'the log is committed up to 9',
@@ -122,8 +115,8 @@ const FORMS: readonly Form[] = [
     check({ write }) {
       if (write?.fate === undefined) return 'no write in any log';
       const { fate } = write;
-      if (fate.kind === 'dropped') return undefined;
-      return fate.kind === 'committed' ? 'it is committed' : 'a node still has it';
+      if (fate === 'dropped') return undefined;
+      return fate === 'committed' ? 'it is committed' : 'a node still has it';
     },
   },
   {
@@ -132,19 +125,12 @@ const FORMS: readonly Form[] = [
     check: ({ view }) => difference(view.nodes.filter(({ state }) => state === 'running')),
   },
   {
-    form: 'divided',
-    says: 'all nodes run, and no group has a majority',
-    check({ view }) {
-      const down = view.nodes.find(({ state }) => state !== 'running');
-      if (down !== undefined) return `n${down.id} ${down.state}`;
-      const largest = Math.max(...groupSizes(view));
-      return largest < view.quorum ? undefined : `${largest} nodes that reach each other`;
-    },
-  },
-  {
     form: 'history',
     says: 'all answers are linearizable',
-    check: ({ history }) => contradictionIn(history()),
+    check: ({ history }) =>
+      history()
+        .contradiction?.lines.map(({ text }) => text)
+        .join(', then '),
   },
   violated('violated', 'a safety property is violated', undefined),
   ...PROPERTIES.map((property) => violated(`violated ${property}`, `${property} is violated`, property)),
@@ -223,7 +209,7 @@ const FORMS: readonly Form[] = [
   {
     form: 'write committed',
     says: 'the last write is committed',
-    check: ({ write }) => (write?.fate?.kind === 'committed' ? undefined : 'no committed write'),
+    check: ({ write }) => (write?.fate === 'committed' ? undefined : 'no committed write'),
   },
   onMessage(
     'n1 rejected AppendEntries',
@@ -253,18 +239,11 @@ function violated(form: string, says: string, property: SafetyProperty | undefin
     const atMs = violation && time?.trace()[violation.frameIndex]?.atMs;
     return atMs !== undefined && atMs <= view.atMs ? violation?.text : undefined;
   };
-  const { check } = proven(form, says, 'no such violation', fact);
-  return {
-    form,
-    says,
-    fact,
-    check: (situation) =>
-      hasTrace(situation) ? check(situation, 0, 0, 0) : 'no trace: only lessons record one',
+  const check: Check = (situation) => {
+    if ((situation.time?.trace().length ?? 0) === 0) return 'no trace: only lessons record one';
+    return fact(situation) === undefined ? 'no such violation' : undefined;
   };
-}
-
-function hasTrace({ time }: Situation): boolean {
-  return (time?.trace().length ?? 0) > 0;
+  return { form, says, fact, check };
 }
 
 /** A condition on the node whose id is the first number. It never holds while that node is down. */
@@ -340,20 +319,15 @@ function findOverwritten({ time, view }: Situation): string | undefined {
   return undefined;
 }
 
-/** The first term that two of these nodes share, with both nodes; no nodes if there is none. */
-function sharedTerm(
-  { nodes }: ShownView,
-  ids: readonly number[],
-): readonly [term: number, ids: readonly number[]] {
-  const terms = new Map<number, number>();
-  for (const { id, status } of nodes) {
-    if (status === undefined || !ids.includes(id)) continue;
-    const { term } = status.raft;
-    const other = terms.get(term);
-    if (other !== undefined) return [term, [other, id]];
-    terms.set(term, id);
+/** Describes two running nodes that are candidates in the same term. */
+function findRivals({ view }: Situation): string | undefined {
+  const firstByTerm = new Map<number, number>();
+  for (const { id, term } of listCandidates(view)) {
+    const first = firstByTerm.get(term);
+    if (first !== undefined) return `n${first} and n${id} both ask for votes in term ${term}`;
+    firstByTerm.set(term, id);
   }
-  return [0, []];
+  return undefined;
 }
 
 function answered(form: ConditionResult, says: string): Form {
@@ -392,33 +366,18 @@ function conditionOf(
   return { ...words, mismatch, evidence };
 }
 
-/** The size of each group of nodes that can reach each other. */
-function groupSizes({ nodes }: ShownView): readonly number[] {
-  const sizes = new Map<string, number>();
-  for (const { id, cut, group } of nodes) {
-    const name = cut ? `n${id}` : group;
-    sizes.set(name, (sizes.get(name) ?? 0) + 1);
-  }
-  return [...sizes.values()];
-}
-
-/** The contradiction, if any. Keys that could not be checked do not count. */
-function contradictionIn({ contradiction }: HistoryVerdict): string | undefined {
-  return contradiction?.lines.map(({ text }) => text).join(', then ');
-}
-
 /** The nodes that believe that they lead. A frozen leader still does. */
-export function leadersOf({ nodes }: ShownView): readonly number[] {
+function leadersOf({ nodes }: ShownView): readonly number[] {
   return nodes
     .filter(({ state, status }) => ['running', 'frozen'].includes(state) && status?.raft.role === 'leader')
     .map(({ id }) => id);
 }
 
 /** The running nodes that ask for votes. */
-function candidatesOf({ nodes }: ShownView): readonly number[] {
-  return nodes
-    .filter(({ state, status }) => state === 'running' && status?.raft.role === 'candidate')
-    .map(({ id }) => id);
+function listCandidates({ nodes }: ShownView): readonly { readonly id: number; readonly term: number }[] {
+  return nodes.flatMap(({ id, state, status }) =>
+    state === 'running' && status?.raft.role === 'candidate' ? [{ id, term: status.raft.term }] : [],
+  );
 }
 
 /** @param node 0 for the leader */

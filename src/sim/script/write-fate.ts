@@ -7,14 +7,11 @@ import type { ShownView } from '../time-travel/view.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import type { ClientRequest } from './client-request.ts';
 
-/**
- * `logged`: `nodes` have it in their logs, but it is not committed. `overruled`: they still have it, but it never will be
- * committed.
- */
-export type Fate =
-  | { readonly kind: 'logged' | 'overruled'; readonly nodes: readonly number[] }
-  | { readonly kind: 'committed' }
-  | { readonly kind: 'dropped' };
+/** `logged`: a node has it, but it is not committed. `dropped`: no node has it, and it can never be committed. */
+type Fate = 'logged' | 'committed' | 'dropped';
+
+/** Index and term identify an entry (Log Matching, Raft §5.3). */
+type EntryId = Pick<LogCell, 'index' | 'term'>;
 
 /** A write that is tracked through the logs. */
 export interface FollowedWrite {
@@ -22,7 +19,7 @@ export interface FollowedWrite {
   /** The last index of each node when the write was sent: its entry comes later. */
   readonly ends: ReadonlyMap<number, number>;
   /** Its entries: several if the client has retried it. */
-  readonly entries: readonly Pick<LogCell, 'index' | 'term'>[];
+  readonly entries: readonly EntryId[];
   /** Undefined: no view has shown it in a log. */
   readonly fate: Fate | undefined;
 }
@@ -35,7 +32,7 @@ export function followWrite(request: ClientRequest, { nodes }: Pick<ShownView, '
 
 /** Updates the write from one more view. The fates `committed` and `dropped` are final. */
 export function seenIn(write: FollowedWrite, { nodes }: Pick<ShownView, 'nodes'>): FollowedWrite {
-  if (isSettled(write)) return write;
+  if (write.fate === 'committed' || write.fate === 'dropped') return write;
   const entries = [...write.entries];
   for (const { id, status } of nodes) {
     for (const cell of status?.local.log ?? []) {
@@ -44,22 +41,22 @@ export function seenIn(write: FollowedWrite, { nodes }: Pick<ShownView, 'nodes'>
       if (isNew && !isKnown) entries.push({ index: cell.index, term: cell.term });
     }
   }
-  return { ...write, entries, fate: fateOf(entries, nodes) ?? write.fate };
+  return { ...write, entries, fate: findFate(entries, nodes) ?? write.fate };
 }
 
-/** Whether its fate is final. */
-function isSettled({ fate }: FollowedWrite): boolean {
-  return fate?.kind === 'committed' || fate?.kind === 'dropped';
-}
-
-/** Undefined if the ends of the logs do not show it. */
-function fateOf(entries: FollowedWrite['entries'], nodes: readonly NodeView[]): Fate | undefined {
-  const standings = entries.map((entry) => standingOf(entry, nodes));
-  if (standings.includes('safe')) return { kind: 'committed' };
-  const holders = holdersOf({ entries }, nodes);
-  const isOver = entries.length > 0 && standings.every((standing) => standing === 'lost');
-  if (holders.length === 0) return isOver ? { kind: 'dropped' } : undefined;
-  return { kind: isOver ? 'overruled' : 'logged', nodes: holders };
+/** Returns undefined if the ends of the logs do not show the fate. */
+function findFate(entries: readonly EntryId[], nodes: readonly NodeView[]): Fate | undefined {
+  const committed = nodes.flatMap(
+    ({ status }) => status?.local.log.filter(({ index }) => index <= status.raft.commit) ?? [],
+  );
+  if (entries.some((entry) => committed.some((cell) => isSame(cell, entry)))) return 'committed';
+  if (holdersOf({ entries }, nodes).length > 0) return 'logged';
+  // Terms never decrease along a log, so a committed entry at another index can rule an entry out, too.
+  const isRuledOut = ({ index, term }: EntryId): boolean =>
+    committed.some(
+      (cell) => (cell.index <= index && cell.term > term) || (cell.index >= index && cell.term < term),
+    );
+  return entries.length > 0 && entries.every(isRuledOut) ? 'dropped' : undefined;
 }
 
 /** The nodes with an entry of the write in their logs. */
@@ -72,35 +69,7 @@ export function holdersOf(
   return nodes.filter(hasIt).map(({ id }) => id);
 }
 
-/** `safe`: committed. `open`: it may still be committed or not. `lost`: it never will be. */
-export type Standing = 'safe' | 'open' | 'lost';
-
-/** Whether an entry is committed, according to the logs of all nodes. */
-export function standingOf(entry: Pick<LogCell, 'index' | 'term'>, nodes: readonly NodeView[]): Standing {
-  const isSafe = nodes.some(
-    ({ status }) =>
-      status !== undefined &&
-      status.raft.commit >= entry.index &&
-      status.local.log.some((cell) => isSame(cell, entry)),
-  );
-  if (isSafe) return 'safe';
-  return isReplaced(entry, nodes) ? 'lost' : 'open';
-}
-
-/** Whether another entry is committed at its index, or has to be: terms never decrease along a log (Raft §5.3). */
-function isReplaced({ index, term }: Pick<LogCell, 'index' | 'term'>, nodes: readonly NodeView[]): boolean {
-  return nodes.some(
-    ({ status }) =>
-      status !== undefined &&
-      status.local.log
-        .filter((cell) => cell.index <= status.raft.commit)
-        .some(
-          (cell) => (cell.index <= index && cell.term > term) || (cell.index >= index && cell.term < term),
-        ),
-  );
-}
-
-function isSame(a: Pick<LogCell, 'index' | 'term'>, b: Pick<LogCell, 'index' | 'term'>): boolean {
+function isSame(a: EntryId, b: EntryId): boolean {
   return a.index === b.index && a.term === b.term;
 }
 

@@ -4,7 +4,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import type { ClientRequest } from '../../../src/sim/script/client-request.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
-import { type FollowedWrite, followWrite, seenIn } from '../../../src/sim/script/write-fate.ts';
+import { type FollowedWrite, followWrite, holdersOf, seenIn } from '../../../src/sim/script/write-fate.ts';
 
 const undo: (() => Promise<unknown>)[] = [];
 
@@ -36,8 +36,8 @@ async function fates(request: ClientRequest, ...commands: readonly string[]): Pr
   for (const command of commands) {
     await type(command.replace('LEADER', `n${leader}`));
     const fate = write?.fate;
-    const holders = fate !== undefined && 'nodes' in fate ? fate.nodes : [];
-    told.push([fate?.kind, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
+    const holders = write !== undefined && fate === 'logged' ? holdersOf(write, cluster.view().nodes) : [];
+    told.push([fate, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
   }
   await Promise.all([stage.close(), answer]);
   return told;
@@ -61,8 +61,8 @@ test.each<ClientRequest>([
 test('dropped when another leader was elected', async () => {
   expect(await fates(LONG, 'run 20ms', 'run 2s', 'rejoin LEADER', 'run 1s')).toEqual([
     'logged LEADER',
-    'overruled LEADER',
-    'overruled LEADER',
+    'logged LEADER',
+    'logged LEADER',
     'dropped',
   ]);
 });
