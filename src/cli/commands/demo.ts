@@ -137,7 +137,6 @@ async function startSimulated(options: ClusterOptions): Promise<ShownCluster> {
 /** Starts a simulated cluster whose time runs at the speed of real time. */
 async function startSimulatedRunning(options: ClusterOptions): Promise<ShownCluster> {
   const cluster = await startSimulated(options);
-  while ((cluster.view().time?.speed ?? 1) < 1) cluster.time?.steer('faster');
   cluster.time?.steer('run');
   return cluster;
 }

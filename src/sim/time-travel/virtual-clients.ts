@@ -52,18 +52,22 @@ export class VirtualClients {
   /** By running node. */
   readonly #watches: Map<number, Watches> = new Map();
   readonly #watchesAt: WatchesAt;
+  readonly #onRequest: (isAnswered: boolean) => void;
   #leader = 0;
   /** When the last request was sent. */
   #requestedAtMs = -Infinity;
 
+  /** @param onRequest called when a request that the user may want to follow is sent, and when it succeeds */
   constructor(
     run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'act'>,
     time: VirtualTime,
     watchesAt: WatchesAt,
+    onRequest: (isAnswered: boolean) => void = () => undefined,
   ) {
     this.#run = run;
     this.#time = time;
     this.#watchesAt = watchesAt;
+    this.#onRequest = onRequest;
   }
 
   /** Opens a client, which the caller may close. `isBound`: it closes when another run begins */
@@ -152,7 +156,7 @@ export class VirtualClients {
     await betweenSlices();
   }
 
-  /** Sends a request to a node, and slows time down so that users can watch it. */
+  /** Sends a request to a node. */
   submit(
     node: number,
     request: Request,
@@ -162,13 +166,13 @@ export class VirtualClients {
     // The recording could not be decoded with an oversized request in it.
     const refusal = refusalOf(request);
     if (refusal !== undefined) return done(refusal);
-    // Clients send status requests by themselves, and open sessions: time does not slow down for these.
+    // Clients send status requests by themselves, and open sessions: the user does not follow these.
     const isOpening = request.kind === 'write' && operationIn(request) === undefined;
     const isAwaited = request.kind !== 'status' && !isOpening;
-    if (isAwaited) this.#time.watchRequest();
+    if (isAwaited) this.#onRequest(false);
     const id = this.#run.nextRequestId;
     this.#waiting.set(id, (answer) => {
-      if (isAwaited && answer !== 'lost' && answer.kind !== 'error') this.#time.notice('request');
+      if (isAwaited && answer !== 'lost' && answer.kind !== 'error') this.#onRequest(true);
       this.#time.runClientCode(() => done(answer));
     });
     this.#requestedAtMs = this.#time.nowMs();

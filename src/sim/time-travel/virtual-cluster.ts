@@ -45,7 +45,8 @@ import type { VirtualServers } from './virtual-servers.ts';
 import { type NodeContext, VirtualNode } from './virtual-node.ts';
 import { VirtualRun } from './virtual-run.ts';
 import { runSeed } from './run-settings.ts';
-import { TurnNews, VirtualTime } from './virtual-time.ts';
+import { type TurnKind, TurnNews } from './turn-news.ts';
+import { VirtualTime } from './virtual-time.ts';
 import { asStartError } from '../../cluster/start-error.ts';
 
 const VIEW_EVERY_MS = 100;
@@ -105,6 +106,8 @@ export class VirtualCluster implements ShownCluster {
   #news: TurnNews = new TurnNews();
   #servers: VirtualServers | undefined;
   #shownAtMs = -1;
+  /** Whether an event has happened since the last view. */
+  #hasEvent = false;
 
   /** Starts the nodes, with time stopped at 0. Rejects when a directory is in use or damaged: then nothing keeps running. */
   static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
@@ -166,8 +169,12 @@ export class VirtualCluster implements ShownCluster {
               this.#nodes.some(({ state }) => state === 'starting')
           : undefined,
     });
-    this.#clients = new VirtualClients(run, this.#clock, (id, wake) =>
-      this.#host.node(id).node?.watchesApart(wake),
+    this.#clients = new VirtualClients(
+      run,
+      this.#clock,
+      (id, wake) => this.#host.node(id).node?.watchesApart(wake),
+      (isAnswered) =>
+        void (isAnswered ? this.#notice('request') : this.#news.watch('request', this.time.nowMs())),
     );
     this.#travel = new TimeTravel({
       run,
@@ -531,8 +538,8 @@ export class VirtualCluster implements ShownCluster {
       this.#clock.runClientCode(() => node.started());
       this.#clients.nodeIsUp(id);
     }
-    const news = this.#news.of(id, result);
-    const isWatched = news !== undefined && this.#clock.notice(news);
+    const news = this.#news.classify(id, result);
+    const isWatched = news !== undefined && this.#notice(news);
     // Keeps a view of this moment.
     if (isWatched || (this.#travel.isPlaying && news === 'request')) this.#show();
     this.#clients.setLeader(scheduler.leader);
@@ -553,11 +560,18 @@ export class VirtualCluster implements ShownCluster {
       text: `is down: ${reason}`,
       detail,
     });
-    this.#clock.notice('event');
+    this.#notice('event');
     this.#clients.nodeIsDown(id);
     this.#servers?.hangUp(id);
     this.#clients.setLeader(this.#run.scheduler.leader);
     this.#show();
+  }
+
+  /** Reports a change to the clock, and returns whether it deserves a view. */
+  #notice(kind: TurnKind): boolean {
+    this.#hasEvent ||= kind !== 'turn';
+    this.#clock.notice(kind !== 'turn');
+    return this.#news.watch(kind, this.time.nowMs());
   }
 
   #statusOf(id: number): Required<NodeStatus> {
@@ -587,8 +601,10 @@ export class VirtualCluster implements ShownCluster {
     this.#shownAtMs = this.time.nowMs();
     const past = this.#past.shown;
     const view = past ?? this.#present();
-    if (past === undefined)
-      this.#past.add(view, { position: this.#run.position, isEvent: this.#clock.takeNews() });
+    if (past === undefined) {
+      this.#past.add(view, { position: this.#run.position, isEvent: this.#hasEvent });
+      this.#hasEvent = false;
+    }
     this.#viewListeners.notify(view);
   }
 }

@@ -1,11 +1,7 @@
-/**
- * Virtual time under the user's control: stopped, in single steps, or at a chosen speed. It speeds up while nothing happens:
- * otherwise the first election would take half a minute.
- */
+/** Virtual time under the user's control: stopped, in single steps, or at a chosen speed. */
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setImmediate, setInterval } from 'node:timers';
 import { at, unreachable } from '../../lib/assert.ts';
-import type { HostResult, Observation } from '../engine/host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { TimeAct } from './api.ts';
@@ -13,20 +9,11 @@ import type { TimeAct } from './api.ts';
 const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
 /** Stands for full speed: faster than any machine. */
 const FULL_SPEED = 1000;
-const FIRST_SPEED = 1;
 const TICK_MS = 20;
 /** The longest slice of work before the event loop handles keys. */
 const SLICE_MS = 10;
 /** After the process was suspended, virtual time catches up on no more than this. */
 const LAG_MS_MAX = 100;
-/** While there is no leader: slow enough to bet on the first candidate. */
-const RACE_SPEED = 0.12;
-/** Then time runs faster again: without a majority there is no end to wait for. */
-const RACE_MS = 600;
-/** Virtual time at the chosen speed after an event, enough for a message and its reply. */
-const WATCH_MS = 12;
-/** Requests closer together count as a load: only the first slows time down. */
-const LOAD_MS = 100;
 /** A step ends after this long when nothing happens. */
 const STEP_MS_MAX = 1000;
 /** Smaller remainders are rounding errors. */
@@ -59,18 +46,12 @@ export class VirtualTime implements Clock {
   readonly #timer: NodeJS.Timeout;
   #isDue = false;
   #motion: Motion = 'stopped';
-  #speedIndex = FIRST_SPEED;
+  #speedIndex: number = SPEEDS.indexOf(1);
   /** The real time up to which virtual time has advanced. */
   #paidMs = 0;
-  #watchUntilMs = 0;
-  /** When an election stops slowing time down; undefined while a node leads. */
-  #raceUntilMs: number | undefined = RACE_MS;
-  /** When the last request was sent or answered. */
-  #requestMs = -Infinity;
   #stepUntilMs = 0;
   #isStepDone = false;
   #hasRunClientCode = false;
-  #hasNews = false;
   /** Work outside the run, with the virtual time that must not begin before it is done. */
   readonly #holds: Map<Promise<unknown>, number> = new Map();
   /** Oldest first. */
@@ -103,12 +84,9 @@ export class VirtualTime implements Clock {
     return this.isRunning || this.#isAwaited !== undefined;
   }
 
-  /** The present speed, as a multiple of real time: the chosen one, or more while nothing happens. */
+  /** The chosen speed, as a multiple of real time. */
   get speed(): number {
-    const chosen = at(SPEEDS, this.#speedIndex);
-    const nowMs = this.nowMs();
-    if (!this.isRunning || nowMs < this.#watchUntilMs) return chosen;
-    return Math.max(nowMs < (this.#raceUntilMs ?? 0) ? RACE_SPEED : 1, chosen);
+    return at(SPEEDS, this.#speedIndex);
   }
 
   nowMs(): number {
@@ -135,10 +113,6 @@ export class VirtualTime implements Clock {
   /** To be called after a replay: stops time, and registers all timers with the new scheduler. */
   adopt(): void {
     this.#motion = 'stopped';
-    this.#watchUntilMs = 0;
-    this.#raceUntilMs = undefined;
-    this.#watchRace();
-    this.#requestMs = -Infinity;
     this.#holds.clear();
     for (const call of this.#calls) this.#alarm(call);
     for (const run of this.#late.splice(0)) run();
@@ -162,38 +136,11 @@ export class VirtualTime implements Clock {
     void goOn();
   }
 
-  /** Slows time down to the chosen speed after a request or its answer, except under load. @returns whether it does */
-  watchRequest(): boolean {
-    const nowMs = this.nowMs();
-    const isOfLoad = nowMs >= this.#watchUntilMs && nowMs - this.#requestMs < LOAD_MS;
-    this.#requestMs = nowMs;
-    if (!isOfLoad) this.#watchUntilMs = nowMs + WATCH_MS;
-    return !isOfLoad;
-  }
-
-  /**
-   * To be called when something happens: an important event, a reply, or just a turn with a change.
-   *
-   * @returns whether the user can follow it: time slows down for it, or is slow already
-   */
-  notice(what: 'turn' | 'request' | 'event'): boolean {
-    this.#watchRace();
-    const isSlow = this.nowMs() < this.#watchUntilMs;
-    const isWatched = what === 'event' || (what === 'request' ? this.watchRequest() : isSlow);
-    if (what === 'event') this.#watchUntilMs = this.nowMs() + WATCH_MS;
-    const isEvent = what !== 'turn';
-    this.#hasNews ||= isEvent;
+  /** To be called when something has changed, which may end a step. `isEvent`: it is more than an ordinary turn. */
+  notice(isEvent: boolean): void {
     this.#isStepDone ||= this.#motion === 'toTurn' || (this.#motion === 'toEvent' && isEvent);
     // Time waits while the caller of `runFor` checks its goal.
     this.#hasRunClientCode ||= this.#motion === 'toGoal';
-    return isWatched;
-  }
-
-  /** Whether an important event has happened since the last call. */
-  takeNews(): boolean {
-    const hadNews = this.#hasNews;
-    this.#hasNews = false;
-    return hadNews;
   }
 
   /** See `TimeControl.runFor`. */
@@ -243,11 +190,6 @@ export class VirtualTime implements Clock {
   close(): void {
     this.#motion = 'stopped';
     clearInterval(this.#timer);
-  }
-
-  #watchRace(): void {
-    if (this.#scheduler.leader !== 0) this.#raceUntilMs = undefined;
-    else this.#raceUntilMs ??= this.nowMs() + RACE_MS;
   }
 
   /** Advances stopped time for as long as a client waits. Does nothing without the option `isAwaited`. */
@@ -309,23 +251,13 @@ export class VirtualTime implements Clock {
   /** Advances virtual time by the real time that has passed, at the present speed. */
   #run(sliceEndMs: number): void {
     const nowMs = performance.now();
-    let dueMs = Math.min(LAG_MS_MAX, nowMs - this.#paidMs);
-    this.#paidMs = nowMs;
-    while (dueMs > REST_MS && this.nowMs() < this.#holdMs && performance.now() < sliceEndMs) {
-      const speed = Math.min(FULL_SPEED, this.speed);
-      const fromMs = this.nowMs();
-      const watchUntilMs = this.#watchUntilMs;
-      const paceEndMs = fromMs < watchUntilMs ? watchUntilMs : Infinity;
-      const untilMs = Math.min(fromMs + dueMs * speed, paceEndMs, this.#holdMs);
-      this.#advanceTo(untilMs, sliceEndMs, () => this.#watchUntilMs !== watchUntilMs);
-      dueMs -= (this.nowMs() - fromMs) / speed;
-      if (!this.#hasRunClientCode) continue;
-      this.#paidMs -= Math.max(0, dueMs);
-      this.#advanceSoon();
-      return;
-    }
-    // Too much work for one slice: the rest is skipped, and the next slice begins at once.
-    if (dueMs > REST_MS) this.#advanceSoon();
+    const speed = Math.min(FULL_SPEED, this.speed);
+    const untilMs = this.nowMs() + speed * Math.min(LAG_MS_MAX, nowMs - this.#paidMs);
+    this.#advanceTo(Math.min(untilMs, this.#holdMs), sliceEndMs, () => false);
+    // Clients or the end of the slice may have interrupted it. The rest is then due at once.
+    const restMs = Math.max(0, untilMs - this.nowMs()) / speed;
+    this.#paidMs = nowMs - restMs;
+    if (restMs > REST_MS || this.#hasRunClientCode) this.#advanceSoon();
   }
 
   #goOn(sliceEndMs: number): void {
@@ -349,50 +281,4 @@ export class VirtualTime implements Clock {
     this.#hasRunClientCode = false;
     this.#scheduler.run(untilMs, () => isDone() || this.#hasRunClientCode || performance.now() > sliceEndMs);
   }
-}
-
-/** Classifies the turns of nodes. Most change nothing, such as those with heartbeats only. */
-export class TurnNews {
-  readonly #seen: Map<number, Observation> = new Map();
-  /** The highest values of any node. */
-  #term = 0;
-  #commit = 0;
-
-  /**
-   * `event`: a new role, a new term, or a truncated log. `request`: a newly committed entry. `turn`: any other change.
-   * Undefined: no change.
-   */
-  of(
-    id: number,
-    { events, seen }: Extract<HostResult, { readonly kind: 'up' }>,
-  ): 'event' | 'request' | 'turn' | undefined {
-    const before = this.#seen.get(id);
-    const { raft, cutAfter } = seen;
-    const isNewTerm = raft.term > this.#term;
-    const isCommitted = raft.commit > this.#commit;
-    this.#seen.set(id, seen);
-    this.#term = Math.max(this.#term, raft.term);
-    this.#commit = Math.max(this.#commit, raft.commit);
-    if (isNewTerm || cutAfter !== undefined || (before !== undefined && before.raft.role !== raft.role))
-      return 'event';
-    if (isCommitted) return 'request';
-    return events.length > 0 || before === undefined || hasChanged(before, seen) ? 'turn' : undefined;
-  }
-
-  /** To be called when a node is down. */
-  forget(id: number): void {
-    this.#seen.delete(id);
-  }
-}
-
-function hasChanged({ raft: before }: Observation, { raft }: Observation): boolean {
-  return (
-    before.term !== raft.term ||
-    before.vote !== raft.vote ||
-    before.leader !== raft.leader ||
-    before.commit !== raft.commit ||
-    before.applied !== raft.applied ||
-    before.last.index !== raft.last.index ||
-    before.peers.some(({ match }, i) => match !== raft.peers[i]?.match)
-  );
 }

@@ -5,7 +5,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { actIn } from '../../../src/demo/lessons/lesson.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
-import { sleep, until } from '../../cluster/support.ts';
+import { until } from '../../cluster/support.ts';
 
 const NODES = [1, 2, 3, 4, 5];
 const open: Student[] = [];
@@ -294,23 +294,4 @@ describe('by commands,', () => {
     await student.goOnUntil(() => student.isDone('set color red'));
     expect(cluster.time.nowMs() - startedMs).toBeGreaterThan(100);
   });
-});
-
-test('time goes on at its own pace under a load, and is slow for the first request alone', async () => {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
-  const { time } = cluster;
-  await time.runFor(5000, () => cluster.view().leader !== 0);
-  const client = cluster.client();
-  time.every(50, () => void client.set('key', 'value').catch(() => undefined));
-  time.steer('faster');
-  time.steer('run');
-  const startMs = time.nowMs();
-  let slowMs = 0;
-  while (time.nowMs() < startMs + 600) {
-    if (cluster.view().time?.speed === 0.1) slowMs = time.nowMs() - startMs;
-    await sleep(5);
-  }
-  expect(slowMs).toBeGreaterThan(0);
-  expect(slowMs).toBeLessThan(120);
-  await cluster.stop();
 });
