@@ -100,8 +100,8 @@ export interface TimeControl extends Clock {
    * branches off; the promise settles when that is done. Otherwise there is nothing to await.
    */
   begin(command: string): Promise<void> | undefined;
-  /** Undoes the last command, or the last one with this text, and all later ones. Rejects when there is none. @returns its text */
-  undo(command?: string): Promise<string>;
+  /** Undoes the last command. Rejects when there is none. @returns its text */
+  undo(): Promise<string>;
   /** Ends this run and starts another. Resolves when its nodes run. Rejects when this one started with existing data. */
   restart(beginning: Beginning): Promise<void>;
   /** The run up to the moment shown, as a text to replay. Rejects when it is too long, or started with existing data. */

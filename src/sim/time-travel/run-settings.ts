@@ -137,3 +137,11 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
     livesBefore: (run - 1) * LIVES_MAX,
   };
 }
+
+type Choices = Pick<RunSettings, 'seed' | 'eager' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'>;
+
+/** Copies the settings that a level or a shared run chooses, and nothing else of it. */
+export function pickChoices(from: Pick<Choices, 'seed'> & Partial<Choices>): Choices {
+  const { seed, eager = [], broken, singleEntries, omitsNoop, extensions } = from;
+  return { seed, eager, broken, singleEntries, omitsNoop, extensions };
+}

@@ -1,26 +1,40 @@
-/** Rewinds a run: replays it up to the position that the view shows, and continues from there as a new branch. */
+/**
+ * The user's controls over a cluster in virtual time. To rewind, it replays the run up to the position that the view shows, and
+ * continues from there as a new branch.
+ */
+import type { ClusterIdentity } from '../../cluster/identity.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import type { NodeHost } from '../engine/host.ts';
-import type { TimeAct } from './api.ts';
+import { given } from '../../lib/options.ts';
+import { VERSION } from '../../lib/version.ts';
+import type { Breaker, NodeHost } from '../engine/host.ts';
+import type { Beginning, TimeAct, TimeControl, TimedCommand, VirtualAct } from './api.ts';
+import type { KeptLeases } from './kept-leases.ts';
 import type { PastViews } from './past-views.ts';
 import { BEGINNING, type Position } from './recording.ts';
-import { undoText } from './time-news.ts';
-import type { SharedRun } from './run-text.ts';
+import { type RunSettings, pickChoices } from './run-settings.ts';
+import { type SharedRun, textOfRun } from './run-text.ts';
+import type { SafetyProperty, Trace, Violation } from './trace.ts';
 import type { VirtualClients } from './virtual-clients.ts';
+import type { VirtualNodes } from './virtual-nodes.ts';
 import type { VirtualRun } from './virtual-run.ts';
 import type { VirtualTime } from './virtual-time.ts';
-import type { RunSettings } from './run-settings.ts';
+
+const NO_TRACE: Trace = [];
 
 interface Parts {
   readonly run: VirtualRun;
   readonly past: PastViews;
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
+  readonly nodes: VirtualNodes;
+  readonly identity: ClusterIdentity;
+  readonly keptLeases: KeptLeases;
+  readonly breaker: Breaker | undefined;
   /** Replaces all nodes by new ones, for the start of the run. */
   readonly startOver: (why: string) => NodeHost;
   /** Called with an event when the run has reached its new position. */
-  readonly arrived: (kind: 'fork' | 'undo' | 'begin', text: string) => Promise<void>;
+  readonly arrived: (kind: 'fork' | 'undo' | 'begin', text: string) => void;
   readonly changed: () => void;
 }
 
@@ -33,7 +47,8 @@ interface Rewind {
   readonly settings?: RunSettings;
 }
 
-export class TimeTravel {
+/** The methods without a comment are described in {@link TimeControl}. */
+export class TimeTravel implements TimeControl {
   readonly #parts: Parts;
   #isRewinding = false;
   #isPlaying = false;
@@ -41,11 +56,6 @@ export class TimeTravel {
 
   constructor(parts: Parts) {
     this.#parts = parts;
-  }
-
-  /** Whether a replay is in progress: no other input is allowed. */
-  get isUnderWay(): boolean {
-    return this.#isRewinding || this.isPlaying;
   }
 
   /** Whether a shared run is being replayed, whose events are new to this user. */
@@ -58,10 +68,50 @@ export class TimeTravel {
     return this.#parts.run.isReplaying && !this.isPlaying;
   }
 
-  /** See `TimeControl.steer`. Steps through the past first, then advances the present. */
+  nowMs(): number {
+    return this.#parts.clock.nowMs();
+  }
+
+  soon(call: () => void): void {
+    this.#parts.clock.soon(call);
+  }
+
+  every(ms: number, call: () => void): () => void {
+    return this.#parts.clock.every(ms, call);
+  }
+
+  arrived(): Promise<void> {
+    return this.#parts.clock.arrived();
+  }
+
+  act(act: VirtualAct): void {
+    if ('node' in act) this.#parts.nodes.get(act.node);
+    this.#parts.run.act(act);
+  }
+
+  runFor(ms: number, isDone: () => boolean, { isSilent = false } = {}): Promise<boolean> {
+    const { past, clock, clients, keptLeases } = this.#parts;
+    past.leave();
+    if (isSilent) return keptLeases.leapSilently(() => clock.runFor(ms, isDone));
+    return keptLeases.leap({ ms, isDone, clock, client: clients.open({}) });
+  }
+
+  trace(): Trace {
+    return this.#parts.run.recorder?.trace ?? NO_TRACE;
+  }
+
+  violation(property?: SafetyProperty): Violation | undefined {
+    return this.#parts.run.recorder?.findViolation(property);
+  }
+
+  commands(): readonly TimedCommand[] {
+    return this.#parts.run.commands.map(({ position, text }) => ({ atMs: position.atMs, text }));
+  }
+
+  /** Steps through the past first, then advances the present. */
   steer(act: TimeAct): void {
     const { past, clock, changed } = this.#parts;
-    if (this.isUnderWay) return;
+    if (this.#isRewinding || this.#isPlaying) return;
     switch (act) {
       case 'turnBack':
       case 'eventBack':
@@ -85,7 +135,6 @@ export class TimeTravel {
     }
   }
 
-  /** See `TimeControl.begin`. */
   begin(text: string): Promise<void> | undefined {
     const { run, past } = this.#parts;
     const { position } = past;
@@ -94,35 +143,64 @@ export class TimeTravel {
     return undefined;
   }
 
-  /** See `TimeControl.undo`. */
-  async undo(wanted?: string): Promise<string> {
+  async undo(): Promise<string> {
     const { run, past } = this.#parts;
     const { actCount } = past.position ?? run.position;
-    const command = run.commands.findLast(
-      ({ position, text }) => position.actCount < actCount && (wanted === undefined || text === wanted),
-    );
-    if (command === undefined) {
-      const why =
-        wanted === undefined ? 'there is no earlier command' : 'this command is no longer part of the run';
-      throw new OxideError('bad_request', why);
-    }
+    const command = run.commands.findLast(({ position }) => position.actCount < actCount);
+    if (command === undefined) throw new OxideError('bad_request', 'there is no earlier command');
     await this.#goBack(command.position, command.text);
     return command.text;
   }
 
-  /** Begins another run. The caller starts its nodes. */
-  restart(settings: RunSettings): Promise<void> {
-    return this.#keep(this.#rewind({ to: BEGINNING, why: 'Another run begins', settings }));
+  async restart(beginning: Beginning): Promise<void> {
+    const { run, identity, nodes, breaker } = this.#parts;
+    if (!identity.isNew)
+      throw new OxideError(
+        'bad_request',
+        'a new run needs an empty store, and this one started with existing data',
+      );
+    breaker?.(beginning.broken);
+    const ids = Array.from({ length: beginning.nodes }, (_, i) => i + 1);
+    identity.useUp(ids.length);
+    const settings = {
+      ...run.settings,
+      ...pickChoices(beginning),
+      isTraced: beginning.isTraced,
+      nodes: ids,
+      founders: ids,
+    };
+    await this.#keep(this.#rewind({ to: BEGINNING, why: 'Another run begins', settings }));
+    // The id of a node that this run adds must not depend on earlier runs.
+    identity.releaseRemovedIds();
+    await nodes.startAll();
+  }
+
+  async share(): Promise<string> {
+    const { run, past, identity } = this.#parts;
+    if (!identity.isNew)
+      throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
+    const { seed, eager, ...choices } = pickChoices(run.settings);
+    const { nodes, sleepAfterMs } = run.settings;
+    const position = past.position ?? run.position;
+    return await textOfRun({
+      version: VERSION,
+      seed,
+      nodes: nodes.length,
+      eager,
+      engine: identity.engine,
+      ...given({ ...choices, sleepAfterMs }),
+      acts: run.actsBefore(position),
+      position,
+    });
   }
 
   /** Replays a shared run to its end. The present run must be empty. */
   async play({ acts, position }: SharedRun, host: NodeHost): Promise<void> {
-    const { run, clock, changed } = this.#parts;
+    const { run, clock, identity, changed } = this.#parts;
+    for (const { act } of acts) if (act.kind === 'add') identity.useUp(act.node);
     this.#isPlaying = true;
-    const playing = run.replay(host, position, acts);
-    this.#rewinding = playing.catch(() => undefined);
     try {
-      await playing;
+      await this.#keep(run.replay(host, position, acts));
     } finally {
       this.#isPlaying = false;
       clock.adopt();
@@ -148,7 +226,7 @@ export class TimeTravel {
 
   /** During the replay the view shows the target, or the end of the run that is replaced. */
   async #rewind({ to, why, undone, settings }: Rewind): Promise<void> {
-    const { run, past, clock, clients, startOver, arrived, changed } = this.#parts;
+    const { run, past, clock, clients, nodes, startOver, arrived, changed } = this.#parts;
     if (this.#isRewinding) throw new OxideError('paused', 'the run is being replayed: wait a moment');
     run.actsBefore(to);
     this.#isRewinding = true;
@@ -164,8 +242,9 @@ export class TimeTravel {
       if (settings === undefined) past.forget();
       else past.clear();
       this.#isRewinding = false;
-      if (undone !== undefined) await arrived('undo', undoText(undone));
-      else await arrived(settings === undefined ? 'fork' : 'begin', why);
+      await nodes.match();
+      if (undone !== undefined) arrived('undo', `undoes: ${undone}`);
+      else arrived(settings === undefined ? 'fork' : 'begin', why);
     }
   }
 }

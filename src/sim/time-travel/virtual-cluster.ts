@@ -5,8 +5,7 @@
 import { clearInterval, setInterval } from 'node:timers';
 import type { StoreClient } from '../../client/store-client.ts';
 import { assert } from '../../lib/assert.ts';
-import { OxideError, messageOf } from '../../lib/errors.ts';
-import { NODES_MAX } from '../../net/faults.ts';
+import { OxideError } from '../../lib/errors.ts';
 import type { Request, TestControls } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { Breaker, HostResult } from '../engine/host.ts';
@@ -26,35 +25,36 @@ import type { Beginning, MessageAct, ShownCluster, TimeControl, VisitListener, V
 import { resetCluster } from '../../cluster/calls.ts';
 import { EventStream, type News } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
-import { noNode } from '../../cluster/options.ts';
-import { Members } from '../../cluster/members.ts';
 import { KeptLeases } from './kept-leases.ts';
 import { type ClusterData, createMemoryData } from './cluster-data.ts';
 import { PastViews } from './past-views.ts';
-import { removalText } from '../../cluster/node-news.ts';
-import { MESSAGE_NEWS } from './time-news.ts';
 import { newestMembers, viewOf } from '../../cluster/cluster-view.ts';
 import type { SharedRun } from './run-text.ts';
-import { timeControls } from './time-controls.ts';
 import { describeEnvelope } from './trace-messages.ts';
 import { TimeTravel } from './time-travel.ts';
 import type { ActionDetail, ClusterEvent, NodeStatus, LinkFaults } from '../../cluster/view.ts';
 import type { ShownView } from './view.ts';
 import { VirtualClients } from './virtual-clients.ts';
-import type { VirtualServers } from './virtual-servers.ts';
-import { type NodeContext, VirtualNode } from './virtual-node.ts';
+import { VirtualNodes } from './virtual-nodes.ts';
 import { VirtualRun } from './virtual-run.ts';
-import { runSeed } from './run-settings.ts';
+import { pickChoices, runSeed } from './run-settings.ts';
 import { type TurnKind, TurnNews } from './turn-news.ts';
 import { VirtualTime } from './virtual-time.ts';
 import { asStartError } from '../../cluster/start-error.ts';
 
 const VIEW_EVERY_MS = 100;
 const COMPACT_TIMEOUT_MS = 30_000;
-/** Virtual time until an added node needs its directory and its client port. */
-const PREPARE_MS = 1;
 const USER = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
 const QUIET = { kind: 'time', text: 'nothing happened for a second' } as const;
+
+/** The events for acts on a message. The subject is its sender, and the receiver follows. */
+const MESSAGE_NEWS: Readonly<Record<MessageAct, string>> = {
+  hold: 'does not get its message through to',
+  release: 'gets its message through to',
+  drop: 'loses its message to',
+  deliver: 'at once gets its message through to',
+  duplicate: 'sends its message twice to',
+};
 
 export interface VirtualClusterOptions
   extends
@@ -95,8 +95,7 @@ export class VirtualCluster implements ShownCluster {
   readonly #travel: TimeTravel;
   #host: InProcessHost;
   readonly #run: VirtualRun;
-  #members: Members;
-  #nodes: readonly VirtualNode[];
+  readonly #nodes: VirtualNodes;
   readonly #clients: VirtualClients;
   readonly #events: EventStream = new EventStream(0);
   readonly #viewListeners: Listeners<ShownView> = new Listeners();
@@ -104,7 +103,6 @@ export class VirtualCluster implements ShownCluster {
   readonly #keptLeases: KeptLeases = new KeptLeases();
   readonly #refresher: NodeJS.Timeout;
   #news: TurnNews = new TurnNews();
-  #servers: VirtualServers | undefined;
   #shownAtMs = -1;
   /** Whether an event has happened since the last view. */
   #hasEvent = false;
@@ -119,7 +117,7 @@ export class VirtualCluster implements ShownCluster {
     });
     const cluster = new VirtualCluster(options, data);
     try {
-      if (options.isToPlay !== true) await cluster.#startNodes();
+      if (options.isToPlay !== true) await cluster.#nodes.startAll();
       await cluster.#openServers(options.clientPorts ?? false);
     } catch (error) {
       await cluster.stop();
@@ -133,20 +131,12 @@ export class VirtualCluster implements ShownCluster {
 
   private constructor(options: VirtualClusterOptions, data: ClusterData) {
     const { ids, founders, cluster, engine } = data.identity;
-    const { seed, eager = [], broken, singleEntries, omitsNoop, extensions, sleepAfterMs } = options;
-    const chosen = { seed, eager, broken, singleEntries, omitsNoop, extensions, sleepAfterMs };
+    const { seed, sleepAfterMs, isTraced } = options;
+    const chosen = { ...pickChoices(options), sleepAfterMs, isTraced };
     [this.#options, this.#data] = [options, data];
     this.#host = this.#newHost(seed);
     const run = new VirtualRun({
-      settings: {
-        ...chosen,
-        nodes: ids,
-        founders,
-        cluster,
-        engine,
-        run: data.run,
-        isTraced: options.isTraced,
-      },
+      settings: { ...chosen, nodes: ids, founders, cluster, engine, run: data.run },
       host: this.#host,
       observer: this.#createObserver(),
       answered: (id, answer) => this.#clients.answered(id, answer),
@@ -166,7 +156,7 @@ export class VirtualCluster implements ShownCluster {
           ? () =>
               this.#clients.hasPending ||
               run.isCatchingUp ||
-              this.#nodes.some(({ state }) => state === 'starting')
+              this.#nodes.all.some(({ state }) => state === 'starting')
           : undefined,
     });
     this.#clients = new VirtualClients(
@@ -176,29 +166,24 @@ export class VirtualCluster implements ShownCluster {
       (isAnswered) =>
         void (isAnswered ? this.#notice('request') : this.#news.watch('request', this.time.nowMs())),
     );
+    this.#nodes = this.#createNodes();
     this.#travel = new TimeTravel({
       run,
       past: this.#past,
       clock: this.#clock,
       clients: this.#clients,
-      startOver: (why) => this.#startOver(why),
-      arrived: (kind, text) => this.#arrived(kind, text),
-      changed: () => this.#show(),
-    });
-    this.time = timeControls({
-      run,
-      past: this.#past,
-      clock: this.#clock,
-      travel: this.#travel,
-      data,
+      nodes: this.#nodes,
+      identity: data.identity,
       keptLeases: this.#keptLeases,
       breaker: options.breaker,
-      client: () => this.client(),
-      demandNode: (id) => void this.#find(id),
-      startNodes: () => this.#startNodes(),
+      startOver: (why) => this.#startOver(why),
+      arrived: (kind, text) => {
+        this.#events.forgetAfter(this.time.nowMs());
+        this.#logAct(0, { kind }, text);
+      },
+      changed: () => this.#show(),
     });
-    this.#members = this.#newMembers();
-    this.#nodes = ids.map((id) => new VirtualNode(id, this.#nodeContext));
+    this.time = this.#travel;
     this.#refresher = setInterval(() => {
       if (this.#shownAtMs !== this.time.nowMs()) this.#show();
     }, VIEW_EVERY_MS);
@@ -237,9 +222,8 @@ export class VirtualCluster implements ShownCluster {
    * @throws OxideError when the run diverges, or an act is impossible
    */
   async play(run: SharedRun): Promise<void> {
-    for (const { act } of run.acts) if (act.kind === 'add') this.#data.identity.useUp(act.node);
     await this.#travel.play(run, this.#host);
-    await this.#match();
+    await this.#nodes.match();
   }
 
   /** The hash of all events so far: equal in equal runs. */
@@ -248,31 +232,31 @@ export class VirtualCluster implements ShownCluster {
   }
 
   get nodes(): readonly ClusterNode[] {
-    return this.#nodes;
+    return this.#nodes.all;
   }
 
   node(id: number): ClusterNode {
-    return this.#find(id);
+    return this.#nodes.get(id);
   }
 
   async addNode(options: AddNodeOptions = {}): Promise<ClusterNode> {
-    return this.node(await this.#members.add(options));
+    return this.node(await this.#nodes.members.add(options));
   }
 
   async removeNode(id: number, options: RemoveNodeOptions = {}): Promise<void> {
-    await this.#members.remove(this.node(id).id, options);
+    await this.#nodes.members.remove(this.node(id).id, options);
   }
 
   async replaceNode(id: number, options: RemoveNodeOptions = {}): Promise<ClusterNode> {
-    return this.node(await this.#members.replace(this.node(id).id, options));
+    return this.node(await this.#nodes.members.replace(this.node(id).id, options));
   }
 
   async promoteNode(id: number, options: ChangeOptions = {}): Promise<void> {
-    await this.#members.promote(this.node(id).id, options);
+    await this.#nodes.members.promote(this.node(id).id, options);
   }
 
   async transferLeader(to?: number, options: ChangeOptions = {}): Promise<ClusterNode> {
-    return this.node(await this.#members.transfer(to === undefined ? 0 : this.node(to).id, options));
+    return this.node(await this.#nodes.members.transfer(to === undefined ? 0 : this.node(to).id, options));
   }
 
   partition(groups: readonly (readonly number[])[]): void {
@@ -328,15 +312,9 @@ export class VirtualCluster implements ShownCluster {
     return this.#past.shown ?? this.#present();
   }
 
-  #find(id: number): VirtualNode {
-    const node = this.#nodes.find((each) => each.id === id);
-    if (node === undefined) throw noNode(id);
-    return node;
-  }
-
   #present(): ShownView {
     const { scheduler, network } = this.#run;
-    const nodes = this.#nodes.map((node) => ({
+    const nodes = this.#nodes.all.map((node) => ({
       ...node.view(),
       cut: network.isIsolated(node.id),
       group: network.groupOf(node.id),
@@ -352,9 +330,8 @@ export class VirtualCluster implements ShownCluster {
   }
 
   async readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined> {
-    const isUp = this.#nodes.some(
-      (node) => node.id === id && (node.state === 'running' || node.state === 'frozen'),
-    );
+    const state = this.#nodes.find(id)?.state;
+    const isUp = state === 'running' || state === 'frozen';
     return isUp ? this.#host.node(id).node?.readKeyspace(query) : undefined;
   }
 
@@ -374,83 +351,37 @@ export class VirtualCluster implements ShownCluster {
   async stop(): Promise<void> {
     this.#stopTimers();
     await this.#travel.close();
-    await Promise.all([this.#clients.close(), this.#servers?.close()]);
+    await Promise.all([this.#clients.close(), this.#nodes.servers?.close()]);
     this.#data.close();
   }
 
-  get #nodeContext(): NodeContext {
-    return {
+  #createNodes(): VirtualNodes {
+    return new VirtualNodes({
       run: this.#run,
+      clock: this.#clock,
+      clients: this.#clients,
+      data: this.#data,
       statusOf: (id) => this.#statusOf(id),
-      clientPortOf: (id) => this.#servers?.of(id) ?? '',
+      clientPortOf: (id) => this.#nodes.servers?.of(id) ?? '',
+      shownIndex: () => newestMembers(this.#present().nodes)?.raft.configIndex ?? 0,
       logAct: (id, detail, text) => this.#logAct(id, detail, text),
+      logPorts: (node, text) => {
+        this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
+        this.#show();
+      },
       changed: () => this.#show(),
       compact: (id) => {
         const client = this.#clients.open({ timeoutMs: COMPACT_TIMEOUT_MS, node: id }, true);
         return client.compact().finally(() => void client.close());
       },
-    };
-  }
-
-  /** Starts the nodes of a new run. They need no time for it, so that the first view has them. */
-  async #startNodes(): Promise<void> {
-    await Promise.all(this.#nodes.map((node) => node.start(0)));
-  }
-
-  /** Starts a node, which then waits to become a member. */
-  async #startNode(): Promise<VirtualNode> {
-    const id = this.#data.identity.takeId(NODES_MAX);
-    this.#run.act({ kind: 'add', node: id });
-    const node = this.#find(id);
-    const runs = node.start();
-    const prepared = this.#prepareDirectory(id);
-    // Virtual time waits for it, or a replay could diverge.
-    this.#clock.waitAt(this.time.nowMs() + PREPARE_MS, prepared);
-    try {
-      await runs;
-      const failure = await prepared;
-      if (failure !== undefined) throw failure;
-    } catch (error) {
-      if (this.#nodes.includes(node)) await this.#forgetNode(id, false);
-      throw error;
-    }
-    return node;
-  }
-
-  /** Prepares the directory and the client port of a new node. @returns the error when the directory is unavailable */
-  async #prepareDirectory(id: number): Promise<unknown> {
-    try {
-      await this.#data.lockNode(id);
-    } catch (error) {
-      return error;
-    }
-    try {
-      const note = await this.#servers?.add(id);
-      if (note !== undefined) this.#logPorts(id, note);
-    } catch (error) {
-      this.#logPorts(id, messageOf(error));
-    }
-    return undefined;
-  }
-
-  /** Stops a node that was removed, or was never added. */
-  async #forgetNode(id: number, keepData: boolean): Promise<void> {
-    if (!this.#nodes.some((node) => node.id === id)) return;
-    // Before the crash, which is no event then.
-    this.#nodes = this.#nodes.filter((node) => node.id !== id);
-    this.#run.act({ kind: 'crash', node: id });
-    this.#run.act({ kind: 'remove', node: id });
-    this.#clients.nodeIsDown(id, true);
-    void this.#servers?.remove(id);
-    this.#data.forget(id, keepData);
-    this.#logAct(id, { kind: 'removed' }, removalText(keepData));
+    });
   }
 
   async #openServers(clientPorts: boolean | ClientPortOptions): Promise<void> {
     if (clientPorts === false) return;
     const servers = await import('./virtual-servers.ts');
-    this.#servers = await servers.VirtualServers.open({
-      nodes: this.#nodes.map(({ id }) => id),
+    this.#nodes.servers = await servers.VirtualServers.open({
+      nodes: this.#nodes.all.map(({ id }) => id),
       clientPorts,
       time: this.#clock,
       clients: this.#clients,
@@ -460,7 +391,7 @@ export class VirtualCluster implements ShownCluster {
       script: this.#options.script,
       keptLeases: this.#keptLeases,
     });
-    const { note } = this.#servers;
+    const { note } = this.#nodes.servers;
     if (note !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: note });
   }
 
@@ -472,29 +403,10 @@ export class VirtualCluster implements ShownCluster {
     };
   }
 
-  #newMembers(): Members {
-    const stays = <T>(value: T): T => {
-      if (this.#members !== members)
-        throw new OxideError('closed', 'The run has been replaced: repeat the command');
-      return value;
-    };
-    const members: Members = new Members({
-      startNode: () => stays(this).#startNode(),
-      forgetNode: (id, keepData) => stays(this).#forgetNode(id, keepData),
-      client: (timeoutMs) => stays(this).#clients.open({ timeoutMs }, true),
-      shownIndex: () => newestMembers(this.#present().nodes)?.raft.configIndex ?? 0,
-      clock: this.#clock,
-      logAct: (node, detail, text) => this.#logAct(node, detail, text),
-    });
-    return members;
-  }
-
   /** Called before each act, also in a replay. */
   #beforeAct(act: VirtualAct): void {
     if (this.#travel.isPlaying) this.#tellPlayed(act);
-    if (act.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(act.node, this.#nodeContext)];
-    if (act.kind === 'remove') this.#nodes = this.#nodes.filter(({ id }) => id !== act.node);
-    if ('node' in act) this.#nodes.find(({ id }) => id === act.node)?.beforeAct(act);
+    this.#nodes.beforeAct(act);
     this.#clock.runWhileAwaited();
   }
 
@@ -506,33 +418,17 @@ export class VirtualCluster implements ShownCluster {
 
   /** Makes new nodes for a replay. */
   #startOver(why: string): InProcessHost {
-    for (const node of this.#nodes) node.wentDown(why);
-    this.#members = this.#newMembers();
+    this.#nodes.startOver(why);
     this.#news = new TurnNews();
-    this.#nodes = this.#run.settings.nodes.map((id) => new VirtualNode(id, this.#nodeContext));
-    this.#data.restore();
     this.#host = this.#newHost(this.#run.settings.seed);
     return this.#host;
-  }
-
-  async #arrived(kind: 'fork' | 'undo' | 'begin', text: string): Promise<void> {
-    await this.#match();
-    this.#events.forgetAfter(this.time.nowMs());
-    this.#logAct(0, { kind }, text);
-  }
-
-  /** Adapts directories and ports to the present nodes. */
-  async #match(): Promise<void> {
-    const ids = this.#nodes.map(({ id }) => id);
-    await this.#data.match(ids);
-    await this.#servers?.match(ids);
   }
 
   #observed(id: number, result: Extract<HostResult, { readonly kind: 'up' }>): void {
     const { scheduler } = this.#run;
     const { clock } = scheduler.node(id);
     for (const event of result.events) this.#log({ ...event, node: id, atMs: clock.whenItShows(event.atMs) });
-    const node = this.#nodes.find((each) => each.id === id);
+    const node = this.#nodes.find(id);
     if (node?.state === 'starting') {
       // Callers that await its start continue at this moment of virtual time.
       this.#clock.runClientCode(() => node.started());
@@ -548,7 +444,7 @@ export class VirtualCluster implements ShownCluster {
 
   #wentDown(id: number, { reason, cause }: Extract<HostResult, { readonly kind: 'down' }>): void {
     this.#news.forget(id);
-    const node = this.#nodes.find((each) => each.id === id);
+    const node = this.#nodes.find(id);
     if (node === undefined) return;
     if (node.state !== 'crashed') this.#clock.runClientCode(() => node.wentDown(reason));
     const detail = { kind: 'down', reason, isRequested: cause === 'requested' } as const;
@@ -562,7 +458,7 @@ export class VirtualCluster implements ShownCluster {
     });
     this.#notice('event');
     this.#clients.nodeIsDown(id);
-    this.#servers?.hangUp(id);
+    this.#nodes.servers?.hangUp(id);
     this.#clients.setLeader(this.#run.scheduler.leader);
     this.#show();
   }
@@ -578,11 +474,6 @@ export class VirtualCluster implements ShownCluster {
     const answer = this.#host.call(id, { kind: 'status' });
     assert(answer.kind === 'status', 'A status call returns a status');
     return answer.status;
-  }
-
-  #logPorts(node: number, text: string): void {
-    this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
-    this.#show();
   }
 
   #logAct(node: number, detail: ActionDetail, text: string): void {

@@ -100,9 +100,6 @@ describe('TimeTravel', () => {
     expect(cluster.hash).toBe(hash);
     expect(teacher.events.at(-1)).toMatchObject({ kind: 'undo', atMs, text: `undoes: crash n${leader}` });
     await expect(teacher.say('undo')).rejects.toThrow('there is no earlier command');
-    await expect(cluster.time.undo(`crash n${leader}`)).rejects.toThrow(
-      'this command is no longer part of the run',
-    );
   });
 
   test('undo shows again what was known of nodes that are down or frozen', async () => {

@@ -1,0 +1,157 @@
+/** The set of nodes of a simulated cluster. It adds and removes them, with their directories and client ports. */
+import { Members } from '../../cluster/members.ts';
+import { removalText } from '../../cluster/node-news.ts';
+import { noNode } from '../../cluster/options.ts';
+import { OxideError, messageOf } from '../../lib/errors.ts';
+import { NODES_MAX } from '../../net/faults.ts';
+import type { VirtualAct } from './api.ts';
+import type { ClusterData } from './cluster-data.ts';
+import type { VirtualClients } from './virtual-clients.ts';
+import { type NodeContext, VirtualNode } from './virtual-node.ts';
+import type { VirtualServers } from './virtual-servers.ts';
+import type { VirtualTime } from './virtual-time.ts';
+
+/** Virtual time until an added node needs its directory and its client port. */
+const PREPARE_MS = 1;
+
+interface Parts extends NodeContext {
+  readonly clock: VirtualTime;
+  readonly clients: VirtualClients;
+  readonly data: ClusterData;
+  /** The index of the newest configuration that the view shows. */
+  readonly shownIndex: () => number;
+  /** Logs a remark about the client port of a node. */
+  readonly logPorts: (node: number, text: string) => void;
+}
+
+export class VirtualNodes {
+  /** The client ports, once they are open. */
+  servers: VirtualServers | undefined;
+  readonly #parts: Parts;
+  #nodes: readonly VirtualNode[];
+  #members: Members;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#members = this.#createMembers();
+    this.#nodes = parts.run.settings.nodes.map((id) => new VirtualNode(id, parts));
+  }
+
+  get all(): readonly VirtualNode[] {
+    return this.#nodes;
+  }
+
+  /** Changes the membership of the present run. */
+  get members(): Members {
+    return this.#members;
+  }
+
+  find(id: number): VirtualNode | undefined {
+    return this.#nodes.find((node) => node.id === id);
+  }
+
+  /** @throws OxideError if there is no such node */
+  get(id: number): VirtualNode {
+    const node = this.find(id);
+    if (node === undefined) throw noNode(id);
+    return node;
+  }
+
+  /** Starts the nodes of a new run. They need no time for it, so that the first view has them. */
+  async startAll(): Promise<void> {
+    await Promise.all(this.#nodes.map((node) => node.start(0)));
+  }
+
+  /** Makes new nodes for a replay, with the data of the beginning. */
+  startOver(why: string): void {
+    for (const node of this.#nodes) node.wentDown(why);
+    this.#members = this.#createMembers();
+    this.#nodes = this.#parts.run.settings.nodes.map((id) => new VirtualNode(id, this.#parts));
+    this.#parts.data.restore();
+  }
+
+  /** Called before each act, also in a replay. */
+  beforeAct(act: VirtualAct): void {
+    if (act.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(act.node, this.#parts)];
+    if (act.kind === 'remove') this.#nodes = this.#nodes.filter(({ id }) => id !== act.node);
+    if ('node' in act) this.find(act.node)?.beforeAct(act);
+  }
+
+  /** Adapts directories and ports to the nodes that a replay has left. */
+  async match(): Promise<void> {
+    const ids = this.#nodes.map(({ id }) => id);
+    await this.#parts.data.match(ids);
+    await this.servers?.match(ids);
+  }
+
+  #createMembers(): Members {
+    const { clock, clients, shownIndex, logAct } = this.#parts;
+    // A change that was under way must not reach into the next run.
+    const inThisRun = <T>(run: () => T): T => {
+      if (this.#members !== members)
+        throw new OxideError('closed', 'The run has been replaced: repeat the command');
+      return run();
+    };
+    const members: Members = new Members({
+      startNode: () => inThisRun(() => this.#startNode()),
+      forgetNode: (id, keepData) => inThisRun(() => this.#forgetNode(id, keepData)),
+      client: (timeoutMs) => inThisRun(() => clients.open({ timeoutMs }, true)),
+      shownIndex,
+      clock,
+      logAct,
+    });
+    return members;
+  }
+
+  /** Starts a node, which then waits to become a member. */
+  async #startNode(): Promise<VirtualNode> {
+    const { run, clock, data } = this.#parts;
+    const id = data.identity.takeId(NODES_MAX);
+    run.act({ kind: 'add', node: id });
+    const node = this.get(id);
+    const runs = node.start();
+    const prepared = this.#prepareDirectory(id);
+    // Virtual time waits for it, or a replay could diverge.
+    clock.waitAt(clock.nowMs() + PREPARE_MS, prepared);
+    try {
+      await runs;
+      const failure = await prepared;
+      if (failure !== undefined) throw failure;
+    } catch (error) {
+      if (this.#nodes.includes(node)) await this.#forgetNode(id, false);
+      throw error;
+    }
+    return node;
+  }
+
+  /** Prepares the directory and the client port of a new node. @returns the error when the directory is unavailable */
+  async #prepareDirectory(id: number): Promise<unknown> {
+    const { data, logPorts } = this.#parts;
+    try {
+      await data.lockNode(id);
+    } catch (error) {
+      return error;
+    }
+    try {
+      const note = await this.servers?.add(id);
+      if (note !== undefined) logPorts(id, note);
+    } catch (error) {
+      logPorts(id, messageOf(error));
+    }
+    return undefined;
+  }
+
+  /** Stops a node that was removed, or was never added. */
+  async #forgetNode(id: number, keepData: boolean): Promise<void> {
+    const { run, clients, data, logAct } = this.#parts;
+    if (this.find(id) === undefined) return;
+    // Before the crash, which is no event then.
+    this.#nodes = this.#nodes.filter((node) => node.id !== id);
+    run.act({ kind: 'crash', node: id });
+    run.act({ kind: 'remove', node: id });
+    clients.nodeIsDown(id, true);
+    void this.servers?.remove(id);
+    data.forget(id, keepData);
+    logAct(id, { kind: 'removed' }, removalText(keepData));
+  }
+}
