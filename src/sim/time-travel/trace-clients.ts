@@ -2,55 +2,32 @@
 import type { Clock } from '../../client/clock.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { Request } from '../../net/protocol.ts';
-import { operationIn } from '../../net/request-kinds.ts';
 import type { Answer } from '../engine/scheduler.ts';
-import { ClientHistory, type RecordedRequest, shortened } from '../linearizability/client-history.ts';
+import { ClientHistory, shortened } from '../linearizability/client-history.ts';
 import type { Step } from '../linearizability/history.ts';
 import type { LogEntry, Occurrence, Violation } from './trace.ts';
-import { answered, stepOf, tagOf } from './visits.ts';
+import { type Attempt, RequestRecorder } from './visits.ts';
 
-/** Attempts and retried operations are each remembered up to this number: responses and retries come soon, or never. */
+/** Only this many unanswered attempts are remembered: responses come soon, or never. */
 const OPEN_MAX = 1000;
-
-/** One operation of a client. Within a session, it may take several attempts. */
-interface ClientOperation {
-  readonly step: Step;
-  readonly recording: RecordedRequest;
-  /** The session and the number of the operation in it. It is undefined for an operation that is not retried. */
-  readonly tag: string | undefined;
-  attemptCount: number;
-  hasEnded: boolean;
-}
 
 export class TraceClients {
   readonly #history: ClientHistory;
-  readonly #attempts: Map<number, { readonly server: number; readonly operation: ClientOperation }> =
-    new Map();
-  readonly #tagged: Map<string, ClientOperation> = new Map();
+  readonly #recorder: RequestRecorder;
+  readonly #open: Map<number, { readonly server: number; readonly attempt: Attempt }> = new Map();
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
     this.#history = new ClientHistory(clock);
+    this.#recorder = new RequestRecorder(this.#history);
   }
 
   /** Records an attempt. Returns undefined for a request that is not about a single key. */
   begin(id: number, server: number, request: Request): Occurrence | undefined {
-    const step = stepOf(request);
-    if (step === undefined) {
-      if (operationIn(request) !== undefined) this.#history.missedWrite();
-      return undefined;
-    }
-    const tag = tagOf(request);
-    const operation = this.#tagged.get(tag ?? '') ?? {
-      step,
-      tag,
-      recording: this.#history.begin('others', withRequest(step, id)),
-      attemptCount: 0,
-      hasEnded: false,
-    };
-    operation.attemptCount += 1;
-    if (tag !== undefined) setBounded(this.#tagged, tag, operation);
-    setBounded(this.#attempts, id, { server, operation });
-    const text = `${describeRequest(shortened(step))}${operation.attemptCount > 1 ? ' (retry)' : ''}`;
+    const attempt = this.#recorder.begin(request, id);
+    if (attempt === undefined) return undefined;
+    this.#open.set(id, { server, attempt });
+    if (this.#open.size > OPEN_MAX) this.#open.delete(this.#open.keys().next().value ?? id);
+    const text = `${describeRequest(shortened(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
     return { kind: 'request', id, server, text };
   }
 
@@ -60,29 +37,18 @@ export class TraceClients {
     answer: Answer,
     findEntry: (server: number, index: number) => LogEntry | undefined,
   ): Occurrence | undefined {
-    const attempt = this.#attempts.get(id);
-    if (attempt === undefined) return undefined;
-    this.#attempts.delete(id);
-    const { server, operation } = attempt;
-    const { step, tag, recording, hasEnded } = operation;
+    const open = this.#open.get(id);
+    if (open === undefined) return undefined;
+    this.#open.delete(id);
+    const { server, attempt } = open;
+    const result = attempt.end(answer);
     const response = { kind: 'response', id, server, entry: undefined } as const;
-    if (answer !== 'lost' && answer.kind !== 'error') {
-      const result = answered(step, answer);
-      if (!hasEnded) recording.end('ok', withRequest(result, id));
-      operation.hasEnded = true;
-      const entry = answer.kind === 'done' ? findEntry(server, answer.index) : undefined;
-      return { ...response, outcome: 'ok', text: describeResponse(shortened(result)), entry };
-    }
-    if (answer === 'lost' || answer.code === 'unknown') {
-      // An operation of a session stays open, because its retry may still get the response.
-      if (tag === undefined) recording.end('unknown', withRequest(step, id));
+    if (answer === 'lost' || (answer.kind === 'error' && answer.code === 'unknown'))
       return { ...response, outcome: 'unknown', text: 'outcome unknown' };
-    }
-    if (operation.attemptCount === 1) {
-      recording.end('fail', step);
-      this.#tagged.delete(tag ?? '');
-    }
-    return { ...response, outcome: 'rejected', text: answer.code.replaceAll('_', ' ') };
+    if (answer.kind === 'error')
+      return { ...response, outcome: 'rejected', text: answer.code.replaceAll('_', ' ') };
+    const entry = answer.kind === 'done' ? findEntry(server, answer.index) : undefined;
+    return { ...response, outcome: 'ok', text: describeResponse(shortened(result)), entry };
   }
 
   /** Returns the responses so far that no order of the operations explains, if there are any. */
@@ -101,16 +67,6 @@ export class TraceClients {
       text: `No single copy of the data could have responded like this: ${texts.join(', then ')}.`,
     };
   }
-}
-
-/** The history keeps all fields of a step, so its explanation can name the request. */
-function withRequest(step: Step, request: number): Step & { readonly request: number } {
-  return { ...step, request };
-}
-
-function setBounded<K, V>(map: Map<K, V>, key: K, value: V): void {
-  map.set(key, value);
-  if (map.size > OPEN_MAX) map.delete(map.keys().next().value ?? key);
 }
 
 function describeRequest(step: Step): string {

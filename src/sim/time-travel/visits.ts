@@ -1,8 +1,8 @@
-/** Records the requests of other programs at the client ports in the history. */
-import type { Step } from '../linearizability/history.ts';
+/** Records requests in a history as the nodes receive them: those of other programs at the client ports, and those of a trace. */
+import type { Outcome, Step } from '../linearizability/history.ts';
 import type { VisitListener } from './api.ts';
 import type { Operation } from '../../kv/operation.ts';
-import { at, unreachable } from '../../lib/assert.ts';
+import { defined, unreachable } from '../../lib/assert.ts';
 import { displayText, fromLatin1 } from '../../lib/bytes.ts';
 import { singleKeyOf } from '../../lib/key-range.ts';
 import { operationIn } from '../../net/request-kinds.ts';
@@ -14,51 +14,95 @@ type Answer = Parameters<ReturnType<VisitListener>>[0];
 /** The number of session requests that are remembered: clients retry soon, or never. */
 const TAGS_MAX = 1000;
 
-interface Attempt {
-  /** The client has retried it before the first reply. */
-  isRepeated: boolean;
+/** One operation of a client. Within a session, it may take several attempts. */
+interface ClientOperation {
+  readonly step: Step;
+  readonly recording: RecordedRequest;
+  attemptCount: number;
+  hasEnded: boolean;
 }
 
-/** Records each request once, however often its client retries it. */
-export function visitRecorder(history: ClientHistory): VisitListener {
-  const attempts = new Map<string, Attempt>();
-  return (request) => {
-    const step = stepOf(request);
-    if (step === undefined) {
-      if (operationIn(request) !== undefined) history.missedWrite();
-      return () => undefined;
+/** One attempt of an operation. */
+export interface Attempt {
+  readonly step: Step;
+  readonly isRetry: boolean;
+  /** Records the answer. Returns the step, with its reply if the attempt has succeeded. */
+  end(answer: Answer): Step;
+}
+
+/** Records each operation once, however often its client retries it. */
+export class RequestRecorder {
+  readonly #history: ClientHistory;
+  /** The operations of sessions, oldest first. */
+  readonly #tagged: Map<string, ClientOperation> = new Map();
+
+  constructor(history: ClientHistory) {
+    this.#history = history;
+  }
+
+  /**
+   * Returns undefined for a request that the history cannot express.
+   *
+   * @param id is kept in the step as `request`, so that the explanation of a contradiction can name it
+   */
+  begin(request: Request, id = 0): Attempt | undefined {
+    const parsed = stepOf(request);
+    if (parsed === undefined) {
+      if (operationIn(request) !== undefined) this.#history.missedWrite();
+      return undefined;
     }
-    const tag = tagOf(request);
-    const earlier = tag === undefined ? undefined : attempts.get(tag);
-    if (earlier !== undefined) {
-      earlier.isRepeated = true;
-      return () => undefined;
-    }
-    const attempt: Attempt = { isRepeated: false };
-    if (tag !== undefined) attempts.set(tag, attempt);
-    if (attempts.size > TAGS_MAX) attempts.delete(at([...attempts.keys()], 0));
-    const recording = history.begin('others', step);
-    return (answer) => {
-      const hasFailed = end(recording, step, answer, attempt);
-      // A retry after a failure without effect is a new request.
-      if (hasFailed && tag !== undefined) attempts.delete(tag);
+    const step = { ...parsed, request: id };
+    const session = operationIn(request)?.session;
+    const tag = session && `${session.id}/${session.seq}`;
+    const operation = this.#tagged.get(tag ?? '') ?? {
+      step,
+      recording: this.#history.begin('others', step),
+      attemptCount: 0,
+      hasEnded: false,
     };
+    operation.attemptCount += 1;
+    if (tag !== undefined) this.#tagged.set(tag, operation);
+    if (this.#tagged.size > TAGS_MAX) this.#forgetOldest();
+    const end = (answer: Answer): Step => {
+      if (answer !== 'lost' && answer.kind !== 'error') {
+        const result = answered(step, answer);
+        finish(operation, 'ok', result);
+        return result;
+      }
+      if (answer !== 'lost' && answer.code !== 'unknown' && operation.attemptCount === 1) {
+        finish(operation, 'fail', step);
+        // A retry after a failure without effect is a new operation.
+        this.#tagged.delete(tag ?? '');
+      } else if (tag === undefined) finish(operation, 'unknown', step);
+      // Otherwise the operation stays open, because a retry may still get the reply.
+      return step;
+    };
+    return { step, isRetry: operation.attemptCount > 1, end };
+  }
+
+  #forgetOldest(): void {
+    const [tag, operation] = defined(this.#tagged.entries().next().value, 'oldest operation');
+    finish(operation, 'unknown', operation.step);
+    this.#tagged.delete(tag);
+  }
+}
+
+function finish(operation: ClientOperation, outcome: Outcome, step: Step): void {
+  if (!operation.hasEnded) operation.recording.end(outcome, step);
+  operation.hasEnded = true;
+}
+
+/** Records the requests of other programs in a history. */
+export function visitRecorder(history: ClientHistory): VisitListener {
+  const recorder = new RequestRecorder(history);
+  return (request) => {
+    const attempt = recorder.begin(request);
+    return (answer) => void attempt?.end(answer);
   };
 }
 
-/** @returns whether the request certainly had no effect */
-function end(recording: RecordedRequest, step: Step, answer: Answer, { isRepeated }: Attempt): boolean {
-  if (answer === 'lost' || answer.kind === 'error') {
-    const isUnknown = answer === 'lost' || answer.code === 'unknown' || isRepeated;
-    recording.end(isUnknown ? 'unknown' : 'fail', step);
-    return !isUnknown;
-  }
-  recording.end('ok', answered(step, answer));
-  return false;
-}
-
 /** A request as a step of the history; undefined for requests on several keys or on keys that expire, and for stale reads. */
-export function stepOf(request: Request): Step | undefined {
+function stepOf(request: Request): Step | undefined {
   if (request.kind === 'query') {
     const { query, serializable } = request;
     return query.kind === 'row' && serializable !== true ? { kind: 'get', key: shown(query.key) } : undefined;
@@ -84,14 +128,8 @@ function shown(bytes: string): string {
   return displayText(fromLatin1(bytes));
 }
 
-/** Identifies all attempts of one write in a session. It is undefined for other requests. */
-export function tagOf(request: Request): string | undefined {
-  const session = operationIn(request)?.session;
-  return session && `${session.id}/${session.seq}`;
-}
-
 /** The step with its reply. */
-export function answered(step: Step, answer: Exclude<Answer, 'lost'>): Step {
+function answered(step: Step, answer: Exclude<Answer, 'lost'>): Step {
   const result = answer.kind === 'read' || answer.kind === 'done' ? answer.result : undefined;
   switch (step.kind) {
     case 'get': {
