@@ -3,7 +3,6 @@ import { unreachable } from '../../lib/assert.ts';
 import { majority } from '../../raft/quorum.ts';
 import { RULES, type Rules } from '../../raft/rules.ts';
 import { BROKEN_RULES } from '../../sim/mutants/raft.ts';
-import { ELECTION_MS } from '../../sim/time-travel/run-settings.ts';
 import { findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, Message, Reception, ServerState } from '../../sim/time-travel/trace.ts';
 
@@ -85,7 +84,7 @@ function predict(delivery: Delivery): string {
 /** Figure 2, RequestVote RPC. */
 function predictVote({ message, server, frame, rules, isSticky, check }: Delivery): string {
   const { term, from } = message;
-  const { currentTerm, leaderHeardMs = -Infinity } = server;
+  const { currentTerm, trustsLeaderUntilMs = -Infinity } = server;
   const isPre = message.rpc === 'PreVote';
   const refusal = isPre ? 'refuse the pre-vote' : 'refuse its vote';
   const isTimely = isPre
@@ -98,17 +97,14 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
   if (!isTimely) return refusal;
   // A pre-vote always looks for a live leader (thesis §9.6).
   if ((isSticky || isPre) && term > currentTerm && !message.fields.some(({ name }) => name === 'transfer')) {
-    const state = {
-      nowMs: frame.atMs,
-      heardMs: server.role === 'leader' ? frame.atMs : leaderHeardMs,
-      electionMs: ELECTION_MS,
-    };
+    const hasLeader = server.role === 'leader' || frame.atMs < trustsLeaderUntilMs;
+    const isRuleOn = rules.hasLiveLeader === RULES.hasLiveLeader;
+    const silent = 'It has not heard from a leader within the minimum election timeout';
     const heard =
       server.role === 'leader'
         ? 'It is the leader itself'
-        : `It heard from the leader ${Math.round(frame.atMs - leaderHeardMs)} ms ago`;
-    const silent = 'It has not heard from a leader within the minimum election timeout';
-    if (!check(!RULES.hasLiveLeader(state), silent, heard, !rules.hasLiveLeader(state)))
+        : 'It has heard from the leader within the minimum election timeout';
+    if (!check(!hasLeader, silent, heard, !hasLeader || !isRuleOn))
       return isPre ? refusal : 'ignore the request';
   }
   const prefix = isPre ? '' : describeNewTerm(message, server);
@@ -129,10 +125,8 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
     theirs.term === own.term
       ? `the same last term, and last index ${theirs.index} against ${own.index}`
       : `it ends in term ${theirs.term} against term ${own.term}`;
-  const [yes, no] = [
-    `The candidate’s log is at least as up-to-date: ${ends}`,
-    `The candidate’s log is less up-to-date: ${ends}`,
-  ];
+  const yes = `The candidate’s log is at least as up-to-date: ${ends}`;
+  const no = `The candidate’s log is less up-to-date: ${ends}`;
   if (!check(RULES.isUpToDate(theirs, own), yes, no, rules.isUpToDate(theirs, own))) return prefix + refusal;
   return isPre ? 'grant the pre-vote' : `${prefix}grant its vote`;
 }
@@ -179,12 +173,8 @@ function append({ message, server, rules, check }: Delivery): string {
   const first = cut ?? conflict;
   if (first !== undefined) {
     const own = `Its entry of term ${findTerm(server, first.index)} at index ${first.index}`;
-    check(
-      first === conflict,
-      `${own} conflicts with the new one and must be deleted`,
-      `${own} is no conflict and must stay`,
-      cut !== undefined,
-    );
+    const conflicts = `${own} conflicts with the new one and must be deleted`;
+    check(first === conflict, conflicts, `${own} is no conflict and must stay`, cut !== undefined);
     if (cut !== undefined) return `replace its entries from index ${cut.index} on`;
   }
   const count = entries.filter(({ index }) => findTerm(server, index) === undefined).length;
@@ -197,10 +187,8 @@ function append({ message, server, rules, check }: Delivery): string {
 function install({ message, server, rules, check }: Delivery): string {
   const index = readField(message, 'lastIncludedIndex');
   const { commitIndex } = server;
-  const [yes, no] = [
-    `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`,
-    `It has already committed index ${index}`,
-  ];
+  const yes = `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`;
+  const no = `It has already committed index ${index}`;
   if (!check(index > commitIndex, yes, no, rules.wantsSnapshot(index, commitIndex)))
     return 'keep its own state';
   return message.fields.some(({ name, value }) => name === 'done' && value === 'true')
@@ -218,10 +206,8 @@ function predictReply(delivery: Delivery, count: (delivery: Delivery) => string)
     check(false, '', `The reply’s term ${term} is later than its own term ${server.currentTerm}`);
     return `${server.role === 'follower' ? 'move to' : 'become a follower in'} term ${term}`;
   }
-  const [yes, no] = [
-    `The reply is of term ${term}, as expected`,
-    `The reply is of term ${term}, not of term ${expected}`,
-  ];
+  const yes = `The reply is of term ${term}, as expected`;
+  const no = `The reply is of term ${term}, not of term ${expected}`;
   if (!check(term === expected, yes, no, rules.isCurrentReply(term, expected))) return 'ignore the reply';
   const role = rpc === 'PreVote' ? 'preCandidate' : rpc === 'RequestVote' ? 'candidate' : 'leader';
   const name = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[role];
@@ -249,14 +235,8 @@ function countVote({ message, server, frame, rules, check }: Delivery): string {
   const votes = [...server.votes, from];
   const tally = `${votes.length} of ${voters.length} votes`;
   const hasWon = rules.electionResult([voters], votes.map(toVote)) === 'won';
-  if (
-    !check(
-      votes.length >= majority(voters.length),
-      `${tally} are a majority`,
-      `${tally} are no majority`,
-      hasWon,
-    )
-  )
+  const isMajority = votes.length >= majority(voters.length);
+  if (!check(isMajority, `${tally} are a majority`, `${tally} are no majority`, hasWon))
     return 'count the vote';
   return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
 }
@@ -271,17 +251,10 @@ function trackFollower({ message, server, frame, rules, check }: Delivery): stri
   if (kind === 'rejected')
     return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
   const matchIndex = readField(message, 'matchIndex');
-  const known = `matchIndex ${progress.matchIndex}`;
+  const isBeyond = matchIndex > progress.matchIndex;
+  const beyond = `Index ${matchIndex} is ${isBeyond ? '' : 'not '}beyond matchIndex ${progress.matchIndex}`;
   const isSet = rules.matchAfter(progress.matchIndex, matchIndex) !== progress.matchIndex;
-  if (
-    !check(
-      matchIndex > progress.matchIndex,
-      `Index ${matchIndex} is beyond ${known}`,
-      `Index ${matchIndex} is not beyond ${known}`,
-      isSet,
-    )
-  )
-    return 'ignore the reply';
+  if (!check(isBeyond, beyond, beyond, isSet)) return 'ignore the reply';
   const update = `set matchIndex of n${from} to ${matchIndex}`;
   const voters = listVoters(frame);
   if (voters === undefined || matchIndex <= server.commitIndex) return update;
@@ -293,20 +266,12 @@ function trackFollower({ message, server, frame, rules, check }: Delivery): stri
   const index = replicated > server.commitIndex ? replicated : matchIndex;
   const count = voters.filter((id) => findMatch(id) >= index).length;
   const copies = `Index ${index} is known to be on ${count} of ${voters.length} servers`;
-  if (
-    !check(
-      count >= majority(voters.length),
-      `${copies}, a majority`,
-      `${copies}, no majority`,
-      replicated > server.commitIndex,
-    )
-  )
+  const isMajority = count >= majority(voters.length);
+  if (!check(isMajority, `${copies}, a majority`, `${copies}, no majority`, replicated > server.commitIndex))
     return update;
   const term = findTerm(server, index) ?? 0;
-  const [yes, no] = [
-    `That entry is of its current term ${term}`,
-    `That entry is of term ${term}, not of its current term`,
-  ];
+  const yes = `That entry is of its current term ${term}`;
+  const no = `That entry is of term ${term}, not of its current term`;
   return check(term === server.currentTerm, yes, no, rules.mayCommitByCounting(term, server.currentTerm))
     ? `commit index ${index}`
     : update;

@@ -5,6 +5,7 @@ import { type Config, membersOf } from '../../raft/membership.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
+import { ELECTION_MS } from './run-settings.ts';
 import { isSameEntry } from './safety.ts';
 import { describeEntry } from './trace-messages.ts';
 import type { LogEntry, Message, ServerState } from './trace.ts';
@@ -32,6 +33,8 @@ export class TraceServers {
   readonly #scheduler: Scheduler;
   readonly #host: InProcessHost;
   readonly #readings: Map<number, Reading> = new Map();
+  /** When each follower last heard from the leader of its term, on its own clock. */
+  readonly #heardMs: Map<number, number> = new Map();
 
   constructor(scheduler: Scheduler, host: InProcessHost) {
     this.#scheduler = scheduler;
@@ -83,13 +86,16 @@ export class TraceServers {
     const hearsLeader = received.some(
       (message) => message.to === id && message.term === term && isFromLeader(message),
     );
-    const heardMs = known?.currentTerm === term ? known.leaderHeardMs : undefined;
+    if (known?.currentTerm !== term || known.status === 'crashed' || role !== 'follower')
+      this.#heardMs.delete(id);
+    if (hearsLeader && role === 'follower') this.#heardMs.set(id, clock.read(nowMs));
+    const heardMs = this.#heardMs.get(id);
     const changed = seen === before?.seen ? [] : machine.node.tail(seen.appended.length).map(describeEntry);
     return {
       ...describeRaft(seen),
       log: updateLog(known?.log ?? [], seen.base.index, last.index, changed),
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.whenItShows(deadlineMs) } : undefined,
-      leaderHeardMs: role !== 'follower' ? undefined : hearsLeader ? nowMs : heardMs,
+      trustsLeaderUntilMs: heardMs === undefined ? undefined : clock.whenItShows(heardMs + ELECTION_MS),
       isAbstaining: seen.isAbstaining,
     };
   }

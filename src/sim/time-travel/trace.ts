@@ -38,8 +38,8 @@ export interface ServerState {
   }[];
   /** The running election timer. Leaders and crashed servers have none. */
   readonly electionTimer: { readonly startMs: number; readonly deadlineMs: number } | undefined;
-  /** When a follower last heard from the leader of its term. Leader stickiness depends on it (§6). */
-  readonly leaderHeardMs?: number | undefined;
+  /** Until when a follower takes its leader to be alive: the minimum election timeout on its own clock after it last heard from it (§6). */
+  readonly trustsLeaderUntilMs?: number | undefined;
   /** Whether it refuses to vote because its disk may have lost entries, which the paper does not consider. */
   readonly isAbstaining?: boolean;
   /** Faults of its disk or clock, such as `slow clock`. */

@@ -6,6 +6,8 @@ test.each([
   [1, { extensions: [] }],
   [2, { extensions: ['stickiness'] }],
   [3, {}],
+  // A follower with a fast clock forgets its leader early.
+  [158, { extensions: ['pre-vote'] }],
   [1, { extensions: [], broken: 'commits-one-short' }],
   [1, { extensions: [], broken: 'half-is-a-majority' }],
 ] as const)('seed %i with %j', async (seed, context) => {
