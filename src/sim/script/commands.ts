@@ -109,7 +109,7 @@ export function findCommand(words: string): StageCommand | undefined {
 
 /** Parses one command. */
 export function parseCommand(text: string): Parsed {
-  const [name, rest] = split(text.trim());
+  const [name, rest] = splitCommand(text);
   if (name === '') return { kind: 'error', why: 'Type a command, such as: crash n1' };
   const forms: string[] = [];
   for (const { form, parse } of COMMANDS) {
@@ -130,7 +130,7 @@ export function parseCommand(text: string): Parsed {
 
 /** Whether a text is this command, with any arguments. */
 export function isUseOf({ form, parse }: StageCommand, text: string): boolean {
-  const [name, rest] = split(text.trim());
+  const [name, rest] = splitCommand(text);
   return name === split(form)[0] && parse(rest) !== undefined;
 }
 
@@ -152,6 +152,12 @@ function howToType(name: string, rest: string, forms: readonly string[]): string
     .map((form) => split(form)[1])
     .filter((behind) => !/\d/.test(behind) && behind.length <= SUGGESTED_CHARACTERS_MAX);
   return `Type "${name}" and one of these: ${others.join(', ')}`;
+}
+
+/** Returns the name of a command and its arguments. With a node instead of a link, `cut` means `isolate`. */
+function splitCommand(text: string): readonly [name: string, rest: string] {
+  const [word, rest] = split(text.trim());
+  return [word === 'cut' && nodeOrLeader(rest) !== undefined ? 'isolate' : word, rest];
 }
 
 /** The first word, and the rest unchanged. */

@@ -19,7 +19,8 @@ describe('parseCommand()', () => {
     },
   );
 
-  test('takes nodes as plain numbers', () => {
+  test('takes nodes as plain numbers, and "cut" for "isolate"', () => {
+    expect(actOf('cut leader')).toEqual(actOf('isolate leader'));
     expect(actOf('crash 3')).toEqual({ kind: 'crash', node: 3 });
     expect(actOf('  partition 1 2|3 4 5 ')).toEqual({
       kind: 'partition',
