@@ -1,14 +1,14 @@
 /** Describes the events of a cluster in the words of the Raft paper, briefly enough for a narrow panel. */
-import type { ActionDetail, ClusterEvent, EventDetail, Hardware, LinkFaults } from '../../cluster/view.ts';
+import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { VoteRefusal } from '../../raft/messages.ts';
 
-/** `action`: something that the user did. */
-export type EventTone = 'good' | 'warning' | 'bad' | 'action' | 'plain';
+/** The mood of a text, which the theme turns into a colour. `action` marks what the user did. */
+export type Tone = 'good' | 'warning' | 'bad' | 'action' | 'plain' | 'muted';
 
-export interface EventLine {
+export interface EventText {
   readonly text: string;
-  readonly tone: EventTone;
+  readonly tone: Tone;
 }
 
 type Detail<Kind extends EventDetail['kind']> = Extract<EventDetail, { readonly kind: Kind }>;
@@ -21,30 +21,15 @@ const REFUSALS: Readonly<Record<VoteRefusal, string>> = {
   lostEntries: 'lost log entries',
 };
 
-const DISKS: Readonly<Record<Hardware['disk'], string>> = {
-  healthy: 'is healthy again',
-  slow: 'is slow',
-  full: 'is full',
-  failing: 'fails at the next write',
-};
-
-const CLOCKS: Readonly<Record<Hardware['clock'], string>> = {
-  right: 'is right again',
-  fast: 'runs 10× too fast',
-  slow: 'runs 10× too slowly',
-  gaining: 'gains 3 minutes an hour',
-  losing: 'loses 3 minutes an hour',
-};
-
 /**
- * Describes an event in one line. The text of an `action` names its nodes itself. Any other text has `event.node` as its subject,
- * unless that is 0. Texts may quote paths, commands and error messages, so the caller must sanitize them.
+ * Describes an event in one line. Its subject is `event.node`, unless that is 0.
+ * Texts may quote paths, commands and error messages, so the caller must sanitize them.
  *
  * @returns undefined for an event that is not worth a line, such as a commit or a granted vote
  * @example
  * describeEvent(event); // { text: 'wins term 2: votes of n2 n5 n3', tone: 'good' }
  */
-export function describeEvent(event: ClusterEvent): EventLine | undefined {
+export function describeEvent(event: ClusterEvent): EventText | undefined {
   const { detail, level, text } = event;
   switch (detail.kind) {
     case 'role':
@@ -79,11 +64,12 @@ export function describeEvent(event: ClusterEvent): EventLine | undefined {
       return detail.isShort ? bad('cannot write: disk full') : good('can write again');
     case 'down':
       return detail.isRequested ? undefined : bad(`is down: ${detail.reason}`);
+    case 'restart':
+      return action(detail.threadId === undefined ? 'restarts' : `restarts on thread ${detail.threadId}`);
     case 'crash':
     case 'freeze':
     case 'thaw':
     case 'remove':
-    case 'restart':
     case 'wipe':
     case 'partition':
     case 'cut':
@@ -100,7 +86,7 @@ export function describeEvent(event: ClusterEvent): EventLine | undefined {
     case 'begin':
     case 'removed':
     case 'removeFailed':
-      return action(describeAction(detail, event));
+      return action(text);
     case 'notice':
       return level <= 1 ? plain(text) : undefined;
     case 'term':
@@ -111,51 +97,7 @@ export function describeEvent(event: ClusterEvent): EventLine | undefined {
   }
 }
 
-function describeAction(detail: ActionDetail, event: ClusterEvent): string {
-  const node = `n${event.node}`;
-  switch (detail.kind) {
-    case 'crash':
-    case 'freeze':
-    case 'thaw':
-    case 'remove':
-      return `${detail.kind} ${node}`;
-    case 'restart':
-      return `restart ${node}${detail.threadId === undefined ? '' : ` on thread ${detail.threadId}`}`;
-    case 'wipe':
-      return `wipe the disk of ${node}`;
-    case 'partition':
-      return describePartition(detail.groups);
-    case 'cut':
-      return `isolate ${node}`;
-    case 'rejoin':
-      return `reconnect ${node}`;
-    case 'link':
-      return `link ${node} → n${detail.to}: ${describeLink(detail.faults)}`;
-    case 'heal':
-      return 'heal all links';
-    case 'disk':
-      return `disk of ${node} ${DISKS[detail.disk]}`;
-    case 'clock':
-      return `clock of ${node} ${CLOCKS[detail.clock]}`;
-    case 'add':
-      return `add ${node}`;
-    case 'removed':
-      return `${node} has left the cluster`;
-    case 'removeFailed':
-      return `${node} could be neither added nor removed`;
-    case 'replace':
-      return `replace n${detail.old} by ${node}`;
-    case 'user':
-    case 'undo':
-    case 'fork':
-    case 'begin':
-      return event.text;
-    default:
-      return unreachable(detail);
-  }
-}
-
-function describeRoleChange({ from, term, cause }: Detail<'role'>): EventLine | undefined {
+function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | undefined {
   switch (cause.kind) {
     case 'electionTimeout':
       return plain(`election timeout${cause.silentMs === undefined ? '' : ` after ${cause.silentMs} ms`}`);
@@ -190,36 +132,25 @@ function describeRoleChange({ from, term, cause }: Detail<'role'>): EventLine | 
   }
 }
 
-function describeNoQuorum({ votes, needed }: Detail<'noQuorum'>): EventLine {
+function describeNoQuorum({ votes, needed }: Detail<'noQuorum'>): EventText {
   const who = votes.length === 0 ? '' : `${formatNodes(votes)}: `;
   const count =
     needed.length === 1 ? `, ${votes.length} of ${needed[0]} votes` : ' in the joint configuration';
   return bad(`${who}no quorum${count}`);
 }
 
-function describeConfig({ voters, outgoing, learners }: Detail<'config'>): EventLine {
+function describeConfig({ voters, outgoing, learners }: Detail<'config'>): EventText {
   if (outgoing.length > 0) return plain('commits the joint configuration');
   const others = learners.length === 0 ? '' : `, learners ${formatNodes(learners)}`;
   return good(`commits voters ${formatNodes(voters)}${others}`);
-}
-
-function describePartition(groups: Detail<'partition'>['groups']): string {
-  return `partition ${groups.map(formatNodes).join(' | ')}${groups.length === 1 ? ' from the rest' : ''}`;
-}
-
-function describeLink({ blocked = false, loss = 0, delayMs = 0 }: LinkFaults): string {
-  if (blocked) return 'blocked';
-  const lossy = loss > 0 ? [`${Math.round(100 * loss)} % loss`] : [];
-  const slow = delayMs > 0 ? [`${delayMs} ms delay`] : [];
-  return [...lossy, ...slow].join(', ') || 'healthy';
 }
 
 function formatNodes(ids: readonly number[]): string {
   return ids.map((id) => `n${id}`).join(' ');
 }
 
-const good = (text: string): EventLine => ({ text, tone: 'good' });
-const warning = (text: string): EventLine => ({ text, tone: 'warning' });
-const bad = (text: string): EventLine => ({ text, tone: 'bad' });
-const action = (text: string): EventLine => ({ text, tone: 'action' });
-const plain = (text: string): EventLine => ({ text, tone: 'plain' });
+const good = (text: string): EventText => ({ text, tone: 'good' });
+const warning = (text: string): EventText => ({ text, tone: 'warning' });
+const bad = (text: string): EventText => ({ text, tone: 'bad' });
+const action = (text: string): EventText => ({ text, tone: 'action' });
+const plain = (text: string): EventText => ({ text, tone: 'plain' });

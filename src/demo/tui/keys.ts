@@ -1,7 +1,8 @@
 /** The keyboard: a pure function from the state of the controls and a key to their next state, and the commands to run. */
 import type { Key as InkKey } from 'ink';
 import { type Action, HOTKEYS, MENU, type Target, TIME_KEYS } from './actions.ts';
-import type { Controls, KeyspaceSummary } from './snapshot.ts';
+import type { KeyspaceView } from './keyspace.ts';
+import type { Controls } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
@@ -10,7 +11,6 @@ const INPUT_CHARACTERS_MAX = 4096;
 export const INITIAL_CONTROLS: Controls = {
   chosen: undefined,
   page: undefined,
-  menuIndex: 0,
   input: undefined,
   filter: '',
   scroll: 0,
@@ -19,7 +19,8 @@ export const INITIAL_CONTROLS: Controls = {
 
 /** What the meaning of a key depends on, besides the controls. */
 export interface KeyContext extends Target {
-  readonly keyspace: KeyspaceSummary;
+  readonly keyspace: KeyspaceView;
+  readonly isTouring: boolean;
   /** Undefined for a real cluster. */
   readonly time: { readonly isRunning: boolean } | undefined;
 }
@@ -27,25 +28,12 @@ export interface KeyContext extends Target {
 /** The changes of the controls, and what the session has to do. */
 export interface KeyResult extends Partial<Controls> {
   readonly commands?: readonly string[];
-  /** `open` starts the tour unless it is running; `continue` also turns its page. */
-  readonly tour?: 'open' | 'continue' | 'leave';
+  readonly tour?: 'open' | 'turnPage' | 'leave';
   readonly shouldQuit?: true;
 }
 
-const NAMED_KEYS = [
-  'upArrow',
-  'downArrow',
-  'leftArrow',
-  'rightArrow',
-  'pageUp',
-  'pageDown',
-  'home',
-  'end',
-  'escape',
-  'return',
-  'tab',
-  'backspace',
-] as const;
+/** Ink has a flag for each of these, and one for each named key, such as `pageUp`. */
+const MODIFIERS = new Set(['ctrl', 'shift', 'meta', 'super', 'hyper', 'capsLock', 'numLock']);
 const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
   '\r': 'return',
   '\n': 'return',
@@ -63,7 +51,10 @@ const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
  */
 export function splitKeys(input: string, key: Partial<InkKey>): readonly string[] {
   // Most terminals send DEL for the backspace key, which Ink calls `delete`.
-  const name = key.delete === true ? 'backspace' : NAMED_KEYS.find((each) => key[each]);
+  const name =
+    key.delete === true
+      ? 'backspace'
+      : Object.entries(key).find(([flag, isSet]) => isSet === true && !MODIFIERS.has(flag))?.[0];
   if (name !== undefined) return [name];
   if (key.ctrl === true) return [`ctrl+${input}`];
   const keys = Array.from(
@@ -80,12 +71,9 @@ export function handleKey(key: string, controls: Controls, context: KeyContext):
   // terminal.ts suspends the process.
   if (key === 'ctrl+z') return {};
   if (controls.input !== undefined) return editInput(key, controls.input);
-  return (
-    (controls.page === 'menu' ? handleMenuKey(key, controls, context) : undefined) ??
-    handleHotkey(key, context) ??
-    handleNavigation(key, controls, context) ??
-    reportUnknownKey(key)
-  );
+  const item = controls.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
+  if (item !== undefined) return { ...startAction(item, context), page: undefined };
+  return handleHotkey(key, context) ?? handleNavigation(key, controls, context) ?? reportUnknownKey(key);
 }
 
 /** Returns the effect of a key on the line that is being typed. */
@@ -104,7 +92,7 @@ export function editInput(key: string, { kind, text }: NonNullable<Controls['inp
     case 'ctrl+u':
       return change('');
     default:
-      return isCharacter(key) && text.length < INPUT_CHARACTERS_MAX ? change(text + key) : {};
+      return /^\P{Cc}$/u.test(key) && text.length < INPUT_CHARACTERS_MAX ? change(text + key) : {};
   }
 }
 
@@ -112,13 +100,6 @@ function submitCommand(command: string): KeyResult {
   if (command === 'q' || command === 'quit') return { shouldQuit: true };
   if (command === '?' || command === 'help') return { page: 'help' };
   return command === '' ? {} : { commands: [command] };
-}
-
-function handleMenuKey(key: string, { menuIndex }: Controls, context: KeyContext): KeyResult | undefined {
-  if (key === 'downArrow') return { menuIndex: (menuIndex + 1) % MENU.length };
-  if (key === 'upArrow') return { menuIndex: (menuIndex + MENU.length - 1) % MENU.length };
-  const item = key === 'return' ? MENU[menuIndex] : MENU.find((each) => each.key === key);
-  return item && { ...startAction(item, context), page: undefined };
 }
 
 function handleHotkey(key: string, context: KeyContext): KeyResult | undefined {
@@ -170,7 +151,10 @@ function handleNavigation(key: string, controls: Controls, context: KeyContext):
     case 'return':
       return toggle('details');
     case 't':
-      return { tour: controls.page === undefined ? 'continue' : 'open', page: undefined };
+      return {
+        tour: context.isTouring && controls.page === undefined ? 'turnPage' : 'open',
+        page: undefined,
+      };
     case 'm':
       return toggle('menu');
     case '?':
@@ -202,8 +186,4 @@ function reportUnknownKey(key: string): KeyResult {
 
 function warn(text: string): KeyResult {
   return { notice: { text, tone: 'warning' } };
-}
-
-function isCharacter(key: string): boolean {
-  return /^\P{Cc}$/u.test(key);
 }

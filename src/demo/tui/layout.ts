@@ -6,9 +6,6 @@ export interface Size {
   readonly height: number;
 }
 
-/** The smallest terminal that the dashboard supports. */
-export const TERMINAL_MIN: Size = { width: 80, height: 24 };
-
 /** The rows that a panel needs for its frame and its column heads. */
 export const PANEL_CHROME_ROWS = 3;
 export const CARD_ROWS = 7;

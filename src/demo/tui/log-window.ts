@@ -1,13 +1,8 @@
-/** Chooses the indexes of the logs that fit on the screen, and says what each node has at them. */
+/** Chooses the indexes of the logs that fit on the screen. */
 import type { NodeSummary } from './snapshot.ts';
 
 /** A column shows one index of all logs. A `gap` stands for the indexes that are left out. */
 export type LogColumn = number | 'gap';
-
-/** What a node has at an index. `unknown` is an entry so old that the node no longer reports its term. */
-export type LogSlot =
-  | { readonly kind: 'committed' | 'uncommitted'; readonly term: number }
-  | { readonly kind: 'compacted' | 'missing' | 'unknown' };
 
 /**
  * Returns `count` columns that end with the newest entries. If a node has fallen behind them, or the term changed before them,
@@ -33,15 +28,6 @@ export function chooseColumns(nodes: readonly NodeSummary[], count: number): rea
   const from = Math.max(1, focus - Math.floor(focusCount / 2) + 1);
   const older: LogColumn[] = [...(from > 1 ? ['gap' as const] : []), ...listIndexes(from, focusCount)];
   return [...older, 'gap', ...newest.slice(older.length + 1)];
-}
-
-/** Returns what a node has at an index of its log. */
-export function readSlot(node: NodeSummary, index: number): LogSlot {
-  if (index < node.firstIndex) return { kind: 'compacted' };
-  if (index > node.lastIndex) return { kind: 'missing' };
-  const term = node.terms.findLast((run) => run.index <= index)?.term;
-  if (term === undefined) return { kind: 'unknown' };
-  return { kind: index <= node.commitIndex ? 'committed' : 'uncommitted', term };
 }
 
 function listIndexes(from: number, count: number): readonly number[] {

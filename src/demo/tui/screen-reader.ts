@@ -1,19 +1,21 @@
 /** The demo for screen readers. Nothing is drawn: each event is printed once as a sentence, and commands are read line by line. */
 import type { Readable } from 'node:stream';
 import { isWorthALine } from '../../cluster/event-stream.ts';
-import type { ClusterEvent, NodeView } from '../../cluster/view.ts';
-import { messageOf } from '../../lib/errors.ts';
+import type { ClusterEvent } from '../../cluster/view.ts';
 import { LineSplitter } from '../../lib/line-splitter.ts';
-import { type Act, actText } from '../../sim/script/action.ts';
-import { COMMANDS, parseCommand } from '../../sim/script/commands.ts';
-import { Stage, verdictOf } from '../../sim/script/executor.ts';
+import { actText } from '../../sim/script/action.ts';
+import { COMMANDS } from '../../sim/script/commands.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
-import { type Tour, continueTour, describeTour, observeTour, readTourInput, startTour } from './tour.ts';
+import { Operator } from './operator.ts';
+import { findNode, summarizeNodes } from './snapshot.ts';
 
 const LINE_BYTES_MAX = 8192;
-/** Commands do not wait for each other, because a write may need a later command, such as `heal`, to complete. */
-const PENDING_MAX = 20;
+const VERDICTS = {
+  linearizable: 'linearizable',
+  violated: 'not linearizable',
+  unchecked: 'not fully checked',
+};
 
 export interface ScreenReaderOptions {
   /** A real or a simulated cluster. The caller stops it. */
@@ -51,91 +53,77 @@ export async function runScreenReader({ cluster, input, say, stopped }: ScreenRe
 }
 
 class Conversation {
-  readonly #stage: Stage;
+  readonly #cluster: ShownCluster;
+  readonly #operator: Operator;
   readonly #print: (text: string) => void;
   readonly #subscriptions: readonly (() => void)[];
-  #tour: Tour | undefined;
   /** The page of the tour that was read out last. */
-  #tourText = '';
-  #pendingCount = 0;
+  #tourText: string | undefined;
   #isClosed = false;
 
   constructor(cluster: ShownCluster, print: (text: string) => void) {
-    this.#stage = new Stage(cluster);
+    this.#cluster = cluster;
+    this.#operator = new Operator(cluster);
     this.#print = print;
     const kind = cluster.time === undefined ? 'real' : 'simulated';
     const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
     this.#say(`A ${kind} cluster of ${size} is ready. Type tour, status, help or quit.`);
     this.#subscriptions = [
       cluster.onEvent((event) => this.#reportEvent(event)),
-      cluster.onView(() => this.#setTour(this.#tour && observeTour(this.#tour, readTourInput(this.#stage)))),
+      cluster.onView(() => this.#reportTour()),
     ];
   }
 
   handleLine(line: string): void {
-    switch (line) {
-      case '':
-        return this.#setTour(this.#tour && continueTour(this.#tour, readTourInput(this.#stage)));
-      case 'tour':
-        this.#tourText = '';
-        return this.#setTour(this.#tour ?? startTour(readTourInput(this.#stage)));
-      case 'end tour':
-        return this.#setTour(undefined);
-      case 'status':
-        return this.#reportStatus();
-      case 'help':
-      case '?':
-        return this.#listCommands();
-      default: {
-        const parsed = parseCommand(line);
-        if (parsed.kind === 'error') return this.#say(parsed.why);
-        if (this.#pendingCount >= PENDING_MAX && parsed.act.kind === 'request')
-          return this.#say(`${PENDING_MAX} commands are still waiting. Try again when one has ended.`);
-        return void this.#perform(parsed.act);
-      }
-    }
+    const { tour } = this.#operator;
+    if (line === '') tour.turnPage();
+    else if (line === 'tour') tour.open();
+    else if (line === 'end tour') tour.leave();
+    else if (line === 'status') this.#reportStatus();
+    else if (line === 'help' || line === '?') this.#listCommands();
+    else void this.#run(line);
+    this.#reportTour(line === 'tour');
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const unsubscribe of this.#subscriptions) unsubscribe();
-    await this.#stage.close();
+    await this.#operator.stage.close();
   }
 
-  /** Runs a command and reports its result. It never rejects. */
-  async #perform(act: Act): Promise<void> {
-    const command = actText(act);
-    const needsTime = act.kind === 'request' || act.kind === 'change';
-    if (needsTime && this.#stage.cluster.view().time?.isRunning === false)
-      this.#say('Time is paused, so there is no answer until you type run.');
-    this.#pendingCount += 1;
-    try {
-      const { text } = await this.#stage.perform(act);
-      if (act.kind === 'share') this.#print(`oxide-kv replay "${text}"`);
-      else this.#say(`${command}: ${text === '' ? 'done' : text}`);
-    } catch (error) {
-      const isUnknown =
-        act.kind === 'request' && act.request.kind !== 'get' && verdictOf(error) === 'unknown';
-      this.#say(`${command} ${isUnknown ? 'has an unknown outcome' : 'failed'}: ${messageOf(error)}`);
-    } finally {
-      this.#pendingCount -= 1;
-    }
+  async #run(command: string): Promise<void> {
+    const outcome = await this.#operator.run(command, () => {
+      if (this.#cluster.view().time?.isRunning === false)
+        this.#say('Time is paused, so there is no answer until you type run.');
+    });
+    if ('failure' in outcome) this.#say(outcome.failure);
+    else if (outcome.act.kind === 'share') this.#print(`oxide-kv replay "${outcome.answer}"`);
+    else this.#say(`${actText(outcome.act)}: ${outcome.answer || 'done'}`);
   }
 
   #reportEvent(event: ClusterEvent): void {
     const line = isWorthALine(event) ? describeEvent(event) : undefined;
-    // The user's own actions are answered by `#perform`.
+    // The user's own actions are answered by `#run`.
     if (line === undefined || line.tone === 'action') return;
     this.#say(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
   }
 
   #reportStatus(): void {
-    const { leader, term, nodes, time } = this.#stage.cluster.view();
+    const view = this.#cluster.view();
+    const { leader, term, time } = view;
     if (time !== undefined) this.#say(`Simulated time is ${time.isRunning ? 'running' : 'paused'}`);
     this.#say(leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${term}`);
-    const isPartitioned = new Set(nodes.map(({ group }) => group)).size > 1;
-    for (const node of nodes) this.#say(describeNode(node, isPartitioned));
-    const { acknowledgedCount, verdict } = this.#stage.summary;
+    for (const { id, role, faults, ...node } of summarizeNodes(view)) {
+      const facts = [
+        `${role} in term ${node.term}`,
+        `last index ${node.lastIndex}`,
+        `commit index ${node.commitIndex}`,
+        ...faults,
+      ];
+      const client = findNode(view, id)?.client ?? '';
+      this.#say(`n${id} is ${facts.join(', ')}${client && `, client port ${client}`}`);
+    }
+    const { acknowledgedCount, verdict } = this.#operator.stage.summary;
     this.#say(`Acknowledged writes: ${acknowledgedCount}. The history is ${VERDICTS[verdict]}`);
   }
 
@@ -143,7 +131,7 @@ class Conversation {
     this.#say(
       'status: describe the cluster. tour: start the guided tour. end tour: leave it. quit: end the demo',
     );
-    const isReal = this.#stage.cluster.time === undefined;
+    const isReal = this.#cluster.time === undefined;
     for (const command of COMMANDS) {
       const isForScripts = command.form.startsWith('expect ') || command.form === 'tour';
       if (!isForScripts && !(isReal && command.isSimulatedOnly === true))
@@ -151,45 +139,18 @@ class Conversation {
     }
   }
 
-  /** Reads out the page of the tour if it has changed. */
-  #setTour(tour: Tour | undefined): void {
-    if (tour === undefined && this.#tour !== undefined) this.#say('The tour has ended');
-    this.#tour = tour;
-    if (tour === undefined) return;
-    const { title, kind, text, next } = describeTour(tour, 'commands');
-    const hint =
-      kind === 'explanation' ? ` Press Enter to ${next === 'finish' ? 'finish' : 'continue'}.` : '';
-    const page = `${title}. ${text}${hint}`;
-    if (page !== this.#tourText) this.#print(page);
-    this.#tourText = page;
+  /** Reads out the page of the tour if it has changed, or if the user has asked for it. */
+  #reportTour(isRequested = false): void {
+    const page = this.#operator.tour.observe();
+    const hint = page?.next === 'skip' ? '' : ' Press Enter to continue.';
+    const text =
+      page && `${page.title}. ${page.text}${page.command === undefined ? hint : ` Type: ${page.command}`}`;
+    if (isRequested || text !== this.#tourText) this.#print(text ?? 'The tour has ended.');
+    this.#tourText = text;
   }
 
   /** Prints a sentence. Its final period makes a screen reader pause. */
   #say(text: string): void {
     if (!this.#isClosed) this.#print(/[.?!]$/.test(text) ? text : `${text}.`);
   }
-}
-
-const VERDICTS: Readonly<Record<Stage['summary']['verdict'], string>> = {
-  linearizable: 'linearizable',
-  violated: 'not linearizable',
-  unchecked: 'not fully checked',
-};
-
-function describeNode(node: NodeView, isPartitioned: boolean): string {
-  const { id, state, status, standing, hardware } = node;
-  const raft = state === 'running' ? status?.raft : undefined;
-  const facts = [
-    raft === undefined
-      ? state
-      : `${raft.role === 'preCandidate' ? 'pre-candidate' : raft.role} in term ${raft.term}, with last index ${raft.last.index} and commit index ${raft.commit}`,
-    standing === 'learner' && 'a learner',
-    standing === 'none' && 'not a member',
-    node.cut && 'isolated',
-    isPartitioned && `in group ${node.group} of the partition`,
-    hardware.disk !== 'healthy' && `its disk is ${hardware.disk}`,
-    hardware.clock !== 'right' && `its clock is ${hardware.clock}`,
-    node.client !== '' && `client port ${node.client}`,
-  ];
-  return `n${id} is ${facts.filter((fact) => fact !== false).join(', ')}`;
 }

@@ -1,29 +1,18 @@
 /** Connects the dashboard to a cluster: it turns keys into commands, carries them out, and publishes snapshots. */
+import { isDeepStrictEqual } from 'node:util';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { at } from '../../lib/assert.ts';
-import { hadNoEffect, messageOf } from '../../lib/errors.ts';
-import type { Act } from '../../sim/script/action.ts';
-import { parseCommand } from '../../sim/script/commands.ts';
-import { Stage } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
-import { describeEvent } from './event-text.ts';
-import { handleKey, INITIAL_CONTROLS, type KeyResult } from './keys.ts';
+import { describeEvent, type Tone } from './event-text.ts';
+import { handleKey, INITIAL_CONTROLS } from './keys.ts';
 import { Keyspace } from './keyspace.ts';
-import {
-  type Controls,
-  type Snapshot,
-  summarizeCluster,
-  summarizeKeyspace,
-  summarizeNodes,
-  type Tone,
-} from './snapshot.ts';
+import { Operator } from './operator.ts';
+import { type Controls, findNode, type Snapshot, summarizeCluster, summarizeNodes } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
-import { continueTour, describeTour, observeTour, readTourInput, startTour, type Tour } from './tour.ts';
 
 /** A frame of Ink is expensive, so the cluster alone causes at most four a second. */
 const PUBLISH_EVERY_MS = 250;
-const PENDING_COMMANDS_MAX = 100;
 /** After these events a simulated run continues from an earlier moment. */
 const BRANCHING_EVENTS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
 
@@ -31,7 +20,8 @@ const BRANCHING_EVENTS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin'])
 export class Session {
   /** The command that replays the run, once the user has shared it. */
   farewell = '';
-  readonly #stage: Stage;
+  readonly #cluster: ShownCluster;
+  readonly #operator: Operator;
   readonly #keyspace: Keyspace;
   readonly #onQuit: () => void;
   readonly #timeline = new Timeline();
@@ -39,19 +29,16 @@ export class Session {
   readonly #cleanups: (() => void)[];
   #controls: Controls = INITIAL_CONTROLS;
   #snapshot: Snapshot;
-  #snapshotJson = '';
   #keyRowCount = 1;
   #lastWrittenKey: string | undefined;
-  #pendingCount = 0;
-  #isReading = false;
-  #tour: Tour | undefined;
 
   constructor(cluster: ShownCluster, onQuit: () => void) {
-    this.#stage = new Stage(cluster);
+    this.#cluster = cluster;
+    this.#operator = new Operator(cluster);
     this.#keyspace = new Keyspace(cluster);
     this.#onQuit = onQuit;
     // A replay has played its commands already, and may have left a load running.
-    if (cluster.time !== undefined) this.#stage.resume();
+    if (cluster.time !== undefined) this.#operator.stage.resume();
     const timer = setInterval(() => void this.#tick(timer), PUBLISH_EVERY_MS);
     this.#cleanups = [
       () => clearInterval(timer),
@@ -74,17 +61,19 @@ export class Session {
     for (const key of keys) {
       // Typing changes nothing but the controls, so a long paste needs no snapshot for each character.
       const isTyping = this.#controls.input !== undefined;
-      const { nodes, selected, summary, keyspace } = isTyping ? this.#snapshot : this.#takeSnapshot();
-      const node = nodes.find(({ id }) => id === selected) ?? at(nodes, 0);
-      const { commands, tour, shouldQuit, ...changes } = handleKey(key, this.#controls, {
-        ...summary,
-        node,
+      const {
         nodes,
+        selected,
+        summary,
         keyspace,
-      });
+        tour: page,
+      } = isTyping ? this.#snapshot : this.#takeSnapshot();
+      const node = nodes.find(({ id }) => id === selected) ?? at(nodes, 0);
+      const context = { ...summary, node, nodes, keyspace, isTouring: page !== undefined };
+      const { commands, tour, shouldQuit, ...changes } = handleKey(key, this.#controls, context);
       this.#controls = { ...this.#controls, notice: undefined, ...changes };
       if (shouldQuit === true) return this.#onQuit();
-      if (tour !== undefined) this.#steerTour(tour);
+      if (tour !== undefined) this.#operator.tour[tour]();
       for (const command of commands ?? []) void this.run(command);
     }
     void this.#publishNow();
@@ -92,17 +81,21 @@ export class Session {
 
   /** Carries out a command, and reports its result among the events. Never rejects. */
   async run(command: string): Promise<void> {
-    const parsed = parseCommand(command);
-    if (parsed.kind === 'error') return this.#notify(parsed.why, 'bad');
-    if (this.#pendingCount >= PENDING_COMMANDS_MAX)
-      return this.#notify(`${PENDING_COMMANDS_MAX} commands are still running. Wait for them to end.`, 'bad');
-    this.#pendingCount += 1;
-    try {
-      await this.#perform(parsed.act, command);
-    } catch (error) {
-      this.#reportFailure(parsed.act, command, error);
-    } finally {
-      this.#pendingCount -= 1;
+    const outcome = await this.#operator.run(command, (act) => {
+      if (act.kind === 'request' && act.request.kind !== 'get') this.#lastWrittenKey = act.request.key;
+      this.#notify(`${command} …`, 'muted');
+    });
+    if ('failure' in outcome) {
+      const remedy = this.#cluster.view().leader === 0 ? ' (No leader: press r to restart, h to heal.)' : '';
+      this.#notify(outcome.failure + remedy, 'bad');
+    } else if (outcome.act.kind === 'share') {
+      this.farewell = `To replay this run:\noxide-kv replay "${outcome.answer}"`;
+      this.#notify('The command that replays the run up to now is printed when you quit.', 'good');
+    } else if ((outcome.answer !== '' && outcome.act.kind !== 'undo') || outcome.act.kind === 'workload') {
+      // The cluster reports faults and changes as events of its own. Only answers and the load are added here.
+      const text = outcome.answer === '' ? command : `${command} → ${outcome.answer}`;
+      this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'action' });
+      if (outcome.act.kind === 'request' || outcome.act.kind === 'change') this.#notify(text, 'good');
     }
     await this.#publishNow();
   }
@@ -117,70 +110,23 @@ export class Session {
   async close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
     this.#listeners.clear();
-    await this.#stage.close();
-  }
-
-  async #perform(act: Act, command: string): Promise<void> {
-    if (act.kind === 'tour') return this.#steerTour('open');
-    if (act.kind === 'request' && act.request.kind !== 'get') this.#lastWrittenKey = act.request.key;
-    const isLengthy = act.kind === 'request' || act.kind === 'change';
-    if (isLengthy) this.#notify(`${command} …`, 'muted');
-    // The cluster reports faults and changes as events of its own. Only answers and the load are added here.
-    const { text } = await this.#stage.perform(act);
-    if (act.kind === 'share') {
-      this.farewell = `To replay this run:\noxide-kv replay "${text}"`;
-      this.#notify('The command that replays the run up to now is printed when you quit.', 'good');
-    } else if (act.kind === 'workload') {
-      this.#addAction(act.isOn ? `load: ${this.#stage.workload.rate} writes/s` : 'load: off', 'action');
-    } else if (text !== '' && act.kind !== 'undo') {
-      this.#addAction(`${command} → ${text}`, 'action');
-      if (isLengthy) this.#notify(`${command} → ${text}`, 'good');
-    }
-  }
-
-  #steerTour(action: NonNullable<KeyResult['tour']>): void {
-    const input = readTourInput(this.#stage);
-    if (action === 'leave') this.#tour = undefined;
-    else if (this.#tour === undefined) this.#tour = startTour(input);
-    else if (action === 'continue') this.#tour = continueTour(this.#tour, input);
-  }
-
-  #reportFailure(act: Act, command: string, error: unknown): void {
-    const isUncertain = act.kind === 'request' && act.request.kind !== 'get' && !hadNoEffect(error);
-    const outcome = isUncertain ? 'may or may not take effect' : 'failed';
-    const remedy =
-      this.#stage.cluster.view().leader === 0
-        ? ' A leader needs a quorum: press r to restart, h to heal.'
-        : '';
-    this.#addAction(`${command} ${outcome}`, 'bad');
-    this.#notify(`${command} ${outcome}: ${messageOf(error).replace(/\.?$/, '.')}${remedy}`, 'bad');
+    await this.#operator.stage.close();
   }
 
   #notify(text: string, tone: Tone): void {
     this.#controls = { ...this.#controls, notice: { text: makePrintable(text), tone } };
   }
 
-  #addAction(text: string, tone: Tone): void {
-    const { atMs } = this.#stage.cluster.view();
-    this.#timeline.addEvent({ atMs, node: 0, text: makePrintable(text), tone, isAction: true });
-  }
-
   #addEvent(event: ClusterEvent): void {
     const { atMs, node, kind } = event;
     if (BRANCHING_EVENTS.has(kind)) this.#timeline.rewind(atMs);
     const line = describeEvent(event);
-    if (line === undefined) return;
-    const { text, tone } = line;
-    this.#timeline.addEvent({ atMs, node, text: makePrintable(text), tone, isAction: tone === 'action' });
+    if (line !== undefined) this.#timeline.addEvent({ ...line, atMs, node });
   }
 
   /** Reads the keys first, so that one frame shows a write in the logs and in the keyspace. A slow replica delays one frame only. */
   async #tick(timer: NodeJS.Timeout): Promise<void> {
-    if (!this.#isReading) {
-      this.#isReading = true;
-      await this.#readKeyspace();
-      this.#isReading = false;
-    }
+    await this.#readKeyspace();
     this.#publish();
     // The next interval begins once React has drawn the frame, so that a slow machine has time left for the cluster.
     queueMicrotask(() => timer.refresh());
@@ -190,7 +136,7 @@ export class Session {
     const { filter, scroll } = this.#controls;
     const pinnedKey = this.#lastWrittenKey;
     const count = this.#keyRowCount - (this.#snapshot.keyspace.pinned === undefined ? 0 : 1);
-    await this.#keyspace.update(this.#stage.cluster.view(), { filter, offset: scroll, count, pinnedKey });
+    await this.#keyspace.update({ filter, offset: scroll, count, pinnedKey });
   }
 
   /** Shows what the user has done at once, and its effect on the visible keys as soon as they are read. */
@@ -205,16 +151,13 @@ export class Session {
   #publish(): void {
     if (this.#listeners.size === 0) return;
     const snapshot = this.#takeSnapshot();
-    const json = JSON.stringify(snapshot);
-    if (json === this.#snapshotJson) return;
+    if (isDeepStrictEqual(snapshot, this.#snapshot)) return;
     this.#snapshot = snapshot;
-    this.#snapshotJson = json;
     for (const listener of this.#listeners) listener();
   }
 
   #takeSnapshot(): Snapshot {
-    const view = this.#stage.cluster.view();
-    this.#tour &&= observeTour(this.#tour, readTourInput(this.#stage));
+    const view = this.#cluster.view();
     const controls = this.#controls;
     const nodes = summarizeNodes(view);
     const selected =
@@ -223,13 +166,13 @@ export class Session {
     return {
       controls,
       selected,
-      summary: summarizeCluster(view, nodes, this.#stage),
+      summary: summarizeCluster(view, this.#operator.stage),
       nodes,
-      keyspace: summarizeKeyspace(this.#keyspace.current),
+      keyspace: this.#keyspace.current,
       events: this.#timeline.listEvents(view.atMs),
       throughput: this.#timeline.listThroughput(view.atMs),
-      tour: this.#tour && describeTour(this.#tour),
-      inspected: controls.page === 'details' ? view.nodes.find(({ id }) => id === selected) : undefined,
+      tour: this.#operator.tour.observe(),
+      inspected: controls.page === 'details' ? findNode(view, selected) : undefined,
     };
   }
 }

@@ -4,13 +4,9 @@ import { isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
 import type { HistorySummary, Stage } from '../../sim/script/executor.ts';
 import type { ShownView, TimeView } from '../../sim/time-travel/view.ts';
-import type { EventTone } from './event-text.ts';
-import type { KeyspaceRow, KeyspaceView } from './keyspace.ts';
-import { makePrintable } from './text.ts';
+import type { EventText } from './event-text.ts';
+import type { KeyspaceView } from './keyspace.ts';
 import type { TourPage } from './tour.ts';
-
-/** The mood of a text, which the theme turns into a colour. `action` marks what the user did. */
-export type Tone = EventTone | 'muted';
 
 /** One frame of the dashboard. All texts in it are printable, except those of `inspected`. */
 export interface Snapshot {
@@ -19,14 +15,14 @@ export interface Snapshot {
   readonly selected: number;
   readonly summary: Summary;
   readonly nodes: readonly NodeSummary[];
-  readonly keyspace: KeyspaceSummary;
+  readonly keyspace: KeyspaceView;
   readonly events: readonly EventLine[];
   /** The writes that were committed in each of the last seconds, oldest first. */
   readonly throughput: readonly number[];
   /** The selected node, while its details are open. */
   readonly inspected: NodeView | undefined;
   /** The page of the guided tour, while it runs. */
-  readonly tour?: TourPage | undefined;
+  readonly tour: TourPage | undefined;
 }
 
 /** What the user has chosen, opened and typed. */
@@ -35,23 +31,18 @@ export interface Controls {
   readonly chosen: number | undefined;
   /** The page that covers the panels. */
   readonly page: 'details' | 'menu' | 'help' | undefined;
-  readonly menuIndex: number;
   /** The line that is being typed. */
   readonly input: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
   /** The keyspace shows the keys that contain `filter`, from the position `scroll` on. */
   readonly filter: string;
   readonly scroll: number;
   /** A message that stays until the next key. */
-  readonly notice: { readonly text: string; readonly tone: Tone } | undefined;
+  readonly notice: EventText | undefined;
 }
 
 /** The state of the cluster as a whole. */
-export interface Summary extends HistorySummary {
-  readonly health: 'healthy' | 'degraded' | 'leaderless';
-  readonly leader: number;
-  readonly term: number;
-  readonly runningCount: number;
-  readonly quorum: number;
+export interface Summary
+  extends HistorySummary, Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
   /** The `host:port` of a running node; empty without client ports. */
   readonly clientAddress: string;
   /** The writes per second that the load sends. */
@@ -85,47 +76,17 @@ export interface NodeSummary {
   readonly progress: { readonly matchIndex: number; readonly nextIndex: number } | undefined;
 }
 
-/** The visible part of the keyspace. */
-export interface KeyspaceSummary {
-  readonly rows: readonly KeyRow[];
-  /** The last key that the user wrote, unless it is among the rows. */
-  readonly pinned: KeyRow | undefined;
-  /** The position of the first row among the keys that match the filter, and the number of those keys. */
-  readonly offset: number;
-  readonly matchCount: number;
-  /** Whether more than `matchCount` keys match. */
-  readonly isCut: boolean;
-}
-
-export interface KeyRow {
-  readonly key: string;
-  /** The newest value; undefined if the key is deleted. */
-  readonly value: string | undefined;
-  /** The replicas that differ, with their own values. Normal lag is no difference. */
-  readonly differences: readonly { readonly node: number; readonly value: string | undefined }[];
-  /** The nodes whose value cannot be read. */
-  readonly unreadable: readonly number[];
-  /** Whether this is the last key that the user wrote. */
-  readonly isPinned: boolean;
-}
-
-export interface EventLine {
+export interface EventLine extends EventText {
   readonly atMs: number;
   /** The node; 0 for the user or the whole cluster. */
   readonly node: number;
-  readonly text: string;
-  readonly tone: Tone;
-  /** Whether the line reports an action of the user. */
-  readonly isAction: boolean;
 }
 
-/** Summarizes a cluster, given the summaries of its nodes. */
-export function summarizeCluster(view: ShownView, nodes: readonly NodeSummary[], stage: Stage): Summary {
+/** Summarizes a cluster, and what the clients of a stage have seen of it. */
+export function summarizeCluster(view: ShownView, stage: Stage): Summary {
   const { leader, term, runningCount, quorum, time, atMs } = view;
-  const hasFaults = nodes.some(({ faults }) => faults.length > 0);
   return {
     ...stage.summary,
-    health: leader === 0 ? 'leaderless' : hasFaults ? 'degraded' : 'healthy',
     leader,
     term,
     runningCount,
@@ -140,7 +101,7 @@ export function summarizeCluster(view: ShownView, nodes: readonly NodeSummary[],
 
 /** Summarizes the members of a cluster. Nodes that were removed are left out. */
 export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
-  const leader = view.nodes.find(({ id }) => id === view.leader)?.status?.raft;
+  const leader = findNode(view, view.leader)?.status?.raft;
   const members = view.nodes.filter(({ standing, state }) => standing !== 'none' || state !== 'stopped');
   return members.map((node) => {
     const { id, state, threadId, status } = node;
@@ -168,28 +129,21 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
   });
 }
 
-/** Makes a window of the keyspace printable, and keeps only the values of replicas that differ. */
-export function summarizeKeyspace({ rows, pinned, offset, matching, isCut }: KeyspaceView): KeyspaceSummary {
-  const isPinnedListed = rows.some(({ isPinned }) => isPinned);
-  return {
-    rows: rows.map(summarizeKey),
-    pinned: pinned === undefined || isPinnedListed ? undefined : summarizeKey(pinned),
-    offset,
-    matchCount: matching,
-    isCut,
-  };
+/** Returns undefined for a node that was removed, and for the id 0. */
+export function findNode(view: ClusterView, id: number): NodeView | undefined {
+  return view.nodes.find((node) => node.id === id);
 }
 
-function summarizeKey({ key, value, replicas, isPinned }: KeyspaceRow): KeyRow {
-  return {
-    key: makePrintable(key),
-    value: value && makePrintable(value),
-    differences: replicas
-      .filter(({ state }) => state === 'different')
-      .map((own) => ({ node: own.node, value: own.value && makePrintable(own.value) })),
-    unreadable: replicas.filter(({ state }) => state === 'unknown').map(({ node }) => node),
-    isPinned,
-  };
+/** Returns the term of an index that a log contains, given the first entry of each term; undefined if it is older than those. */
+export function findTerm(terms: readonly LogPosition[], index: number): number | undefined {
+  return terms.findLast((start) => start.index <= index)?.term;
+}
+
+/** Whether a node is isolated, or on a side of a partition that has no majority of the voters. */
+export function isInMinority({ nodes, quorum }: ClusterView, { cut, group }: NodeView): boolean {
+  const voters = nodes.filter(({ standing }) => standing !== 'none' && !isLearner(standing));
+  const isPartitioned = nodes.some((other) => other.group !== group);
+  return cut || (isPartitioned && voters.filter((other) => other.group === group).length < quorum);
 }
 
 function findRole({ state, standing, status }: NodeView): NodeSummary['role'] {
@@ -197,11 +151,9 @@ function findRole({ state, standing, status }: NodeView): NodeSummary['role'] {
   return isLearner(standing) ? 'learner' : (status?.raft.role ?? 'follower');
 }
 
-function listFaults(node: NodeView, { nodes, links, quorum }: ClusterView): readonly string[] {
+function listFaults(node: NodeView, view: ClusterView): readonly string[] {
   const { id, state, cut, group, hardware, status } = node;
-  const voters = nodes.filter(({ standing }) => standing !== 'none' && !isLearner(standing));
-  const isPartitioned = nodes.some((other) => other.group !== group);
-  const isInMinority = isPartitioned && voters.filter((other) => other.group === group).length < quorum;
+  const { nodes, links } = view;
   const outgoing = links.filter(({ from }) => from === id);
   const isLinkCut = outgoing.some(
     ({ to, blocked }) =>
@@ -210,7 +162,7 @@ function listFaults(node: NodeView, { nodes, links, quorum }: ClusterView): read
   const { disk, clock } = hardware;
   return [
     state !== 'running' && state,
-    cut ? 'isolated' : isInMinority && 'minority',
+    cut ? 'isolated' : isInMinority(view, node) && 'minority',
     disk === 'healthy'
       ? status !== undefined && status.storage !== 'ok' && `disk ${status.storage}`
       : `disk ${disk}`,

@@ -1,6 +1,7 @@
 /** The recent past of a cluster, in bounded memory: its events, and how many writes it has committed in each second. */
 import type { ShownView } from '../../sim/time-travel/view.ts';
 import type { EventLine } from './snapshot.ts';
+import { makePrintable } from './text.ts';
 
 const EVENTS_MAX = 500;
 const SECONDS_MAX = 300;
@@ -15,12 +16,13 @@ export class Timeline {
   /** The revision of the store at the end of each second. It counts the writes of other programs too. */
   readonly #revisions = new Map<number, number>();
 
-  addEvent(event: EventLine): void {
-    const sinceAction = this.#events.slice(this.#events.findLastIndex(({ isAction }) => isAction) + 1);
+  addEvent(line: EventLine): void {
+    const event = { ...line, text: makePrintable(line.text) };
+    const sinceAction = this.#events.slice(this.#events.findLastIndex(({ tone }) => tone === 'action') + 1);
     const isRepeat = sinceAction
       .slice(-REPEATS_WITHIN)
       .some(({ node, text }) => node === event.node && text === event.text);
-    if (isRepeat && !event.isAction) return;
+    if (isRepeat && event.tone !== 'action') return;
     // Nodes report their events with a delay.
     this.#events = [...this.#events, event].toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
   }

@@ -1,21 +1,12 @@
 /** What the steps of the tour share: questions about a view, and prompts that lead the user back to a healthy cluster. */
-import type { LogCell, NodeView } from '../../cluster/view.ts';
+import type { NodeView } from '../../cluster/view.ts';
+import type { Stage } from '../../sim/script/executor.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
+import { findNode, findTerm } from './snapshot.ts';
 
 export interface TourInput {
   readonly view: ShownView;
-  /** The rate of the background load; 0 while it is off. */
-  readonly writesPerSecond: number;
-  /** The nodes that have lost their data directory. */
-  readonly wiped: readonly number[];
-}
-
-/** What a step remembers while it waits. */
-export interface Memory {
-  /** The last view before the user's action. */
-  readonly before: ShownView;
-  /** The entry of the user's write, once the leader has reported it. */
-  readonly entry?: LogCell;
+  readonly stage: Stage;
 }
 
 /** A request to the user or, without a command, a note on what the tour waits for. */
@@ -24,11 +15,6 @@ export interface Prompt {
   readonly command?: string;
   /** The hotkeys that do the same as the command, if there are any. */
   readonly keys?: string;
-}
-
-/** Returns undefined for a node that was removed, and for the id 0. */
-export function findNode(view: ShownView, id: number): NodeView | undefined {
-  return view.nodes.find((node) => node.id === id);
 }
 
 /** The voters of the newest configuration, running or not. */
@@ -41,15 +27,6 @@ export function listRunningVoters(view: ShownView): readonly NodeView[] {
   return listVoters(view).filter(({ state }) => state === 'running');
 }
 
-/** The running voters on the same side of a partition as `node`, including itself. */
-export function listSide(view: ShownView, node: NodeView): readonly NodeView[] {
-  return listRunningVoters(view).filter((other) => isSameSide(node, other));
-}
-
-function isSameSide(a: NodeView | undefined, b: NodeView | undefined): boolean {
-  return a === b || (a?.cut === false && b?.cut === false && a.group === b.group);
-}
-
 /** The status of the leader, once it has committed an entry of its own term (§5.4.2) and no voter knows a later term. */
 export function findLeader(view: ShownView): NodeView['status'] {
   const status = findNode(view, view.leader)?.status;
@@ -60,20 +37,9 @@ export function findLeader(view: ShownView): NodeView['status'] {
     return undefined;
   const { term, commit, last } = status.raft;
   // The last entry may be in a snapshot only.
-  return (commit === last.index ? last.term : findTerm(status, commit)) === term ? status : undefined;
-}
-
-/** Whether a running node follows the present leader, or is that leader. */
-export function isFollowing(view: ShownView, { state, status }: NodeView): boolean {
-  const leader = findLeader(view)?.raft;
-  if (leader === undefined || state !== 'running') return false;
-  return status?.raft.leader === leader.id && status.raft.term === leader.term;
-}
-
-/** The term of an entry in a node's log; undefined if the log does not contain that index. */
-export function findTerm(status: NodeView['status'], index: number): number | undefined {
-  if (status === undefined || index > status.raft.last.index) return undefined;
-  return status.local.terms.findLast((start) => start.index <= index)?.term;
+  return (commit === last.index ? last.term : findTerm(status.local.terms, commit)) === term
+    ? status
+    : undefined;
 }
 
 /** `n1, n2 and n3`. */
@@ -87,80 +53,53 @@ export function askOnNode(text: string, command: string, id: number, key: string
   return id > 9 ? { text, command } : { text, command, keys: `${id} to select n${id}, then ${key}` };
 }
 
-/** A prompt to crash a node, with `text` as the reason. */
-export function askToCrash(text: string, id: number): Prompt {
-  return askOnNode(text, `crash n${id}`, id, 'c');
-}
-
-/** A prompt to restart a node, with `text` as the reason. */
-export function askToRestart(text: string, id: number): Prompt {
-  return askOnNode(text, `restart n${id}`, id, 'r');
-}
-
-/** A prompt to heal all links, with `text` as the reason. */
-export function askToHeal(text: string): Prompt {
-  return { text, command: 'heal', keys: 'h' };
-}
-
-/** Asks for more voters if the cluster cannot survive a crash. */
-export function checkSize(input: TourInput): Prompt | undefined {
-  const { view } = input;
-  const { length } = listVoters(view);
-  if (length >= 3) return undefined;
-  const fault = checkFaults(input);
-  if (fault !== undefined) return fault;
-  const text = `The tour needs at least 3 voting nodes, and this cluster has ${length}: after one crash no majority would be left.`;
-  if (view.isJoint || view.nodes.some(({ standing }) => standing === 'none' || standing === 'promoting'))
-    return { text: `${text} Waiting for a change of members to end.` };
-  return { text: `${text} Start the demo again with --nodes 5, or add a node now.`, command: 'add' };
-}
-
-/** The faults that belong to a step, and need no repair. */
-export interface Expected {
-  readonly crashed?: (id: number) => boolean;
-  readonly partition?: boolean;
-}
-
-/** Asks the user to repair the first fault that the step does not expect; undefined if there is none. */
-export function checkFaults({ view, wiped }: TourInput, expected: Expected = {}): Prompt | undefined {
-  const isPartitionOnly = view.links.every(
-    ({ from, to }) => !isSameSide(findNode(view, from), findNode(view, to)),
-  );
-  if (view.links.length > 0 && !(expected.partition === true && isPartitionOnly))
-    return askToHeal('Some links are cut, slow or lossy. Heal the network to go on.');
-  const voters = listVoters(view);
-  for (const { id, state, hardware } of voters.filter((node) => !wiped.includes(node.id))) {
-    if (hardware.disk !== 'healthy')
-      return {
-        text: `The disk of n${id} is ${hardware.disk}. Repair it to go on.`,
-        command: `disk n${id} healthy`,
-      };
-    if (hardware.clock !== 'right')
-      return { text: `The clock of n${id} is wrong. Set it right to go on.`, command: `clock n${id} right` };
-    if (state === 'frozen') return askOnNode(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
-    if ((state === 'crashed' || state === 'stopped') && expected.crashed?.(id) !== true)
-      return askToRestart(`n${id} is down. Restart it to go on.`, id);
-  }
-  const lost = voters.find(({ id }) => wiped.includes(id));
-  if (lost === undefined) return undefined;
-  if (voters.filter(({ id }) => !wiped.includes(id)).length < view.quorum)
+/** Asks the user to repair the first fault of a link or a voter; undefined if there is none. */
+export function checkFaults(
+  { view, stage }: TourInput,
+  mayBeDown: readonly NodeView[] = [],
+): Prompt | undefined {
+  if (view.links.length > 0)
     return {
-      text: 'Too many nodes have lost their data: no majority is left. Quit, and start a new cluster.',
+      text: 'Some links are cut, slow or lossy. Heal the network to go on.',
+      command: 'heal',
+      keys: 'h',
     };
-  const text = `n${lost.id} has lost its data, so the others refuse it. Replace it by a new node to go on.`;
-  const down = voters.find(({ id, state }) => state === 'crashed' && !wiped.includes(id));
-  if (down !== undefined) return askToRestart(`n${down.id} is down. Restart it to go on.`, down.id);
-  return { text, command: `replace n${lost.id}` };
+  const wiped = stage.cluster.nodes.find(
+    ({ id, isWiped }) => isWiped && findNode(view, id)?.standing === 'voter',
+  );
+  for (const { id, state, hardware } of listVoters(view).filter((node) => node.id !== wiped?.id)) {
+    if (hardware.disk !== 'healthy')
+      return { text: `The disk of n${id} is ${hardware.disk}. Repair it.`, command: `disk n${id} healthy` };
+    if (hardware.clock !== 'right')
+      return { text: `The clock of n${id} is wrong. Set it right.`, command: `clock n${id} right` };
+    if (state === 'frozen') return askOnNode(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
+    if ((state === 'crashed' || state === 'stopped') && !mayBeDown.some((node) => node.id === id))
+      return askOnNode(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
+  }
+  return wiped && { text: `n${wiped.id} has lost its data. Replace it.`, command: `replace n${wiped.id}` };
 }
 
-/** Like {@link checkFaults}, and then waits until all running voters follow one leader. */
-export function checkHealth(input: TourInput, expected: Expected = {}): Prompt | undefined {
+/** Like {@link checkFaults}, and then waits until at least three voters, as far as they run, follow one leader. */
+export function checkHealth(input: TourInput, mayBeDown: readonly NodeView[] = []): Prompt | undefined {
   const { view } = input;
-  const fault = checkFaults(input, expected);
+  const fault = checkFaults(input, mayBeDown);
   if (fault !== undefined) return fault;
-  if (findLeader(view) === undefined) return { text: 'Waiting for the nodes to elect a leader.' };
-  if (view.isJoint) return { text: 'Waiting for a change of members to end.' };
-  const late = listVoters(view).filter((node) => node.state !== 'crashed' && !isFollowing(view, node));
+  const leader = findLeader(view)?.raft;
+  if (leader === undefined) return { text: 'Waiting for the nodes to elect a leader.' };
+  const voters = listVoters(view);
+  const isGrowing = view.nodes.some(({ standing }) => standing === 'none' || standing === 'promoting');
+  if (view.isJoint || (voters.length < 3 && isGrowing))
+    return { text: 'Waiting for a change of members to end.' };
+  if (voters.length < 3)
+    return {
+      text: `The tour needs at least 3 voting nodes, and this cluster has ${voters.length}.`,
+      command: 'add',
+    };
+  const late = voters.filter(
+    ({ state, status }) =>
+      state === 'starting' ||
+      (state === 'running' && (status?.raft.leader !== leader.id || status.raft.last.term !== leader.term)),
+  );
   return late.length === 0
     ? undefined
     : { text: `Waiting for ${formatNodes(late)} to hear from the leader.` };

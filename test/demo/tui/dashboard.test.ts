@@ -2,7 +2,7 @@
 import { describe, expect, test, vi } from 'vitest';
 import { HOTKEYS, MENU } from '../../../src/demo/tui/actions.ts';
 import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
-import { chooseColumns, readSlot } from '../../../src/demo/tui/log-window.ts';
+import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
 import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/snapshot.ts';
 import { makePrintable, measure } from '../../../src/demo/tui/text.ts';
 import { Timeline } from '../../../src/demo/tui/timeline.ts';
@@ -215,6 +215,16 @@ describe('the keyspace', () => {
     await shows(/› mine[^\n]*\n│ key2340/);
   });
 
+  test.each([9, 10, 12, 16])('keeps the headings of %i replicas apart at 80 columns', async (count) => {
+    const { session, draw } = await openSession(1);
+    await draw(SMALL);
+    const nodes = Array.from({ length: count }, (_, i) => ({ ...createNode(2, 2), id: i + 1 }));
+    const size = { width: 80, height: 40 };
+    const frame = drawScreen({ ...session.getSnapshot(), nodes }, size);
+    expect(frame).toMatch(new RegExp(`key +value +${nodes.map(({ id }) => `n?${id}`).join(' +')} │`));
+    expectWellFormed(frame, size);
+  });
+
   test('shows the value of a replica that differs', async () => {
     const { type, draw } = await openSession(3);
     await type(':set x old\r');
@@ -259,14 +269,10 @@ describe('the logs', () => {
         }
   });
 
-  test('tell compacted, committed, uncommitted and missing entries apart', () => {
-    const node = { ...createNode(5, 6, 6), firstIndex: 5 };
-    expect([4, 5, 6, 7].map((index) => readSlot(node, index))).toEqual([
-      { kind: 'compacted' },
-      { kind: 'committed', term: 1 },
-      { kind: 'uncommitted', term: 2 },
-      { kind: 'missing' },
-    ]);
+  test('tell compacted, committed, uncommitted and missing entries apart', async () => {
+    const { session } = await openSession(1);
+    const nodes = [{ ...createNode(5, 6, 6), firstIndex: 5 }];
+    expect(drawScreen({ ...session.getSnapshot(), nodes }, LARGE)).toContain('░░░  1 ▌(2)  · ');
   });
 
   test('show no follower ahead of its leader when it has reported later', async () => {
@@ -298,6 +304,6 @@ test('a session publishes nothing while nothing changes', async () => {
 test('the timeline drops repeated events, but no action', () => {
   const timeline = new Timeline();
   for (const [atMs, text] of ['a', 'a', 'crash', 'crash', 'a'].entries())
-    timeline.addEvent({ atMs, node: 1, text, tone: 'plain', isAction: text === 'crash' });
+    timeline.addEvent({ atMs, node: 1, text, tone: text === 'crash' ? 'action' : 'plain' });
   expect(timeline.listEvents(Infinity).map(({ text }) => text)).toEqual(['a', 'crash', 'crash', 'a']);
 });

@@ -1,31 +1,34 @@
 /** The window of the keyspace, on real and simulated clusters. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import {
-  Keyspace,
-  type KeyspaceRow,
-  type KeyspaceView,
-  type KeyspaceWindow,
-} from '../../../src/demo/tui/keyspace.ts';
+import { Keyspace, type KeyspaceView, type KeyspaceWindow } from '../../../src/demo/tui/keyspace.ts';
 import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { converged, started, until } from '../../cluster/support.ts';
 
 const TOP: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
-/** `x=2 = = 1`: the newest value, then each replica: `=` the same, `~` lagging, `?` unknown, else its own value. */
-function formatRow({ key, value, replicas }: KeyspaceRow): string {
-  const signs = { same: '=', lagging: '~', unknown: '?', different: undefined };
-  return [`${key}=${value ?? '-'}`, ...replicas.map((each) => signs[each.state] ?? each.value ?? '-')].join(
-    ' ',
-  );
+/** `x=2 = = 1`: the newest value, then each of three replicas: `=` no difference, `?` unknown, else its own value. */
+function formatRows({ rows, unreadable }: KeyspaceView): readonly string[] {
+  return rows.map(({ key, value, differences }) => {
+    const replicas = [1, 2, 3].map((id) => {
+      const own = differences.find(({ node }) => node === id);
+      return own === undefined ? (unreadable.includes(id) ? '?' : '=') : (own.value ?? '-');
+    });
+    return [`${key}=${value ?? '-'}`, ...replicas].join(' ');
+  });
 }
 
-function read(cluster: ShownCluster, window: Partial<KeyspaceWindow> = {}): Promise<KeyspaceView> {
-  return new Keyspace(cluster).update(cluster.view(), { ...TOP, ...window });
+async function read(
+  cluster: ShownCluster,
+  window: Partial<KeyspaceWindow> = {},
+  keyspace = new Keyspace(cluster),
+): Promise<KeyspaceView> {
+  await keyspace.update({ ...TOP, ...window });
+  return keyspace.current;
 }
 
 async function readRows(cluster: ShownCluster): Promise<readonly string[]> {
-  return (await read(cluster)).rows.map(formatRow);
+  return formatRows(await read(cluster));
 }
 
 /** Three simulated nodes that n1 leads. Time stands still between the calls. */
@@ -56,7 +59,7 @@ describe('a simulated cluster', () => {
     await settle();
     const stale = ['gone=- = = 1', 'new=2 = = -', 'x=2 = = 1'];
     expect(await readRows(cluster)).toEqual(stale);
-    expect(await read(cluster)).toMatchObject({ total: 2, matching: 3 });
+    expect(await read(cluster)).toMatchObject({ matchCount: 3 });
     await cluster.node(3).crash();
     expect(await readRows(cluster)).toEqual(stale);
     await cluster.node(3).wipe();
@@ -73,7 +76,9 @@ describe('a simulated cluster', () => {
     const written = client.set('x', '1');
     for (let i = 0; i < 400; i++) {
       await cluster.time.runFor(0.5, () => false);
-      for (const row of (await read(cluster)).rows) for (const { state } of row.replicas) seen.add(state);
+      const revisions = new Set(cluster.view().nodes.map(({ status }) => status?.revision));
+      seen.add(revisions.size > 1 ? 'lagging' : 'same');
+      expect((await read(cluster)).rows.flatMap(({ differences }) => differences)).toEqual([]);
     }
     await written;
     expect([...seen].toSorted()).toEqual(['lagging', 'same']);
@@ -96,14 +101,14 @@ describe('a simulated cluster', () => {
     const { cluster, client, complete, settle } = await simulate();
     await complete(client.set('x', '1'));
     await settle();
-    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matching: 1, isCut: false });
+    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 1, isCut: false });
     // The keys of this store never end.
     let count = 0;
     vi.spyOn(cluster, 'readKeyspace').mockImplementation(async () => {
       const key = `${count++}`.padEnd(1024 * 1024, 'x');
       return { values: [], keys: [key], next: key };
     });
-    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matching: 16, isCut: true });
+    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 16, isCut: true });
   });
 
   test('reads nothing while nothing changes, and keeps its rows when all nodes are down', async () => {
@@ -111,13 +116,13 @@ describe('a simulated cluster', () => {
     await complete(client.set('x', '1'));
     await settle();
     const keyspace = new Keyspace(cluster);
-    const first = await keyspace.update(cluster.view(), TOP);
+    const first = await read(cluster, {}, keyspace);
     const reads = vi.spyOn(cluster, 'readKeyspace');
     await settle();
-    expect(await keyspace.update(cluster.view(), TOP)).toBe(first);
+    expect(await read(cluster, {}, keyspace)).toBe(first);
     expect(reads).not.toHaveBeenCalled();
     for (const node of cluster.nodes) await node.crash();
-    expect((await keyspace.update(cluster.view(), TOP)).rows.map(formatRow)).toEqual(['x=1 = = =']);
+    expect(formatRows(await read(cluster, {}, keyspace))).toEqual(['x=1 = = =']);
   });
 });
 
@@ -136,19 +141,18 @@ describe('a real cluster', () => {
         cluster.view().nodes.every(({ status }) => status?.keys === 2501),
       );
       const keyspace = new Keyspace(cluster);
-      const show = (window: Partial<KeyspaceWindow>) =>
-        keyspace.update(cluster.view(), { ...TOP, count: 2, ...window });
+      const show = (window: Partial<KeyspaceWindow>) => read(cluster, { count: 2, ...window }, keyspace);
       const top = await show({ pinnedKey: 'k2000' });
-      expect(top).toMatchObject({ total: 2501, matching: 2501, pinned: { key: 'k2000', value: 'v' } });
-      expect(top.rows.map(formatRow)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);
+      expect(top).toMatchObject({ matchCount: 2501, pinned: { key: 'k2000', value: 'v' } });
+      expect(formatRows(top)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);
       expect(await show({ offset: 1000 })).toMatchObject({ rows: [{ key: 'k0999' }, { key: 'k1000' }] });
       expect(await show({ offset: 9999 })).toMatchObject({ offset: 2499, rows: [{}, { key: 'k2499' }] });
       expect(await show({ filter: '499', offset: 1 })).toMatchObject({
-        matching: 3,
+        matchCount: 3,
         rows: [{ key: 'k1499' }, {}],
       });
-      expect(await show({ filter: 'ö' })).toMatchObject({ matching: 1 });
-      expect(await show({ filter: 'none' })).toMatchObject({ matching: 0, rows: [] });
+      expect(await show({ filter: 'ö' })).toMatchObject({ matchCount: 1 });
+      expect(await show({ filter: 'none' })).toMatchObject({ matchCount: 0, rows: [] });
     },
   );
 

@@ -1,14 +1,7 @@
 /** A user who takes the tour on a simulated cluster. */
 import { expect, onTestFinished } from 'vitest';
-import {
-  type Tour,
-  type TourPage,
-  continueTour,
-  describeTour,
-  observeTour,
-  readTourInput,
-  startTour,
-} from '../../../src/demo/tui/tour.ts';
+import { wrapPage } from '../../../src/demo/tui/components/tour.tsx';
+import { Tour, type TourPage } from '../../../src/demo/tui/tour.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
@@ -22,22 +15,24 @@ export class Learner {
   /** The explanations that were read, by step. */
   readonly read: string[] = [];
   readonly typed: string[] = [];
-  tour: Tour | undefined;
+  readonly tour: Tour;
 
   constructor(stage: Stage) {
     this.stage = stage;
+    this.tour = new Tour(stage);
   }
 
   get page(): TourPage {
-    return describeTour(defined(this.tour, 'a running tour'));
+    return defined(this.tour.observe(), 'a running tour');
+  }
+
+  /** The index of the present step; Infinity after the tour. */
+  get step(): number {
+    return Number(/\d/.exec(this.tour.observe()?.title ?? '')?.[0] ?? Infinity) - 1;
   }
 
   get leader(): number {
     return this.stage.cluster.view().leader;
-  }
-
-  start(): void {
-    this.tour = startTour(readTourInput(this.stage));
   }
 
   /** Begins a command, and lets time pass. A change of members is awaited. */
@@ -55,38 +50,30 @@ export class Learner {
   async wait(ms = 100): Promise<void> {
     for (let passedMs = 0; passedMs < ms; passedMs += 100) {
       await this.stage.time.runFor(100, () => false);
-      this.tour &&= observeTour(this.tour, readTourInput(this.stage));
+      this.tour.observe();
     }
   }
 
   /** Does what the page says. */
   async obey(): Promise<void> {
-    const { step } = defined(this.tour, 'a running tour');
-    const { kind, text, command } = this.page;
-    expect(countLines(text, 75), text).toBeLessThanOrEqual(5);
+    const { step, page } = this;
+    const { next, text, command } = page;
+    expect(wrapPage(page, 79).length, text).toBeLessThanOrEqual(5);
     expect(text).not.toMatch(/undefined|NaN|n0\b/);
-    if (kind !== 'explanation')
+    if (next === 'skip')
       return await (command === undefined || command === 'run' ? this.wait() : this.type(command));
     this.read[step] = `${this.read[step] ?? ''}${text}\n`;
-    this.next();
-  }
-
-  next(): void {
-    this.tour &&= continueTour(this.tour, readTourInput(this.stage));
+    this.tour.turnPage();
   }
 
   /** Obeys until the tour has ended, or has reached the step with this index. */
   async follow(untilStep = Infinity): Promise<void> {
-    for (let turn = 0; this.tour !== undefined && this.tour.step < untilStep; turn++) {
+    for (let turn = 0; this.step < untilStep; turn++) {
       if (turn === TURNS_MAX)
         throw new Error(`Stuck at ${JSON.stringify(this.page)} after ${this.typed.join(', ')}`);
       await this.obey();
     }
   }
-}
-
-function countLines(text: string, width: number): number {
-  return text.match(new RegExp(`\\S.{0,${width - 1}}(?= |$)`, 'g'))?.length ?? 0;
 }
 
 /** Starts a cluster that stops with the test, types the commands, and then starts the tour. */
@@ -99,6 +86,6 @@ export async function sitDown(nodes: number, seed: number, ...commands: readonly
   });
   await learner.wait(1000);
   for (const command of commands) await learner.type(command);
-  learner.start();
+  learner.tour.open();
   return learner;
 }

@@ -40,7 +40,7 @@ test('reports events, answers and the status as sentences', async () => {
   await ask('crash n2', /^crash n2: done\.$/m);
   await ask('isolate n3', /done/);
   const status = await ask('status', /Acknowledged writes: 1\. The history is linearizable\./);
-  expect(status).toMatch(/^n1 is leader in term 1, .*\nn2 is crashed.*\nn3 is follower .*isolated/m);
+  expect(status).toMatch(/^n1 is leader in term 1, .*\nn2 is down .*crashed.*\nn3 is follower .*isolated/m);
   await ask('set color blue via n1', /Time is paused/);
   await ask('run 1s', /^set color blue via n1 has an unknown outcome: [^]*run 1s: done/m);
 });

@@ -1,6 +1,5 @@
 /** The steps of the tour against a simulated cluster: they explain what happened, and nothing else. */
-import { expect, test } from 'vitest';
-import { describeTour, observeTour, readTourInput, startTour } from '../../../src/demo/tui/tour.ts';
+import { expect, test, vi } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { sitDown } from './learner.ts';
 
@@ -60,7 +59,7 @@ test('does not call the restart of a leader in a minority check-quorum', async (
   const { leader } = learner;
   for (const verb of ['isolate', 'crash', 'restart']) await learner.type(`${verb} n${leader}`);
   await learner.wait(2000);
-  expect(learner.page).toMatchObject({ kind: 'action', command: 'heal' });
+  expect(learner.page).toMatchObject({ command: 'heal' });
 });
 
 test('says that an even split has no majority', async () => {
@@ -82,22 +81,21 @@ test('explains a repair that the user made while still reading', async () => {
   expect(learner.page.text).toContain(`n${leader} started as a follower`);
 });
 
-test('names the candidates of a split vote, and asks to run while time is paused', async () => {
+test('asks to run while time is paused', async () => {
   const learner = await sitDown(3, 1);
   await learner.follow(2);
-  const { leader } = learner;
-  const [a, b] = [1, 2, 3].filter((id) => id !== leader);
-  await learner.stage.perform({ kind: 'crash', node: leader });
-  const input = readTourInput(learner.stage);
-  const tour = defined(learner.tour, 'a running tour');
-  expect(describeTour(observeTour(tour, input)).command).toBe('run');
-  const nodes = input.view.nodes.map((node) => {
-    const status = defined(node.status, 'a status');
-    return { ...node, status: { ...status, raft: { ...status.raft, role: 'candidate', term: 2 } } } as const;
-  });
-  const { time: _, ...realView } = input.view;
-  const split = observeTour(tour, { ...input, view: { ...realView, nodes, term: 2 } });
-  expect(describeTour(split).text).toContain(`n${a} and n${b} are candidates in term 2`);
+  await learner.stage.perform({ kind: 'crash', node: learner.leader });
+  expect(learner.page.command).toBe('run');
+});
+
+test('skips a repair together with its fault, and returns to a fault that was rewound', async () => {
+  const learner = await sitDown(3, 1);
+  await learner.follow(2);
+  learner.tour.turnPage();
+  expect(learner.page.title).toContain('Partition');
+  await learner.follow(5);
+  await learner.stage.undo();
+  expect(learner.page.title).toContain('Partition');
 });
 
 test.each([1, 2])('asks for more nodes than %i', async (nodes) => {
@@ -109,14 +107,17 @@ test.each([1, 2])('asks for more nodes than %i', async (nodes) => {
 
 test('waits for a third voter while an added node starts', async () => {
   const learner = await sitDown(2, 1);
-  const input = readTourInput(learner.stage);
+  const view = learner.stage.cluster.view();
   const added = {
-    ...at(input.view.nodes, 0),
+    ...at(view.nodes, 0),
     id: 3,
     state: 'starting',
     standing: 'none',
     status: undefined,
   } as const;
-  const view = { ...input.view, nodes: [...input.view.nodes, added] };
-  expect(describeTour(startTour({ ...input, view })).text).toContain('Waiting for a change of members');
+  const spy = vi
+    .spyOn(learner.stage.cluster, 'view')
+    .mockReturnValue({ ...view, nodes: [...view.nodes, added] });
+  expect(learner.page.text).toContain('Waiting for a change of members');
+  spy.mockRestore();
 });

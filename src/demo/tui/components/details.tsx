@@ -1,11 +1,11 @@
 /** The details of one node: its state in the terms of Figure 2 of the Raft paper, and its storage. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import type { EngineStats, NodeStatus, NodeView } from '../../../cluster/view.ts';
+import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';
 import { bytesText } from '../../../lib/units.ts';
 import type { Size } from '../layout.ts';
 import { alignLeft, clip, formatNode, makePrintable, wrap } from '../text.ts';
-import { Muted, Panel, Span } from './theme.tsx';
+import { type AreaProps, Lines, Muted, Panel, Span } from './theme.tsx';
 
 const NAME_COLUMNS = 13;
 const BAR_COLUMNS = 6;
@@ -15,33 +15,25 @@ type Status = Required<NodeStatus>;
 type Row = string | readonly [name: string, value: string | number];
 
 /** The page of a node. For a node that does not run, it shows the last report. */
-export function Details({ node, ...size }: Size & { readonly node: NodeView }): ReactNode {
-  const { id, state, reason, threadId, client, status } = node;
-  const facts = [
-    state,
-    threadId === undefined ? '' : `thread ${threadId}`,
-    client === '' ? '' : `client ${client}`,
-  ];
-  const title = [`n${id}`, ...facts.filter((fact) => fact !== '')].join(' · ');
+export function Details({ snapshot: { inspected }, ...size }: AreaProps): ReactNode {
+  if (inspected === undefined) return undefined;
+  const { id, state, reason, threadId, client, status } = inspected;
+  const title = [`n${id}`, state, threadId && `thread ${threadId}`, client && `client ${client}`]
+    .filter(Boolean)
+    .join(' · ');
   const trouble = makePrintable([reason, ...(status?.problems ?? [])].join(' ').trim());
   const warnings = trouble === '' ? [] : wrap(trouble, size.width - 4, 2);
   const lists = status === undefined ? [] : arrangeLists(status, size.width);
-  const height = size.height - 2 - warnings.length;
+  const listSize = {
+    width: Math.floor((size.width - 4) / lists.length),
+    height: size.height - 2 - warnings.length,
+  };
   return (
     <Panel title={title} note={<Muted>Esc close</Muted>} tone="action" {...size}>
-      {warnings.map((line, row) => (
-        <Span key={row} tone="warning">
-          {line}
-        </Span>
-      ))}
+      <Lines lines={warnings} tone="warning" />
       <Box>
         {lists.map((rows, column) => (
-          <List
-            key={column}
-            rows={rows}
-            width={Math.floor((size.width - 4) / lists.length)}
-            height={height}
-          />
+          <List key={column} rows={rows} {...listSize} />
         ))}
       </Box>
     </Panel>
@@ -75,27 +67,24 @@ function List({ rows, width, height }: Size & { readonly rows: readonly Row[] })
 
 function listRaftState({ raft, local }: Status): readonly Row[] {
   const { role, term, vote, first, last, commit, applied, leader, peers } = raft;
-  const persistent: Row[] = [
+  const common: Row[] = [
     'Persistent state',
     ['currentTerm', term],
     ['votedFor', formatNode(vote)],
     ['log[]', last.index < first ? 'empty' : `${first}–${last.index}`],
+    'Volatile state',
+    ['commitIndex', commit],
+    ['lastApplied', applied],
   ];
-  const volatile: Row[] = ['Volatile state', ['commitIndex', commit], ['lastApplied', applied]];
   if (role !== 'leader') {
-    const timeout = raft.isQuiesced ? 'off while idle' : `${Math.round(local.timerTotalMs)} ms`;
-    return [...persistent, ...volatile, ['leader', formatNode(leader)], ['timeout', timeout]];
+    const timeout = `${Math.round(local.timerTotalMs)} ms`;
+    return [...common, ['leader', formatNode(leader)], ['timeout', timeout]];
   }
   const progress = peers.map(({ id, next, match, mode }): Row => [
     `n${id}`,
     `${alignLeft(next, 10)}${match}${mode === 'replicate' ? '' : ` ${mode}`}`,
   ]);
-  return [
-    ...persistent,
-    ...volatile,
-    `${alignLeft('As leader', NAME_COLUMNS)}nextIndex matchIndex`,
-    ...progress,
-  ];
+  return [...common, `${alignLeft('As leader', NAME_COLUMNS)}nextIndex matchIndex`, ...progress];
 }
 
 function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: Status): readonly Row[] {
@@ -111,16 +100,9 @@ function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine 
 function listEngine(engine: EngineStats): readonly Row[] {
   if (engine.kind === 'memory')
     return [['in memory', `${engine.versions} versions, ${bytesText(engine.bytes)}`]];
-  const { memtableBytes, memtableBytesMax, flushesDone, compactionsDone, compacting, pressurePercent } =
-    engine;
-  const levels = engine.levels.slice(
-    0,
-    Math.max(1, engine.levels.findLastIndex(({ tables }) => tables > 0) + 1),
-  );
-  const totalBytes = Math.max(
-    1,
-    levels.reduce((sum, { bytes }) => sum + bytes, 0),
-  );
+  const { memtableBytes, memtableBytesMax, pressurePercent } = engine;
+  const levels = engine.levels.slice(0, engine.levels.findLastIndex(({ tables }) => tables > 0) + 1);
+  const totalBytes = levels.reduce((sum, { bytes }) => sum + bytes, 0);
   return [
     pressurePercent > 0 ? `LSM tree, slowing writes by ${pressurePercent} %` : 'LSM tree',
     ['memtable', `${drawBar(memtableBytes / memtableBytesMax)} ${bytesText(memtableBytes)}`],
@@ -128,8 +110,8 @@ function listEngine(engine: EngineStats): readonly Row[] {
       `level ${level}`,
       tables === 0 ? 'empty' : `${drawBar(bytes / totalBytes)} ${bytesText(bytes)} in ${tables}`,
     ]),
-    ['flushes', flushesDone],
-    ['compactions', compacting ?? compactionsDone],
+    ['flushes', engine.flushesDone],
+    ['compactions', engine.compacting ?? engine.compactionsDone],
   ];
 }
 

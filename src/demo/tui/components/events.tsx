@@ -1,39 +1,28 @@
 /** The latest events of the cluster and actions of the user, with the newest at the bottom. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import type { Size } from '../layout.ts';
-import type { EventLine } from '../snapshot.ts';
 import { alignLeft, alignRight, wrap } from '../text.ts';
-import { Muted, Panel, Span } from './theme.tsx';
+import { type AreaProps, Muted, Panel, Span } from './theme.tsx';
 
 /** The panel of events. A long event takes two lines. */
-export function Events({
-  events,
-  width,
-  height,
-}: Size & { readonly events: readonly EventLine[] }): ReactNode {
-  const rowCount = height - 2;
-  const latest = events.slice(-rowCount);
+export function Events({ snapshot, ...size }: AreaProps): ReactNode {
+  const rowCount = size.height - 2;
+  const latest = snapshot.events.slice(-rowCount);
   const timeWidth = Math.max(4, ...latest.map(({ atMs }) => formatSeconds(atMs).length));
-  const sourceWidth = latest.some(({ node }) => node > 9) ? 4 : 3;
-  const lines = latest.flatMap((event) =>
-    wrap(event.text, width - 5 - timeWidth - sourceWidth, 2).map((text, row) => ({
-      ...event,
-      text,
-      isFirst: row === 0,
-    })),
-  );
+  const sourceWidth = latest.some(({ node }) => node > 9) ? 6 : 5;
+  const lines = latest.flatMap(({ atMs, node, text, tone }) => {
+    const source = ` ${tone === 'action' ? '›' : ' '}${node === 0 ? '' : `n${node}`}`;
+    return wrap(text, size.width - 4 - timeWidth - sourceWidth, 2).map((line, row) =>
+      row === 0 ? { time: formatSeconds(atMs), source, line, tone } : { time: '', source: '', line, tone },
+    );
+  });
   return (
-    <Panel title="Events" width={width} height={height}>
-      {lines.slice(-rowCount).map(({ atMs, node, text, tone, isAction, isFirst }, row) => (
-        <Box key={row} columnGap={1}>
-          <Muted>{alignRight(isFirst ? formatSeconds(atMs) : '', timeWidth)}</Muted>
-          <Span>
-            <Span bold tone={isAction ? tone : 'plain'}>
-              {alignLeft(!isFirst ? '' : isAction ? ' ›' : node === 0 ? '' : `n${node}`, sourceWidth)}
-            </Span>
-            <Span tone={tone}>{text}</Span>
-          </Span>
+    <Panel title="Events" {...size}>
+      {lines.slice(-rowCount).map(({ time, source, line, tone }, row) => (
+        <Box key={row}>
+          <Muted>{alignRight(time, timeWidth)}</Muted>
+          <Span bold>{alignLeft(source, sourceWidth)}</Span>
+          <Span tone={tone}>{line}</Span>
         </Box>
       ))}
     </Panel>

@@ -1,15 +1,12 @@
 /** The lines at the bottom: a notice, the hotkeys, and the other keys or the line that is being typed. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { HOTKEYS, TIME_KEYS } from '../actions.ts';
-import type { Controls, Snapshot } from '../snapshot.ts';
+import { type Action, HOTKEYS, TIME_KEYS } from '../actions.ts';
+import type { Controls } from '../snapshot.ts';
 import { makePrintable, measure, wrap } from '../text.ts';
-import { Muted, Span, Spread } from './theme.tsx';
+import { Accent, Lines, Muted, type RowProps, Span, Spread } from './theme.tsx';
 
-interface Hint {
-  readonly key: string;
-  readonly label: string;
-}
+type Hint = Pick<Action, 'key' | 'label'>;
 
 const OTHER_KEYS: readonly Hint[] = [
   { key: '←→', label: 'node' },
@@ -22,81 +19,49 @@ const OTHER_KEYS: readonly Hint[] = [
   { key: 'q', label: 'quit' },
 ];
 
-interface FooterProps {
-  readonly snapshot: Snapshot;
-  readonly width: number;
-}
-
 /** Returns the height of the footer. */
-export function countFooterRows({ snapshot, width }: FooterProps): number {
+export function countFooterRows({ snapshot, width }: RowProps): number {
   return wrapNotice(snapshot.controls, width).length + (snapshot.summary.time === undefined ? 2 : 3);
 }
 
 /** The footer. The hotkeys stay visible whatever else it shows. */
-export function Footer({ snapshot: { controls, selected, summary }, width }: FooterProps): ReactNode {
+export function Footer({ snapshot: { controls, selected, summary }, width }: RowProps): ReactNode {
   const { input, notice } = controls;
   const { time } = summary;
-  const style = { gap: width >= 100 ? 4 : 2, isActive: input === undefined };
+  const gap = width >= 100 ? '    ' : '  ';
   const timeKeys = TIME_KEYS.map((hint) =>
     hint.key === ' ' ? { key: 'Space', label: time?.isRunning === true ? 'pause' : 'run  ' } : hint,
   );
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
-      {wrapNotice(controls, width).map((line, row) => (
-        <Span key={row} tone={notice?.tone ?? 'plain'} bold>
-          {line}
-        </Span>
-      ))}
+      <Lines lines={wrapNotice(controls, width)} tone={notice?.tone ?? 'plain'} bold />
       <Spread>
-        <Hints hints={HOTKEYS} {...style} />
+        {drawHints(HOTKEYS, gap)}
         <Span>
           <Muted>{width >= 100 ? 'target ' : 'on '}</Muted>
-          <Span tone="action" bold>
-            n{selected}
-          </Span>
+          <Accent>n{selected}</Accent>
         </Span>
       </Spread>
-      {time !== undefined && <Hints hints={timeKeys} {...style} />}
-      {input === undefined ? (
-        <Hints hints={OTHER_KEYS} {...style} />
-      ) : (
-        <Prompt input={input} width={width - 2} />
-      )}
+      {time !== undefined && drawHints(timeKeys, gap)}
+      {input === undefined ? drawHints(OTHER_KEYS, gap) : drawPrompt(input, width - 2)}
     </Box>
   );
 }
 
-function Hints({
-  hints,
-  gap,
-  isActive,
-}: {
-  readonly hints: readonly Hint[];
-  readonly gap: number;
-  readonly isActive: boolean;
-}): ReactNode {
+function drawHints(hints: readonly Hint[], gap: string): ReactNode {
   return (
     <Span>
       {hints.map(({ key, label }, position) => (
-        <Span key={key} tone={isActive ? 'plain' : 'muted'}>
-          {position > 0 && ' '.repeat(gap)}
-          <Span tone={isActive ? 'action' : 'muted'} bold>
-            {key}
-          </Span>{' '}
-          {label}
+        <Span key={key}>
+          {position > 0 && gap}
+          <Accent>{key}</Accent> {label}
         </Span>
       ))}
     </Span>
   );
 }
 
-function Prompt({
-  input: { kind, text },
-  width,
-}: {
-  readonly input: NonNullable<Controls['input']>;
-  readonly width: number;
-}): ReactNode {
+function drawPrompt({ kind, text }: NonNullable<Controls['input']>, width: number): ReactNode {
   const help = `Enter ${kind === 'command' ? 'run' : 'keep'} · Esc cancel`;
   const example = kind === 'command' ? 'set KEY VALUE · get KEY · del KEY · crash n1' : 'a part of a key';
   // A long line scrolls, so that its end stays visible.
@@ -105,9 +70,7 @@ function Prompt({
   return (
     <Spread>
       <Span>
-        <Span tone="action" bold>
-          {kind === 'command' ? ':' : '/'}
-        </Span>{' '}
+        <Accent>{kind === 'command' ? ': ' : '/ '}</Accent>
         {shown}█{text === '' && <Muted> {example}</Muted>}
       </Span>
       <Muted>{help}</Muted>

@@ -1,51 +1,41 @@
 /** The two lines at the top: the health of the cluster, and what its clients have seen. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import type { Snapshot, Summary, Tone } from '../snapshot.ts';
+import type { Summary } from '../snapshot.ts';
 import { formatNode } from '../text.ts';
-import { Muted, Span, Spread } from './theme.tsx';
+import { Accent, Muted, type RowProps, Span, Spread } from './theme.tsx';
 import { Sparkline } from './throughput.tsx';
 
 /** The height of the header. */
 export const HEADER_ROWS = 2;
 
-const HEALTH: Readonly<Record<Summary['health'], readonly [Tone, string]>> = {
-  healthy: ['good', 'HEALTHY'],
-  degraded: ['warning', 'DEGRADED'],
-  leaderless: ['bad', 'NO LEADER'],
-};
-
-const VERDICTS: Readonly<Record<Summary['verdict'], readonly [Tone, string]>> = {
-  linearizable: ['good', '✓ linearizable'],
-  unchecked: ['warning', '? partly checked'],
-  violated: ['bad', '× NOT linearizable'],
+const HEALTH_TONES = { HEALTHY: 'good', DEGRADED: 'warning', 'NO LEADER': 'bad' } as const;
+const VERDICTS = {
+  linearizable: <Span tone="good">✓ linearizable</Span>,
+  unchecked: <Span tone="warning">? partly checked</Span>,
+  violated: <Span tone="bad">× NOT linearizable</Span>,
 };
 
 /** The header. It shows throughput too if there is no room for the chart. */
-export function Header(props: {
-  readonly snapshot: Snapshot;
-  readonly width: number;
-  readonly hasChart: boolean;
-}): ReactNode {
-  const { snapshot, width, hasChart } = props;
-  const { health, leader, term, runningCount, quorum, clientAddress, acknowledgedCount, verdict, time } =
-    snapshot.summary;
-  const [healthTone, healthText] = HEALTH[health];
-  const [historyTone, historyText] = VERDICTS[verdict];
+export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasChart: boolean }): ReactNode {
+  const { summary, nodes } = snapshot;
+  const { leader, term, runningCount, quorum, clientAddress, acknowledgedCount, verdict, time } = summary;
+  const health =
+    leader === 0 ? 'NO LEADER' : nodes.some(({ faults }) => faults.length > 0) ? 'DEGRADED' : 'HEALTHY';
   const isWide = width >= 105;
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
       <Spread>
         <Span>
           <Span bold>oxide-kv </Span>
-          <Span tone={healthTone} inverse bold>{` ${healthText} `}</Span>
+          <Span tone={HEALTH_TONES[health]} inverse bold>{` ${health} `}</Span>
           <Figure name="leader" value={formatNode(leader)} />
           <Figure name="term" value={term} />
-          <Figure name="up" value={`${runningCount}/${snapshot.nodes.length}`} />
+          <Figure name="up" value={`${runningCount}/${nodes.length}`} />
           {(isWide || time === undefined) && <Figure name="quorum" value={quorum} />}
         </Span>
         {time === undefined ? (
-          <Muted>{describeRealCluster(snapshot.summary, isWide)}</Muted>
+          <Muted>{describeRealCluster(summary, isWide)}</Muted>
         ) : (
           <VirtualTime time={time} />
         )}
@@ -55,9 +45,9 @@ export function Header(props: {
           <Span bold>{acknowledgedCount}</Span>
           <Span>
             <Muted>{isWide ? 'writes acknowledged ' : 'acked '} </Muted>
-            <Span tone={historyTone}>{historyText}</Span>{' '}
+            {VERDICTS[verdict]}{' '}
           </Span>
-          {!hasChart && <Sparkline rates={snapshot.throughput} width={isWide ? 16 : 6} />}
+          {!hasChart && <Sparkline snapshot={snapshot} width={isWide ? 16 : 6} />}
         </Box>
         {clientAddress !== '' && <Figure name={isWide ? 'client port' : 'client'} value={clientAddress} />}
       </Spread>
@@ -79,9 +69,7 @@ function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }):
   const pace = speed === Infinity ? 'max' : speed < 1 ? `1/${Math.round(1 / speed)}×` : `${speed}×`;
   return (
     <Box columnGap={1}>
-      <Span tone="action" bold>
-        simulated
-      </Span>
+      <Accent>simulated</Accent>
       <Span>{(atMs / 1000).toFixed(isRunning ? 1 : 3)}s</Span>
       <Span tone={isRunning ? 'muted' : 'warning'}>{isRunning ? pace : isPast ? 'rewound' : 'paused'}</Span>
     </Box>

@@ -1,10 +1,9 @@
 /** The cells of the logs. Each cell shows the term of an entry: filled if it is committed, and in parentheses if not. */
 import { Fragment, type ReactNode } from 'react';
-import { unreachable } from '../../../lib/assert.ts';
-import { chooseColumns, type LogColumn, type LogSlot, readSlot } from '../log-window.ts';
-import type { NodeSummary } from '../snapshot.ts';
-import { alignCenter, alignLeft } from '../text.ts';
-import { Muted, Span, TermText } from './theme.tsx';
+import { chooseColumns, type LogColumn } from '../log-window.ts';
+import { findTerm, type NodeSummary } from '../snapshot.ts';
+import { alignCenter } from '../text.ts';
+import { Muted, type RowProps, Span, TermText } from './theme.tsx';
 
 const COMMIT_BAR = '▌';
 
@@ -25,13 +24,10 @@ export function planLogs(nodes: readonly NodeSummary[], width: number): LogPlan 
   return { columns: chooseColumns(nodes, count), cellWidth, padding: ' '.repeat(width % (cellWidth + 1)) };
 }
 
-/** The indexes above the logs. */
-export function IndexRow({ logs: { columns, cellWidth, padding } }: { readonly logs: LogPlan }): ReactNode {
+/** Returns the indexes above the logs. */
+export function formatIndexes({ columns, cellWidth, padding }: LogPlan): string {
   return (
-    <Muted>
-      {columns.map((column) => `${alignCenter(column === 'gap' ? '' : column, cellWidth)} `).join('') +
-        padding}
-    </Muted>
+    columns.map((column) => `${alignCenter(column === 'gap' ? '' : column, cellWidth)} `).join('') + padding
   );
 }
 
@@ -50,11 +46,7 @@ export function LogRow({ node, logs }: { readonly node: NodeSummary; readonly lo
     <Span>
       {columns.map((column, position) => (
         <Fragment key={position}>
-          {column === 'gap' ? (
-            <Muted>{alignCenter('⋯', cellWidth)}</Muted>
-          ) : (
-            drawSlot(readSlot(node, column), cellWidth)
-          )}
+          {drawCell(node, column, cellWidth)}
           {position === barPosition ? COMMIT_BAR : ' '}
         </Fragment>
       ))}
@@ -63,44 +55,29 @@ export function LogRow({ node, logs }: { readonly node: NodeSummary; readonly lo
   );
 }
 
-function drawSlot(slot: LogSlot, width: number): ReactNode {
-  switch (slot.kind) {
-    case 'committed':
-      return (
-        <TermText term={slot.term} filled>
-          {alignCenter(slot.term, width)}
-        </TermText>
-      );
-    case 'uncommitted':
-      return <TermText term={slot.term}>{alignCenter(`(${slot.term})`, width)}</TermText>;
-    case 'compacted':
-      return <Muted>{'░'.repeat(width)}</Muted>;
-    case 'missing':
-      return <Muted>{alignCenter('·', width)}</Muted>;
-    case 'unknown':
-      return <Muted>{alignCenter('?', width)}</Muted>;
-    default:
-      return unreachable(slot);
-  }
+function drawCell(node: NodeSummary, index: LogColumn, width: number): ReactNode {
+  if (index === 'gap') return <Muted>{alignCenter('⋯', width)}</Muted>;
+  if (index < node.firstIndex) return <Muted>{'░'.repeat(width)}</Muted>;
+  if (index > node.lastIndex) return <Muted>{alignCenter('·', width)}</Muted>;
+  const term = findTerm(node.terms, index);
+  // The entry is so old that the node no longer reports its term.
+  if (term === undefined) return <Muted>{alignCenter('?', width)}</Muted>;
+  const isCommitted = index <= node.commitIndex;
+  return (
+    <TermText term={term} filled={isCommitted}>
+      {alignCenter(isCommitted ? term : `(${term})`, width)}
+    </TermText>
+  );
 }
 
 /** Explains the signs in the logs. */
-export function LogLegend({
-  nodes,
-  isShort,
-}: {
-  readonly nodes: readonly NodeSummary[];
-  readonly isShort: boolean;
-}): ReactNode {
-  const hasSnapshot = nodes.some(({ firstIndex }) => firstIndex > 1);
-  const gap = alignLeft('', isShort ? 2 : 3);
-  return (
-    <>
-      {hasSnapshot && <Muted>░ snapshot{gap}</Muted>}
-      {!(hasSnapshot && isShort) && <Muted>cell = term{gap}</Muted>}
-      {COMMIT_BAR}
-      <Muted>commitIndex{gap}</Muted>
-      (n)<Muted> uncommitted</Muted>
-    </>
-  );
+export function LogLegend({ snapshot, width }: RowProps): ReactNode {
+  const hasSnapshot = snapshot.nodes.some(({ firstIndex }) => firstIndex > 1);
+  const signs = [
+    ...(hasSnapshot ? ['░ snapshot'] : []),
+    ...(hasSnapshot && width < 100 ? [] : ['cell = term']),
+    `${COMMIT_BAR}commitIndex`,
+    '(n) uncommitted',
+  ];
+  return <Muted>{signs.join('  ')}</Muted>;
 }

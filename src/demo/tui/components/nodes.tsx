@@ -1,51 +1,35 @@
 /** The nodes: cards above their logs in a large terminal, and one table in a small one. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
+import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
-import type { NodeSummary, Snapshot, Tone } from '../snapshot.ts';
+import type { NodeSummary, Snapshot } from '../snapshot.ts';
 import { alignLeft, alignRight, clip, formatNode } from '../text.ts';
-import { IndexRow, LogLegend, LogRow, planLogs } from './logs.tsx';
-import { Muted, Panel, ROLES, Span, Spread, TermText } from './theme.tsx';
+import { formatIndexes, LogLegend, LogRow, planLogs } from './logs.tsx';
+import { Muted, Panel, ROLES, type RowProps, Span, Spread, TermText } from './theme.tsx';
 
 const CARD_COLUMNS_MAX = 40;
 const PROGRESS_HEAD = ' matchIndex nextIndex';
 
-interface NodesProps {
-  readonly snapshot: Snapshot;
-  readonly width: number;
-}
-
 /** A row of cards, one for each node. */
-export function NodeCards({ snapshot: { nodes, selected, summary }, width }: NodesProps): ReactNode {
-  const cardWidth = Math.min(CARD_COLUMNS_MAX, Math.floor((width + 1) / nodes.length) - 1);
+export function NodeCards({ snapshot, width }: RowProps): ReactNode {
+  const cardWidth = Math.min(CARD_COLUMNS_MAX, Math.floor((width + 1) / snapshot.nodes.length) - 1);
   return (
     <Box flexShrink={0} columnGap={1} height={CARD_ROWS}>
-      {nodes.map((node) => (
-        <NodeCard
-          key={node.id}
-          node={node}
-          width={cardWidth}
-          isSelected={node.id === selected}
-          hasThread={summary.time === undefined}
-        />
+      {snapshot.nodes.map((node) => (
+        <NodeCard key={node.id} node={node} snapshot={snapshot} width={cardWidth} />
       ))}
     </Box>
   );
 }
 
-function NodeCard(props: {
-  readonly node: NodeSummary;
-  readonly width: number;
-  readonly isSelected: boolean;
-  readonly hasThread: boolean;
-}): ReactNode {
-  const { node, width, isSelected, hasThread } = props;
+function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSummary }): ReactNode {
+  const isSelected = node.id === snapshot.selected;
   const { sign, name, tone } = ROLES[node.role];
-  const [state = 'running', ...otherFaults] = node.faults;
   return (
     <Panel
       title={formatNode(node.id)}
-      note={<Span tone={pickStateTone(node)}>{clip(state, width - 10)}</Span>}
+      note={<Span tone={pickStateTone(node)}>{formatFaults(node.faults, width - 10)}</Span>}
       tone={isSelected ? 'action' : tone === 'plain' ? 'muted' : tone}
       borderStyle={isSelected ? 'bold' : 'round'}
       width={width}
@@ -57,36 +41,21 @@ function NodeCard(props: {
           {width >= 23 && node.term < 10 ? ` term ${node.term} ` : `term ${node.term}`}
         </TermText>
       </Spread>
-      <Field name="commitIndex" value={node.commitIndex} bold />
-      <Field name="lastApplied" value={node.lastApplied} />
-      <Field name="votedFor" value={formatNode(node.votedFor)} />
-      {hasThread ? (
-        <Field name="thread" value={node.threadId ?? '–'} />
-      ) : (
-        <Field name="last index" value={node.lastIndex} />
-      )}
-      {otherFaults.length > 0 && (
-        <Box position="absolute" marginTop={CARD_ROWS - 2}>
-          <Span tone="warning"> {formatFaults(otherFaults, width - 6)} </Span>
-        </Box>
-      )}
+      {drawField('commitIndex', node.commitIndex)}
+      {drawField('lastApplied', node.lastApplied)}
+      {drawField('votedFor', formatNode(node.votedFor))}
+      {snapshot.summary.time === undefined
+        ? drawField('thread', node.threadId ?? '–')
+        : drawField('last index', node.lastIndex)}
     </Panel>
   );
 }
 
-function Field({
-  name,
-  value,
-  bold = false,
-}: {
-  readonly name: string;
-  readonly value: string | number;
-  readonly bold?: boolean;
-}): ReactNode {
+function drawField(name: string, value: string | number): ReactNode {
   return (
     <Spread>
       <Muted>{name}</Muted>
-      <Span bold={bold}>{value}</Span>
+      <Span>{value}</Span>
     </Spread>
   );
 }
@@ -98,7 +67,7 @@ interface Column {
 }
 
 /** The logs, aligned by index. Without cards, each row also has what the node's card would show. */
-export function NodeTable({ snapshot, width, layout }: NodesProps & { readonly layout: Layout }): ReactNode {
+export function NodeTable({ snapshot, width, layout }: RowProps & { readonly layout: Layout }): ReactNode {
   const { nodes, selected } = snapshot;
   const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;
   const columns = layout.hasCards ? [SIGN_COLUMN] : listColumns(snapshot, width);
@@ -108,11 +77,11 @@ export function NodeTable({ snapshot, width, layout }: NodesProps & { readonly l
   return (
     <Panel
       title={layout.hasCards ? 'Replicated log' : 'Nodes and logs'}
-      note={<LogLegend nodes={nodes} isShort={width < 100} />}
+      note={<LogLegend snapshot={snapshot} width={width} />}
     >
       <Box>
         <Muted>{layout.hasCards ? alignLeft('index', heads.length) : heads}</Muted>
-        <IndexRow logs={logs} />
+        <Muted>{formatIndexes(logs)}</Muted>
         {hasProgress && <Muted>{PROGRESS_HEAD}</Muted>}
       </Box>
       <Box flexDirection="column" rowGap={layout.logGap}>
@@ -125,12 +94,7 @@ export function NodeTable({ snapshot, width, layout }: NodesProps & { readonly l
               <Span key={head}>{draw(node)}</Span>
             ))}
             <LogRow node={node} logs={logs} />
-            {hasProgress && (
-              <Span>
-                {alignRight(node.progress?.matchIndex ?? '', 11) +
-                  alignRight(node.progress?.nextIndex ?? '', 10)}
-              </Span>
-            )}
+            {hasProgress && <Span>{formatProgress(node)}</Span>}
           </Box>
         ))}
       </Box>
@@ -171,11 +135,17 @@ function drawRole({ role }: NodeSummary): ReactNode {
   );
 }
 
+function formatProgress({ progress }: NodeSummary): string {
+  return alignRight(progress?.matchIndex ?? '', 11) + alignRight(progress?.nextIndex ?? '', 10);
+}
+
 /** Lists the faults if they all fit, and otherwise counts those after the first. */
 function formatFaults(faults: readonly string[], width: number): string {
   const [first = 'running', ...others] = faults;
   const all = [first, ...others].join(', ');
-  return all.length <= width || others.length === 0 ? all : `${clip(first, width - 3)} +${others.length}`;
+  return all.length <= width || others.length === 0
+    ? clip(all, width)
+    : `${clip(first, width - 3)} +${others.length}`;
 }
 
 function pickStateTone({ role, faults }: NodeSummary): Tone {

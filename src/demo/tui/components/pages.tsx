@@ -2,48 +2,26 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { HOTKEYS, MENU } from '../actions.ts';
-import type { Size } from '../layout.ts';
-import type { Snapshot } from '../snapshot.ts';
+import { PANEL_CHROME_ROWS } from '../layout.ts';
 import { alignLeft } from '../text.ts';
-import { Muted, Panel, Span } from './theme.tsx';
+import { type AreaProps, Muted, Panel, Span } from './theme.tsx';
+
+type HelpRow = readonly [term: string, meaning: string];
 
 /** The faults and changes that have no hotkey. */
-export function Menu({
-  snapshot: { controls, selected },
-  ...size
-}: Size & { readonly snapshot: Snapshot }): ReactNode {
-  const first = Math.max(0, controls.menuIndex + 1 - (size.height - 2));
+export function Menu({ snapshot, ...size }: AreaProps): ReactNode {
+  const rows = MENU.map(({ key, label, help }): HelpRow => [key, alignLeft(label, 22) + help]);
   return (
     <Panel
-      title={`Menu for n${selected}`}
-      note={<Muted>↑↓ Enter choose · ←→ node · Esc close</Muted>}
+      title={`Menu for n${snapshot.selected}`}
+      note={<Muted>←→ node · Esc close</Muted>}
       tone="action"
       {...size}
     >
-      {MENU.slice(first, first + size.height - 2).map((item) => {
-        const isCurrent = item === MENU[controls.menuIndex];
-        return (
-          <Span key={item.key}>
-            <Span tone="action" bold>{`${isCurrent ? '▸' : ' '} ${item.key} `}</Span>
-            <Span inverse={isCurrent}> {alignLeft(item.label, 21)}</Span>
-            <Muted> {item.help}</Muted>
-          </Span>
-        );
-      })}
-      {size.height - 2 > MENU.length && (
-        <Span>
-          <Span tone="action" bold>
-            {'  :  '}
-          </Span>
-          {alignLeft('Type a command', 22)}
-          <Muted>set KEY VALUE, get KEY, del KEY</Muted>
-        </Span>
-      )}
+      {drawColumn('Press a key', rows, size.height)}
     </Panel>
   );
 }
-
-type HelpRow = readonly [term: string, meaning: string];
 
 const KEY_HELP: readonly HelpRow[] = [
   ...HOTKEYS.map(({ key, help }): HelpRow => [key, help]),
@@ -72,29 +50,25 @@ const COMMAND_HELP: readonly HelpRow[] = [
 ];
 
 /** The keys, and examples of commands. */
-export function Help(size: Size): ReactNode {
-  const rowCount = size.height - 3;
+export function Help({ width, height }: AreaProps): ReactNode {
   return (
-    <Panel title="Help" note={<Muted>Esc close</Muted>} tone="action" {...size}>
+    <Panel title="Help" note={<Muted>Esc close</Muted>} tone="action" width={width} height={height}>
       <Box>
-        <HelpColumn title="Keys" rows={KEY_HELP.slice(0, rowCount)} termWidth={8} />
-        <HelpColumn title="Commands, after :" rows={COMMAND_HELP.slice(0, rowCount)} termWidth={18} />
+        {drawColumn('Keys', KEY_HELP, height)}
+        {drawColumn('Commands, after :', COMMAND_HELP, height)}
       </Box>
     </Panel>
   );
 }
 
-function HelpColumn(props: {
-  readonly title: string;
-  readonly rows: readonly HelpRow[];
-  readonly termWidth: number;
-}): ReactNode {
+function drawColumn(title: string, rows: readonly HelpRow[], panelHeight: number): ReactNode {
+  const termWidth = 1 + Math.max(...rows.map(([term]) => term.length));
   return (
     <Box flexDirection="column" flexGrow={1}>
-      <Span bold>{props.title}</Span>
-      {props.rows.map(([term, meaning]) => (
+      <Span bold>{title}</Span>
+      {rows.slice(0, panelHeight - PANEL_CHROME_ROWS).map(([term, meaning]) => (
         <Span key={term}>
-          <Span tone="action">{alignLeft(term, props.termWidth)}</Span>
+          <Span tone="action">{alignLeft(term, termWidth)}</Span>
           {meaning}
         </Span>
       ))}

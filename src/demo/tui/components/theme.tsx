@@ -4,7 +4,13 @@
  */
 import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
 import type { ReactNode } from 'react';
-import type { NodeSummary, Tone } from '../snapshot.ts';
+import type { Tone } from '../event-text.ts';
+import type { Size } from '../layout.ts';
+import type { NodeSummary, Snapshot } from '../snapshot.ts';
+
+/** The props of a part of the screen that has a width, and of one that has a height too. */
+export type RowProps = Readonly<{ snapshot: Snapshot; width: number }>;
+export type AreaProps = RowProps & Size;
 
 const TONE_COLORS: Readonly<Record<Tone, string | undefined>> = {
   plain: undefined,
@@ -29,24 +35,25 @@ export const ROLES: Readonly<Record<NodeSummary['role'], { sign: string; name: s
   down: { sign: '×', name: 'down', tone: 'bad' },
 };
 
+type SpanProps = TextProps & { readonly tone?: Tone };
+
 /** Text in a tone. On its own it is one line, which never wraps. */
-export function Span({ tone = 'plain', ...props }: TextProps & { readonly tone?: Tone }): ReactNode {
+export function Span({ tone = 'plain', ...props }: SpanProps): ReactNode {
   const color = TONE_COLORS[tone];
   return <Text wrap="truncate" {...(color === undefined ? {} : { color })} {...props} />;
 }
 
 /** Text of minor importance, such as a label. */
-export function Muted({ children }: { readonly children: ReactNode }): ReactNode {
+export function Muted({ children }: TextProps): ReactNode {
   return <Span tone="muted">{children}</Span>;
 }
 
 /** Text in the colour of a term: on that colour if it is `filled`, otherwise written in it. */
-export function TermText(props: {
-  readonly term: number;
-  readonly filled?: boolean;
-  readonly children: ReactNode;
-}): ReactNode {
-  const { term, filled = false, children } = props;
+export function TermText({
+  term,
+  filled = false,
+  children,
+}: TextProps & Readonly<{ term: number; filled?: boolean }>): ReactNode {
   const color = `ansi256(${(filled ? TERM_FILLS : TERM_INKS).at((term - 1) % TERM_FILLS.length)})`;
   return (
     <Span {...(filled ? { color: 'ansi256(231)', backgroundColor: color } : { color })}>{children}</Span>
@@ -54,17 +61,31 @@ export function TermText(props: {
 }
 
 /** One line with its first child on the left and its second on the right. */
-export function Spread({
-  children: [left, right],
-}: {
-  readonly children: readonly [ReactNode, ReactNode];
-}): ReactNode {
+export function Spread({ children }: { readonly children: readonly [ReactNode, ReactNode] }): ReactNode {
   return (
     <Box flexShrink={0} justifyContent="space-between">
-      {left}
-      <Box flexShrink={0}>{right}</Box>
+      {children[0]}
+      <Box flexShrink={0}>{children[1]}</Box>
     </Box>
   );
+}
+
+/** A key to press, or another text that belongs to the user. */
+export function Accent({ children }: TextProps): ReactNode {
+  return (
+    <Span tone="action" bold>
+      {children}
+    </Span>
+  );
+}
+
+/** Lines of text in one style. */
+export function Lines({ lines, ...style }: SpanProps & { readonly lines: readonly string[] }): ReactNode {
+  return lines.map((line, row) => (
+    <Span key={row} {...style}>
+      {line}
+    </Span>
+  ));
 }
 
 interface PanelProps extends BoxProps {

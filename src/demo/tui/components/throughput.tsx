@@ -1,58 +1,32 @@
 /** Committed writes per second, as bars with the newest on the right. A second without a commit leaves a hole. */
 import type { ReactNode } from 'react';
 import { CHART_ROWS } from '../layout.ts';
-import { Muted, Panel, Span } from './theme.tsx';
+import { Lines, Muted, Panel, type RowProps, Span } from './theme.tsx';
 
 const BLOCKS = ' ▁▂▃▄▅▆▇█';
 /** The scale is at least this many writes per second, so that a light load looks light. */
 const SCALE_MIN = 5;
 
-interface RatesProps {
-  readonly rates: readonly number[];
-  readonly width: number;
-}
-
 /** The chart in a panel of its own. */
-export function ThroughputChart({
-  rates,
-  width,
-  loadRate,
-}: RatesProps & { readonly loadRate: number }): ReactNode {
+export function ThroughputChart({ snapshot: { throughput, summary }, width }: RowProps): ReactNode {
   const barCount = width - 4;
-  const lines = drawBars(rates.slice(-barCount), CHART_ROWS - 2);
-  const note = (
-    <>
-      <Rate rates={rates} />
-      <Muted> · load {loadRate === 0 ? 'off' : `${loadRate}/s`}</Muted>
-    </>
-  );
+  const lines = drawBars(throughput.slice(-barCount), CHART_ROWS - 2);
+  const note = `${throughput.at(-1) ?? 0} writes/s · load ${summary.loadRate === 0 ? 'off' : `${summary.loadRate}/s`}`;
   return (
     <Panel title="Throughput" note={note} width={width}>
-      {lines.map((bars, row) => (
-        <Span key={row}>
-          <Muted>{(row === lines.length - 1 ? '┈' : ' ').repeat(barCount - bars.length)}</Muted>
-          <Span tone="good">{bars}</Span>
-        </Span>
-      ))}
+      <Lines lines={lines.map((bars) => bars.padStart(barCount))} tone="good" />
     </Panel>
   );
 }
 
 /** The chart in one line. */
-export function Sparkline({ rates, width }: RatesProps): ReactNode {
+export function Sparkline({ snapshot: { throughput }, width }: RowProps): ReactNode {
   return (
     <Span>
-      <Rate rates={rates} /> <Span tone="good">{drawBars(rates.slice(-width), 1)}</Span>
+      <Span bold>{throughput.at(-1) ?? 0}</Span>
+      <Muted> writes/s </Muted>
+      <Span tone="good">{drawBars(throughput.slice(-width), 1)}</Span>
     </Span>
-  );
-}
-
-function Rate({ rates }: Pick<RatesProps, 'rates'>): ReactNode {
-  return (
-    <>
-      <Span bold>{rates.at(-1) ?? 0}</Span>
-      <Muted> writes/s</Muted>
-    </>
   );
 }
 

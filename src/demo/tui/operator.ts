@@ -1,0 +1,51 @@
+/** What the dashboard and the screen reader share: they carry out typed commands on a cluster, and can run the tour on it. */
+import { hadNoEffect, messageOf } from '../../lib/errors.ts';
+import type { Act } from '../../sim/script/action.ts';
+import { parseCommand } from '../../sim/script/commands.ts';
+import { Stage } from '../../sim/script/executor.ts';
+import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import { Tour } from './tour.ts';
+
+/** Commands do not wait for each other, because a write may need a later command, such as `heal`, to complete. */
+const PENDING_MAX = 20;
+
+/** The act with its answer, which may be empty, or else the reason why the command has failed. */
+export type Outcome = { readonly act: Act; readonly answer: string } | { readonly failure: string };
+
+export class Operator {
+  readonly stage: Stage;
+  readonly tour: Tour;
+  #pendingCount = 0;
+
+  constructor(cluster: ShownCluster) {
+    this.stage = new Stage(cluster);
+    this.tour = new Tour(this.stage);
+  }
+
+  /** Carries out a command, and never rejects. `onWait` is called first if the answer has to wait for a commit. */
+  async run(command: string, onWait: (act: Act) => void): Promise<Outcome> {
+    const parsed = parseCommand(command);
+    if (parsed.kind === 'error') return { failure: parsed.why };
+    const { act } = parsed;
+    if (act.kind === 'tour') {
+      this.tour.open();
+      return { act, answer: '' };
+    }
+    if (act.kind === 'request' || act.kind === 'change') {
+      if (this.#pendingCount >= PENDING_MAX)
+        return { failure: `${PENDING_MAX} commands are still waiting. Try again later.` };
+      onWait(act);
+    }
+    this.#pendingCount += 1;
+    try {
+      return { act, answer: (await this.stage.perform(act)).text };
+    } catch (error) {
+      const isUnknown = act.kind === 'request' && act.request.kind !== 'get' && !hadNoEffect(error);
+      return {
+        failure: `${command} ${isUnknown ? 'has an unknown outcome' : 'failed'}: ${messageOf(error)}`,
+      };
+    } finally {
+      this.#pendingCount -= 1;
+    }
+  }
+}
