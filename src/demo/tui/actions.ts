@@ -1,13 +1,8 @@
 /** What the hotkeys and the menu do. Each action is spelled as the commands that a user could type at the prompt. */
-import type { NodeSummary } from './snapshot.ts';
+import type { NodeSummary, Snapshot } from './snapshot.ts';
 
-/** What an action may depend on. */
-export interface Target {
-  /** The selected node. */
-  readonly node: NodeSummary;
-  readonly nodes: readonly NodeSummary[];
-  readonly loadRate: number;
-}
+/** What an action may depend on: the screen, and the selected node. */
+export type Target = Snapshot & { readonly node: NodeSummary };
 
 export interface Action {
   readonly key: string;
@@ -36,7 +31,7 @@ export const HOTKEYS: readonly Action[] = [
   ]),
   defineAction('p', 'partition', 'partition it into a minority', splitOffMinority),
   defineAction('h', 'heal', 'heal all links', 'heal'),
-  defineAction('w', 'load', 'load of 2, 20 or 0 writes/s', ({ loadRate }) => {
+  defineAction('w', 'load', 'load of 2, 20 or 0 writes/s', ({ summary: { loadRate } }) => {
     const next = LOAD_RATES[LOAD_RATES.findIndex((rate) => rate === loadRate) + 1] ?? LOAD_RATES[0];
     return [next === 0 ? 'load off' : `load ${next}`];
   }),

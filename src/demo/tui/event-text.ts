@@ -1,4 +1,5 @@
 /** Describes the events of a cluster in the words of the Raft paper, briefly enough for a narrow panel. */
+import { isWorthALine } from '../../cluster/event-stream.ts';
 import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { VoteRefusal } from '../../raft/messages.ts';
@@ -25,12 +26,13 @@ const REFUSALS: Readonly<Record<VoteRefusal, string>> = {
  * Describes an event in one line. Its subject is `event.node`, unless that is 0.
  * Texts may quote paths, commands and error messages, so the caller must sanitize them.
  *
- * @returns undefined for an event that is not worth a line, such as a commit or a granted vote
+ * @returns undefined for an event that is not worth a line, such as a commit, a granted vote or a repetition
  * @example
  * describeEvent(event); // { text: 'wins term 2: votes of n2 n5 n3', tone: 'good' }
  */
 export function describeEvent(event: ClusterEvent): EventText | undefined {
   const { detail, level, text } = event;
+  if (!isWorthALine(event)) return undefined;
   switch (detail.kind) {
     case 'role':
       return describeRoleChange(detail);
@@ -69,7 +71,6 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'crash':
     case 'freeze':
     case 'thaw':
-    case 'remove':
     case 'wipe':
     case 'partition':
     case 'cut':
@@ -79,13 +80,14 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'disk':
     case 'clock':
     case 'add':
+    case 'remove':
+    case 'removed':
+    case 'removeFailed':
     case 'replace':
     case 'user':
     case 'undo':
     case 'fork':
     case 'begin':
-    case 'removed':
-    case 'removeFailed':
       return action(text);
     case 'notice':
       return level <= 1 ? plain(text) : undefined;

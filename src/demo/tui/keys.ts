@@ -1,29 +1,11 @@
 /** The keyboard: a pure function from the state of the controls and a key to their next state, and the commands to run. */
 import type { Key as InkKey } from 'ink';
+import { at } from '../../lib/assert.ts';
 import { type Action, HOTKEYS, MENU, type Target, TIME_KEYS } from './actions.ts';
-import type { KeyspaceView } from './keyspace.ts';
-import type { Controls } from './snapshot.ts';
+import type { Controls, Snapshot } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
-
-/** The controls before the first key. */
-export const INITIAL_CONTROLS: Controls = {
-  chosen: undefined,
-  page: undefined,
-  input: undefined,
-  filter: '',
-  scroll: 0,
-  notice: undefined,
-};
-
-/** What the meaning of a key depends on, besides the controls. */
-export interface KeyContext extends Target {
-  readonly keyspace: KeyspaceView;
-  readonly isTouring: boolean;
-  /** Undefined for a real cluster. */
-  readonly time: { readonly isRunning: boolean } | undefined;
-}
 
 /** The changes of the controls, and what the session has to do. */
 export interface KeyResult extends Partial<Controls> {
@@ -66,14 +48,16 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
 }
 
 /** Returns the effect of one key of {@link splitKeys}. */
-export function handleKey(key: string, controls: Controls, context: KeyContext): KeyResult {
+export function handleKey(key: string, snapshot: Snapshot): KeyResult {
+  const { controls, nodes, selected } = snapshot;
+  const target = { ...snapshot, node: nodes.find(({ id }) => id === selected) ?? at(nodes, 0) };
   if (key === 'ctrl+c') return { shouldQuit: true };
   // terminal.ts suspends the process.
   if (key === 'ctrl+z') return {};
   if (controls.input !== undefined) return editInput(key, controls.input);
   const item = controls.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
-  if (item !== undefined) return { ...startAction(item, context), page: undefined };
-  return handleHotkey(key, context) ?? handleNavigation(key, controls, context) ?? reportUnknownKey(key);
+  if (item !== undefined) return { ...startAction(item, target), page: undefined };
+  return handleHotkey(key, target) ?? handleNavigation(key, target) ?? reportUnknownKey(key);
 }
 
 /** Returns the effect of a key on the line that is being typed. */
@@ -102,26 +86,26 @@ function submitCommand(command: string): KeyResult {
   return command === '' ? {} : { commands: [command] };
 }
 
-function handleHotkey(key: string, context: KeyContext): KeyResult | undefined {
+function handleHotkey(key: string, target: Target): KeyResult | undefined {
   const hotkey = HOTKEYS.find((each) => each.key === key);
-  if (hotkey !== undefined) return startAction(hotkey, context);
+  if (hotkey !== undefined) return startAction(hotkey, target);
   const timeKey = TIME_KEYS.find((each) => each.key === key);
   if (timeKey === undefined) return undefined;
-  if (context.time === undefined)
+  if (target.summary.time === undefined)
     return warn(`This cluster runs in real time. To ${timeKey.label}, start "oxide-kv demo --simulated".`);
-  return { commands: key === ' ' && context.time.isRunning ? ['stop'] : timeKey.toCommands(context) };
+  return { commands: key === ' ' && target.summary.time.isRunning ? ['stop'] : timeKey.toCommands(target) };
 }
 
-function startAction({ toCommands }: Action, context: KeyContext): KeyResult {
-  const commands = toCommands(context);
+function startAction({ toCommands }: Action, target: Target): KeyResult {
+  const commands = toCommands(target);
   if (commands.length === 0) return warn('A single node has no links. Press m, then a, to add a member.');
   // The selection stays on a node that the action names, so that the next key can undo the action.
-  const isAboutNode = commands.some((command) => command.split(/[ >]/).includes(`n${context.node.id}`));
-  return { commands, ...(isAboutNode ? { chosen: context.node.id } : {}) };
+  const isAboutNode = commands.some((command) => command.split(/[ >]/).includes(`n${target.node.id}`));
+  return { commands, ...(isAboutNode ? { chosen: target.node.id } : {}) };
 }
 
-function handleNavigation(key: string, controls: Controls, context: KeyContext): KeyResult | undefined {
-  const { node, nodes, keyspace } = context;
+function handleNavigation(key: string, target: Target): KeyResult | undefined {
+  const { node, nodes, keyspace, controls, tour } = target;
   const toggle = (page: Controls['page']): KeyResult => ({ page: controls.page === page ? undefined : page });
   const select = (step: number): KeyResult => ({
     chosen: nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id,
@@ -152,7 +136,7 @@ function handleNavigation(key: string, controls: Controls, context: KeyContext):
       return toggle('details');
     case 't':
       return {
-        tour: context.isTouring && controls.page === undefined ? 'turnPage' : 'open',
+        tour: tour !== undefined && controls.page === undefined ? 'turnPage' : 'open',
         page: undefined,
       };
     case 'm':

@@ -9,7 +9,7 @@ import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { displayText, fromLatin1, latin1OfText } from '../../lib/bytes.ts';
 import type { KeyspacePage, KeyspaceQuery, ValuePreview } from '../../node/keyspace-reader.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
-import { findNode } from './snapshot.ts';
+import { findNode } from './queries.ts';
 import { makePrintable } from './text.ts';
 
 /** A listing ends after this many bytes of keys, which is about 300,000 short keys. */
@@ -142,6 +142,7 @@ export class Keyspace {
         hasMorePages ||= start !== undefined;
       }
     }
+    if (listedRevision === 0) return;
     const reuseUntilMs = hasMorePages
       ? startedMs + LISTING_REUSE_FACTOR * (performance.now() - startedMs)
       : 0;

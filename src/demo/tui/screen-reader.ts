@@ -1,14 +1,15 @@
 /** The demo for screen readers. Nothing is drawn: each event is printed once as a sentence, and commands are read line by line. */
 import type { Readable } from 'node:stream';
-import { isWorthALine } from '../../cluster/event-stream.ts';
-import type { ClusterEvent } from '../../cluster/view.ts';
 import { LineSplitter } from '../../lib/line-splitter.ts';
 import { actText } from '../../sim/script/action.ts';
 import { COMMANDS } from '../../sim/script/commands.ts';
+import type { Stage } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
 import { Operator } from './operator.ts';
-import { findNode, summarizeNodes } from './snapshot.ts';
+import { findNode } from './queries.ts';
+import { summarizeNodes } from './snapshot.ts';
+import type { TourPage } from './tour.ts';
 
 const LINE_BYTES_MAX = 8192;
 const VERDICTS = {
@@ -29,9 +30,65 @@ export interface ScreenReaderOptions {
 
 /** Reports events and runs commands until the user types `quit`, the input ends, or `stopped` resolves. */
 export async function runScreenReader({ cluster, input, say, stopped }: ScreenReaderOptions): Promise<void> {
-  const conversation = new Conversation(cluster, say);
+  const operator = new Operator(cluster);
+  const { stage, tour } = operator;
+  let lastPage: string | undefined;
+  let isClosed = false;
+
+  /** The final period makes a screen reader pause. */
+  const saySentence = (text: string): void => {
+    if (!isClosed) say(/[.?!]$/.test(text) ? text : `${text}.`);
+  };
+  const sayNewPage = (): void => {
+    const page = describePage(tour.observe());
+    if (page !== lastPage) say(page ?? 'The tour has ended.');
+    lastPage = page;
+  };
+  const run = async (command: string): Promise<void> => {
+    const outcome = await operator.run(command, () => {
+      if (cluster.view().time?.isRunning === false)
+        say('Time is paused, so there is no answer until you type run.');
+    });
+    if ('failure' in outcome) saySentence(outcome.failure);
+    else if (outcome.act.kind === 'share') say(`oxide-kv replay "${outcome.answer}"`);
+    else if (outcome.act.kind !== 'tour') saySentence(`${actText(outcome.act)}: ${outcome.answer || 'done'}`);
+  };
+
+  const kind = cluster.time === undefined ? 'real' : 'simulated';
+  const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
+  say(`A ${kind} cluster of ${size} is ready. Type tour, status, help or quit.`);
+  const stopViews = cluster.onView(sayNewPage);
+  const stopEvents = cluster.onEvent((event) => {
+    const line = describeEvent(event);
+    // The user's own actions are answered by `run`.
+    if (line !== undefined && line.tone !== 'action')
+      saySentence(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
+  });
+  const quit = readLines(input, say, (line) => {
+    if (line === 'tour') lastPage = undefined;
+    if (line === '') tour.turnPage();
+    else if (line === 'end tour') tour.leave();
+    else if (line === 'status') describeStatus(stage).forEach(saySentence);
+    else if (line === 'help' || line === '?') listCommands(cluster).forEach(saySentence);
+    else void run(line);
+    sayNewPage();
+  });
+  await Promise.race([quit, stopped]);
+  isClosed = true;
+  input.pause();
+  stopViews();
+  stopEvents();
+  await stage.close();
+}
+
+/** Calls back for each line, and resolves at `quit` or at the end of the input. */
+function readLines(
+  input: Readable,
+  say: (text: string) => void,
+  onLine: (line: string) => void,
+): Promise<void> {
   const lines = new LineSplitter(LINE_BYTES_MAX);
-  const quit = new Promise<void>((resolve) => {
+  return new Promise((resolve) => {
     // `replay -` has read its run from the input.
     if (input.readableEnded) resolve();
     input.on('end', resolve).on('error', () => resolve());
@@ -40,117 +97,49 @@ export async function runScreenReader({ cluster, input, say, stopped }: ScreenRe
       for (let line = lines.next(); line !== undefined; line = lines.next()) {
         const text = new TextDecoder().decode(line).trim();
         if (text === 'quit' || text === 'q') return resolve();
-        conversation.handleLine(text);
+        onLine(text);
       }
       if (!lines.overflowed) return undefined;
       say(`The input has a line of more than ${LINE_BYTES_MAX} bytes, so the demo ends.`);
       return resolve();
     });
   });
-  await Promise.race([quit, stopped]);
-  input.pause();
-  await conversation.close();
 }
 
-class Conversation {
-  readonly #cluster: ShownCluster;
-  readonly #operator: Operator;
-  readonly #print: (text: string) => void;
-  readonly #subscriptions: readonly (() => void)[];
-  /** The page of the tour that was read out last. */
-  #tourText: string | undefined;
-  #isClosed = false;
+function describePage(page: TourPage | undefined): string | undefined {
+  if (page === undefined) return undefined;
+  const hint = page.next === 'skip' ? '' : ' Press Enter to continue.';
+  return `${page.title}. ${page.text}${page.command === undefined ? hint : ` Type: ${page.command}`}`;
+}
 
-  constructor(cluster: ShownCluster, print: (text: string) => void) {
-    this.#cluster = cluster;
-    this.#operator = new Operator(cluster);
-    this.#print = print;
-    const kind = cluster.time === undefined ? 'real' : 'simulated';
-    const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
-    this.#say(`A ${kind} cluster of ${size} is ready. Type tour, status, help or quit.`);
-    this.#subscriptions = [
-      cluster.onEvent((event) => this.#reportEvent(event)),
-      cluster.onView(() => this.#reportTour()),
+function describeStatus({ cluster, summary }: Stage): readonly string[] {
+  const view = cluster.view();
+  const { leader, time } = view;
+  const nodes = summarizeNodes(view).map(({ id, role, term, lastIndex, commitIndex, faults }) => {
+    const facts = [
+      `${role} in term ${term}`,
+      `last index ${lastIndex}`,
+      `commit index ${commitIndex}`,
+      ...faults,
     ];
-  }
+    const client = findNode(view, id)?.client ?? '';
+    return `n${id} is ${facts.join(', ')}${client && `, client port ${client}`}`;
+  });
+  return [
+    ...(time === undefined ? [] : [`Simulated time is ${time.isRunning ? 'running' : 'paused'}`]),
+    leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${view.term}`,
+    ...nodes,
+    `Acknowledged writes: ${summary.acknowledgedCount}. The history is ${VERDICTS[summary.verdict]}`,
+  ];
+}
 
-  handleLine(line: string): void {
-    const { tour } = this.#operator;
-    if (line === '') tour.turnPage();
-    else if (line === 'tour') tour.open();
-    else if (line === 'end tour') tour.leave();
-    else if (line === 'status') this.#reportStatus();
-    else if (line === 'help' || line === '?') this.#listCommands();
-    else void this.#run(line);
-    this.#reportTour(line === 'tour');
-  }
-
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    for (const unsubscribe of this.#subscriptions) unsubscribe();
-    await this.#operator.stage.close();
-  }
-
-  async #run(command: string): Promise<void> {
-    const outcome = await this.#operator.run(command, () => {
-      if (this.#cluster.view().time?.isRunning === false)
-        this.#say('Time is paused, so there is no answer until you type run.');
-    });
-    if ('failure' in outcome) this.#say(outcome.failure);
-    else if (outcome.act.kind === 'share') this.#print(`oxide-kv replay "${outcome.answer}"`);
-    else this.#say(`${actText(outcome.act)}: ${outcome.answer || 'done'}`);
-  }
-
-  #reportEvent(event: ClusterEvent): void {
-    const line = isWorthALine(event) ? describeEvent(event) : undefined;
-    // The user's own actions are answered by `#run`.
-    if (line === undefined || line.tone === 'action') return;
-    this.#say(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
-  }
-
-  #reportStatus(): void {
-    const view = this.#cluster.view();
-    const { leader, term, time } = view;
-    if (time !== undefined) this.#say(`Simulated time is ${time.isRunning ? 'running' : 'paused'}`);
-    this.#say(leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${term}`);
-    for (const { id, role, faults, ...node } of summarizeNodes(view)) {
-      const facts = [
-        `${role} in term ${node.term}`,
-        `last index ${node.lastIndex}`,
-        `commit index ${node.commitIndex}`,
-        ...faults,
-      ];
-      const client = findNode(view, id)?.client ?? '';
-      this.#say(`n${id} is ${facts.join(', ')}${client && `, client port ${client}`}`);
-    }
-    const { acknowledgedCount, verdict } = this.#operator.stage.summary;
-    this.#say(`Acknowledged writes: ${acknowledgedCount}. The history is ${VERDICTS[verdict]}`);
-  }
-
-  #listCommands(): void {
-    this.#say(
-      'status: describe the cluster. tour: start the guided tour. end tour: leave it. quit: end the demo',
-    );
-    const isReal = this.#cluster.time === undefined;
-    for (const command of COMMANDS) {
-      const isForScripts = command.form.startsWith('expect ') || command.form === 'tour';
-      if (!isForScripts && !(isReal && command.isSimulatedOnly === true))
-        this.#say(`${command.form}: ${command.does}`);
-    }
-  }
-
-  /** Reads out the page of the tour if it has changed, or if the user has asked for it. */
-  #reportTour(isRequested = false): void {
-    const page = this.#operator.tour.observe();
-    const hint = page?.next === 'skip' ? '' : ' Press Enter to continue.';
-    const text =
-      page && `${page.title}. ${page.text}${page.command === undefined ? hint : ` Type: ${page.command}`}`;
-    if (isRequested || text !== this.#tourText) this.#print(text ?? 'The tour has ended.');
-    this.#tourText = text;
-  }
-
-  /** Prints a sentence. Its final period makes a screen reader pause. */
-  #say(text: string): void {
-    if (!this.#isClosed) this.#print(/[.?!]$/.test(text) ? text : `${text}.`);
-  }
+function listCommands({ time }: ShownCluster): readonly string[] {
+  const usable = COMMANDS.filter(
+    ({ form, isSimulatedOnly }) =>
+      !form.startsWith('expect ') && (time !== undefined || isSimulatedOnly !== true),
+  );
+  return [
+    'status: describe the cluster. end tour: leave the tour. quit: end the demo',
+    ...usable.map(({ form, does }) => `${form}: ${does}`),
+  ];
 }

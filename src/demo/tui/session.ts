@@ -4,10 +4,11 @@ import type { ClusterEvent } from '../../cluster/view.ts';
 import { at } from '../../lib/assert.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent, type Tone } from './event-text.ts';
-import { handleKey, INITIAL_CONTROLS } from './keys.ts';
+import { handleKey } from './keys.ts';
 import { Keyspace } from './keyspace.ts';
 import { Operator } from './operator.ts';
-import { type Controls, findNode, type Snapshot, summarizeCluster, summarizeNodes } from './snapshot.ts';
+import { findNode } from './queries.ts';
+import { type Controls, type Snapshot, summarizeCluster, summarizeNodes } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
 
@@ -25,10 +26,10 @@ export class Session {
   readonly #keyspace: Keyspace;
   readonly #onQuit: () => void;
   readonly #timeline = new Timeline();
-  readonly #listeners = new Set<() => void>();
   readonly #cleanups: (() => void)[];
-  #controls: Controls = INITIAL_CONTROLS;
+  #controls: Controls = { filter: '', scroll: 0 };
   #snapshot: Snapshot;
+  #listener: (() => void) | undefined;
   #keyRowCount = 1;
   #lastWrittenKey: string | undefined;
 
@@ -50,8 +51,8 @@ export class Session {
 
   /** With {@link getSnapshot}, this is the store of React's `useSyncExternalStore`. */
   readonly subscribe = (listener: () => void): (() => void) => {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
+    this.#listener = listener;
+    return () => (this.#listener = undefined);
   };
 
   readonly getSnapshot = (): Snapshot => this.#snapshot;
@@ -60,17 +61,11 @@ export class Session {
   press(keys: readonly string[]): void {
     for (const key of keys) {
       // Typing changes nothing but the controls, so a long paste needs no snapshot for each character.
-      const isTyping = this.#controls.input !== undefined;
-      const {
-        nodes,
-        selected,
-        summary,
-        keyspace,
-        tour: page,
-      } = isTyping ? this.#snapshot : this.#takeSnapshot();
-      const node = nodes.find(({ id }) => id === selected) ?? at(nodes, 0);
-      const context = { ...summary, node, nodes, keyspace, isTouring: page !== undefined };
-      const { commands, tour, shouldQuit, ...changes } = handleKey(key, this.#controls, context);
+      const snapshot =
+        this.#controls.input === undefined
+          ? this.#takeSnapshot()
+          : { ...this.#snapshot, controls: this.#controls };
+      const { commands, tour, shouldQuit, ...changes } = handleKey(key, snapshot);
       this.#controls = { ...this.#controls, notice: undefined, ...changes };
       if (shouldQuit === true) return this.#onQuit();
       if (tour !== undefined) this.#operator.tour[tour]();
@@ -109,7 +104,7 @@ export class Session {
   /** Ends the load, all pending requests and the snapshots. */
   async close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
-    this.#listeners.clear();
+    this.#listener = undefined;
     await this.#operator.stage.close();
   }
 
@@ -141,7 +136,7 @@ export class Session {
 
   /** Shows what the user has done at once, and its effect on the visible keys as soon as they are read. */
   async #publishNow(): Promise<void> {
-    if (this.#listeners.size === 0) return;
+    if (this.#listener === undefined) return;
     this.#publish();
     await this.#readKeyspace();
     this.#publish();
@@ -149,11 +144,11 @@ export class Session {
 
   /** Publishes a snapshot if it differs from the last one, so that a cluster at rest costs no frames. */
   #publish(): void {
-    if (this.#listeners.size === 0) return;
+    if (this.#listener === undefined) return;
     const snapshot = this.#takeSnapshot();
     if (isDeepStrictEqual(snapshot, this.#snapshot)) return;
     this.#snapshot = snapshot;
-    for (const listener of this.#listeners) listener();
+    this.#listener();
   }
 
   #takeSnapshot(): Snapshot {

@@ -6,6 +6,7 @@ import type { HistorySummary, Stage } from '../../sim/script/executor.ts';
 import type { ShownView, TimeView } from '../../sim/time-travel/view.ts';
 import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
+import { findNode, isInMinority } from './queries.ts';
 import type { TourPage } from './tour.ts';
 
 /** One frame of the dashboard. All texts in it are printable, except those of `inspected`. */
@@ -28,16 +29,16 @@ export interface Snapshot {
 /** What the user has chosen, opened and typed. */
 export interface Controls {
   /** The node that the user chose. Until then the selection follows the leader. */
-  readonly chosen: number | undefined;
+  readonly chosen?: number | undefined;
   /** The page that covers the panels. */
-  readonly page: 'details' | 'menu' | 'help' | undefined;
+  readonly page?: 'details' | 'menu' | 'help' | undefined;
   /** The line that is being typed. */
-  readonly input: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
+  readonly input?: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
   /** The keyspace shows the keys that contain `filter`, from the position `scroll` on. */
   readonly filter: string;
   readonly scroll: number;
   /** A message that stays until the next key. */
-  readonly notice: EventText | undefined;
+  readonly notice?: EventText | undefined;
 }
 
 /** The state of the cluster as a whole. */
@@ -127,23 +128,6 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
       progress: peer && id !== view.leader ? { matchIndex: peer.match, nextIndex: peer.next } : undefined,
     };
   });
-}
-
-/** Returns undefined for a node that was removed, and for the id 0. */
-export function findNode(view: ClusterView, id: number): NodeView | undefined {
-  return view.nodes.find((node) => node.id === id);
-}
-
-/** Returns the term of an index that a log contains, given the first entry of each term; undefined if it is older than those. */
-export function findTerm(terms: readonly LogPosition[], index: number): number | undefined {
-  return terms.findLast((start) => start.index <= index)?.term;
-}
-
-/** Whether a node is isolated, or on a side of a partition that has no majority of the voters. */
-export function isInMinority({ nodes, quorum }: ClusterView, { cut, group }: NodeView): boolean {
-  const voters = nodes.filter(({ standing }) => standing !== 'none' && !isLearner(standing));
-  const isPartitioned = nodes.some((other) => other.group !== group);
-  return cut || (isPartitioned && voters.filter((other) => other.group === group).length < quorum);
 }
 
 function findRole({ state, standing, status }: NodeView): NodeSummary['role'] {

@@ -7,8 +7,6 @@ const EVENTS_MAX = 500;
 const SECONDS_MAX = 300;
 /** A snapshot has at most this many events, which is more than a screen shows. */
 const EVENTS_SHOWN_MAX = 100;
-/** An event that repeats one of this many latest events is dropped. Nodes without a quorum repeat themselves for ever. */
-const REPEATS_WITHIN = 6;
 
 /** A simulated cluster can show its past, so each query takes the moment that is shown. */
 export class Timeline {
@@ -16,15 +14,10 @@ export class Timeline {
   /** The revision of the store at the end of each second. It counts the writes of other programs too. */
   readonly #revisions = new Map<number, number>();
 
-  addEvent(line: EventLine): void {
-    const event = { ...line, text: makePrintable(line.text) };
-    const sinceAction = this.#events.slice(this.#events.findLastIndex(({ tone }) => tone === 'action') + 1);
-    const isRepeat = sinceAction
-      .slice(-REPEATS_WITHIN)
-      .some(({ node, text }) => node === event.node && text === event.text);
-    if (isRepeat && event.tone !== 'action') return;
+  addEvent(event: EventLine): void {
+    const events = [...this.#events, { ...event, text: makePrintable(event.text) }];
     // Nodes report their events with a delay.
-    this.#events = [...this.#events, event].toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
+    this.#events = events.toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
   }
 
   addView({ atMs, nodes, time }: ShownView): void {

@@ -2,7 +2,7 @@
 import type { NodeView } from '../../cluster/view.ts';
 import type { Stage } from '../../sim/script/executor.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
-import { findNode, findTerm } from './snapshot.ts';
+import { findNode, findTerm } from './queries.ts';
 
 export interface TourInput {
   readonly view: ShownView;

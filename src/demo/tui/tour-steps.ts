@@ -5,7 +5,7 @@
 import type { NodeView } from '../../cluster/view.ts';
 import { at, defined } from '../../lib/assert.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
-import { findNode, findTerm, isInMinority } from './snapshot.ts';
+import { findNode, findTerm, isInMinority } from './queries.ts';
 import {
   askOnNode,
   checkFaults,

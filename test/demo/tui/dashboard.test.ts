@@ -5,7 +5,6 @@ import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
 import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/snapshot.ts';
 import { makePrintable, measure } from '../../../src/demo/tui/text.ts';
-import { Timeline } from '../../../src/demo/tui/timeline.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { drawScreen, LARGE, openSession, SMALL } from './support.ts';
@@ -301,9 +300,10 @@ test('a session publishes nothing while nothing changes', async () => {
   expect(session.getSnapshot()).toBe(shown);
 });
 
-test('the timeline drops repeated events, but no action', () => {
-  const timeline = new Timeline();
-  for (const [atMs, text] of ['a', 'a', 'crash', 'crash', 'a'].entries())
-    timeline.addEvent({ atMs, node: 1, text, tone: text === 'crash' ? 'action' : 'plain' });
-  expect(timeline.listEvents(Infinity).map(({ text }) => text)).toEqual(['a', 'crash', 'crash', 'a']);
+test('a node without a quorum does not fill the events with repetitions', async () => {
+  const { session, type, draw } = await openSession(3);
+  await type('2c3c', 10_000);
+  await draw(SMALL);
+  const texts = session.getSnapshot().events.map(({ text }) => text);
+  expect(texts.slice(texts.indexOf('steps down: lost its quorum')).length).toBeLessThan(6);
 });

@@ -1,9 +1,10 @@
 /** The cells of the logs. Each cell shows the term of an entry: filled if it is committed, and in parentheses if not. */
 import { Fragment, type ReactNode } from 'react';
 import { chooseColumns, type LogColumn } from '../log-window.ts';
-import { findTerm, type NodeSummary } from '../snapshot.ts';
+import { findTerm } from '../queries.ts';
+import type { NodeSummary } from '../snapshot.ts';
 import { alignCenter } from '../text.ts';
-import { Muted, type RowProps, Span, TermText } from './theme.tsx';
+import { Muted, type RowProps, Span, styleTerm } from './theme.tsx';
 
 const COMMIT_BAR = '▌';
 
@@ -64,9 +65,7 @@ function drawCell(node: NodeSummary, index: LogColumn, width: number): ReactNode
   if (term === undefined) return <Muted>{alignCenter('?', width)}</Muted>;
   const isCommitted = index <= node.commitIndex;
   return (
-    <TermText term={term} filled={isCommitted}>
-      {alignCenter(isCommitted ? term : `(${term})`, width)}
-    </TermText>
+    <Span {...styleTerm(term, isCommitted)}>{alignCenter(isCommitted ? term : `(${term})`, width)}</Span>
   );
 }
 

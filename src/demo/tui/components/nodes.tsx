@@ -3,10 +3,10 @@ import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
-import type { NodeSummary, Snapshot } from '../snapshot.ts';
+import type { NodeSummary } from '../snapshot.ts';
 import { alignLeft, alignRight, clip, formatNode } from '../text.ts';
 import { formatIndexes, LogLegend, LogRow, planLogs } from './logs.tsx';
-import { Muted, Panel, ROLES, type RowProps, Span, Spread, TermText } from './theme.tsx';
+import { Muted, Panel, ROLES, type RowProps, Span, Spread, styleTerm } from './theme.tsx';
 
 const CARD_COLUMNS_MAX = 40;
 const PROGRESS_HEAD = ' matchIndex nextIndex';
@@ -37,9 +37,9 @@ function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSum
     >
       <Spread>
         <Span tone={tone} bold={node.role === 'leader'}>{`${sign} ${name}`}</Span>
-        <TermText term={node.term} filled>
+        <Span {...styleTerm(node.term, true)}>
           {width >= 23 && node.term < 10 ? ` term ${node.term} ` : `term ${node.term}`}
-        </TermText>
+        </Span>
       </Spread>
       {drawField('commitIndex', node.commitIndex)}
       {drawField('lastApplied', node.lastApplied)}
@@ -60,18 +60,15 @@ function drawField(name: string, value: string | number): ReactNode {
   );
 }
 
-/** A column of the table, before or after the logs. */
-interface Column {
-  readonly head: string;
-  readonly draw: (node: NodeSummary) => ReactNode;
-}
-
 /** The logs, aligned by index. Without cards, each row also has what the node's card would show. */
 export function NodeTable({ snapshot, width, layout }: RowProps & { readonly layout: Layout }): ReactNode {
   const { nodes, selected } = snapshot;
   const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;
-  const columns = layout.hasCards ? [SIGN_COLUMN] : listColumns(snapshot, width);
-  const heads = ' '.repeat(nameWidth) + columns.map(({ head }) => head).join('');
+  const hasThreads = snapshot.summary.time === undefined;
+  const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
+  const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
+  const facts = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} `;
+  const heads = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + facts;
   const hasProgress = layout.hasCards || width >= 115;
   const logs = planLogs(nodes, width - 4 - heads.length - (hasProgress ? PROGRESS_HEAD.length : 0));
   return (
@@ -80,7 +77,7 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
       note={<LogLegend snapshot={snapshot} width={width} />}
     >
       <Box>
-        <Muted>{layout.hasCards ? alignLeft('index', heads.length) : heads}</Muted>
+        <Muted>{heads}</Muted>
         <Muted>{formatIndexes(logs)}</Muted>
         {hasProgress && <Muted>{PROGRESS_HEAD}</Muted>}
       </Box>
@@ -90,9 +87,10 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
             <Span tone={node.id === selected ? 'action' : 'plain'} bold={node.id === selected}>
               {alignLeft(`${node.id === selected ? '▸' : ' '}n${node.id}`, nameWidth)}
             </Span>
-            {columns.map(({ head, draw }) => (
-              <Span key={head}>{draw(node)}</Span>
-            ))}
+            <Span tone={ROLES[node.role].tone}>
+              {alignLeft(ROLES[node.role].sign, layout.hasCards ? 3 : 2)}
+            </Span>
+            {!layout.hasCards && drawFacts(node, hasThreads, stateWidth)}
             <LogRow node={node} logs={logs} />
             {hasProgress && <Span>{formatProgress(node)}</Span>}
           </Box>
@@ -102,36 +100,18 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
   );
 }
 
-const SIGN_COLUMN: Column = {
-  head: '   ',
-  draw: ({ role }) => <Span tone={ROLES[role].tone}>{alignLeft(ROLES[role].sign, 3)}</Span>,
-};
-
-function listColumns({ nodes, summary }: Snapshot, width: number): readonly Column[] {
-  const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
-  const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
-  const drawState = (node: NodeSummary): ReactNode => (
-    <Span tone={pickStateTone(node)}> {alignLeft(formatFaults(node.faults, stateWidth), stateWidth)} </Span>
-  );
-  const threadHead = width < 100 ? ' thr' : ' thread';
-  const thread: Column = {
-    head: threadHead,
-    draw: (node) => <Muted>{alignRight(node.threadId ?? '–', threadHead.length)}</Muted>,
-  };
-  return [
-    { head: alignLeft('role', 11), draw: drawRole },
-    { head: 'term', draw: (node) => alignRight(node.term, 4) },
-    { head: ' commit', draw: (node) => <Span bold>{alignRight(node.commitIndex, 7)}</Span> },
-    ...(summary.time === undefined ? [thread] : []),
-    { head: ` ${alignLeft('state', stateWidth)} `, draw: drawState },
-  ];
-}
-
-function drawRole({ role }: NodeSummary): ReactNode {
+function drawFacts(node: NodeSummary, hasThreads: boolean, stateWidth: number): ReactNode {
+  const { name, tone } = ROLES[node.role];
   return (
-    <Span tone={ROLES[role].tone} bold={role === 'leader'}>
-      {alignLeft(`${ROLES[role].sign} ${ROLES[role].name}`, 11)}
-    </Span>
+    <>
+      <Span tone={tone} bold={node.role === 'leader'}>
+        {alignLeft(name, 9)}
+      </Span>
+      <Span>{alignRight(node.term, 4)}</Span>
+      <Span bold>{alignRight(node.commitIndex, 7)}</Span>
+      {hasThreads && <Muted>{alignRight(node.threadId ?? '–', 4)}</Muted>}
+      <Span tone={pickStateTone(node)}> {alignLeft(formatFaults(node.faults, stateWidth), stateWidth)} </Span>
+    </>
   );
 }
 

@@ -48,16 +48,10 @@ export function Muted({ children }: TextProps): ReactNode {
   return <Span tone="muted">{children}</Span>;
 }
 
-/** Text in the colour of a term: on that colour if it is `filled`, otherwise written in it. */
-export function TermText({
-  term,
-  filled = false,
-  children,
-}: TextProps & Readonly<{ term: number; filled?: boolean }>): ReactNode {
-  const color = `ansi256(${(filled ? TERM_FILLS : TERM_INKS).at((term - 1) % TERM_FILLS.length)})`;
-  return (
-    <Span {...(filled ? { color: 'ansi256(231)', backgroundColor: color } : { color })}>{children}</Span>
-  );
+/** Returns the style of a term: text on its colour if `isFilled`, and otherwise text in its colour. */
+export function styleTerm(term: number, isFilled: boolean): TextProps {
+  const color = `ansi256(${(isFilled ? TERM_FILLS : TERM_INKS).at((term - 1) % TERM_FILLS.length)})`;
+  return isFilled ? { color: 'ansi256(231)', backgroundColor: color } : { color };
 }
 
 /** One line with its first child on the left and its second on the right. */

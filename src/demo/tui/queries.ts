@@ -1,0 +1,21 @@
+/** Questions about the view of a cluster, which the panels and the tour have in common. */
+import type { ClusterView, NodeView } from '../../cluster/view.ts';
+import { isLearner } from '../../net/protocol.ts';
+import type { LogPosition } from '../../raft/messages.ts';
+
+/** Returns undefined for a node that was removed, and for the id 0. */
+export function findNode(view: ClusterView, id: number): NodeView | undefined {
+  return view.nodes.find((node) => node.id === id);
+}
+
+/** Returns the term of an index that a log contains, given the first entry of each term; undefined if it is older than those. */
+export function findTerm(terms: readonly LogPosition[], index: number): number | undefined {
+  return terms.findLast((start) => start.index <= index)?.term;
+}
+
+/** Whether a node is isolated, or on a side of a partition that has no majority of the voters. */
+export function isInMinority({ nodes, quorum }: ClusterView, { cut, group }: NodeView): boolean {
+  const voters = nodes.filter(({ standing }) => standing !== 'none' && !isLearner(standing));
+  const isPartitioned = nodes.some((other) => other.group !== group);
+  return cut || (isPartitioned && voters.filter((other) => other.group === group).length < quorum);
+}
