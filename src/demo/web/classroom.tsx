@@ -1,7 +1,7 @@
 /** The browser's side of the classroom: a learner's reports to the server, and the teacher's view for the projector. */
 import { type ReactNode, useEffect, useState } from 'react';
 import { encode } from 'uqr';
-import { at, defined } from '../../lib/assert.ts';
+import { defined } from '../../lib/assert.ts';
 import { FREE } from '../lessons/address.ts';
 import { type ClassSummary, type Report, encodeReport } from '../lessons/classroom.ts';
 import { LEVELS } from '../lessons/levels.ts';
