@@ -17,8 +17,4 @@ export class Histogram {
     this.counts[bucket] = (this.counts[bucket] ?? 0) + 1;
     this.seconds += seconds;
   }
-
-  get count(): number {
-    return this.counts.reduce((sum, count) => sum + count, 0);
-  }
 }

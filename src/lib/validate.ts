@@ -127,18 +127,6 @@ export function objectOf(fields: Fields): Shape<object> {
   };
 }
 
-/** A union of records that differ in `kind`. */
-export function variants<V extends Readonly<Record<string, Fields>>>(
-  of: V,
-): Shape<{ [K in keyof V]: { readonly kind: K } & RecordOf<V[K]> }[keyof V]>;
-export function variants(of: Readonly<Record<string, Fields>>): Shape<object> {
-  return (value, name) => {
-    const { kind, ...fields } = object(value, name);
-    const known = oneOf(...Object.keys(of))(kind, 'kind');
-    return { kind: known, ...objectOf(of[known] ?? {})(fields, name) };
-  };
-}
-
 /** Converts a value after checking it. @param back returns undefined for an invalid one */
 export function via<T, U>(shape: Shape<U>, back: (form: U) => T | undefined): Shape<T> {
   return (value, name) => back(shape(value, name)) ?? misfit(value, name, 'a valid value');

@@ -81,26 +81,21 @@ export interface EventSink {
   logEvent(level: EventLevel, kind: string, text: string, detail?: NodeEventDetail): void;
 }
 
-/** Events kept until they are read; further ones are only counted. */
+/** Beyond this number of unread events only important ones are kept, up to twice as many. */
 const EVENTS_MAX = 512;
 
-/** A bounded queue of events: the least important are dropped first, and counted. */
+/** A bounded queue of events: the least important are dropped first. */
 export class EventLog {
-  #events: NodeEvent[] = [];
-  #lost = 0;
+  readonly #events: NodeEvent[] = [];
 
   add(event: NodeEvent): void {
-    const isFull = this.#events.length >= EVENTS_MAX;
-    if ((isFull && event.level > 1) || this.#events.length >= EVENTS_MAX * 2) this.#lost += 1;
-    else this.#events.push(event);
+    const countMax = event.level > 1 ? EVENTS_MAX : 2 * EVENTS_MAX;
+    if (this.#events.length < countMax) this.#events.push(event);
   }
 
-  /** Takes the events since the last call, and the number of those dropped. */
-  take(): { readonly events: readonly NodeEvent[]; readonly lost: number } {
-    const taken = { events: this.#events, lost: this.#lost };
-    this.#events = [];
-    this.#lost = 0;
-    return taken;
+  /** Takes the events since the last call. */
+  take(): readonly NodeEvent[] {
+    return this.#events.splice(0);
   }
 }
 

@@ -12,7 +12,6 @@ import {
   pairOf,
   parseJson,
   text,
-  variants,
   via,
 } from '../../src/lib/validate.ts';
 
@@ -21,9 +20,9 @@ const THING = objectOf({
   ratio: number(0, 1),
   name: optional(text(/^[a-z]+$/)),
   pairs: listOf(pairOf(natural(), flag), 2),
-  what: variants({ tree: { levels: natural() }, list: { order: oneOf('up', 'down') } }),
+  order: oneOf('up', 'down'),
 });
-const GOOD = { count: 3, ratio: 0.5, pairs: [[0, true]], what: { kind: 'list', order: 'up' } };
+const GOOD = { count: 3, ratio: 0.5, pairs: [[0, true]], order: 'up' };
 
 describe('a shape', () => {
   test('takes what it describes, with and without what may be left out', () => {
@@ -44,8 +43,7 @@ describe('a shape', () => {
     [{ ...GOOD, pairs: [[0]] }, 'pairs[0][1] is missing, expected true or false'],
     [{ ...GOOD, pairs: [[0, true, 1]] }, 'pairs[0] is a list, expected a list of two'],
     [{ ...GOOD, pairs: [0, 0, 0] }, 'pairs is a list, expected a list of at most 2'],
-    [{ ...GOOD, what: { kind: 'toString' } }, 'kind is "toString", expected "tree" or "list"'],
-    [{ ...GOOD, what: { kind: 'list', order: 'flat' } }, 'order is "flat", expected "up" or "down"'],
+    [{ ...GOOD, order: 'flat' }, 'order is "flat", expected "up" or "down"'],
     [{ ...GOOD, other: 1 }, 'field other is unknown'],
   ])('refuses %j', (value, message) => {
     expect(() => THING(value, 'it')).toThrow(new CorruptionError(message));

@@ -17,7 +17,7 @@ const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(300)));
 const told = (solo: Solo): readonly string[] =>
   solo.node
     .takeEvents()
-    .events.filter(({ kind }) => kind === 'disk')
+    .filter(({ kind }) => kind === 'disk')
     .map(({ text }) => text);
 
 /** From now on there are `bytes` left. */

@@ -10,7 +10,7 @@ import { type TestNode, NodeNetwork, type NodeNetworkOptions } from '../support/
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
-import { DIRECTORY, newDisk } from '../support/checkpoints.ts';
+import { DIRECTORY, newDisk, finishCheckpoint } from '../support/checkpoints.ts';
 
 export const SLICE: number = SNAPSHOT_SLICE_BYTES;
 const HEARTBEAT_MS = 50;
@@ -78,7 +78,7 @@ function snapshotOf(rows: number, rowBytes: number): Uint8Array {
     const [key, value] = [`k${String(i).padStart(6, '0')}`, `${i} `.padEnd(rowBytes, 'x')];
     machine.apply(i + 1, encodeCommand(commandOf(putOf(key, value))));
   }
-  new Checkpoints(store).save(POSITION, bootstrapConfig([1, 2, 3]), machine.stateLines());
+  finishCheckpoint(new Checkpoints(store).begin(POSITION, bootstrapConfig([1, 2, 3]), machine.stateLines()));
   return fs.peek(`${DIRECTORY}/${SNAPSHOT_NAME}`);
 }
 

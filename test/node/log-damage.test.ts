@@ -193,7 +193,7 @@ describe('Node with a damaged log', () => {
     solo.node.stop();
     damage(solo.fs, 1);
     const again = new Solo({ fs: solo.fs, seed: 2 }).greet();
-    const events = again.node.takeEvents().events.map(({ text }) => text);
+    const events = again.node.takeEvents().map(({ text }) => text);
     expect(events.join()).toMatch(
       /cut before damage.*does not vote until a leader has brought its log up to entry 4/,
     );

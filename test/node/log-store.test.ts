@@ -17,6 +17,7 @@ import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
 import { bring, snapshotBytes } from '../support/snapshots.ts';
 import { nthCall } from '../support/disk-faults.ts';
+import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const CONFIG = bootstrapConfig([1, 2, 3]);
 const HARD: HardState = { term: 1, vote: 2, commit: 0 };
@@ -75,7 +76,7 @@ class Replica {
   }
 
   saveSnapshot(position: LogPosition, config: Config, state: readonly string[]): void {
-    this.checkpoints.save(position, config, state);
+    finishCheckpoint(this.checkpoints.begin(position, config, state));
   }
 
   compact(index: number): void {

@@ -67,7 +67,7 @@ describe('Node whose committed entries a leader has not', () => {
     const solo = new Solo().greet();
     solo.hear(2, { kind: 'alarm', why: 'its disk failed' }, { kind: 'alarm', why: 'its disk failed' });
     solo.turn();
-    const told = solo.node.takeEvents().events.filter(({ kind }) => kind === 'alarm');
+    const told = solo.node.takeEvents().filter(({ kind }) => kind === 'alarm');
     expect(told.map(({ text }) => text)).toEqual(['hears that n2 has stopped: its disk failed']);
     expect(solo.node.status().problems).toEqual(['n2 has stopped: its disk failed']);
     solo.hear(2, { ...helloOf(2), lives: [...helloOf(2).lives, { generation: 2, age: 0, run: 8 }] });

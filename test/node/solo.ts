@@ -15,6 +15,7 @@ import type { LogPosition, Message } from '../../src/raft/messages.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
+import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const DIRECTORY = 'data';
 /** In a hello: the peer has confirmed the present run, whose number only the node knows. */
@@ -196,10 +197,12 @@ export function snapshotPart(
 ): Extract<Envelope, { readonly kind: 'snapshotPart' }> {
   const fs = newDisk();
   const store = new MemoryStore({ fs, directory: `${DIRECTORY}/snapshots` });
-  new Checkpoints(store).save(
-    position,
-    bootstrapConfig([1, 2, 3]),
-    new StateMachine(store.engine).stateLines(),
+  finishCheckpoint(
+    new Checkpoints(store).begin(
+      position,
+      bootstrapConfig([1, 2, 3]),
+      new StateMachine(store.engine).stateLines(),
+    ),
   );
   const bytes = fs.peek(`${DIRECTORY}/snapshots/${fs.list(`${DIRECTORY}/snapshots`).at(-1) ?? ''}`);
   const sum = crc32(bytes);

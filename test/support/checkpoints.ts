@@ -7,6 +7,7 @@ import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type {
   Checkpoint,
   CheckpointStore,
+  CheckpointWriter,
   IncomingCheckpoint,
   SnapshotSource,
 } from '../../src/storage/checkpoint.ts';
@@ -32,6 +33,11 @@ export function newDisk(): CrashFileSystem {
   fs.syncDirectory('.');
   fs.syncDirectory('data');
   return fs;
+}
+
+/** Writes all of a checkpoint that has begun. */
+export function finishCheckpoint(writer: CheckpointWriter): void {
+  while (!writer.advance());
 }
 
 /** Every file below {@link DIRECTORY}. */

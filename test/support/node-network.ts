@@ -298,7 +298,7 @@ export class NodeNetwork {
   /** To be called during a call of a node's disk, which then lasts until that time. */
   stall(id: NodeId, untilMs: number): void {
     this.host(id).stalledUntilMs = untilMs;
-    this.#places.node(id).stall(untilMs - this.nowMs);
+    this.#places.node(id).disk.busyMs += untilMs - this.nowMs;
   }
 
   /** Sends a request to a node. */

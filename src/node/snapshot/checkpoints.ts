@@ -94,12 +94,6 @@ export class Checkpoints {
     return this.#store.begin({ index, term, config: plainConfig(config) }, state);
   }
 
-  /** Writes a whole checkpoint in one call. Use it only for small checkpoints. */
-  save(position: LogPosition, config: Config, state: readonly string[]): void {
-    const writer = this.begin(position, config, state);
-    while (!writer.advance());
-  }
-
   /** Opens the newest checkpoint, which must exist, to send it to a peer. The caller closes it. */
   openSource(): SnapshotSource {
     return this.#store.openSource();

@@ -79,11 +79,6 @@ export class SimNode {
     return copy.node;
   }
 
-  /** Makes the present call of the disk take longer. */
-  stall(ms: number): void {
-    this.disk.busyMs += ms;
-  }
-
   /** Executes one call. A node that fails is `down`; an invalid call throws. */
   call(call: HostCall): HostResult {
     switch (call.kind) {
@@ -203,7 +198,7 @@ export class SimNode {
       ...this.#takeOutput(),
       deadlineMs: this.#isAwake ? this.#clock.nowMs : node.deadlineMs,
       diskMs: this.disk.busyMs,
-      events: node.takeEvents().events,
+      events: node.takeEvents(),
       seen: defined(this.#observer, 'observer').look(),
     };
   }

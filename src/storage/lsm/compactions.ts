@@ -132,8 +132,6 @@ export class Compactions {
     const firstNumber = tree.reserve(count);
     const job: CompactionJob = {
       directory,
-      fromLevel: pick.fromLevel,
-      toLevel: pick.toLevel,
       inputs: pick.inputs.map(({ meta }) => meta),
       firstNumber,
       lastNumber: firstNumber + count - 1,

@@ -140,8 +140,6 @@ export const LEVELS_MAX = 7;
 export interface CompactionJob {
   /** The directory of the tables. */
   readonly directory: string;
-  readonly fromLevel: number;
-  readonly toLevel: number;
   /** Newest first where they overlap. */
   readonly inputs: readonly TableMeta[];
   /** The range of file numbers reserved for the output: more than the job can need. */
