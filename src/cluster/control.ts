@@ -2,10 +2,16 @@
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
 import type { SocketPeer } from '../net/socket.ts';
-import type { Certificates } from '../net/tls.ts';
 import type { NodeOptions } from '../node/env.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
+import type { ServerSettings } from '../server/node-server.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
+
+/** The client port of a node. */
+export interface ClientPort extends Omit<ServerSettings, 'service' | 'limits'> {
+  /** The address that clients are given. */
+  readonly client: string;
+}
 
 /** The configuration of a node's thread. It can be cloned. */
 export interface WorkerStart {
@@ -23,17 +29,7 @@ export interface WorkerStart {
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
   readonly historyRevisions?: number;
-  /** The client port. `client`: the address that clients are given. */
-  readonly server:
-    | (Address & {
-        readonly forward: boolean;
-        readonly client: string;
-        readonly patienceMs?: number;
-        readonly connectionsPerAddress?: number;
-        readonly tls?: Certificates;
-        readonly probes?: Address;
-      })
-    | undefined;
+  readonly server: ClientPort | undefined;
   /** Threads use `channels` or `loopback` sockets, and share the table of link faults. Processes use `sockets`. */
   readonly network:
     | { readonly kind: 'channels'; readonly links: SharedArrayBuffer }

@@ -1,10 +1,10 @@
 /** Reserves the client ports of a cluster: consecutive ones, or any. */
 import { OxideError } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
-import { type Address, ListenError, addressOf, addressText } from '../net/address.ts';
+import { ListenError, addressOf, addressText } from '../net/address.ts';
 import { type Reservation, reservePort } from '../net/listen.ts';
-import type { Certificates } from '../net/tls.ts';
 import type { ClientPortOptions } from './api.ts';
+import type { ClientPort } from './control.ts';
 
 const HOST = '127.0.0.1';
 const PORT_MAX = 65_535;
@@ -12,17 +12,6 @@ const BLOCKS_TRIED_MAX = 100;
 
 /** How long a thread waits for its port, which this thread may release late. */
 const HANDOVER_MS_MAX = 10_000;
-
-export interface ClientPort extends Address {
-  readonly forward: boolean;
-  /** See `ServerSettings`. */
-  readonly patienceMs: number;
-  /** The address as text. */
-  readonly client: string;
-  readonly connectionsPerAddress?: number;
-  readonly tls?: Certificates;
-  readonly probes?: Address;
-}
 
 /** The options with the defaults of this file; the server has those of the others. */
 type Chosen = ClientPortOptions &
