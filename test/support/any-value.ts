@@ -79,7 +79,6 @@ const drawOf: (layout: Declaration) => Draw = compilerOf({
     (random) =>
       random.pick(['', 'a', 'é\u{1f600}', 'http://127.0.0.1:2379']).slice(0, charsMax),
   latin1: () => latin1,
-  rest: () => latin1,
   flag: () => flag,
   bit: () => flag,
   mark: () => () => true,

@@ -59,11 +59,6 @@ const formOf: (layout: Declaration) => AnyBinaryForm = compilerOf({
     read: (from) => from.text(charsMax),
   }),
   latin1: () => ({ bytesMin: 4, write: (to, it: string) => to.latin1(it), read: (from) => from.latin1() }),
-  rest: () => ({
-    bytesMin: 0,
-    write: (to, it: string) => to.characters(it),
-    read: (from) => from.characters(),
-  }),
   flag: () => flag,
   bit: () => flag,
   mark: () => ({ bytesMin: 0, write: () => undefined, read: () => true }),

@@ -11,7 +11,6 @@ interface Kinds {
   readonly bytes: { readonly max: number };
   readonly text: { readonly charsMax: number };
   readonly latin1: object;
-  readonly rest: object;
   readonly flag: object;
   readonly bit: object;
   readonly mark: object;

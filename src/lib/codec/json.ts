@@ -41,7 +41,6 @@ const formOf: (layout: Declaration) => Form = compilerOf({
     from: via(text(), (it) => (it.isWellFormed() && it.length <= charsMax ? it : undefined)),
   }),
   latin1: () => latin1,
-  rest: () => latin1,
   flag: () => flag,
   bit: () => flag,
   mark: () => flag,

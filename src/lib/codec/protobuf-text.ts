@@ -30,7 +30,6 @@ const typeOf: (layout: Declaration) => TypeName = compilerOf({
   bytes: plain('bytes'),
   text: plain('string'),
   latin1: plain('bytes'),
-  rest: plain('bytes'),
   flag: plain('bool'),
   bit: plain('bool'),
   mark: plain('bool'),

@@ -77,7 +77,6 @@ const formOf: (layout: Declaration) => Form = compilerOf({
     read: (from, length) => from.text(charsMax, length),
   }),
   latin1: () => latin1,
-  rest: () => latin1,
   flag: () => flag,
   bit: () => flag,
   mark: () => flag,

@@ -75,9 +75,6 @@ export function bytes(max = 0xffff_ffff): Layout<Uint8Array> {
 /** A string of one character a byte. */
 export const latin1: Layout<string> = { kind: 'latin1', zero: '' };
 
-/** A latin-1 string without its length: it must be the last field, and takes all remaining bytes. */
-export const rest: Layout<string> = { kind: 'rest', zero: '' };
-
 /** Well-formed text. */
 export function text(charsMax: number): Layout<string> {
   return { kind: 'text', charsMax, zero: '' };

@@ -83,7 +83,6 @@ const compile: (layout: Declaration) => TupleForm = compilerOf<TupleForm>({
     },
   }),
   latin1: () => LATIN1,
-  rest: () => LATIN1,
   flag: () => FLAG,
   bit: () => FLAG,
   mark: () => ({ write: () => true, read: (tuple) => tuple === true || refuse('true') }),

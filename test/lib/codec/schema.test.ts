@@ -26,7 +26,6 @@ import {
   orUndefined,
   possible,
   prefixed,
-  rest,
   text,
   variants,
   via,
@@ -183,7 +182,6 @@ describe('each of the readers', () => {
     tree,
     custom: custom(latin1, { bytesMin: 0, write: (to, it) => to.latin1(it), read: (from) => from.latin1() }),
     prefixed: prefixed(9, listOf(natural())),
-    rest,
   });
 
   test('gives back what was written', () => {
