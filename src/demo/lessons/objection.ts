@@ -76,12 +76,15 @@ function findPrevented(steps: readonly Step[], trace: Trace): Objection | undefi
     )
       continue;
     const past = trace.filter(({ atMs }) => atMs <= stepMs + SETTLE_MS);
-    for (const atMs of [stepMs, stepMs + SETTLE_MS]) {
-      // What a move causes happens just later in this run than in the learner's.
-      const frame = past.findLast((each) => each.atMs <= atMs + 2 * JUST_MS);
+    // The step's moment may have several frames: the learner's next move, such as a crash, can follow at the same time.
+    const moment = past.filter(
+      ({ atMs }, i) =>
+        atMs <= stepMs + 2 * JUST_MS && (atMs >= stepMs || (past[i + 1]?.atMs ?? Infinity) > stepMs),
+    );
+    for (const frame of [...moment.toReversed(), ...past.slice(-1)]) {
       const server = findServer(frame, serverId);
-      const text = frame && server && explain(server, frame, past);
-      if (text !== undefined) return { atMs, text };
+      const text = server && explain(server, frame, past);
+      if (text !== undefined) return { atMs: Math.max(stepMs, frame.atMs), text };
     }
   }
   return undefined;

@@ -27,7 +27,7 @@ const GOOD_MOMENT = 'This may be a good moment to act.';
 /** The reason for a pause after a request has ended, by the state of the latest request. The page shows the response beside it. */
 const RESPONSES: Readonly<Record<ConditionResult, string>> = {
   ok: 'The client has received a response.',
-  refused: 'The request was rejected, and has had no effect.',
+  refused: 'The request has failed, and has had no effect.',
   unknown: 'The client got no response, so the outcome of its request is unknown.',
   waiting: 'An earlier request has ended.',
 };
