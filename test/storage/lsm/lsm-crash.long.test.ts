@@ -1,4 +1,5 @@
 /** The tree on disks that lose power, fail and fill up, at every call: what is found is one of the states that were promised. */
+import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 
 import { StorageError } from '../../../src/lib/errors.ts';
@@ -119,8 +120,20 @@ const SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-/** What a restart finds, and that it leaves the directory as it should be. */
+const RECOVERED: Map<string, Contents> = new Map();
+
+/** What a restart finds. That depends on the files alone, and most calls leave the same files as their neighbours. */
 function found(fs: CrashFileSystem): Contents {
+  const files = createHash('sha256')
+    .update(JSON.stringify([...imageOf(fs)]))
+    .digest('hex');
+  const contents = RECOVERED.get(files) ?? recover(fs);
+  RECOVERED.set(files, contents);
+  return contents;
+}
+
+/** Opens the store twice, and checks that this leaves the directory as it should be. */
+function recover(fs: CrashFileSystem): Contents {
   const store = openStore(fs, OPTIONS);
   const contents = contentsOf(store);
   store.close();
