@@ -9,13 +9,19 @@ import { at } from '../../src/lib/assert.ts';
 import { keysWith } from '../../src/lib/key-range.ts';
 import { followersOf, started, storeClient } from './support.ts';
 
-/** Long keys reach the limit in bytes with far fewer writes than short keys reach the limit in number. */
-const KEY_BYTES = 60_000;
-const KEYS = 20 * Math.ceil(BUDGET.bytesChangedMax / KEY_BYTES / 20);
+/**
+ * Long keys reach the limit in bytes with far fewer writes than short keys reach the limit in number. V8 hashes strings of more
+ * than 16,383 characters by their length alone, so still longer keys would make every Map of them slow.
+ */
+const KEY_BYTES = 16_000;
+const KEYS_PER_TXN = 80;
+const KEYS = KEYS_PER_TXN * Math.ceil(BUDGET.bytesChangedMax / KEY_BYTES / KEYS_PER_TXN);
 
 async function fill(client: StoreClient): Promise<void> {
-  for (let first = 0; first < KEYS; first += 20) {
-    const puts = Array.from({ length: 20 }, (_, i) => putOf(`k/${first + i}/`.padEnd(KEY_BYTES, 'x'), ''));
+  for (let first = 0; first < KEYS; first += KEYS_PER_TXN) {
+    const puts = Array.from({ length: KEYS_PER_TXN }, (_, i) =>
+      putOf(`k/${first + i}/`.padEnd(KEY_BYTES, 'x'), ''),
+    );
     expect((await client.operate(txnOf([], puts))).kind).toBe('txn');
   }
 }
