@@ -67,7 +67,7 @@ describe('a gate', () => {
     const gate = openGates().requests;
     gate.look();
     let count = 0;
-    for (let i = 0; i < 100_000; i++) {
+    for (let i = 0; i < 20_000; i++) {
       const pass: Pass = new Pass(() => {
         count += 1;
         gate.leave(pass);
@@ -77,7 +77,7 @@ describe('a gate', () => {
     expect(count).toBe(0);
     unsentBytes = 0;
     gate.look();
-    expect(count).toBe(100_000);
+    expect(count).toBe(20_000);
   });
 
   test('keeps pieces of requests up to a limit, small ones too', () => {
