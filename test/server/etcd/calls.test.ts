@@ -1,17 +1,17 @@
-/** What an etcd answers to calls by gRPC, each node of this store answers too. */
+/** What an etcd answers to calls by gRPC, a leader and a follower of this store answer too. */
 import { describe } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
 import { play } from '../../support/words.ts';
 import { CallScript } from './call-script.ts';
-import { NODES, useCluster } from './cluster-of-scripts.ts';
+import { ROLES, useCluster } from './cluster-of-scripts.ts';
 import { GrpcClient } from './grpc-client.ts';
 
 const portsFrom = useCluster();
 
-describe.each(NODES)('node %i', (node) => {
+describe.each(ROLES)('a %s', (role) => {
   testScripts(new URL('scripts/calls', import.meta.url), async (source) => {
-    const client = new GrpcClient(at(portsFrom(node), 0));
+    const client = new GrpcClient(at(await portsFrom(role), 0));
     const script = new CallScript(client);
     await script.begin();
     const done = await play(source, (command) => script.run(command));

@@ -11,19 +11,24 @@ import { defined } from '../../../src/lib/assert.ts';
 
 const etcdPorts = process.env['ETCD_PORTS']?.split(',').map(Number);
 
-/** The nodes at which scripts are run. */
-export const NODES: readonly number[] = etcdPorts === undefined ? [1, 2, 3] : [1];
+/** The nodes at which scripts are run. A second follower would do the same as the first. */
+export const ROLES: readonly Role[] = etcdPorts === undefined ? ['leader', 'follower'] : ['leader'];
 
-/** Starts a cluster for the tests of a file. @returns gives the ports of its nodes, from the one with this id on */
-export function useCluster(): (first: number) => readonly number[] {
+type Role = 'leader' | 'follower';
+
+/** Starts a cluster for the tests of a file. @returns gives the ports of its nodes, from one that has this role now */
+export function useCluster(): (role: Role) => Promise<readonly number[]> {
   let cluster: ClusterHandle | undefined;
   beforeAll(async () => {
-    if (etcdPorts === undefined) cluster = await Cluster.start({ nodes: NODES.length, clientPorts: true });
+    if (etcdPorts === undefined) cluster = await Cluster.start({ nodes: 3, clientPorts: true });
   });
   afterAll(() => cluster?.stop());
-  return (first) => {
+  return async (role) => {
     if (etcdPorts !== undefined) return etcdPorts;
-    const ports = defined(cluster, 'cluster').nodes.map(({ client }) => Number(client.split(':').at(-1)));
-    return [...ports.slice(first - 1), ...ports.slice(0, first - 1)];
+    const running = defined(cluster, 'cluster');
+    const ports = running.nodes.map(({ client }) => Number(client.split(':').at(-1)));
+    const { id } = await running.leader();
+    const first = role === 'leader' ? id - 1 : id % ports.length;
+    return [...ports.slice(first), ...ports.slice(0, first)];
   };
 }

@@ -41,9 +41,9 @@ function problem(): string | undefined {
 }
 
 /** Makes a test of every script below a folder. @param portsOf those of the nodes, the first one first */
-export function testEtcdctl(folder: URL, portsOf: () => readonly number[]): void {
+export function testEtcdctl(folder: URL, portsOf: () => Promise<readonly number[]>): void {
   testScripts(folder, async (source) => {
-    const script = new EtcdctlScript(portsOf());
+    const script = new EtcdctlScript(await portsOf());
     try {
       return await play(
         source,

@@ -1,4 +1,4 @@
-/** First steps with `etcdctl`, at each node. Everything else is in the long form of this test. */
+/** First steps with `etcdctl`, at a leader and at a follower. Everything else is in the long form of this test. */
 import { writeFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,15 +6,15 @@ import { describe, expect, test } from 'vitest';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { Cli } from '../../cli/processes.ts';
 import { AUTHORITY, NODE } from '../../support/certificates.ts';
-import { NODES, useCluster } from './cluster-of-scripts.ts';
+import { ROLES, useCluster } from './cluster-of-scripts.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
 import { skipBecause } from '../../support/requirements.ts';
 
 const portsFrom = useCluster();
 
-describe.each(NODES)('etcdctl at node %i', skipBecause(ETCDCTL_PROBLEM), (node) => {
-  testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => portsFrom(node));
+describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_PROBLEM), (role) => {
+  testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => portsFrom(role));
 });
 
 describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), () => {
