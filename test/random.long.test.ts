@@ -21,7 +21,6 @@ const FILES = [
   'storage/lsm/manifest',
   'storage/lsm/table-damage',
   'storage/memory-engine',
-  'storage/memory-store',
   'storage/wal/crash',
 ];
 

@@ -6,7 +6,6 @@ import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointWriter } from '../../src/storage/checkpoint.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { checkpointStoreConformance } from '../conformance/checkpoint-store.ts';
 import { DIRECTORY, contentsOf, newDisk, save, scribble } from '../support/checkpoints.ts';
 import { snapshotBytes } from '../support/snapshots.ts';
 import { EVERYTHING } from '../../src/lib/key-range.ts';
@@ -30,8 +29,6 @@ function diskOf(index: number, lines: readonly string[], header: object = {}): C
 function line(key: string, revision: number): string {
   return JSON.stringify({ key, value: '', revision, sub: 0, created: 1, version: 1 });
 }
-
-checkpointStoreConformance('MemoryStore', open);
 
 describe('MemoryStore', () => {
   test('writes what people can read', () => {

@@ -1,0 +1,21 @@
+/** Both stores keep the contract of checkpoints, and a tree that compacts elsewhere keeps that of engines. */
+import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
+import { MemoryStore } from '../../src/storage/memory-store.ts';
+import { checkpointStoreConformance } from '../conformance/checkpoint-store.ts';
+import { versionEngineConformance } from '../conformance/version-engine.ts';
+import { tryMore } from '../support/often.ts';
+import { createSubject } from './lsm/lsm-subject.ts';
+import { randomOptions } from './lsm/lsm-support.ts';
+
+tryMore();
+
+versionEngineConformance('LsmEngine with compactions elsewhere', (random) => createSubject(random, true), {
+  stories: 60,
+  steps: 300,
+});
+checkpointStoreConformance('MemoryStore', (fs, directory) => new MemoryStore({ fs, directory }));
+checkpointStoreConformance(
+  'LsmStore',
+  (fs, directory, random) =>
+    new LsmStore({ fs, directory, options: randomOptions(random), manifestEditBytesMax: 1500 }),
+);
