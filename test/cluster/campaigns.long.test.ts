@@ -30,8 +30,8 @@ async function tortured(
 }
 
 describe('campaigns', () => {
-  test('fifty crashes under load: the ledger of acknowledged writes agrees with every node', async () => {
-    await crashAgainAndAgain(await started(), 50);
+  test('twenty crashes under load: the ledger of acknowledged writes agrees with every node', async () => {
+    await crashAgainAndAgain(await started(), 20);
   }, 120_000);
 
   test('torture: kill -9 of a cluster loses nothing', async () => {

@@ -1,15 +1,8 @@
-/** Crashes that take long, or come again and again. */
+/** Crashes that take long. Those that come again and again are in campaigns.long.test.ts. */
 import { describe, expect, test } from 'vitest';
-import { crashAgainAndAgain } from './crash-loop.ts';
-import { statusOf, converged, eventsOf, followersOf, sharedCluster, started, until } from './support.ts';
-
-const healthy = sharedCluster();
+import { statusOf, converged, eventsOf, followersOf, started, until } from './support.ts';
 
 describe('ClusterNode.crash()', () => {
-  test('again and again under load: the ledger of acknowledged writes agrees with every node', async () => {
-    await crashAgainAndAgain(await healthy(), 4);
-  });
-
   test('of a follower for long: it comes back through a snapshot, and sessions survive', async () => {
     const cluster = await started({ snapshotEntries: 200 });
     const client = cluster.client();

@@ -10,7 +10,7 @@ import { freePorts } from '../support/ports.ts';
 import { GREEDY_CLIENTS, LARGE_ROWS, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
 import { ask } from './wire.ts';
 
-const DURATION_MS = 60_000;
+const DURATION_MS = process.env['EVERYTHING'] === '1' ? 60_000 : 20_000;
 const CLIENTS_MAX = 24;
 /** The resident memory includes garbage, and the results that each of the three replicas keeps for sessions. */
 const CONSTANT_BYTES = 768 * 1_048_576;

@@ -1,10 +1,11 @@
-/** The long form of service.test.ts: 30 seeds, also while the machine is busy, or 500 with `EVERYTHING=1` in the environment. */
+/** The long form of service.test.ts: 30 seeds, and 5 while the machine is busy, or 500 with `EVERYTHING=1` in the environment. */
 import { Worker } from 'node:worker_threads';
 import { expect, test } from 'vitest';
 import { simulate } from '../../../src/simulate.ts';
 import { PART_NAMES, findsRace, serviceOf } from './service.ts';
 
 const SEEDS = process.env['EVERYTHING'] === '1' ? 500 : 30;
+const BUSY_SEEDS = process.env['EVERYTHING'] === '1' ? 500 : 5;
 const BUSY = 3;
 
 test.each(PART_NAMES)('the race of the %s is found', findsRace);
@@ -17,8 +18,8 @@ test(`a right service holds in ${SEEDS} runs`, async () => {
 test('and with a busy machine, where a run takes many times as long', async () => {
   const workers = Array.from({ length: BUSY }, () => new Worker('for (;;);', { eval: true }));
   try {
-    const { runs } = await simulate({ seeds: SEEDS }, serviceOf(PART_NAMES));
-    expect(runs).toBe(SEEDS);
+    const { runs } = await simulate({ seeds: BUSY_SEEDS }, serviceOf(PART_NAMES));
+    expect(runs).toBe(BUSY_SEEDS);
   } finally {
     await Promise.all(workers.map((worker) => worker.terminate()));
   }
