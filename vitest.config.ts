@@ -23,7 +23,7 @@ const compiled = {
 
 /** Small files that take longest: simulations, models, the ones that run others again, and recorded conversations. */
 function isDeep(file: TestSpecification): boolean {
-  return /\/test\/(?:sim\/(?:fuzz|engine)\/|random|server\/etcd\/etcdctl|client\/sharding\/)/.test(
+  return /\/test\/(?:sim\/(?:fuzz|engine)\/|random|server\/etcd\/etcdctl|client\/sharding\/|demo\/lessons\/(?:levels|random-games))/.test(
     file.moduleId,
   );
 }
