@@ -1,10 +1,11 @@
-/** Runs what the pages show with programs that have to be installed first: Jest, a later Node.js, and node-cron. */
-import { rmSync, symlinkSync, writeFileSync } from 'node:fs';
+/** Runs what the pages show and takes long: test runners, a search for a race, and programs that have to be installed first. */
+import { spawnSync } from 'node:child_process';
+import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { started, until } from './cluster/support.ts';
 import { nodeOf, packageOf } from './support/npm-packages.ts';
-import { blocks, makeProject, pageAt, patient, run, serve } from './support/readme.ts';
+import { ROOT, anyNumbers, blocks, makeProject, pageAt, patient, run, serve } from './support/readme.ts';
 
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -24,12 +25,54 @@ test('Jest runs what Vitest runs, without its import and with `require`', async 
       .replaceAll(/^import (.*) from (.*);$/gm, 'const $1 = require($2);');
     writeFileSync(join(folder, `jest-${index}.test.js`), required);
   }
-  const config = { globalSetup: './global-0.mjs', globalTeardown: './global-1.mjs', testTimeout: 60_000 };
+  const config = {
+    globalSetup: './global-0.mjs',
+    globalTeardown: './global-1.mjs',
+    testTimeout: 60_000,
+    testMatch: ['**/jest-*.js'],
+  };
   writeFileSync(join(folder, 'jest.config.json'), JSON.stringify(config));
   const jest = join(packageOf('jest', '30'), 'bin', 'jest.js');
   const report = await run([jest, '--json'], folder);
   expect(JSON.parse(report)).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 }, 300_000);
+
+test('Vitest passes the tests, with one store for some', async () => {
+  for (const [index, code] of blocks('vitest').entries())
+    writeFileSync(join(folder, `vitest-${index}.test.mjs`), patient(code));
+  const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";
+  writeFileSync(join(folder, 'vitest.config.mjs'), config);
+  const report = join(folder, 'report.json');
+  const vitest = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
+  const words = [
+    'run',
+    'vitest-',
+    '--root',
+    folder,
+    '--reporter=json',
+    `--outputFile=${report}`,
+    '--maxWorkers=1',
+  ];
+  await run([vitest, ...words, '--no-isolate'], folder);
+  expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
+});
+
+test('the race is found, and told as its page says', () => {
+  const [program = '', story = ''] = blocks('race');
+  writeFileSync(join(folder, 'visits.mjs'), program);
+  const env = { ...process.env, NODE_ENV: '' };
+  const ended = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
+  expect(ended.status).toBe(1);
+  expect(anyNumbers(ended.stderr)).toContain(anyNumbers(story));
+  const repaired = program.replace(/const visits = .*\n.*/, "await client.increment('visits');");
+  writeFileSync(join(folder, 'repaired.mjs'), patient(repaired));
+  expect(spawnSync(process.execPath, ['repaired.mjs'], { cwd: folder, env, encoding: 'utf8' })).toMatchObject(
+    {
+      status: 0,
+      stderr: '',
+    },
+  );
+});
 
 test('Node.js 24 starts one store for all test files', async () => {
   const code = `

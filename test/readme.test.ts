@@ -1,6 +1,6 @@
 /** Runs what the pages for people show: code blocks with a mark, as `run`, `server` or `check`, must do what they say. */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -14,7 +14,7 @@ import { SERVER_LIMITS } from '../src/server/connection.ts';
 import { runHere } from './cli/fake-context.ts';
 import { until } from './cluster/support.ts';
 import { freePorts } from './support/ports.ts';
-import { PAGES, ROOT, blocks, makeProject, pageAt, patient, run, serve } from './support/readme.ts';
+import { PAGES, ROOT, anyNumbers, blocks, makeProject, pageAt, run, serve } from './support/readme.ts';
 
 /** A command of a `console` block and the lines it is said to print. */
 interface Step {
@@ -28,11 +28,6 @@ function steps(mark: string): readonly Step[] {
     const [command = '', ...lines] = part.trimEnd().split('\n');
     return { command, output: lines.join('\n') };
   });
-}
-
-/** Where a cluster happens to put a write, and who leads it, differs from run to run. */
-function anyNumbers(line: string): string {
-  return line.replaceAll(/\d+/g, 'N');
 }
 
 /** The column heads of a table. */
@@ -85,36 +80,6 @@ describe('the pages for people', () => {
     const all = programs.map(({ start }) => start).join("console.log('--');");
     const printed = await run(['--input-type=module', '--eval', all], folder);
     expect(printed).toBe(programs.map(({ said }) => said).join('--\n'));
-  });
-
-  test('the tests in it pass, with one store for some', async () => {
-    for (const [index, code] of blocks('vitest').entries())
-      writeFileSync(join(folder, `vitest-${index}.test.mjs`), patient(code));
-    writeFileSync(join(folder, 'store.mjs'), blocks('store').join(''));
-    const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";
-    writeFileSync(join(folder, 'vitest.config.mjs'), config);
-    const report = join(folder, 'report.json');
-    const vitest = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
-    const words = ['run', '--root', folder, '--reporter=json', `--outputFile=${report}`, '--maxWorkers=1'];
-    await run([vitest, ...words, '--no-isolate'], folder);
-    expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
-  });
-
-  test('the race in it is found, and told as it says', () => {
-    const [program = '', story = ''] = blocks('race');
-    writeFileSync(join(folder, 'visits.mjs'), program);
-    const env = { ...process.env, NODE_ENV: '' };
-    const ended = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
-    expect(ended.status).toBe(1);
-    expect(anyNumbers(ended.stderr)).toContain(anyNumbers(story));
-    const repaired = program.replace(/const visits = .*\n.*/, "await client.increment('visits');");
-    writeFileSync(join(folder, 'repaired.mjs'), patient(repaired));
-    expect(
-      spawnSync(process.execPath, ['repaired.mjs'], { cwd: folder, env, encoding: 'utf8' }),
-    ).toMatchObject({
-      status: 0,
-      stderr: '',
-    });
   });
 
   test('one server leads, and another when its lock is gone', async () => {

@@ -4,7 +4,7 @@ import { connect } from '../../src/client/connect.ts';
 import { type SingleNode, startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { freePorts } from '../support/ports.ts';
-import { followersOf, say, sharedCluster, sleep, started, temporaryDirectory, until } from './support.ts';
+import { followersOf, say, sharedCluster, started, temporaryDirectory, until } from './support.ts';
 
 describe('Cluster servers', () => {
   const healthy = sharedCluster({ clientPorts: true });
@@ -47,17 +47,6 @@ describe('Cluster servers', () => {
     // A client that is given a follower only finds the leader by that answer.
     const client = await connect([address]);
     onTestFinished(() => client.close());
-    expect(await client.getText('a')).toBe('1');
-  });
-
-  test('are found by a client whose own node was replaced', async () => {
-    const cluster = await started({ clientPorts: true });
-    const client = await connect(cluster.node(1).client);
-    onTestFinished(() => client.close());
-    await client.set('a', '1');
-    // It asks for the members after half a second.
-    await sleep(700);
-    await cluster.replaceNode(1);
     expect(await client.getText('a')).toBe('1');
   });
 

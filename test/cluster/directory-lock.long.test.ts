@@ -1,10 +1,11 @@
-/** Locks of data directories, with many processes at once. */
+/** Locks of data directories, with many processes at once, and under a whole cluster. */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync, existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { holderOf } from '../../src/cluster/directory-lock.ts';
+import { holderOf, DirectoryLock } from '../../src/cluster/directory-lock.ts';
+import { Cluster } from '../../src/cluster/cluster.ts';
 import { Contender, locksIn, refusalOf } from './contender.ts';
-import { temporaryDirectory } from './support.ts';
+import { temporaryDirectory, eventsOf, started, until } from './support.ts';
 import { requireKernel } from '../support/requirements.ts';
 
 /** A container as far as processes and networks go. Needs root, or namespaces for users. */
@@ -58,5 +59,73 @@ describe('DirectoryLock.take()', () => {
     await expect.poll(() => holderOf(directory)).toBeUndefined();
     expect(await second.contender.take(directory)).toBe('taken');
     expect(await refusalOf(directory)).toContain('it is in use by process 1 on "second"; stop');
+  });
+});
+
+function isLacking(cluster: Cluster, id: number): boolean {
+  return cluster.view().nodes.some((node) => node.id === id && node.status?.storage === 'short');
+}
+
+describe('a cluster in one process', () => {
+  test('is refused as a whole when a process uses one of its nodes', async () => {
+    const dataDir = temporaryDirectory();
+    await (await started({ nodes: 2, dataDir })).stop();
+    const contents = (): readonly string[] =>
+      readdirSync(dataDir, { recursive: true, encoding: 'utf8' }).toSorted();
+    const { contender, pid } = await Contender.start();
+    expect(await contender.take(`${dataDir}/node-2`)).toBe('taken');
+    const before = contents();
+    const peers = readFileSync(`${dataDir}/node-1/peers.json`);
+    await expect(Cluster.start({ dataDir })).rejects.toThrow(`node-2": it is in use by process ${pid}`);
+    expect(contents()).toEqual(before);
+    expect(readFileSync(`${dataDir}/node-1/peers.json`)).toEqual(peers);
+    contender.kill();
+    await started({ dataDir });
+  });
+
+  test('keeps others out of each node, also while that is down or wiped', async () => {
+    const dataDir = temporaryDirectory();
+    const cluster = await started({ dataDir });
+    await cluster.node(1).crash();
+    await cluster.node(2).wipe();
+    for (const id of [1, 2, 3])
+      expect(await refusalOf(`${dataDir}/node-${id}`)).toContain(`in use by process ${process.pid}`);
+    await Promise.all([cluster.node(1).restart(), cluster.node(2).restart()]);
+  });
+
+  test.each(['memory', 'lsm'] as const)(
+    'outlives the end of its locks, and reads when its data are deleted too (%s)',
+    async (engine) => {
+      const dataDir = temporaryDirectory();
+      const cluster = await started({ dataDir, engine });
+      const events = eventsOf(cluster);
+      const client = cluster.client();
+      await client.set('a', '1');
+      execFileSync('find', [dataDir, '-type', 's', '-delete']);
+      await until('all locks are back', () => events.filter(({ kind }) => kind === 'lock').length === 3);
+      await expect(Cluster.start({ dataDir })).rejects.toThrow(`in use by process ${process.pid}`);
+      await client.set('a', '2');
+      rmSync(dataDir, { recursive: true });
+      await until('all nodes know', () => cluster.nodes.every(({ id }) => isLacking(cluster, id)));
+      await expect(client.set('a', '3')).rejects.toMatchObject({
+        code: 'storage_full',
+        message: expect.stringContaining('its data directory was deleted'),
+      });
+      expect(await client.getText('a')).toBe('2');
+      await cluster.node(1).crash();
+      await expect(cluster.node(1).restart()).rejects.toThrow('its lock was removed while it was in use');
+      expect(existsSync(dataDir)).toBe(false);
+    },
+  );
+
+  test('does not go on in a directory that was replaced under it', async () => {
+    const dataDir = temporaryDirectory();
+    const cluster = await started({ nodes: 1, dataDir });
+    const node = cluster.node(1);
+    await node.crash();
+    renameSync(`${dataDir}/node-1`, `${dataDir}/aside`);
+    const other = await DirectoryLock.take(`${dataDir}/node-1`);
+    await expect(node.restart()).rejects.toThrow('its lock was removed while it was in use');
+    other.release();
   });
 });

@@ -1,17 +1,12 @@
 /** The lock of a data directory, between real processes: started at once, killed, not reaped, stopped, in other containers. */
 import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { Cluster } from '../../src/cluster/cluster.ts';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { Cli } from '../cli/processes.ts';
 import { freePorts } from '../support/ports.ts';
 import { Contender, locksIn, refusalOf } from './contender.ts';
-import { eventsOf, started, temporaryDirectory, until } from './support.ts';
-
-function isLacking(cluster: Cluster, id: number): boolean {
-  return cluster.view().nodes.some((node) => node.id === id && node.status?.storage === 'short');
-}
+import { temporaryDirectory, until } from './support.ts';
 
 describe('DirectoryLock.take()', () => {
   test('takes the place of a killed process at once, although nobody has reaped it', async () => {
@@ -76,70 +71,6 @@ describe('DirectoryLock.take()', () => {
     expect(locksIn(directory)).toEqual([name]);
     execFileSync('find', [directory, '-name', 'LOCK.*', '-delete']);
     expect(await refusalOf(directory)).toBe('taken');
-  });
-});
-
-describe('a cluster in one process', () => {
-  test('is refused as a whole when a process uses one of its nodes', async () => {
-    const dataDir = temporaryDirectory();
-    await (await started({ nodes: 2, dataDir })).stop();
-    const contents = (): readonly string[] =>
-      readdirSync(dataDir, { recursive: true, encoding: 'utf8' }).toSorted();
-    const { contender, pid } = await Contender.start();
-    expect(await contender.take(`${dataDir}/node-2`)).toBe('taken');
-    const before = contents();
-    const peers = readFileSync(`${dataDir}/node-1/peers.json`);
-    await expect(Cluster.start({ dataDir })).rejects.toThrow(`node-2": it is in use by process ${pid}`);
-    expect(contents()).toEqual(before);
-    expect(readFileSync(`${dataDir}/node-1/peers.json`)).toEqual(peers);
-    contender.kill();
-    await started({ dataDir });
-  });
-
-  test('keeps others out of each node, also while that is down or wiped', async () => {
-    const dataDir = temporaryDirectory();
-    const cluster = await started({ dataDir });
-    await cluster.node(1).crash();
-    await cluster.node(2).wipe();
-    for (const id of [1, 2, 3])
-      expect(await refusalOf(`${dataDir}/node-${id}`)).toContain(`in use by process ${process.pid}`);
-    await Promise.all([cluster.node(1).restart(), cluster.node(2).restart()]);
-  });
-
-  test.each(['memory', 'lsm'] as const)(
-    'outlives the end of its locks, and reads when its data are deleted too (%s)',
-    async (engine) => {
-      const dataDir = temporaryDirectory();
-      const cluster = await started({ dataDir, engine });
-      const events = eventsOf(cluster);
-      const client = cluster.client();
-      await client.set('a', '1');
-      execFileSync('find', [dataDir, '-type', 's', '-delete']);
-      await until('all locks are back', () => events.filter(({ kind }) => kind === 'lock').length === 3);
-      await expect(Cluster.start({ dataDir })).rejects.toThrow(`in use by process ${process.pid}`);
-      await client.set('a', '2');
-      rmSync(dataDir, { recursive: true });
-      await until('all nodes know', () => cluster.nodes.every(({ id }) => isLacking(cluster, id)));
-      await expect(client.set('a', '3')).rejects.toMatchObject({
-        code: 'storage_full',
-        message: expect.stringContaining('its data directory was deleted'),
-      });
-      expect(await client.getText('a')).toBe('2');
-      await cluster.node(1).crash();
-      await expect(cluster.node(1).restart()).rejects.toThrow('its lock was removed while it was in use');
-      expect(existsSync(dataDir)).toBe(false);
-    },
-  );
-
-  test('does not go on in a directory that was replaced under it', async () => {
-    const dataDir = temporaryDirectory();
-    const cluster = await started({ nodes: 1, dataDir });
-    const node = cluster.node(1);
-    await node.crash();
-    renameSync(`${dataDir}/node-1`, `${dataDir}/aside`);
-    const other = await DirectoryLock.take(`${dataDir}/node-1`);
-    await expect(node.restart()).rejects.toThrow('its lock was removed while it was in use');
-    other.release();
   });
 });
 

@@ -5,7 +5,6 @@ import { Worker } from 'node:worker_threads';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { SharedHardware } from '../../src/cluster/hardware.ts';
-import { startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { ThreadCompactor } from '../../src/cluster/thread-compactor.ts';
 import { at } from '../../src/lib/assert.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
@@ -16,7 +15,6 @@ import {
   LSM_OPTIONS,
   type LsmOptions,
 } from '../../src/storage/lsm/table-format.ts';
-import { freePorts } from '../support/ports.ts';
 import { converged, eventsOf, started, temporaryDirectory, until } from './support.ts';
 
 const TINY: LsmOptions = {
@@ -53,35 +51,6 @@ describe('Cluster.start({ engine })', () => {
     // A node that is added later is of the same kind: no other could read a snapshot of it.
     const node = await again.addNode();
     expect(readdirSync(`${dataDir}/node-${node.id}/lsm`)).toContain('CURRENT');
-  });
-
-  test('a data directory of a cluster in memory is not opened as a tree', async () => {
-    const dataDir = temporaryDirectory();
-    await (await started({ nodes: 1, dataDir })).stop();
-    await expect(Cluster.start({ nodes: 1, dataDir, engine: 'lsm' })).rejects.toThrow(
-      'its data are kept by the engine "memory", not "lsm"',
-    );
-    const again = await started({ dataDir, engine: 'memory' });
-    expect(again.nodes).toHaveLength(1);
-  });
-
-  test('one node by itself remembers its engine too', async () => {
-    const dataDir = temporaryDirectory();
-    const port = await freePorts(2);
-    const clientPort = port + 1;
-    const options = {
-      id: 1,
-      addr: `127.0.0.1:${port}`,
-      clientAddr: `127.0.0.1:${clientPort}`,
-      peers: [],
-      dataDir,
-      forward: true,
-    };
-    await (await startSingleNode({ ...options, engine: 'lsm' })).stop();
-    await expect(startSingleNode({ ...options, engine: 'memory' })).rejects.toThrow(
-      'its data are kept by the engine "lsm", not "memory"',
-    );
-    await (await startSingleNode(options)).stop();
   });
 });
 

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { livesIn } from '../../src/node/boot-ids.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
+import { connect } from '../../src/client/connect.ts';
 import { converged, runProgram, sharedCluster, started, temporaryDirectory, until } from './support.ts';
 
 const healthy = sharedCluster();
@@ -158,5 +159,19 @@ describe('everything that is pending settles', () => {
     await cluster.node(3).restart();
     expect(cluster.node(3).state).toBe('running');
     await converged(cluster);
+  });
+});
+
+describe('Cluster.start() with one seed again and again', () => {
+  test.each(['memory', 'lsm'] as const)('keeps all that any client wrote (%s)', async (engine) => {
+    const dataDir = temporaryDirectory();
+    for (let life = 1; life <= 3; life++) {
+      const cluster = await started({ nodes: 1, dataDir, engine, seed: 7, clientPorts: true });
+      const remote = await connect(cluster.node(1).client);
+      for (const client of [cluster.client(), remote]) await client.set(`${life}${client === remote}`, '');
+      expect(await remote.scan('')).toHaveLength(2 * life);
+      await remote.close();
+      await cluster.stop();
+    }
   });
 });

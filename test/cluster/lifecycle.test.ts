@@ -3,7 +3,6 @@ import { existsSync, readFileSync, readdirSync, statSync, writeFileSync } from '
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
 import { Cli } from '../cli/processes.ts';
@@ -97,20 +96,6 @@ describe('Cluster.start() and stop()', () => {
     await second.stop();
     const third = await started({ dataDir });
     expect(await third.client().getText('a')).toBe('kept');
-  });
-});
-
-describe('Cluster.start() with one seed again and again', () => {
-  test.each(['memory', 'lsm'] as const)('keeps all that any client wrote (%s)', async (engine) => {
-    const dataDir = temporaryDirectory();
-    for (let life = 1; life <= 3; life++) {
-      const cluster = await started({ nodes: 1, dataDir, engine, seed: 7, clientPorts: true });
-      const remote = await connect(cluster.node(1).client);
-      for (const client of [cluster.client(), remote]) await client.set(`${life}${client === remote}`, '');
-      expect(await remote.scan('')).toHaveLength(2 * life);
-      await remote.close();
-      await cluster.stop();
-    }
   });
 });
 

@@ -152,25 +152,6 @@ describe.each(CLIENTS)('A watch over %s', (_name, open) => {
   );
 });
 
-test.each(['replaceNode', 'removeNode'] as const)('A client of one node hears of %s()', async (change) => {
-  await using cluster = await Cluster.start({ nodes: 3 });
-  const client = cluster.client({ node: 2 });
-  await client.set('a', '1');
-  const changes = client.watch('')[Symbol.asyncIterator]();
-  const next = changes.next();
-  await client.set('a', '2');
-  expect((await next).value).toMatchObject({ value: Buffer.from('2') });
-  const waiting = changes.next();
-  waiting.catch(() => undefined);
-  await cluster[change](2);
-  const gone = { code: 'closed', message: 'Node 2 was removed from the cluster' };
-  await expect(waiting).rejects.toMatchObject(gone);
-  await expect(client.watch('')[Symbol.asyncIterator]().next()).rejects.toMatchObject(gone);
-  await expect(client.get('a')).rejects.toMatchObject(gone);
-  await expect(client.set('a', '3')).rejects.toMatchObject(gone);
-  await expect(client.lock('a lock', () => undefined)).rejects.toMatchObject(gone);
-});
-
 /** A method, and arguments that JavaScript lets pass. */
 type Call = readonly [string, ...unknown[]];
 

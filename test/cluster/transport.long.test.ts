@@ -10,6 +10,7 @@ import {
   temporaryDirectory,
   until,
   voters,
+  runProgram,
 } from './support.ts';
 
 test.each(['memory', 'lsm'] as const)(
@@ -52,4 +53,13 @@ test('a data directory is reopened on other ports, and with the other transport'
     await converged(cluster);
     await cluster.stop();
   }
+});
+
+test('a cluster without client ports does not keep the process alive', async () => {
+  const ended = await runProgram(`
+    const cluster = await Cluster.start({ transport: 'tcp' });
+    await cluster.node(1).restart();
+    await cluster.client().set('a', '1');
+    console.log('done');`);
+  expect(ended).toEqual({ code: 0, out: 'done\n' });
 });

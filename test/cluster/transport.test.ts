@@ -7,7 +7,7 @@ import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
 import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
-import { codeOf, eventsOf, expectReplication, runProgram, sharedCluster, started, until } from './support.ts';
+import { codeOf, eventsOf, expectReplication, sharedCluster, started, until } from './support.ts';
 
 const HOST = '127.0.0.1';
 
@@ -147,14 +147,5 @@ describe('over tcp', () => {
     await cluster.stop();
     for (const address of addresses)
       await expect(once(connect(address), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
-  });
-
-  test('a cluster without client ports does not keep the process alive', async () => {
-    const ended = await runProgram(`
-      const cluster = await Cluster.start({ transport: 'tcp' });
-      await cluster.node(1).restart();
-      await cluster.client().set('a', '1');
-      console.log('done');`);
-    expect(ended).toEqual({ code: 0, out: 'done\n' });
   });
 });

@@ -100,3 +100,8 @@ export function serve(code: string, cwd: string, endpoint: string): readonly str
 export function patient(program: string): string {
   return program.replaceAll('simulate({}', 'simulate({ timeoutMs: 60_000 }');
 }
+
+/** Where a cluster happens to put a write, and who leads it, differs from run to run. */
+export function anyNumbers(line: string): string {
+  return line.replaceAll(/\d+/g, 'N');
+}

@@ -1,11 +1,7 @@
 /** Election timers in a simulated cluster: the order of the eager nodes, the command `timeout`, and runs without extensions. */
 import { expect, onTestFinished, test } from 'vitest';
-import { Random } from '../../../src/lib/random.ts';
-import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
-import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
 import { readScript, runScript } from '../../../src/sim/script/script.ts';
 import type { Extension } from '../../../src/sim/time-travel/api.ts';
-import { schedulerOptions } from '../../../src/sim/time-travel/run-settings.ts';
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
@@ -22,48 +18,6 @@ async function play(cluster: VirtualCluster, source: string): Promise<void> {
 function listRoles(cluster: VirtualCluster): readonly string[] {
   return cluster.view().nodes.map(({ status }) => `${status?.raft.role} ${status?.raft.term}`);
 }
-
-const ignore = (): void => undefined;
-
-test('the eager nodes lead terms 1, 2 and 3 in their order, with 200 seeds', () => {
-  const nodes = [1, 2, 3, 4, 5];
-  const observer = {
-    started: ignore,
-    observed: ignore,
-    wentDown: ignore,
-    submitted: ignore,
-    replied: ignore,
-    lost: ignore,
-  };
-  for (let seed = 1; seed <= 200; seed++) {
-    const random = new Random(seed);
-    const eager = random.shuffled(nodes).slice(0, random.int(3, 5));
-    const extensions = seed % 2 === 0 ? [] : undefined;
-    const settings = {
-      seed,
-      eager,
-      extensions,
-      nodes,
-      founders: nodes,
-      broken: undefined,
-      cluster: 'test',
-      run: 1,
-    };
-    const host = new InProcessHost({ seed: `${seed}` });
-    const scheduler = new Scheduler({
-      ...schedulerOptions({ ...settings, engine: 'memory' }),
-      host,
-      observer,
-    });
-    for (const id of nodes) scheduler.start(id);
-    for (const [i, id] of eager.slice(0, 3).entries()) {
-      scheduler.run(scheduler.nowMs + 2000, () => scheduler.leader !== 0);
-      expect([scheduler.leader, scheduler.node(id).seen?.raft.term], `seed ${seed}`).toEqual([id, i + 1]);
-      scheduler.run(scheduler.nowMs + 30 + 50 * random.ratio());
-      scheduler.crash(id);
-    }
-  }
-}, 60_000);
 
 test('"timeout" makes a candidate at once, which deposes a live leader', async () => {
   const cluster = await start({ nodes: 3, seed: 1, eager: [1], extensions: [] });

@@ -1,0 +1,35 @@
+/** Further ways in which a data directory remembers its engine. engine.test.ts has the first. */
+import { expect, test } from 'vitest';
+import { Cluster } from '../../src/cluster/cluster.ts';
+import { startSingleNode } from '../../src/cluster/standalone-node.ts';
+import { freePorts } from '../support/ports.ts';
+import { started, temporaryDirectory } from './support.ts';
+
+test('one node by itself remembers its engine too', async () => {
+  const dataDir = temporaryDirectory();
+  const port = await freePorts(2);
+  const clientPort = port + 1;
+  const options = {
+    id: 1,
+    addr: `127.0.0.1:${port}`,
+    clientAddr: `127.0.0.1:${clientPort}`,
+    peers: [],
+    dataDir,
+    forward: true,
+  };
+  await (await startSingleNode({ ...options, engine: 'lsm' })).stop();
+  await expect(startSingleNode({ ...options, engine: 'memory' })).rejects.toThrow(
+    'its data are kept by the engine "lsm", not "memory"',
+  );
+  await (await startSingleNode(options)).stop();
+});
+
+test('a data directory of a cluster in memory is not opened as a tree', async () => {
+  const dataDir = temporaryDirectory();
+  await (await started({ nodes: 1, dataDir })).stop();
+  await expect(Cluster.start({ nodes: 1, dataDir, engine: 'lsm' })).rejects.toThrow(
+    'its data are kept by the engine "memory", not "lsm"',
+  );
+  const again = await started({ dataDir, engine: 'memory' });
+  expect(again.nodes).toHaveLength(1);
+});

@@ -1,0 +1,48 @@
+/** The order in which the eager nodes of a simulated cluster lead, over many seeds. */
+import { expect, test } from 'vitest';
+import { Random } from '../../../src/lib/random.ts';
+import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
+import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
+import { schedulerOptions } from '../../../src/sim/time-travel/run-settings.ts';
+
+const ignore = (): void => undefined;
+
+test('the eager nodes lead terms 1, 2 and 3 in their order, with 200 seeds', () => {
+  const nodes = [1, 2, 3, 4, 5];
+  const observer = {
+    started: ignore,
+    observed: ignore,
+    wentDown: ignore,
+    submitted: ignore,
+    replied: ignore,
+    lost: ignore,
+  };
+  for (let seed = 1; seed <= 200; seed++) {
+    const random = new Random(seed);
+    const eager = random.shuffled(nodes).slice(0, random.int(3, 5));
+    const extensions = seed % 2 === 0 ? [] : undefined;
+    const settings = {
+      seed,
+      eager,
+      extensions,
+      nodes,
+      founders: nodes,
+      broken: undefined,
+      cluster: 'test',
+      run: 1,
+    };
+    const host = new InProcessHost({ seed: `${seed}` });
+    const scheduler = new Scheduler({
+      ...schedulerOptions({ ...settings, engine: 'memory' }),
+      host,
+      observer,
+    });
+    for (const id of nodes) scheduler.start(id);
+    for (const [i, id] of eager.slice(0, 3).entries()) {
+      scheduler.run(scheduler.nowMs + 2000, () => scheduler.leader !== 0);
+      expect([scheduler.leader, scheduler.node(id).seen?.raft.term], `seed ${seed}`).toEqual([id, i + 1]);
+      scheduler.run(scheduler.nowMs + 30 + 50 * random.ratio());
+      scheduler.crash(id);
+    }
+  }
+}, 60_000);
