@@ -7,7 +7,7 @@ import type { CommandSession } from '../kv/command.ts';
 export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 
 /** The ids of clients have at most 14 digits, because Lua's JSON encoder rounds longer numbers. */
-const CLIENT_SESSION_IDS_END = 10 ** 14;
+export const CLIENT_SESSION_IDS_END: number = 10 ** 14;
 
 /**
  * Draws the id of a new session, with 46 random bits or more. Whoever knows an id can write in that session, and the store would then

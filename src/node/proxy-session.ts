@@ -52,13 +52,18 @@ type Submit = (request: WriteRequest, options: SubmitOptions, done: (reply: Repl
 /** The session is opened with the first write, and replaced after it has expired in the store. */
 export class OwnSession {
   readonly #submit: Submit;
+  readonly #opening: WriteRequest;
   #session: Session | undefined;
   #isOpening = false;
   #isSending = false;
   readonly #waiting: Deque<Write> = new Deque(WAITING_MAX);
 
-  /** @param submit passes a write with its session to the node, which may retry it */
-  constructor(submit: Submit) {
+  /**
+   * @param submit passes a write with its session to the node, which may retry it
+   * @param opening the request that opens the session
+   */
+  constructor(submit: Submit, opening: WriteRequest = OPEN_NODE_SESSION) {
+    this.#opening = opening;
     this.#submit = submit;
   }
 
@@ -104,7 +109,7 @@ export class OwnSession {
   #open(): undefined {
     if (this.#isOpening) return;
     this.#isOpening = true;
-    this.#submit(OPEN_NODE_SESSION, { forward: true }, (reply) => {
+    this.#submit(this.#opening, { forward: true }, (reply) => {
       this.#isOpening = false;
       if (reply.kind === 'session') this.#session = new Session(reply.id);
       // If the session was opened and the reply lost, no harm is done: no write was sent in it.

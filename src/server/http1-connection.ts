@@ -113,7 +113,8 @@ export class Http1Connection implements Connection {
   #serve(request: IncomingMessage, response: ServerResponse): void {
     const { method = '', url: path = '', headers, rawHeaders } = request;
     const answer = new Http1Answer(response);
-    const { gates } = this.#client;
+    const { gates, context } = this.#client;
+    context.authority = headers.host;
     const heldBytes = gates.hold(REQUEST_BYTES + rawHeaders.join('').length);
     const listener =
       heldBytes === undefined

@@ -97,6 +97,7 @@ export class Http2ClientConnection implements Connection {
     }
     const valueOf = (wanted: string): string | undefined => fields.find(({ name }) => name === wanted)?.value;
     const origin = valueOf('origin');
+    this.#client.context.authority = valueOf(':authority');
     // The gateway rejects requests from web pages, whatever content type they claim.
     const isGrpc = origin === undefined && valueOf('content-type')?.startsWith('application/grpc') === true;
     if (isGrpc && valueOf(':path') === TALK)

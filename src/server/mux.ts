@@ -70,11 +70,6 @@ export class AnyConnection implements Connection {
     this.#socket.destroy();
   }
 
-  /** Closes the connection, unless it speaks HTTP/1.1: there a store for tests takes its commands. */
-  hangUp(): void {
-    if (!(this.#inner instanceof Http1Connection)) this.destroy();
-  }
-
   /** Whether the port requires a TLS handshake that has not happened yet. */
   get #needsTls(): boolean {
     return this.#host.handshaker !== undefined && !('encrypted' in this.#socket);
@@ -87,10 +82,7 @@ export class AnyConnection implements Connection {
       parts.push(part);
     this.#head = Buffer.concat(parts);
     const protocol = protocolOf(this.#head.toString('latin1', 0, 16));
-    if (protocol === undefined) return;
-    this.#speak(protocol);
-    // To its clients a crashed node is unreachable: they try the next.
-    if (this.#host.service.tests?.isDown === true) this.hangUp();
+    if (protocol !== undefined) this.#speak(protocol);
   }
 
   /** Hands the connection over, with all that was read. */

@@ -113,11 +113,6 @@ export class NodeServer {
     return this.#probes?.port;
   }
 
-  /** The node of a store for tests has crashed: closes connections as {@link AnyConnection.hangUp} does. The port stays open. */
-  hangUp(): void {
-    for (const connection of this.#connections.keys()) connection.hangUp();
-  }
-
   get connections(): number {
     return this.#connections.size;
   }

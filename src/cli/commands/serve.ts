@@ -13,6 +13,7 @@ import {
   parseHost,
   probesOf,
 } from '../addresses.ts';
+import { addressOf } from '../../net/address.ts';
 import { given } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
 import type { Args } from '../args.ts';
@@ -188,21 +189,27 @@ async function serveTests(args: Args, host: string, context: Context): Promise<n
     TestStore.start({
       nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
       seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
-      clientPorts: {
-        basePort,
-        host,
-        strict: args.has('strict-ports'),
-        ...connectionsOf(args),
-        ...probesOf(args),
-      },
+      listen: [
+        {
+          host,
+          port: basePort,
+          ...connectionsOf(args),
+          ...given({ probes: addressOf(probesOf(args).probes ?? '') }),
+        },
+      ],
     }),
   );
   try {
     const { cluster } = store;
     const { leader } = cluster.view();
-    if (args.has('json')) context.out.json(readyLine(leader, cluster));
+    if (args.has('json'))
+      context.out.json({
+        event: 'ready',
+        leader,
+        nodes: cluster.nodes.map(({ id }) => ({ id, client: store.addresses[0] })),
+      });
     else {
-      const endpoints = cluster.nodes.map(({ client }) => client);
+      const endpoints = store.addresses;
       context.out.line(`Ready for tests: etcdctl --endpoints ${endpoints.join(',')} get greeting`);
       context.out.line(`Time is stopped. To advance it: curl -d 'run 31m' http://${endpoints[0]}/do`);
     }

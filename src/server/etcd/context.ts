@@ -6,7 +6,7 @@ import type { JsonCodec } from '../../lib/codec/json.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import type { Operation, OperationResult, Query, QueryResult } from '../../kv/operation.ts';
-import { addressFrom, addressText } from '../../net/address.ts';
+import { addressFrom, addressOf, addressText } from '../../net/address.ts';
 import type { NodeService, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import { writeOf } from '../../net/request-kinds.ts';
 import { ServerFigures } from '../counters.ts';
@@ -105,6 +105,8 @@ export class Context {
   readonly figures: ServerFigures;
   readonly service: NodeService;
   readonly forward: boolean;
+  /** The `Host` or `:authority` header of the last request. Behind a mapped port it differs from the address of the socket. */
+  authority: string | undefined;
   readonly #clusterId: bigint;
   /** The local address that the client connected to, and the URL scheme. */
   readonly #dialled: string;
@@ -118,14 +120,14 @@ export class Context {
   constructor(
     service: NodeService,
     forward: boolean,
-    socket: Pick<Socket, 'localAddress'> = {},
+    socket: Partial<Pick<Socket, 'localAddress' | 'localPort'>> = {},
     figures: ServerFigures = new ServerFigures(),
   ) {
     this.service = service;
     this.figures = figures;
     this.forward = forward;
-    const { localAddress = '127.0.0.1' } = socket;
-    this.#dialled = addressText({ host: localAddress.replace(/^::ffff:/, ''), port: 1 });
+    const { localAddress = '127.0.0.1', localPort = 1 } = socket;
+    this.#dialled = addressText({ host: localAddress.replace(/^::ffff:/, ''), port: localPort });
     this.#scheme = 'encrypted' in socket ? 'https' : 'http';
     this.#clusterId = fnv64(utf8(service.facts.cluster));
   }
@@ -144,6 +146,12 @@ export class Context {
   /** Where this client reaches a node that listens on `address`, which may be a wildcard address. */
   urlOf(address: string): string {
     return `${this.#scheme}://${addressFrom(this.#dialled, address)}`;
+  }
+
+  /** The URL at which this client has reached the server. */
+  get dialledUrl(): string {
+    const { authority = '' } = this;
+    return `${this.#scheme}://${addressOf(authority) === undefined ? this.#dialled : authority}`;
   }
 
   optionsFor({ timeoutMs }: Caller): SubmitOptions {

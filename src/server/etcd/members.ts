@@ -96,12 +96,16 @@ function membersOf(context: Context, caller: Caller, done: (members: readonly Me
 }
 
 function memberOf(context: Context, { id, standing, address, client }: MemberStatus): Member {
+  const { tests } = context.service;
+  const ownUrls = client === '' ? [] : [context.urlOf(client)];
+  // A wildcard address is of no use to a client.
+  const sharedUrls = tests?.advertisedUrls.filter((url) => !/\/\/(?:0\.0\.0\.0|\[::\]):/.test(url));
   return {
     ID: BigInt(id),
-    name: `n${id}`,
+    name: tests?.name === undefined ? `n${id}` : `${tests.name}${id === 1 ? '' : `-${id}`}`,
     // Threads of one process have no address for each other, and clients want one.
     peerURLs: [`http://${address === '' ? `n${id}` : address}`],
-    clientURLs: client === '' ? [] : [context.urlOf(client)],
+    clientURLs: sharedUrls?.length === 0 ? [context.dialledUrl] : (sharedUrls ?? ownUrls),
     isLearner: isLearner(standing),
   };
 }

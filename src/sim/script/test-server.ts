@@ -3,8 +3,10 @@
  * (commands.ts) control its time and inject faults.
  */
 import { messageOf } from '../../lib/errors.ts';
-import type { ClientPortOptions } from '../../cluster/api.ts';
-import type { ScriptOutcome } from '../../net/protocol.ts';
+import { addressText } from '../../net/address.ts';
+import type { NodeService, ScriptOutcome } from '../../net/protocol.ts';
+import { operationIn } from '../../net/request-kinds.ts';
+import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 import { readScript, ScriptFailure, type ScriptLine } from './script.ts';
 import { Stage } from './executor.ts';
@@ -13,31 +15,42 @@ export interface TestStoreOptions {
   readonly nodes: number;
   /** The same seed and the same requests give the same run. */
   readonly seed: number;
-  readonly clientPorts: ClientPortOptions;
+  /** Each address serves the whole cluster. Port 0 takes any free port. */
+  readonly listen: readonly Pick<
+    ServerSettings,
+    'host' | 'port' | 'tls' | 'probes' | 'connectionsPerAddress'
+  >[];
+  /** The client URLs in the member list. Default: the address that the asking client has dialled. */
+  readonly advertisedUrls?: readonly string[] | undefined;
+  /** The name of the first member; the others are `NAME-2`, `NAME-3` and so on. Default: `n1`, `n2` and so on. */
+  readonly name?: string | undefined;
 }
+
+/** The store stops without a long wait for the responses to its last requests. */
+const LIMITS = { lingerMs: 100 };
 
 /** Keeps its ports open until {@link stop}. */
 export class TestStore {
   readonly cluster: VirtualCluster;
+  /** The `host:port` of each address in {@link TestStoreOptions.listen}. */
+  readonly addresses: string[] = [];
+  readonly #servers: NodeServer[] = [];
   readonly #stage: Stage;
   /** The last script: those of several clients run one after the other. */
   #last: Promise<unknown> = Promise.resolve();
 
-  /** Resolves once a node leads. @throws OxideError `unavailable` if a port is in use */
-  static async start({ nodes, seed, clientPorts }: TestStoreOptions): Promise<TestStore> {
-    // The ports open before there is a store, but no client knows them yet.
-    const opened: { store?: TestStore } = {};
-    const cluster = await VirtualCluster.start({
-      nodes,
-      seed,
-      clientPorts,
-      sleepAfterMs: 1,
-      answersAtOnce: true,
-      script: (script, done) => void opened.store?.answer(script, done),
-    });
+  /** Resolves once a node leads and all ports are open. @throws ListenError if a port is in use: then nothing keeps running */
+  static async start(options: TestStoreOptions): Promise<TestStore> {
+    const { nodes, seed } = options;
+    const cluster = await VirtualCluster.start({ nodes, seed, sleepAfterMs: 1, answersAtOnce: true });
     const store = new TestStore(cluster);
-    opened.store = store;
-    await store.run('run until leader');
+    try {
+      await store.run('run until leader');
+      await store.#listen(options);
+    } catch (error) {
+      await store.stop();
+      throw error;
+    }
     return store;
   }
 
@@ -60,14 +73,35 @@ export class TestStore {
     return outcome;
   }
 
-  /** {@link run} with a callback, for the client ports. */
-  async answer(script: string, done: (outcome: ScriptOutcome) => void): Promise<void> {
-    done(await this.run(script));
-  }
-
   async stop(): Promise<void> {
+    await Promise.all(this.#servers.map((server) => server.close()));
     await this.#stage.close();
     await this.cluster.stop();
+  }
+
+  async #listen({ listen, advertisedUrls = [], name }: TestStoreOptions): Promise<void> {
+    const proxy = this.cluster.createProxy();
+    const service: NodeService = {
+      get facts() {
+        return proxy.facts;
+      },
+      submit: (request, options, done) =>
+        operationIn(request)?.operation.kind === 'leaseKeepAlive'
+          ? this.cluster.keptLeases.admit(() => proxy.submit(request, options, done))
+          : proxy.submit(request, options, done),
+      watch: (request, options, onEvent) => proxy.watch(request, options, onEvent),
+      tests: {
+        name,
+        advertisedUrls,
+        run: (script, done) => void this.run(script).then(done),
+        keepAlive: (lease, ttlSeconds) => this.cluster.keptLeases.add(lease, 1000 * ttlSeconds),
+      },
+    };
+    for (const address of listen) {
+      const server = await NodeServer.listen({ ...address, service, forward: true, limits: LIMITS });
+      this.#servers.push(server);
+      this.addresses.push(addressText({ host: address.host, port: server.port }));
+    }
   }
 
   async #perform(lines: readonly ScriptLine[]): Promise<ScriptOutcome> {

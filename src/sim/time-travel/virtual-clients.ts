@@ -156,16 +156,19 @@ export class VirtualClients {
     await betweenSlices();
   }
 
-  /** Sends a request to a node. */
+  /** Sends a request to a node. @returns a function that abandons it: `done` is not called then, and time does not run for it */
   submit(
     node: number,
     request: Request,
     { forward, repeat = false }: SubmitOptions,
     done: (answer: Answer) => void,
-  ): void {
+  ): () => void {
     // The recording could not be decoded with an oversized request in it.
     const refusal = refusalOf(request);
-    if (refusal !== undefined) return done(refusal);
+    if (refusal !== undefined) {
+      done(refusal);
+      return () => undefined;
+    }
     // Clients send status requests by themselves, and open sessions: the user does not follow these.
     const isOpening = request.kind === 'write' && operationIn(request) === undefined;
     const isAwaited = request.kind !== 'status' && !isOpening;
@@ -178,6 +181,7 @@ export class VirtualClients {
     this.#requestedAtMs = this.#time.nowMs();
     this.#run.act({ kind: 'request', node, id, request, forward, ...(repeat ? { repeat } : {}) });
     this.#time.runWhileAwaited();
+    return () => void this.#waiting.delete(id);
   }
 
   /**

@@ -6,7 +6,7 @@ import { clearInterval, setInterval } from 'node:timers';
 import type { StoreClient } from '../../client/store-client.ts';
 import { assert } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import type { Request, TestControls } from '../../net/protocol.ts';
+import type { NodeService, Request } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { Breaker, HostResult } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
@@ -27,6 +27,7 @@ import { EventStream, type News } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
 import { KeptLeases } from './kept-leases.ts';
 import { type ClusterData, createMemoryData } from './cluster-data.ts';
+import { ClusterProxy } from './cluster-proxy.ts';
 import { PastViews } from './past-views.ts';
 import { newestMembers, viewOf } from '../../cluster/cluster-view.ts';
 import type { SharedRun } from './run-text.ts';
@@ -74,8 +75,6 @@ export interface VirtualClusterOptions
   readonly answersAtOnce?: boolean;
   /** Time advances only in `runFor`, and the cluster owns no real timer, so that it uses no CPU in between. Default false. */
   readonly isManual?: boolean;
-  /** Carries out the scripts that other programs send to the client ports. Default: they are refused. */
-  readonly script?: TestControls['run'];
 }
 
 /** Keeps the data in memory, unless a directory is given. The code for directories and ports is loaded on demand: a web page has neither. */
@@ -100,7 +99,7 @@ export class VirtualCluster implements ShownCluster {
   readonly #events: EventStream = new EventStream(0);
   readonly #viewListeners: Listeners<ShownView> = new Listeners();
   readonly #visitListeners: Set<VisitListener> = new Set();
-  readonly #keptLeases: KeptLeases = new KeptLeases();
+  readonly keptLeases: KeptLeases = new KeptLeases();
   readonly #refresher: NodeJS.Timeout;
   #news: TurnNews = new TurnNews();
   #shownAtMs = -1;
@@ -174,7 +173,7 @@ export class VirtualCluster implements ShownCluster {
       clients: this.#clients,
       nodes: this.#nodes,
       identity: data.identity,
-      keptLeases: this.#keptLeases,
+      keptLeases: this.keptLeases,
       breaker: options.breaker,
       startOver: (why) => this.#startOver(why),
       arrived: (kind, text) => {
@@ -307,6 +306,22 @@ export class VirtualCluster implements ShownCluster {
     return this.#clients.open(options);
   }
 
+  /** Creates a service that stands for the whole cluster, and works whichever minority of the nodes fails. */
+  createProxy(): NodeService {
+    const proxy = new ClusterProxy({
+      clock: this.#clock,
+      clients: this.#clients,
+      listWorking: () =>
+        this.#run.scheduler.up
+          .filter(({ pausedUntilMs, seen }) => pausedUntilMs !== Infinity && seen?.storage !== 'failed')
+          .flatMap(({ id }) => this.#host.node(id).node?.facts ?? []),
+      isWiped: () => this.#nodes.all.every(({ isWiped, state }) => isWiped && state === 'crashed'),
+      onVisit: (request) => this.#visited(request),
+    });
+    this.onEvent(() => proxy.followLeader());
+    return proxy;
+  }
+
   /** The view of the moment that is shown, in the present or the past. */
   view(): ShownView {
     return this.#past.shown ?? this.#present();
@@ -388,8 +403,7 @@ export class VirtualCluster implements ShownCluster {
       cluster: this.#data.identity.cluster,
       factsOf: (id) => this.#host.node(id).node?.facts,
       onVisit: (request) => this.#visited(request),
-      script: this.#options.script,
-      keptLeases: this.#keptLeases,
+      keptLeases: this.keptLeases,
     });
     const { note } = this.#nodes.servers;
     if (note !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: note });
@@ -458,7 +472,6 @@ export class VirtualCluster implements ShownCluster {
     });
     this.#notice('event');
     this.#clients.nodeIsDown(id);
-    this.#nodes.servers?.hangUp(id);
     this.#clients.setLeader(this.#run.scheduler.leader);
     this.#show();
   }

@@ -1,6 +1,6 @@
 /** The client ports of a cluster in virtual time. Their servers run in this thread, since requests are events of the run. */
 import { defined } from '../../lib/assert.ts';
-import type { NodeFacts, NodeService, NodeStatus, TestControls } from '../../net/protocol.ts';
+import type { NodeFacts, NodeService, NodeStatus } from '../../net/protocol.ts';
 import { NodeServer } from '../../server/node-server.ts';
 import type { ClientPortOptions } from '../../cluster/api.ts';
 import type { VisitListener } from './api.ts';
@@ -23,8 +23,6 @@ interface VirtualServersOptions {
   /** Undefined while the node is down. */
   readonly factsOf: (id: number) => NodeFacts | undefined;
   readonly onVisit: VisitListener;
-  /** Carries out the scripts that other programs send. Default: they are refused. */
-  readonly script: TestControls['run'] | undefined;
   readonly keptLeases: KeptLeases;
 }
 
@@ -72,11 +70,6 @@ export class VirtualServers {
     return note;
   }
 
-  /** To be called when a node has crashed. In a test store (with `script`), its clients lose their connections. */
-  hangUp(id: number): void {
-    if (this.#options.script !== undefined) this.#servers.get(id)?.hangUp();
-  }
-
   async remove(id: number): Promise<void> {
     const server = this.#servers.get(id);
     this.#servers.delete(id);
@@ -115,7 +108,7 @@ export class VirtualServers {
 /** The service behind a client port. It refuses requests while time is stopped, since there would be no reply. */
 function serviceOf(
   id: number,
-  { time, clients, cluster, factsOf, onVisit, script, keptLeases }: VirtualServersOptions,
+  { time, clients, cluster, factsOf, onVisit, keptLeases }: VirtualServersOptions,
   addresses: ReadonlyMap<number, string>,
 ): NodeService {
   const submit: NodeService['submit'] = (request, options, done) => {
@@ -145,13 +138,6 @@ function serviceOf(
     submit: admit,
     watch: (request, options, onEvent) =>
       clients.watch(id, request, onEvent, (read, done) => submit(read, options, done)),
-    tests: script && {
-      get isDown() {
-        return factsOf(id) === undefined;
-      },
-      run: script,
-      keepAlive: (lease, ttlSeconds) => keptLeases.add(lease, 1000 * ttlSeconds),
-    },
   };
 }
 

@@ -34,7 +34,6 @@ const { Etcd3: Client } = createRequire(join(folder, 'package.json'))(folder) as
 
 /** The store's ports, and nothing else of it. */
 interface Ports {
-  readonly hosts: readonly string[];
   readonly run: (script: string) => Promise<void>;
 }
 
@@ -72,25 +71,19 @@ const SUITE: Suite = {
     expect(await client.get('color').string()).toBe('blue');
   },
 
-  'a watch goes on after a partition': async (_, { hosts, run }) => {
-    const [minority, majority] = [hosts.slice(0, 1), hosts.slice(1)].map(
-      (some) => new Client({ hosts: some }),
-    );
-    const watcher = await minority?.watch().key('color').create();
-    const seen = new Promise((resolve) => watcher?.once('put', ({ value }) => resolve(value.toString())));
-    await run('partition n1 | n2 n3\nrun until leader');
-    await majority?.put('color').value('green');
-    await run('heal');
+  'a watch goes on after a partition': async (client, { run }) => {
+    const watcher = await client.watch().key('color').create();
+    const seen = new Promise((resolve) => watcher.once('put', ({ value }) => resolve(value.toString())));
+    await run('isolate leader');
+    await client.put('color').value('green');
     expect(await seen).toBe('green');
-    minority?.close();
-    majority?.close();
   },
 };
 
 /** @returns the revision after each test */
 async function runSuite(): Promise<readonly string[]> {
-  const store = await TestStore.start({ nodes: 3, seed: 1, clientPorts: {} });
-  const hosts = store.cluster.nodes.map((node) => node.client);
+  const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const hosts = store.addresses;
   const run = async (script: string): Promise<void> => {
     const response = await fetch(`http://${hosts[0]}/do`, { method: 'POST', body: script });
     expect(await response.text(), script).toMatch(/^ok/);
@@ -99,7 +92,7 @@ async function runSuite(): Promise<readonly string[]> {
   for (const part of Object.values(SUITE)) {
     await run('reset');
     const client = new Client({ hosts });
-    await part(client, { hosts, run });
+    await part(client, { run });
     revisions.push((await client.get('any').exec()).header.revision);
     client.close();
   }

@@ -14,26 +14,21 @@ let clients: GrpcClient[];
 
 beforeEach(async () => {
   clients = [];
-  store = await TestStore.start({ nodes: 3, seed: 1, clientPorts: {} });
+  store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
 });
 afterEach(async () => {
   for (const client of clients) client.close();
   await store.stop();
 });
 
-function addressOf(node: number): string {
-  return store.cluster.node(node).client;
-}
-
-function clientOf(node: number): GrpcClient {
-  const client = new GrpcClient(Number(addressOf(node).split(':')[1]));
+function connectTo(to: TestStore = store): GrpcClient {
+  const client = new GrpcClient(Number(at(to.addresses, 0).split(':')[1]));
   clients.push(client);
   return client;
 }
 
-/** Sends a script to the port of a node. */
-async function run(script: string, node = 1): Promise<string> {
-  const response = await fetch(`http://${addressOf(node)}/do`, { method: 'POST', body: script });
+async function run(script: string): Promise<string> {
+  const response = await fetch(`http://${store.addresses[0]}/do`, { method: 'POST', body: script });
   return `${response.status} ${(await response.text()).trimEnd()}`;
 }
 
@@ -52,7 +47,7 @@ async function countOf(client: GrpcClient, key: string): Promise<unknown> {
 }
 
 test('a lease of half an hour expires when a command says so, and not before', async () => {
-  const client = clientOf(1);
+  const client = connectTo();
   const { answers } = await client.call(`${LEASE}/LeaseGrant`, { TTL: '1800' });
   await put(client, 'session', Object(at(answers, 0)).ID);
   expect(await run('run 29m')).toBe('200 ok');
@@ -62,7 +57,7 @@ test('a lease of half an hour expires when a command says so, and not before', a
 });
 
 test('a lease with an open keep-alive stream lives on while time leaps, unless its client is to be silent', async () => {
-  const client = clientOf(2);
+  const client = connectTo();
   const { answers } = await client.call(`${LEASE}/LeaseGrant`, { TTL: '60' });
   const { ID } = Object(at(answers, 0));
   await put(client, 'session', ID);
@@ -88,7 +83,7 @@ test('a lease with an open keep-alive stream lives on while time leaps, unless i
 });
 
 test('no renewal arrives while time leaps silently', async () => {
-  const client = clientOf(1);
+  const client = connectTo();
   await client.call(`${LEASE}/LeaseGrant`, { TTL: '60', ID: '7' });
   await put(client, 'session', '7');
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
@@ -100,23 +95,8 @@ test('no renewal arrives while time leaps silently', async () => {
   expect(await countOf(client, 'session')).toBe('0');
 });
 
-test('clients of a crashed leader lose their connections, and commands still reach its port', async () => {
-  const { leader } = store.cluster.view();
-  const lost = clientOf(leader);
-  await put(lost, 'a');
-  const isClosed = new Promise((resolve) => void lost.socket.once('close', resolve));
-  expect(await run('crash leader', leader)).toBe('200 ok');
-  await isClosed;
-  const again = clientOf(leader);
-  await new Promise((resolve) => void again.socket.once('close', resolve));
-  expect((await fetch(`http://${addressOf(leader)}/health`)).status).toBe(503);
-  expect(await put(clientOf((leader % 3) + 1), 'a')).toMatchObject({ code: 0 });
-  expect(await run(`restart n${leader}\nrun 1s`, leader)).toBe('200 ok\nok');
-  expect(await countOf(clientOf(leader), 'a')).toBe('1');
-});
-
 test('reset gives the next test an empty store without faults', async () => {
-  const client = clientOf(1);
+  const client = connectTo();
   await put(client, 'a');
   await run('partition n1 | n2 n3\ncrash n2');
   expect(await run('reset')).toBe('200 ok');
@@ -127,15 +107,15 @@ test('reset gives the next test an empty store without faults', async () => {
 });
 
 test('time stands while a watch waits, and the same requests give the same revisions', async () => {
-  const watch = clientOf(1).open('/etcdserverpb.Watch/Watch');
+  const watch = connectTo().open('/etcdserverpb.Watch/Watch');
   watch.send({ create_request: { key: coded('a') } });
   await until('it has begun', () => watch.answers.length === 1);
   const before = store.cluster.time.nowMs();
   await new Promise((resolve) => void setTimeout(resolve, 50));
   expect(store.cluster.time.nowMs()).toBe(before);
-  const first = await put(clientOf(2), 'a');
-  const other = await TestStore.start({ nodes: 3, seed: 1, clientPorts: {} });
-  const client = new GrpcClient(Number(other.cluster.node(2).client.split(':')[1]));
+  const first = await put(connectTo(), 'a');
+  const other = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const client = connectTo(other);
   const second = await put(client, 'a');
   expect(Object(at(first.answers, 0)).header.revision).toBe(Object(at(second.answers, 0)).header.revision);
   client.close();
@@ -144,32 +124,12 @@ test('time stands while a watch waits, and the same requests give the same revis
 
 test('another node leads after two seconds without the leader, and no client loses its connection', async () => {
   expect(await run('run until leader n1')).toMatch(/^200/);
-  const client = clientOf(1);
+  const client = connectTo();
   await put(client, 'a');
   expect(await run('isolate leader\nrun 2s\nheal')).toBe('200 ok\nok\nok');
   expect(store.cluster.view().leader).not.toBe(1);
   await put(client, 'b');
   expect(await countOf(client, 'b')).toBe('1');
-});
-
-test('a watch at any node sees a change, also after a partition, and nobody has to send another request', async () => {
-  const watches = store.cluster.nodes.map(({ id }) => clientOf(id).open('/etcdserverpb.Watch/Watch'));
-  for (const watch of watches) watch.send({ create_request: { key: coded('a') } });
-  const all = (count: number) => (): boolean => watches.every(({ answers }) => answers.length === count);
-  await until('all have begun', all(1));
-  for (const node of [1, 2, 3]) {
-    await put(clientOf(node), 'a');
-    await until('all have seen it', all(1 + node));
-  }
-  await run('partition n1 | n2 n3\nrun until leader');
-  const before = store.cluster.time.nowMs();
-  await put(clientOf(2), 'a');
-  await until('the others have seen it', () => watches.slice(1).every(({ answers }) => answers.length === 5));
-  // A node that cannot be reached does not keep time going.
-  expect(store.cluster.time.nowMs() - before).toBeLessThan(1000);
-  expect(at(watches, 0).answers).toHaveLength(4);
-  expect(await run('heal')).toBe('200 ok');
-  await until('the healed one has seen it', all(5));
 });
 
 test('says which line is no command, which failed, and obeys no web page', async () => {
@@ -181,7 +141,11 @@ test('says which line is no command, which failed, and obeys no web page', async
   expect(store.cluster.node(1).state).toBe('running');
   expect(await run('a'.repeat(70_000))).toMatch(/^400 .*too large/);
   const headers = { origin: 'http://example.com' };
-  const foreign = await fetch(`http://${addressOf(1)}/do`, { method: 'POST', body: 'crash n1', headers });
+  const foreign = await fetch(`http://${store.addresses[0]}/do`, {
+    method: 'POST',
+    body: 'crash n1',
+    headers,
+  });
   expect(foreign.status).toBe(403);
   expect(store.cluster.node(1).state).toBe('running');
 });

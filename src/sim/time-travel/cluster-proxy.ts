@@ -1,0 +1,295 @@
+/**
+ * One service in front of a whole cluster in virtual time. It sends requests and watches to the leader, and moves them to the next
+ * leader, so that its clients notice no fault for as long as a majority works.
+ */
+import { lacksSession, tagCommand } from '../../kv/command-codec.ts';
+import type { HistoryPosition } from '../../kv/operation.ts';
+import { Random } from '../../lib/random.ts';
+import {
+  ENDED_WATCH,
+  type NodeFacts,
+  type NodeService,
+  type Reply,
+  type Request,
+  type SubmitOptions,
+  type Watch,
+  type WatchEvent,
+  type WatchRequest,
+  failed,
+} from '../../net/protocol.ts';
+import {
+  NO_LEADER,
+  OPEN_SESSION,
+  TIMED_OUT,
+  finalRefusal,
+  isRepeatable,
+  operationIn,
+} from '../../net/request-kinds.ts';
+import { CLIENT_SESSION_IDS_END, drawSessionId } from '../../net/session.ts';
+import { OwnSession } from '../../node/proxy-session.ts';
+import type { Answer } from '../engine/scheduler.ts';
+import type { VisitListener } from './api.ts';
+import type { VirtualClients } from './virtual-clients.ts';
+import type { VirtualTime } from './virtual-time.ts';
+
+/** The longest wait of a request, as at a node. */
+const TIMEOUT_MS = 10_000;
+/** A majority elects a leader within this time, also after split votes. Until then, clients are not told that there is none. */
+const ELECTION_GRACE_MS = 1500;
+const RETRY_MS = 20;
+/** After these errors, another node or a later attempt may succeed. */
+const RETRYABLE: ReadonlySet<string> = new Set(['unavailable', 'unknown', 'storage_failed', 'closed']);
+const LOST = failed('unknown', 'The node crashed before it answered');
+const ALL_DOWN = failed('unavailable', 'No node is running');
+
+interface ProxyOptions {
+  readonly clock: VirtualTime;
+  readonly clients: VirtualClients;
+  /** Lists the nodes that can answer: they are not down or frozen, and their disk has not failed. */
+  readonly listWorking: () => readonly NodeFacts[];
+  /** Whether all nodes have lost their data, so that the revisions will start over. */
+  readonly isWiped: () => boolean;
+  readonly onVisit: VisitListener;
+}
+
+interface PendingRequest {
+  readonly request: Request;
+  readonly done: (reply: Reply) => void;
+  readonly deadlineMs: number;
+  /** The unanswered attempt, if there is one. */
+  attempt: { readonly node: number; readonly abandon: () => void } | undefined;
+  /** Whether an earlier attempt may have taken effect. */
+  mayHaveHappened: boolean;
+}
+
+interface OpenWatch {
+  readonly request: WatchRequest;
+  readonly onEvent: (event: WatchEvent) => void;
+  /** The node that serves it; 0 while it waits for a leader. */
+  node: number;
+  source: Watch;
+  /** The listener has all changes up to here. It is undefined until the watch has begun. */
+  position: HistoryPosition | undefined;
+  /** Whether the listener waits for an event. */
+  isReady: boolean;
+}
+
+export class ClusterProxy implements NodeService {
+  readonly #options: ProxyOptions;
+  // The cluster id and the session ids of the run follow from its seed. Clients see random ones, so that they cannot mistake one
+  // store for another, and the run stays repeatable.
+  readonly #cluster: string = crypto.randomUUID();
+  readonly #sessionShift: number = drawSessionId(new Random(crypto.randomUUID()), 'client');
+  /** It numbers the writes that have no session, so that they can be repeated at the next leader and take effect once. */
+  readonly #session: OwnSession = new OwnSession((...write) => this.#enqueue(...write), OPEN_SESSION);
+  /** The server's memory budget bounds their number. */
+  readonly #pending: Set<PendingRequest> = new Set();
+  readonly #watches: Set<OpenWatch> = new Set();
+  #stopTimer: (() => void) | undefined;
+  /** The facts of the node that has served last. */
+  #last: Omit<NodeFacts, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+  /** The highest revision so far. A node that takes over may be behind it for a moment. */
+  #revision = 0;
+  /** The leader that serves; 0 for none. */
+  #leader = 0;
+  #graceUntilMs = 0;
+
+  constructor(options: ProxyOptions) {
+    this.#options = options;
+    this.followLeader();
+  }
+
+  get facts(): NodeFacts {
+    this.#selectNode();
+    const leader = this.#leader === 0 && !this.#isInGrace ? 0 : this.#last.id;
+    return { ...this.#last, cluster: this.#cluster, leader, revision: this.#revision };
+  }
+
+  submit(outer: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
+    const request = this.#unmaskSession(outer);
+    const recordReply = this.#options.onVisit(request);
+    const onReply = (reply: Reply): void => {
+      recordReply(reply);
+      done(this.#maskIds(reply));
+    };
+    if (request.kind === 'write' && lacksSession(request.command))
+      this.#session.submit(request, options, onReply);
+    else this.#enqueue(request, options, onReply);
+  }
+
+  /** Unlike the watch of a node, this one stays open while there is no leader, as in etcd. */
+  watch(request: WatchRequest, _options: SubmitOptions, onEvent: (event: WatchEvent) => void): Watch {
+    const source = ENDED_WATCH;
+    const watch: OpenWatch = { request, onEvent, node: 0, source, position: undefined, isReady: true };
+    this.#watches.add(watch);
+    this.#attach(watch, this.#selectNode());
+    return {
+      get revision() {
+        return watch.node === 0 ? (watch.position?.after ?? request.after ?? 0) : watch.source.revision;
+      },
+      more: (from) => {
+        if (watch.isReady || !this.#watches.has(watch)) return;
+        watch.isReady = true;
+        watch.position = from ?? watch.position;
+        if (watch.node === 0) this.#attach(watch, this.#selectNode());
+        else watch.source.more(from);
+      },
+      cancel: () => {
+        this.#watches.delete(watch);
+        watch.source.cancel();
+      },
+    };
+  }
+
+  /** Moves requests and watches to the leader. To be called after each event of the cluster. */
+  followLeader(): void {
+    const { clock, isWiped } = this.#options;
+    if (isWiped()) this.#revision = 0;
+    this.#selectNode();
+    if (this.#pending.size + this.#watches.size === 0) return;
+    // The event may come from the middle of a turn, in which no request can be sent.
+    clock.runClientCode(() =>
+      clock.soon(() => {
+        this.#retry();
+        const leader = this.#leader;
+        for (const watch of this.#watches)
+          if (leader !== 0 && watch.node !== leader) this.#attach(watch, leader);
+      }),
+    );
+  }
+
+  get #isInGrace(): boolean {
+    return this.#options.clock.nowMs() < this.#graceUntilMs;
+  }
+
+  /** Returns the leader of the highest term, or else the node with the newest data; 0 if no node works. */
+  #selectNode(): number {
+    const { clock, listWorking } = this.#options;
+    const rank = ({ id, leader, term }: NodeFacts): number => (leader === id ? term : 0);
+    const [best] = listWorking().toSorted((a, b) => rank(b) - rank(a) || b.revision - a.revision);
+    const leader = best !== undefined && best.leader === best.id ? best.id : 0;
+    if (leader !== this.#leader) this.#graceUntilMs = clock.nowMs() + ELECTION_GRACE_MS;
+    this.#leader = leader;
+    this.#last = best ?? this.#last;
+    this.#revision = Math.max(this.#revision, best?.revision ?? 0);
+    return best?.id ?? 0;
+  }
+
+  #enqueue(request: Request, { timeoutMs = TIMEOUT_MS }: SubmitOptions, done: (reply: Reply) => void): void {
+    const { clock } = this.#options;
+    const deadlineMs = clock.nowMs() + Math.min(timeoutMs, TIMEOUT_MS);
+    const pending: PendingRequest = { request, done, deadlineMs, attempt: undefined, mayHaveHappened: false };
+    this.#pending.add(pending);
+    this.#stopTimer ??= clock.every(RETRY_MS, () => this.#retry());
+    this.#send(pending, this.#selectNode());
+  }
+
+  #retry(): void {
+    const node = this.#selectNode();
+    for (const pending of this.#pending) {
+      const isLate = this.#options.clock.nowMs() >= pending.deadlineMs;
+      const { attempt, request } = pending;
+      if (attempt !== undefined && (isLate || (attempt.node !== node && isRepeatable(request)))) {
+        attempt.abandon();
+        pending.attempt = undefined;
+        pending.mayHaveHappened = true;
+      }
+      if (isLate) this.#finish(pending, this.#leader === 0 ? NO_LEADER : TIMED_OUT);
+      else if (pending.attempt === undefined) this.#send(pending, node);
+    }
+  }
+
+  /** Makes an attempt, unless the request has to wait for a leader. */
+  #send(pending: PendingRequest, node: number): void {
+    const { request } = pending;
+    if (isLocal(request)) {
+      if (this.#isInGrace && (this.#leader === 0 || this.#last.revision < this.#revision)) return;
+      if (node === 0) return this.#finish(pending, ALL_DOWN);
+    } else if (this.#leader === 0) return;
+    const onAnswer = (answer: Answer): void => {
+      const reply = answer === 'lost' ? LOST : answer;
+      pending.attempt = undefined;
+      if (reply.kind !== 'error' || !RETRYABLE.has(reply.code) || !isRepeatable(request))
+        return this.#finish(pending, reply);
+      if (isLocal(request) && !this.#isInGrace) return this.#finish(pending, reply);
+      pending.mayHaveHappened ||= reply.code === 'unknown';
+    };
+    const abandon = this.#options.clients.submit(node, request, { forward: true }, onAnswer);
+    pending.attempt = { node, abandon };
+  }
+
+  #finish(pending: PendingRequest, reply: Reply): void {
+    this.#pending.delete(pending);
+    if (this.#pending.size === 0) {
+      this.#stopTimer?.();
+      this.#stopTimer = undefined;
+    }
+    const { request, mayHaveHappened, done } = pending;
+    done(reply.kind === 'error' ? finalRefusal(reply, request, mayHaveHappened) : reply);
+  }
+
+  /** Continues a watch at a node, from its position. A listener that is not ready gets its next node when it asks for more. */
+  #attach(watch: OpenWatch, node: number): void {
+    detach(watch);
+    if (node === 0 || !watch.isReady) return;
+    watch.node = node;
+    watch.source = this.#options.clients.watch(
+      node,
+      { ...watch.request, ...watch.position },
+      (event) => this.#deliver(watch, event),
+      (read, done) => this.#enqueue(read, { forward: true }, done),
+    );
+  }
+
+  #deliver(watch: OpenWatch, event: WatchEvent): void {
+    if (event.kind === 'error' && event.code !== 'overloaded') return detach(watch);
+    if (event.kind === 'begun') {
+      if (watch.position !== undefined) return;
+      const { after = event.revision, skip = 0 } = watch.request;
+      watch.position = { after, skip };
+    } else if (event.kind === 'changes') {
+      watch.position = { after: event.revision, skip: event.skip ?? 0 };
+      watch.isReady = false;
+    } else this.#watches.delete(watch);
+    watch.onEvent(event);
+  }
+
+  #maskIds(reply: Reply): Reply {
+    if (reply.kind === 'session') return { ...reply, id: shiftSessionId(reply.id, this.#sessionShift) };
+    if (reply.kind !== 'status') return reply;
+    // A follower may still believe in a leader that is gone.
+    const leader = this.#leader === 0 ? undefined : reply.status.leader;
+    return { ...reply, status: { ...reply.status, cluster: this.#cluster, leader } };
+  }
+
+  #unmaskSession(request: Request): Request {
+    if (request.kind !== 'write' || lacksSession(request.command)) return request;
+    const tag = operationIn(request)?.session;
+    if (tag === undefined) return request;
+    const command = Uint8Array.from(request.command);
+    tagCommand(command, { ...tag, id: shiftSessionId(tag.id, -this.#sessionShift) });
+    return { kind: 'write', command };
+  }
+}
+
+/** Whether any node can answer a request by itself. */
+function isLocal(request: Request): boolean {
+  if (request.kind === 'query') return request.serializable === true;
+  return request.kind === 'status' || request.kind === 'ready';
+}
+
+/** Takes a watch from its node. An idle watch has advanced without an event, and its last event may be compacted by now. */
+function detach(watch: OpenWatch): void {
+  const { source, position } = watch;
+  if (position !== undefined && source.revision > position.after)
+    watch.position = { after: source.revision, skip: 0 };
+  source.cancel();
+  watch.source = ENDED_WATCH;
+  watch.node = 0;
+}
+
+/** Rotates the range of the session ids of clients, which begins at 1. */
+function shiftSessionId(id: number, shift: number): number {
+  const count = CLIENT_SESSION_IDS_END - 1;
+  return id > count ? id : 1 + ((id - 1 + shift + count) % count);
+}
