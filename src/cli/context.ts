@@ -9,8 +9,22 @@ import { CliOutput, FileSink, type Sink } from './output.ts';
 
 const ORPHAN_CHECK_MS = 200;
 
+/** A program: it runs one command line, reports every error, and returns the exit code. */
+export type Program = (argv: readonly string[], context: Context) => Promise<number>;
+
+/** Runs a program in the real process, and exits. */
+export async function runAndExit(run: Program): Promise<void> {
+  // Log rotation may send these signals. Without listeners, the first one opens a debugger, where every user of the machine could run
+  // code, and the second one ends the process.
+  for (const signal of ['SIGUSR1', 'SIGUSR2']) process.on(signal, () => undefined);
+  const context = processContext();
+  const exitCode = await run(process.argv.slice(2), context);
+  await Promise.all([context.out.flush(), context.err.flush()]);
+  process.exit(exitCode);
+}
+
 /** Call it once in a process: it handles errors of the standard streams. */
-export function processContext(): Context {
+function processContext(): Context {
   const signals: NodeJS.Signals[] = ['SIGINT', 'SIGTERM'];
   const terminals = [0, 1, 2].filter((descriptor) => isatty(descriptor));
   // Without a listener, SIGHUP would end Node.js.
