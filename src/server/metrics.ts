@@ -6,7 +6,8 @@ import { BUCKET_SECONDS, Histogram } from '../lib/histogram.ts';
 import { type Exchanged, NOTHING_EXCHANGED } from '../net/peer-traffic.ts';
 import { type NodeFigures, type NodeStatus, isLearner } from '../net/protocol.ts';
 import type { CallOutcome } from './etcd/errors.ts';
-import { ETCD_VERSION, METHODS } from './etcd/methods.ts';
+import { ETCD_VERSION } from '../lib/version.ts';
+import { METHODS } from './etcd/methods.ts';
 import type { ServerFigures } from './counters.ts';
 
 /** The content type of the page. */
