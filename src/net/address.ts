@@ -26,8 +26,14 @@ export function splitEndpoint(text: string): { readonly isEtcd: boolean; readonl
   return { isEtcd, place: isEtcd ? text.slice(ETCD.length) : text };
 }
 
-/** The text that {@link addressOf} reads. */
+/** A server may listen on a Unix domain socket. As in libpq, the host is then its absolute path. */
+export function isSocketPath(host: string): boolean {
+  return host.startsWith('/');
+}
+
+/** The text that {@link addressOf} reads, or the path of a socket. */
 export function addressText({ host, port }: Address): string {
+  if (isSocketPath(host)) return host;
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 

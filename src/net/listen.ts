@@ -2,8 +2,10 @@
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
+import { lstatSync, rmSync } from 'node:fs';
 import { type ListenOptions, type Server, connect, createServer } from 'node:net';
-import { type Address, ListenError } from './address.ts';
+import { codeOf } from '../lib/errors.ts';
+import { type Address, ListenError, isSocketPath } from './address.ts';
 
 /**
  * Opens a port, and keeps it open when a connection cannot be accepted, as for lack of file descriptors.
@@ -18,6 +20,7 @@ export async function listenOn(
   { host, port }: Address,
   options: ListenOptions = {},
 ): Promise<number> {
+  if (isSocketPath(host)) await removeStaleSocket(host);
   await new Promise<void>((resolve, reject) => {
     const refused = (error: unknown): void => {
       server.off('error', refused);
@@ -25,7 +28,7 @@ export async function listenOn(
     };
     server.on('error', refused);
     try {
-      server.listen({ ...options, host, port }, resolve);
+      server.listen({ ...options, ...(isSocketPath(host) ? { path: host } : { host, port }) }, resolve);
     } catch (error) {
       refused(error);
     }
@@ -34,6 +37,14 @@ export async function listenOn(
   server.on('error', () => undefined);
   const bound = server.address();
   return typeof bound === 'object' && bound !== null ? bound.port : port;
+}
+
+/** A killed server leaves its socket file behind. A socket that still accepts connections stays, and so does any other file. */
+async function removeStaleSocket(path: string): Promise<void> {
+  const socket = connect(path);
+  const code = await once(socket, 'connect').then(() => undefined, codeOf);
+  socket.destroy();
+  if (code === 'ECONNREFUSED' && lstatSync(path).isSocket()) rmSync(path);
 }
 
 /** A port that is kept for a server that starts later. It does not keep the process alive. */

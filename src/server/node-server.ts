@@ -30,7 +30,7 @@ export interface ServerSettings {
   /** Accepts TLS only, with this certificate; with `ca`, clients must present a certificate, too. Default: plain text. */
   readonly tls?: Certificates;
   /** See {@link ProbePort}. Default: none. */
-  readonly probes?: Address;
+  readonly probes?: Address | readonly Address[];
   /** Overrides some of {@link SERVER_LIMITS}. */
   readonly limits?: Partial<ServerLimits>;
 }
@@ -49,7 +49,7 @@ export class NodeServer {
   readonly #connections: Map<AnyConnection, string> = new Map();
   readonly #perAddress: AddressCounts;
   readonly #refused: Set<Connection> = new Set();
-  #probes: ProbePort | undefined;
+  readonly #probes: ProbePort[] = [];
   readonly #sweepMs: number;
   readonly #sweep: NodeJS.Timeout;
   #nowMs = 0;
@@ -59,7 +59,7 @@ export class NodeServer {
 
   /** Opens the port. @throws ListenError when the system refuses it; OxideError `bad_request` for certificates that cannot be used */
   static async listen(options: ServerSettings): Promise<NodeServer> {
-    const { tls, probes, patienceMs = 0 } = options;
+    const { tls, probes = [], patienceMs = 0 } = options;
     const handshaker = tls === undefined ? undefined : new Handshaker(tls);
     const listener = createServer({
       allowHalfOpen: true, // `nc` closes its side first and still wants its answers
@@ -69,9 +69,9 @@ export class NodeServer {
     });
     const port = await patiently(patienceMs, () => listenOn(listener, options, { backlog: BACKLOG }));
     const server = new NodeServer(listener, port, options, handshaker);
-    if (probes === undefined) return server;
     try {
-      server.#probes = await patiently(patienceMs, () => ProbePort.listen(probes, server.#host));
+      for (const address of [probes].flat())
+        server.#probes.push(await patiently(patienceMs, () => ProbePort.listen(address, server.#host)));
       return server;
     } catch (error) {
       await server.close();
@@ -108,9 +108,9 @@ export class NodeServer {
     this.#sweep.unref();
   }
 
-  /** The port for probes; undefined without one. */
+  /** The first port for probes; undefined without one. */
   get probePort(): number | undefined {
-    return this.#probes?.port;
+    return this.#probes[0]?.port;
   }
 
   get connections(): number {
@@ -131,7 +131,7 @@ export class NodeServer {
     const lastCall = setTimeout(() => {
       for (const connection of [...this.#connections.keys(), ...this.#refused]) connection.destroy();
     }, this.#host.limits.lingerMs);
-    await Promise.all([portClosed, emptied, this.#probes?.close()]);
+    await Promise.all([portClosed, emptied, ...this.#probes.map((probes) => probes.close())]);
     clearTimeout(lastCall);
     clearInterval(this.#sweep);
   }
@@ -187,7 +187,7 @@ export class NodeServer {
     this.#sweptAtMs = nowMs;
     for (const connection of this.#connections.keys()) connection.check();
     for (const connection of this.#refused) connection.check();
-    this.#probes?.check();
+    for (const probes of this.#probes) probes.check();
     this.#host.budget.check(this.#nowMs);
   }
 }
@@ -219,7 +219,7 @@ export class AddressCounts {
   /** @returns the address for {@link leave}; undefined when it has reached its limit */
   enter({
     remoteAddress = '',
-    localAddress,
+    localAddress = '',
   }: Pick<Socket, 'remoteAddress' | 'localAddress'>): string | undefined {
     if (remoteAddress === localAddress) return '';
     const count = this.#counts.get(remoteAddress) ?? 0;
