@@ -3,7 +3,7 @@
  * this file directly: `rolldown --config` has no way to leave out its list of every chunk.
  */
 import { createHash } from 'node:crypto';
-import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { chmodSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, normalize, relative, resolve, sep } from 'node:path';
 import { build } from 'rolldown';
 
@@ -29,6 +29,9 @@ const entryPoints = await bundle(
   ['src/index.ts', 'src/client.ts', 'src/simulate.ts'],
   ['piscina', 'comlink'],
 );
+
+// Fixtures run this file of a clone directly; only an installation would make it executable.
+chmodSync('dist/bin/oxide-etcd.js', 0o755);
 
 const dashboard = await bundleDashboard();
 

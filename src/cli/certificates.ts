@@ -17,7 +17,7 @@ export const CLIENT_TLS_OPTIONS: Options = {
 
 /** The files of {@link CLIENT_TLS_OPTIONS} and the environment; empty for plain text. */
 export function clientTlsOf(args: Args, env: NodeJS.ProcessEnv): Certificates {
-  return read({
+  return readCertificates({
     ca: args.text('ca') ?? env['OXIDE_KV_CA'],
     cert: args.text('cert') ?? env['OXIDE_KV_CERT'],
     key: args.text('key') ?? env['OXIDE_KV_KEY'],
@@ -34,7 +34,7 @@ export const SERVER_TLS_OPTIONS: Options = {
 /** The files of {@link SERVER_TLS_OPTIONS}. */
 export function serverTlsOf(args: Args): { readonly tls?: Certificates } {
   const files = { ca: args.text('client-ca'), cert: args.text('cert'), key: args.text('key') };
-  if (files.cert !== undefined && files.key !== undefined) return { tls: read(files) };
+  if (files.cert !== undefined && files.key !== undefined) return { tls: readCertificates(files) };
   if (Object.keys(given(files)).length === 0) return {};
   throw new UsageError('TLS needs --cert and --key', 'Give the certificate of the nodes and its private key');
 }
@@ -52,7 +52,9 @@ export function tlsWords(args: Args, ca: '--ca' | '--cacert'): string {
 }
 
 /** Reads and checks the PEM files. An empty name means no file. */
-function read(files: { readonly [Name in keyof Certificates]: string | undefined }): Certificates {
+export function readCertificates(files: {
+  readonly [Name in keyof Certificates]: string | undefined;
+}): Certificates {
   try {
     const certificates = given({ ca: load(files.ca), cert: load(files.cert), key: load(files.key) });
     checkCertificates(certificates);

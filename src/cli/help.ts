@@ -5,8 +5,8 @@ import type { CliCommand } from './command.ts';
 const WIDTH = 96;
 
 /** Help of one command: usage, description, every option, examples. */
-export function commandHelp(command: CliCommand): string {
-  const lines = [`Usage: ${usageLine(command)}`, ''];
+export function commandHelp(command: Omit<CliCommand, 'run'>, usage: string = usageLine(command)): string {
+  const lines = [`Usage: ${usage}`, ''];
   for (const paragraph of command.description) lines.push(...wrap(paragraph, WIDTH), '');
   const options = Object.entries({ ...command.options, '-h, --help': 'Show this help' });
   lines.push(

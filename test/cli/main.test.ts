@@ -106,6 +106,8 @@ describe('run()', () => {
     ['cas k - -', /Only one of EXPECTED and VALUE/],
     ['scan --limit 0', /--limit is "0"/],
     ['serve --nodes 10', /--nodes is "10", expected a whole number from 1 to 9/],
+    ['serve --time stopped', /--time needs --test/],
+    ['serve --test --time slow', /expected running or stopped/],
     ['serve --events', /--events needs --json/],
     ['serve --host 0.0.0.0', /Refused to listen on 0.0.0.0.*\nAdd --insecure-listen/],
     ['serve --host ::', /Refused to listen on ::/],

@@ -22,6 +22,7 @@ import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../ev
 import { ENGINE_OPTION, HISTORY_OPTION, engineOf, historyOf } from '../engine-option.ts';
 import { CommandError, EXIT, orStartFailure, UsageError } from '../failure.ts';
 import { SERVER_TLS_OPTIONS, serverTlsOf, tlsWords, warnOfExpiry } from '../certificates.ts';
+import { TIME_OPTION, expandAddress, isTimeStopped, runTestServer } from '../test-server.ts';
 import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
 import { counted } from '../../lib/units.ts';
 
@@ -53,7 +54,8 @@ export const command: CliCommand = {
     '--no-forward': 'Followers reject requests with "Not a leader", and name the leader',
     '--seed N': 'Seed of the election timeouts (default: random; 1 with --test)',
     '--test':
-      'A store for testing other programs: data stays in memory, time stands still until "POST /do" advances it, and ports begin at 2379',
+      'An etcd for testing other programs: data stays in memory, and "POST /do" controls time and faults. All nodes share one port, 2379 by default, and it fails if that is in use. oxide-etcd is the same with the flags of etcd',
+    ...TIME_OPTION,
     ...JSON_OPTIONS,
   },
   examples: {
@@ -64,7 +66,7 @@ export const command: CliCommand = {
     'oxide-kv serve --client-port 2379': 'The default port of etcd clients',
     'oxide-kv serve --test': 'An etcd for tests: you control time and faults over HTTP',
     "curl -d 'run 31m' 127.0.0.1:2379/do": 'With --test: let a lease of half an hour expire',
-    "curl -d 'crash leader' 127.0.0.1:2379/do": 'With --test: make clients find another leader',
+    "curl -d 'crash leader' 127.0.0.1:2379/do": 'With --test: elect another leader',
     "curl -d 'reset' 127.0.0.1:2379/do": 'With --test: empty the store and end all faults, for the next test',
     [`echo '{"Get":{"key":"greeting"}}' | nc 127.0.0.1 9001`]: 'A line of JSON is a request, too',
   },
@@ -73,6 +75,7 @@ export const command: CliCommand = {
     const host = parseHost(args.text('host') ?? '127.0.0.1', 'Option --host');
     checkListen([host], args.has('insecure-listen') || args.has('client-ca'));
     if (args.has('test')) return await serveTests(args, host, context);
+    if (args.has('time')) throw new UsageError('Option --time needs --test');
     const options = readOptions(args, host);
     const signal = context.watchSignals();
     try {
@@ -163,62 +166,33 @@ function readyLine(leader: number, { nodes }: Pick<ClusterHandle, 'nodes'>): unk
 }
 
 /** Options without a meaning for `--test`. */
-const NOT_IN_TESTS = [
-  'data',
-  'engine',
-  'transport',
-  'history-revisions',
-  'cert',
-  'key',
-  'client-ca',
-  'no-forward',
-  'events',
-];
+const NOT_IN_TESTS = ['data', 'engine', 'transport', 'history-revisions', 'no-forward', 'events'];
 
-/** Serves a store for tests of other programs, until a signal ends it. */
+/** Runs the test server, until a signal ends it. */
 async function serveTests(args: Args, host: string, context: Context): Promise<number> {
   const unfit = NOT_IN_TESTS.find((name) => args.has(name));
   if (unfit !== undefined)
-    throw new UsageError(
-      `Option --${unfit} does nothing with --test: that store is in memory, and its ports are plain text`,
+    throw new UsageError(`Option --${unfit} does nothing with --test: that cluster is simulated in memory`);
+  const port = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
+  const probes = addressOf(probesOf(args).probes ?? '');
+  const options = {
+    nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
+    seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
+    isStopped: isTimeStopped(args, context.env),
+    listen: expandAddress({ host, port, ...connectionsOf(args), ...serverTlsOf(args) }).map((address, i) =>
+      i === 0 && probes !== undefined ? { ...address, probes: expandAddress(probes) } : address,
+    ),
+  };
+  const { out } = context;
+  return await runTestServer(options, context, ({ cluster, addresses: [client] }) => {
+    const nodes = cluster.nodes.map(({ id }) => ({ id, client }));
+    if (args.has('json')) return out.json({ event: 'ready', leader: cluster.view().leader, nodes });
+    const url = `${args.has('cert') ? 'https' : 'http'}://${client}`;
+    out.line(`Ready for tests: etcdctl --endpoints ${client}${tlsWords(args, '--cacert')} get greeting`);
+    out.line(
+      `Data stay in memory, and time is ${options.isStopped ? 'stopped' : 'running'}. For the commands: curl -d help ${url}/do`,
     );
-  const basePort = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
-  const signal = context.watchSignals();
-  const { TestStore } = await import('../../sim/script/test-server.ts');
-  const store = await orStartFailure(
-    TestStore.start({
-      nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
-      seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
-      listen: [
-        {
-          host,
-          port: basePort,
-          ...connectionsOf(args),
-          ...given({ probes: addressOf(probesOf(args).probes ?? '') }),
-        },
-      ],
-    }),
-  );
-  try {
-    const { cluster } = store;
-    const { leader } = cluster.view();
-    if (args.has('json'))
-      context.out.json({
-        event: 'ready',
-        leader,
-        nodes: cluster.nodes.map(({ id }) => ({ id, client: store.addresses[0] })),
-      });
-    else {
-      const endpoints = store.addresses;
-      context.out.line(`Ready for tests: etcdctl --endpoints ${endpoints.join(',')} get greeting`);
-      context.out.line(`Time is stopped. To advance it: curl -d 'run 31m' http://${endpoints[0]}/do`);
-    }
-    await signal.stopped;
-    return EXIT.ok;
-  } finally {
-    signal.release();
-    await store.stop();
-  }
+  });
 }
 
 /** Resolves with the reasons once disk failures leave no majority. */

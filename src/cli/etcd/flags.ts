@@ -1,0 +1,142 @@
+/** The flags of etcd 3.4 to 3.6, and a parser that reads them as etcd does: with Go's flag package, and from `ETCD_*` variables. */
+import { nearest } from '../../lib/nearest.ts';
+import { Args, type Options } from '../args.ts';
+import type { Context } from '../command.ts';
+import { CommandError, UsageError } from '../failure.ts';
+import { TIME_OPTION } from '../test-server.ts';
+
+/** The flags that take effect, as the help shows them. */
+export const HONOURED_FLAGS: Options = {
+  '--listen-client-urls URLS':
+    'Where to serve clients: http://HOST:PORT, https://HOST:PORT or unix://PATH, separated by commas. Port 0 is any free port (default http://localhost:2379)',
+  '--listen-client-http-urls URLS': 'More URLs of the same kind',
+  '--advertise-client-urls URLS': 'The client URLs in the member list (default: those it listens on)',
+  '--listen-metrics-urls URLS': 'Where to serve only /health, /livez, /readyz and /metrics',
+  '--name NAME': 'The name in the member list (default "default")',
+  '--cert-file FILE': 'The server certificate for https URLs',
+  '--key-file FILE': 'Its private key',
+  '--trusted-ca-file FILE': 'Require client certificates signed by this CA',
+  '--client-cert-auth': 'Require client certificates; needs --trusted-ca-file',
+  '--auto-tls': 'Generate a self-signed server certificate',
+  '--watch-progress-notify-interval TIME': 'How often idle watches get a progress notification (default 10m)',
+  '--log-outputs TARGETS': 'Where to log: stderr, stdout or files (default stderr)',
+  ...TIME_OPTION,
+  '--version': "Print the version in etcd's format",
+};
+
+/** The flags without effect that take no value, or only one after `=`. */
+const IGNORED_SWITCHES = `
+  compact-hash-check-enabled debug discovery-insecure-skip-tls-verify discovery-insecure-transport enable-distributed-tracing
+  enable-grpc-gateway enable-lease-checkpoint enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2
+  force-new-cluster initial-corrupt-check initial-election-tick-advance memory-mlock peer-auto-tls peer-client-cert-auth
+  peer-skip-client-san-verification pre-vote socket-reuse-address socket-reuse-port stop-grpc-service-on-defrag
+  strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync`;
+
+/** The other flags without effect. limits.ts rejects the values that a test would depend on. */
+const IGNORED_OPTIONS = `
+  auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention backend-batch-interval backend-batch-limit
+  backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes cipher-suites client-cert-allowed-hostname
+  client-cert-file client-crl-file client-key-file compact-hash-check-time compaction-batch-limit compaction-sleep-interval
+  config-file corrupt-check-time cors data-dir discovery discovery-cacert discovery-cert discovery-dial-timeout
+  discovery-endpoints discovery-fallback discovery-keepalive-time discovery-keepalive-timeout discovery-key discovery-password
+  discovery-proxy discovery-request-timeout discovery-srv discovery-srv-name discovery-token discovery-user
+  distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate distributed-tracing-service-name
+  downgrade-check-time election-timeout enable-v2v3 feature-gates grpc-keepalive-interval grpc-keepalive-min-time
+  grpc-keepalive-timeout heartbeat-interval host-whitelist initial-advertise-peer-urls initial-cluster initial-cluster-state
+  initial-cluster-token listen-peer-urls log-format log-level log-output log-package-levels log-rotation-config-json logger
+  max-concurrent-streams max-learners max-request-bytes max-snapshots max-txn-ops max-wals metrics peer-cert-allowed-cn
+  peer-cert-allowed-hostname peer-cert-file peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file
+  peer-trusted-ca-file proxy proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout
+  quota-backend-bytes raft-read-timeout raft-write-timeout self-signed-cert-validity snapshot-catchup-entries snapshot-count
+  tls-max-version tls-min-version v2-deprecation wait-cluster-ready-timeout wal-dir warning-apply-duration
+  warning-unary-request-duration`;
+
+const splitWords = (text: string): string[] => text.trim().split(/\s+/);
+const honoured = Object.keys(HONOURED_FLAGS).map((shown) => splitWords(shown.slice(2)));
+const SWITCHES = new Set([
+  ...honoured.filter(({ length }) => length === 1).flat(),
+  ...splitWords(IGNORED_SWITCHES),
+]);
+const IGNORED = splitWords(IGNORED_SWITCHES + IGNORED_OPTIONS);
+const KNOWN = [...honoured.map(([name = '']) => name), ...IGNORED];
+
+/** Go's flag package exits with this code. */
+const EXIT_BAD_FLAG = 2;
+
+/** A command line of etcd. In `args` a switch that is false is absent, and so is an empty value. */
+export interface EtcdFlags {
+  readonly args: Args;
+  /** The given flags that have no effect. */
+  readonly ignored: readonly string[];
+  /** The `ETCD_*` variables that name no flag. */
+  readonly unknownVariables: readonly string[];
+}
+
+/** Parses flags and variables. As in etcd, `--help` and `--version` leave the variables unread. */
+export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFlags {
+  const values = parseWords(argv);
+  const onCommandLine = new Set(values.keys());
+  const unknownVariables: string[] = [];
+  const variables = values.has('help') || values.get('version') === 'true' ? [] : Object.entries(env);
+  for (const [variable, value = ''] of variables.filter(([each]) => each.startsWith('ETCD_'))) {
+    const name = normalizeName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'));
+    // Install scripts often export ETCD_VERSION.
+    if (!KNOWN.includes(name) || name === 'version') unknownVariables.push(variable);
+    else if (onCommandLine.has(name))
+      throw new UsageError(
+        `conflicting environment variable ${variable} is shadowed by the flag --${name}: remove one of them`,
+      );
+    else if (value !== '') values.set(name, normalizeValue(name, value));
+  }
+  // Falling back on the default would open a port that nobody has asked for.
+  if (values.get('listen-client-urls')?.replaceAll(/[\s,]/g, '') === '')
+    throw new UsageError('Option --listen-client-urls needs a URL');
+  const set = [...values].filter(([name, value]) => value !== (SWITCHES.has(name) ? 'false' : ''));
+  return {
+    args: new Args([], new Map(set.map(([name, value]) => [name, [value]]))),
+    ignored: [...values.keys()].filter((name) => IGNORED.includes(name)).map((name) => `--${name}`),
+    unknownVariables,
+  };
+}
+
+/** One dash means the same as two, a value may begin with a dash, and the last value of a flag wins. */
+function parseWords(argv: readonly string[]): Map<string, string> {
+  const values = new Map<string, string>();
+  const words = argv.at(-1) === '--' ? argv.slice(0, -1) : [...argv];
+  for (let word = words.shift(); word !== undefined; word = words.shift()) {
+    const [, typed, inline] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(word) ?? [];
+    if (typed === undefined)
+      throw new UsageError(
+        `'${word}' is not a valid flag. There are no subcommands, and a switch is written as --flag=false`,
+      );
+    if (typed === 'help' || typed === 'h') return new Map([['help', 'true']]);
+    const name = normalizeName(typed);
+    if (!KNOWN.includes(name)) {
+      const near = nearest(name, KNOWN);
+      throw createFlagError(
+        `flag provided but not defined: -${typed}. ${near ? `Did you mean --${near}?` : 'See: oxide-etcd --help'}`,
+      );
+    }
+    const value = inline ?? (SWITCHES.has(name) ? 'true' : words.shift());
+    if (value === undefined) throw createFlagError(`flag needs an argument: -${typed}`);
+    values.set(name, normalizeValue(name, value));
+  }
+  return values;
+}
+
+/** etcd 3.6 has dropped the prefix from many flags of 3.5. */
+function normalizeName(name: string): string {
+  return name.replace(/^experimental-/, '');
+}
+
+/** Turns the spellings of Go's `strconv.ParseBool` into `true` and `false`. */
+function normalizeValue(name: string, value: string): string {
+  if (!SWITCHES.has(name)) return value;
+  if (/^(?:1|t|T|true|True|TRUE)$/.test(value)) return 'true';
+  if (/^(?:0|f|F|false|False|FALSE)$/.test(value)) return 'false';
+  throw createFlagError(`invalid boolean value "${value}" for -${name}: expected true or false`);
+}
+
+function createFlagError(message: string): CommandError {
+  return new CommandError('bad_request', message, { exitCode: EXIT_BAD_FLAG });
+}

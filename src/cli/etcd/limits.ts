@@ -1,0 +1,56 @@
+/**
+ * The flags of etcd that the test server cannot honour. A flag is rejected if ignoring it could let a wrong test pass, or would
+ * split a cluster into separate stores. If a test that depends on the flag fails visibly, a warning is enough.
+ */
+import { TXN_OPERATIONS_MAX } from '../../kv/operation.ts';
+import { LIMITS } from '../../net/protocol.ts';
+import type { Args } from '../args.ts';
+import { UsageError } from '../failure.ts';
+
+/** A smaller quota is one that a test means to exceed. */
+const QUOTA_BYTES_MIN = 64 * 1024 * 1024;
+const ONE_PROCESS = 'the whole cluster runs in this process. Start it once, and give all clients its address';
+const ONLY_CA = 'client certificates are checked only against --trusted-ca-file';
+
+/** Returns the warnings. @throws UsageError for the first flag that is rejected */
+export function checkLimits(args: Args): readonly string[] {
+  const readNumber = (name: string): number =>
+    args.integer(name, { min: -1, max: Number.MAX_SAFE_INTEGER }, 0);
+  const isBelow = (name: string, limit: number): boolean => readNumber(name) > 0 && readNumber(name) < limit;
+  const members = new Set(args.list('initial-cluster').map((member) => member.split('=')[0]));
+  const operations = `a transaction has at most ${TXN_OPERATIONS_MAX} operations`;
+  const bytes = `a request has at most ${LIMITS.requestBytesMax} bytes`;
+  const rejections: readonly Rule[] = [
+    ['config-file', true, 'pass its settings as flags or as ETCD_* variables'],
+    ['initial-cluster', members.size > 1, ONE_PROCESS],
+    ['initial-cluster-state', args.text('initial-cluster-state') !== 'new', ONE_PROCESS],
+    ['discovery', true, ONE_PROCESS],
+    ['discovery-srv', true, ONE_PROCESS],
+    ['discovery-endpoints', true, ONE_PROCESS],
+    ['proxy', args.text('proxy') !== 'off', ONE_PROCESS],
+    ['client-crl-file', true, ONLY_CA],
+    ['client-cert-allowed-hostname', true, ONLY_CA],
+    ['max-txn-ops', isBelow('max-txn-ops', TXN_OPERATIONS_MAX), operations],
+    ['max-request-bytes', isBelow('max-request-bytes', LIMITS.requestBytesMax), bytes],
+    [
+      'quota-backend-bytes',
+      isBelow('quota-backend-bytes', QUOTA_BYTES_MIN),
+      'there is no quota. Send "disk n1 full" to /do',
+    ],
+  ];
+  const warnings: readonly Rule[] = [
+    ['max-txn-ops', readNumber('max-txn-ops') > TXN_OPERATIONS_MAX, operations],
+    ['max-request-bytes', readNumber('max-request-bytes') > LIMITS.requestBytesMax, bytes],
+    ['auto-compaction-retention', args.text('auto-compaction-retention') !== '0', 'send "compact" to /do'],
+    ['enable-v2', true, 'only the v3 API is served'],
+  ];
+  const explain = (rules: readonly Rule[]): readonly string[] =>
+    rules
+      .filter(([name, applies]) => applies && args.has(name))
+      .map(([name, , reason]) => `Cannot honour --${name}=${args.text(name)}: ${reason}`);
+  const [rejection] = explain(rejections);
+  if (rejection !== undefined) throw new UsageError(rejection);
+  return explain(warnings);
+}
+
+type Rule = readonly [flag: string, applies: boolean, reason: string];

@@ -1,0 +1,78 @@
+/** Turns the URL flags and the TLS flags of etcd into the addresses of the test server. */
+import { resolve } from 'node:path';
+import { given } from '../../lib/options.ts';
+import { type Address, addressOf, addressText } from '../../net/address.ts';
+import type { Certificates } from '../../net/tls.ts';
+import type { TestStoreOptions } from '../../sim/script/test-server.ts';
+import type { Args } from '../args.ts';
+import { readCertificates } from '../certificates.ts';
+import { UsageError } from '../failure.ts';
+import { expandAddress } from '../test-server.ts';
+import { generateCertificate } from './self-signed.ts';
+
+interface Url extends Address {
+  readonly scheme: string;
+}
+
+/** Returns at least one address. @throws UsageError */
+export function readListeners(args: Args): TestStoreOptions['listen'] {
+  const asked = readUrls(args, 'listen-client-urls');
+  const urls = [
+    ...(asked.length > 0 ? asked : [{ scheme: 'http', host: 'localhost', port: 2379 }]),
+    ...readUrls(args, 'listen-client-http-urls'),
+  ];
+  const probes = listSockets(readUrls(args, 'listen-metrics-urls'));
+  if (probes.some(({ scheme }) => scheme === 'https'))
+    throw new UsageError(
+      'Cannot honour https in --listen-metrics-urls: use http, or ask an https client URL for /metrics',
+    );
+  // etcd, too, ignores the TLS flags without an https URL.
+  const tls = urls.some(({ scheme }) => scheme === 'https') ? readTls(args) : undefined;
+  return listSockets(urls).map(({ scheme, host, port }, i) => ({
+    host,
+    port,
+    ...given({ tls: scheme === 'https' ? tls : undefined, probes: i === 0 ? probes : undefined }),
+  }));
+}
+
+/** Parses a list of URLs. A URL without a host means all interfaces. @throws UsageError */
+export function readUrls(args: Args, flag: string): readonly Url[] {
+  return args.list(flag).map((url) => {
+    const [, scheme = '', rest = ''] = /^(https?|unix):(?:\/\/)?(.+)$/.exec(url) ?? [];
+    if (scheme === 'unix') return { scheme, host: resolve(rest), port: 0 };
+    const [, host, port] = /^(.*):(\d{1,5})\/?$/.exec(rest) ?? [];
+    const address = addressOf(`${host || '0.0.0.0'}:${Number(port) === 0 ? 1 : port}`);
+    if (address !== undefined) return { scheme, host: address.host, port: Number(port) };
+    throw new UsageError(
+      `Option --${flag} has "${url}", expected http://HOST:PORT, https://HOST:PORT or unix://PATH`,
+    );
+  });
+}
+
+/** Returns one URL for each socket: `localhost` and `127.0.0.1` may both be given. */
+function listSockets(urls: readonly Url[]): readonly Url[] {
+  const sockets = new Map<string, Url>();
+  for (const url of urls.flatMap(expandAddress)) {
+    const address = addressText(url);
+    const key = url.port === 0 ? `${url.scheme} ${address}` : address;
+    if ((sockets.get(key) ?? url).scheme !== url.scheme)
+      throw new UsageError(`Cannot serve both http and https on ${address}: give each a port of its own`);
+    sockets.set(key, url);
+  }
+  return [...sockets.values()];
+}
+
+/** As in etcd, `--trusted-ca-file` alone already requires client certificates, and files take precedence over `--auto-tls`. */
+function readTls(args: Args): Certificates {
+  const files = {
+    ca: args.text('trusted-ca-file'),
+    cert: args.text('cert-file'),
+    key: args.text('key-file'),
+  };
+  if (args.has('client-cert-auth') && files.ca === undefined)
+    throw new UsageError('Option --client-cert-auth needs --trusted-ca-file');
+  const certificates = readCertificates(files);
+  if (certificates.cert !== undefined) return certificates;
+  if (args.has('auto-tls')) return { ...certificates, ...generateCertificate() };
+  throw new UsageError('An https URL needs --cert-file and --key-file, or --auto-tls');
+}

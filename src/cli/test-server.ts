@@ -1,0 +1,58 @@
+/** Runs the test server until a signal ends it. `serve --test` and `oxide-etcd` differ only in their flags and their output. */
+import { networkInterfaces } from 'node:os';
+import { type Address, isEverywhere } from '../net/address.ts';
+import type { TestStore, TestStoreOptions } from '../sim/script/test-server.ts';
+import type { Args, Options } from './args.ts';
+import type { Context } from './command.ts';
+import { EXIT, UsageError, orStartFailure } from './failure.ts';
+
+/** There is a variable, too, because a fixture often chooses the flags. */
+export const TIME_OPTION: Options = {
+  '--time running|stopped':
+    'Whether the time of the test server runs from the start, or waits for a command (default $OXIDE_TIME or running)',
+};
+
+/** Reads {@link TIME_OPTION}. */
+export function isTimeStopped(args: Args, env: Context['env']): boolean {
+  const time = args.text('time') ?? (env['OXIDE_TIME'] || 'running');
+  if (time === 'running' || time === 'stopped') return time === 'stopped';
+  const source = args.has('time') ? 'Option --time' : 'OXIDE_TIME';
+  throw new UsageError(`${source} is "${time}", expected running or stopped`);
+}
+
+/**
+ * Returns the addresses to bind, so that clients arrive whichever family they resolve a name to. `localhost` means both loopback
+ * addresses, and a wildcard includes IPv6, as in Go. Two sockets cannot share the choice of port 0, so then `localhost` is IPv4.
+ */
+export function expandAddress<T extends Address>(address: T): readonly T[] {
+  const hasIpv6 = Object.values(networkInterfaces()).some((list) =>
+    list?.some((each) => each.address === '::1'),
+  );
+  if (isEverywhere(address.host)) return [{ ...address, host: hasIpv6 ? '::' : '0.0.0.0' }];
+  if (address.host !== 'localhost') return [address];
+  return (hasIpv6 && address.port !== 0 ? ['127.0.0.1', '::1'] : ['127.0.0.1']).map((host) => ({
+    ...address,
+    host,
+  }));
+}
+
+/** Calls `announce` once clients are served. @returns the exit code */
+export async function runTestServer(
+  options: TestStoreOptions,
+  context: Context,
+  announce: (store: TestStore) => void,
+): Promise<number> {
+  const signal = context.watchSignals();
+  let store: TestStore | undefined;
+  try {
+    // Imported on demand, so that the help and usage errors are fast.
+    const loaded = await import('../sim/script/test-server.ts');
+    store = await orStartFailure(loaded.TestStore.start(options));
+    announce(store);
+    await signal.stopped;
+    return EXIT.ok;
+  } finally {
+    await store?.stop();
+    signal.release();
+  }
+}

@@ -1,0 +1,228 @@
+/** `oxide-etcd` in this process: etcd's command line, and the ways in which public fixtures start it. */
+import { once } from 'node:events';
+import { existsSync, linkSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import * as http from 'node:http';
+import * as https from 'node:https';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
+import { parseFlags } from '../../src/cli/etcd/flags.ts';
+import { run } from '../../src/cli/etcd/main.ts';
+import { run as runKv } from '../../src/cli/main.ts';
+import { expandAddress } from '../../src/cli/test-server.ts';
+import { listenOn } from '../../src/net/listen.ts';
+import { AUTHORITY, NODE, STRANGER } from '../support/certificates.ts';
+import { freePorts } from '../support/ports.ts';
+import { type FakeContext, fakeContext } from './fake-context.ts';
+
+const READY = 'ready to serve client requests';
+const folder = mkdtempSync(join(tmpdir(), 'oxide-etcd-'));
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+
+/** Starts a server until the end of the test, and waits for its ready line. */
+async function start(line: string, env: Record<string, string> = {}): Promise<FakeContext> {
+  const context = fakeContext({ env });
+  const signals = new EventTarget();
+  const stopped = once(signals, 'stop').then(() => undefined);
+  const ended = run(line.split(/\s+/), {
+    ...context,
+    watchSignals: () => ({ stopped, isStopped: false, release: () => undefined }),
+  });
+  onTestFinished(async () => {
+    signals.dispatchEvent(new Event('stop'));
+    expect(await ended).toBe(0);
+  });
+  await expect.poll(() => context.errSink.text + context.outSink.text, { interval: 5 }).toContain(READY);
+  return context;
+}
+
+/** Sends a request on a connection of its own, and returns the body of the response. */
+async function send(url: string, options: https.RequestOptions = {}, body?: string): Promise<string> {
+  const { request } = url.startsWith('https') ? https : http;
+  const method = body === undefined ? 'GET' : 'POST';
+  return await new Promise((resolve, reject) => {
+    request(url, { ...options, method, agent: false }, (response) => resolve(text(response)))
+      .on('error', reject)
+      .end(body);
+  });
+}
+
+describe('flags', () => {
+  test.each([
+    ['-name a', {}, 'a'],
+    ['--name a', {}, 'a'],
+    ['-name=a=b', {}, 'a=b'],
+    ['--name --debug', {}, '--debug'],
+    ['--name a --name b --', {}, 'b'],
+    ['--unsafe-no-fsync --name a', {}, 'a'],
+    ['--experimental-initial-corrupt-check -name a', {}, 'a'],
+    ['--name=', {}, undefined],
+    ['--debug', { ETCD_NAME: 'a' }, 'a'],
+    ['--debug', { ETCD_NAME: '' }, undefined],
+  ])('%s with %o gives the name %s', (line, env, name) => {
+    expect(parseFlags(line.split(' '), env).args.text('name')).toBe(name);
+  });
+
+  test("a switch takes Go's spellings of true and false, also from a variable", () => {
+    for (const value of ['1', 't', 'TRUE', 'True', 'true', '0', 'F', 'false', 'False']) {
+      const isSet = /^[1t]/i.test(value);
+      expect(parseFlags([`-auto-tls=${value}`], {}).args.has('auto-tls')).toBe(isSet);
+      expect(parseFlags([], { ETCD_AUTO_TLS: value }).args.has('auto-tls')).toBe(isSet);
+    }
+  });
+
+  test.each([
+    ['--listen-client-url=x', 2, 'not defined: -listen-client-url. Did you mean --listen-client-urls?'],
+    ['--name', 2, 'flag needs an argument: -name'],
+    ['--auto-tls=yes', 2, 'invalid boolean value "yes"'],
+    ['--auto-tls true', 1, "'true' is not a valid flag"],
+    ['grpc-proxy start', 1, 'no subcommands'],
+    ['--log-level=warn', 1, 'conflicting environment variable ETCD_LOG_LEVEL'],
+    ['--config-file etcd.yaml', 1, 'Cannot honour --config-file=etcd.yaml: pass its settings as flags'],
+    ['--initial-cluster a=http://a:1,b=http://b:1', 1, 'the whole cluster runs in this process'],
+    ['--initial-cluster-state existing', 1, 'the whole cluster runs in this process'],
+    ['--discovery-srv example.com', 1, 'the whole cluster runs in this process'],
+    ['--proxy on', 1, 'the whole cluster runs in this process'],
+    ['--client-crl-file crl.pem', 1, 'only against --trusted-ca-file'],
+    ['--max-txn-ops 16', 1, 'at most 128 operations'],
+    ['--max-request-bytes 1024', 1, 'at most 1572864 bytes'],
+    ['--quota-backend-bytes 16777216', 1, 'disk n1 full'],
+    ['--listen-client-urls 127.0.0.1:2379', 1, 'expected http://HOST:PORT'],
+    ['--listen-client-urls http://127.0.0.1', 1, 'expected http://HOST:PORT'],
+    ['--listen-client-urls http://127.0.0.1:65536', 1, 'expected http://HOST:PORT'],
+    ['--listen-client-urls unixs://etcd:1', 1, 'expected http://HOST:PORT'],
+    ['--listen-client-urls=', 1, 'needs a URL'],
+    ['--advertise-client-urls etcd', 1, 'expected http://HOST:PORT'],
+    ['--listen-client-urls http://localhost:1,https://127.0.0.1:1 --auto-tls', 1, 'both http and https'],
+    ['--listen-client-urls https://127.0.0.1:0', 1, 'needs --cert-file and --key-file, or --auto-tls'],
+    ['--listen-client-urls https://127.0.0.1:0 --auto-tls --client-cert-auth', 1, 'needs --trusted-ca-file'],
+    ['--listen-client-urls https://127.0.0.1:0 --cert-file none --key-file none', 1, 'Cannot use TLS'],
+    ['--listen-metrics-urls https://127.0.0.1:0', 1, 'Cannot honour https'],
+    ['--time paused', 1, 'expected running or stopped'],
+  ])('%s ends with %i: %s', async (line, code, message) => {
+    const context = fakeContext({ env: { ETCD_LOG_LEVEL: 'warn' } });
+    expect(await run(line.split(' '), context)).toBe(code);
+    expect(context.errSink.text).toContain(message);
+    expect(context.outSink.text).toBe('');
+  });
+
+  test.each([
+    ['-version', /^etcd Version: 3\.\d+\.\d+\nGit SHA: .+\nGo Version: .+\nGo OS\/Arch: \w+\/\w+\n$/],
+    ['--name a -h', /^Usage: oxide-etcd \[flags\]\n[^]*--listen-client-urls[^]*Examples:/],
+  ])('%s prints to standard output, whatever the variables say', async (line, pattern) => {
+    const context = fakeContext({ env: { ETCD_DEBUG: 'maybe' } });
+    expect(await run(line.split(' '), context)).toBe(0);
+    expect(context.outSink.text).toMatch(pattern);
+  });
+});
+
+describe('a server', () => {
+  test('serves each URL, says what it ignores, and leaves its data directory alone', async () => {
+    const port = await freePorts(3);
+    const data = mkdtempSync(join(folder, 'data'));
+    const { errSink, outSink } = await start(
+      `-name one --data-dir=${data} -listen-client-urls http://localhost:${port},http://127.0.0.1:${port},http://:${port + 1}
+       --advertise-client-urls https://etcd.example:1 --listen-peer-urls=http://localhost:0 --unsafe-no-fsync=true
+       --initial-cluster one=http://a:1,one=http://b:1 --initial-cluster-state new --quota-backend-bytes 8589934592 --max-txn-ops 1024`,
+      {
+        ETCD_LISTEN_METRICS_URLS: `http://localhost:${port + 2}`,
+        ETCD_ROOT_PASSWORD: 'secret',
+        ETCD_VERSION: '3.5.9',
+      },
+    );
+    for (const { host } of expandAddress({ host: 'localhost', port })) {
+      for (const each of [port, port + 1, port + 2])
+        expect(await send('http://localhost/health', { hostname: host, port: each })).toContain('"true"');
+    }
+    expect(await send(`http://127.0.0.1:${port}/v3/cluster/member/list`, {}, '{}')).toMatch(
+      /"name":"one".*"clientURLs":\["https:\/\/etcd.example:1"\]/,
+    );
+    expect(await send(`http://127.0.0.1:${port}/v3/kv/put`, {}, '{"key":"YQ=="}')).toContain('revision');
+    expect(await send(`http://127.0.0.1:${port + 2}/v3/kv/put`, {}, '{"key":"YQ=="}')).not.toContain(
+      'revision',
+    );
+    for (const message of [
+      'data stay in memory',
+      'ignored flags: --data-dir --listen-peer-urls --unsafe-no-fsync',
+      'unrecognized environment variable ETCD_ROOT_PASSWORD"',
+      'unrecognized environment variable ETCD_VERSION"',
+      'Cannot honour --max-txn-ops=1024',
+      'time is running',
+      'listening for client requests on',
+      '"status":"SERVING"',
+    ])
+      expect(errSink.text).toContain(message);
+    expect([outSink.text, ...readdirSync(data)]).toEqual(['']);
+  });
+
+  test('requires the client certificates of --trusted-ca-file on https URLs only', async () => {
+    const port = await freePorts(2);
+    const flags = Object.entries({
+      'cert-file': NODE.cert,
+      'key-file': NODE.key,
+      'trusted-ca-file': AUTHORITY,
+    });
+    for (const [name, pem] of flags) writeFileSync(join(folder, name), pem);
+    const [secure, plain] = [`https://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
+    await start(
+      `--listen-client-urls ${secure},${plain} ${flags.map(([name]) => `--${name} ${join(folder, name)}`).join(' ')}`,
+    );
+    expect(await send(`${secure}/health`, { ca: AUTHORITY, ...NODE })).toContain('"true"');
+    for (const client of [{}, STRANGER])
+      await expect(send(`${secure}/health`, { ca: AUTHORITY, ...client })).rejects.toThrow(
+        /alert|hang up|ECONNRESET/,
+      );
+    expect(await send(`${plain}/health`)).toContain('"true"');
+  });
+
+  test('generates a certificate, and logs the port that the system chose to each of --log-outputs', async () => {
+    const log = join(folder, 'log');
+    const line = `--auto-tls --listen-client-urls https://localhost:0 --log-outputs stdout,${log}`;
+    const { outSink, errSink } = await start(line, { OXIDE_TIME: 'stopped' });
+    const address = /"address":"(.+?)"/.exec(outSink.text)?.[1];
+    expect(await send(`https://${address}/health`, { rejectUnauthorized: false })).toContain('"true"');
+    expect(outSink.text).toContain('time is stopped');
+    expect([readFileSync(log, 'utf8'), errSink.text]).toEqual([outSink.text, '']);
+  });
+
+  test('replaces a socket file that a killed server has left, but no live socket and no other file', async () => {
+    const [socketPath, other] = [join(folder, 'etcd.sock'), join(folder, 'other')];
+    const dead = createServer();
+    await listenOn(dead, { host: other, port: 0 });
+    linkSync(other, socketPath);
+    await once(dead.close(), 'close');
+    writeFileSync(other, '');
+    await start(`--listen-client-urls unix://${socketPath} --advertise-client-urls http://127.0.0.111:0`);
+    for (const path of [socketPath, other])
+      expect(await run([`--listen-client-urls=unix://${path}`], fakeContext({}))).toBe(1);
+    expect(await send('http://localhost/health', { socketPath })).toContain('"true"');
+    expect(existsSync(other)).toBe(true);
+  });
+
+  test.each([
+    [
+      run,
+      '--listen-client-urls http://127.0.0.1:FREE,http://localhost:TAKEN',
+      'bind: address already in use',
+    ],
+    [
+      run,
+      '--listen-client-urls http://127.0.0.1:FREE --listen-metrics-urls http://127.0.0.1:TAKEN',
+      'is taken',
+    ],
+    [runKv, 'serve --test --client-port TAKEN', 'is taken'],
+  ])('fails if a port is taken, and frees its other ports (%#)', async (program, line, message) => {
+    const port = await freePorts(2);
+    const [holder, successor] = [createServer(), createServer()];
+    onTestFinished(() => [holder, successor].forEach((server) => void server.close()));
+    await listenOn(holder, { host: '127.0.0.1', port });
+    const context = fakeContext({});
+    const words = line.replace('TAKEN', String(port)).replace('FREE', String(port + 1));
+    expect(await program(words.split(' '), context)).toBe(1);
+    expect(context.errSink.text).toContain(message);
+    expect(context.outSink.text + context.errSink.text).not.toMatch(/\bready/i);
+    await listenOn(successor, { host: '127.0.0.1', port: port + 1 });
+  });
+});
