@@ -1,7 +1,8 @@
 /** Methods that a cluster on threads and one in virtual time share. */
 import { type Clock, pause } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
-import { OxideError } from '../lib/errors.ts';
+import { NEWEST_REVISION } from '../kv/operation.ts';
+import { OxideError, refuse } from '../lib/errors.ts';
 import { EVERYTHING } from '../lib/key-range.ts';
 import { checkOptions } from '../lib/options.ts';
 import type { ChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
@@ -56,4 +57,20 @@ export async function resetCluster(
   }
   // Not clear(), which keeps the keys by which a cluster is known as a shard.
   await Promise.all([cleaner.deleteRange(EVERYTHING, { keepsMark: false }), cleaner.endLeases()]);
+}
+
+/**
+ * Compacts the history before `revision`, by default before the current one.
+ *
+ * @returns the oldest revision that is still readable
+ * @throws OxideError `bad_request` if `revision` is compacted already, or does not exist yet
+ */
+export async function compactHistory(client: StoreClient, revision?: number): Promise<number> {
+  const wanted = revision ?? (await client.query(NEWEST_REVISION)).revision;
+  const result = await client.operate({ kind: 'compact', revision: wanted });
+  if (result.kind !== 'refused') return wanted;
+  if (revision === undefined && result.reason === 'compacted') return result.compactedRevision;
+  return refuse(
+    `Cannot compact to revision ${wanted}: the store is at revision ${result.revision}, and is compacted to ${result.compactedRevision}`,
+  );
 }

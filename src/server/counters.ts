@@ -64,6 +64,9 @@ export class ServerFigures {
       get figures() {
         return service.figures;
       },
+      get areWatchesHeld() {
+        return service.areWatchesHeld;
+      },
       get tests() {
         return service.tests;
       },

@@ -24,6 +24,8 @@ export interface Caller {
   readonly timeoutMs: number | undefined;
   /** Reserves memory for the results. It is absent if they are not sent to the client. */
   readonly gate?: Gate;
+  /** See {@link SubmitOptions.isInternal}. */
+  readonly isInternal?: boolean;
   fail(error: EtcdError): void;
 }
 
@@ -154,9 +156,8 @@ export class Context {
     return `${this.#scheme}://${addressOf(authority) === undefined ? this.#dialled : authority}`;
   }
 
-  optionsFor({ timeoutMs }: Caller): SubmitOptions {
-    const { forward } = this;
-    return timeoutMs === undefined ? { forward } : { forward, timeoutMs };
+  optionsFor({ timeoutMs, isInternal }: Caller): SubmitOptions {
+    return { forward: this.forward, timeoutMs, isInternal };
   }
 
   /** Sends an operation through the log. `done` gets its result, or the caller an error. */
@@ -166,7 +167,8 @@ export class Context {
     done: (result: Of<OperationResult, O['kind']>) => void,
   ): void {
     // Clients of etcd cannot number their writes: without `repeat`, their outcome would be unknown after a change of leader.
-    const options = { forward: this.forward, timeoutMs: caller.timeoutMs, repeat: this.forward };
+    const { timeoutMs, isInternal } = caller;
+    const options = { forward: this.forward, timeoutMs, repeat: this.forward, isInternal };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'done')
         this.#settle<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);

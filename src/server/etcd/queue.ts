@@ -14,7 +14,7 @@ import { TOO_MANY_REQUESTS, UNHEALTHY, secondHand } from './errors.ts';
 const TTL_SECONDS = 60;
 const EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
 /** The results of cancelled requests are ignored. */
-const NOBODY: Caller = { timeoutMs: undefined, fail: () => undefined };
+const NOBODY: Caller = { timeoutMs: undefined, isInternal: true, fail: () => undefined };
 
 /** The caller of a lock or election call: its errors pass through {@link secondHand}. */
 export function callerOf(output: Caller): Caller {
@@ -113,7 +113,8 @@ export class Queueing implements Input<Candidate> {
       limit: 1,
       keysOnly: true,
     } as const;
-    this.#context.read(txnOf([], [own, ahead]), false, this.#caller, ({ revision, responses }) => {
+    const caller = { ...this.#caller, isInternal: true };
+    this.#context.read(txnOf([], [own, ahead]), false, caller, ({ revision, responses }) => {
       if (this.#output.isOver) return;
       const [mine, next] = responses.map((found) => (found.kind === 'range' ? found.rows[0] : undefined));
       if (mine?.createRevision !== place.createRevision) {
@@ -150,7 +151,7 @@ export class Queueing implements Input<Candidate> {
     for (const [i, key] of keys.entries()) {
       const { service, forward } = this.#context;
       const request = { range: keyOnly(key), prevKv: false, after };
-      const watch = service.watch(request, { forward }, (event) => onEvent(event, watches[i]));
+      const watch = service.watch(request, { forward, isInternal: true }, (event) => onEvent(event, watches[i]));
       watches.push(watch);
       if (isOver) return watch.cancel();
     }

@@ -1,0 +1,106 @@
+/** Faults that a test injects into the next requests of the clients of the test server, in every protocol. */
+import type { Clock } from '../../client/clock.ts';
+import type { Operation, Query } from '../../kv/operation.ts';
+import { latin1OfText } from '../../lib/bytes.ts';
+import { refuse } from '../../lib/errors.ts';
+import { type KeyRange, keyOnly, keysWith, overlaps } from '../../lib/key-range.ts';
+import { type NodeService, type Reply, type Request, failed } from '../../net/protocol.ts';
+import { operationIn } from '../../net/request-kinds.ts';
+
+/** The most requests that the waiting faults may affect together. It also bounds the memory of delayed requests. */
+const REQUESTS_MAX = 100_000;
+const FAILED = failed('unavailable', 'the test has failed this request, which had no effect');
+const LOST = failed('unknown', 'The test has dropped the response: the write may or may not have happened');
+
+/** A fault for the next `count` requests. With a `prefix`, only requests count that may touch a key with it. */
+export type RequestFault = { readonly count: number; readonly prefix: string } & (
+  | { readonly effect: 'fail' | 'loseResponse' }
+  | { readonly effect: 'delay'; readonly delayMs: number }
+);
+
+export class RequestFaults {
+  readonly #clock: Clock;
+  /** The faults that wait, oldest first, with the number of requests that each has left. */
+  readonly #waiting: Map<RequestFault, number> = new Map();
+  /** For each delayed request, the function that fails it. */
+  readonly #delayed: Set<() => void> = new Set();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** @throws OxideError `bad_request` if the faults would affect too many requests */
+  add(fault: RequestFault): void {
+    const count = [...this.#waiting.values()].reduce((sum, left) => sum + left, this.#delayed.size);
+    if (count + fault.count > REQUESTS_MAX)
+      refuse(`Faults can wait for at most ${REQUESTS_MAX} requests: choose fewer, or send "reset"`);
+    this.#waiting.set({ ...fault }, fault.count);
+  }
+
+  /** Removes all faults. Delayed requests fail, so that they cannot write into the next test. */
+  clear(): void {
+    this.#waiting.clear();
+    for (const fail of this.#delayed) fail();
+  }
+
+  /** Returns a `submit` that gives each request the oldest fault that matches it. */
+  wrap(service: NodeService): NodeService['submit'] {
+    return (request, options, done) => {
+      const fault = this.#waiting.size === 0 || options.isInternal === true ? undefined : this.#find(request);
+      if (fault === undefined) return service.submit(request, options, done);
+      if (fault.effect === 'loseResponse')
+        return service.submit(request, options, (reply) => {
+          // A write that was not applied leaves the fault for the next one.
+          const isApplied = reply.kind === 'done' && reply.result.kind !== 'refused';
+          done(isApplied && this.#take(fault) ? LOST : reply);
+        });
+      this.#take(fault);
+      if (fault.effect === 'delay') this.#delay(fault.delayMs, () => service.submit(request, options, done), done);
+      else done(FAILED);
+    };
+  }
+
+  /** Requests that clients send in the background have no fault: renewals of leases, sessions, status and health. */
+  #find(request: Request): RequestFault | undefined {
+    const call = request.kind === 'query' ? request.query : operationIn(request)?.operation;
+    if (call === undefined || call.kind === 'leaseKeepAlive') return undefined;
+    const ranges = listRanges(call);
+    // Only writes of keys lose their response: etcd's Go client silently repeats the calls for leases.
+    const writesKeys = request.kind === 'write' && ranges.length > 0;
+    return this.#waiting.keys().find(({ effect, prefix }) => {
+      if (effect === 'loseResponse' && !writesKeys) return false;
+      const keys = keysWith(latin1OfText(prefix));
+      return prefix === '' || ranges.some((range) => overlaps(range, keys));
+    });
+  }
+
+  /** Counts a request against a fault. Returns false if the fault is used up. */
+  #take(fault: RequestFault): boolean {
+    const left = this.#waiting.get(fault) ?? 0;
+    if (left > 1) this.#waiting.set(fault, left - 1);
+    else this.#waiting.delete(fault);
+    return left > 0;
+  }
+
+  #delay(delayMs: number, submit: () => void, done: (reply: Reply) => void): void {
+    const end = (then: () => void): void => {
+      stop();
+      this.#delayed.delete(fail);
+      then();
+    };
+    const fail = (): void => end(() => done(FAILED));
+    const stop = this.#clock.every(delayMs, () => end(submit));
+    this.#delayed.add(fail);
+  }
+}
+
+/** Lists the keys that a call may read or write. For a transaction these are the keys of its compares and of both branches. */
+function listRanges(call: Operation | Query): readonly KeyRange[] {
+  if (call.kind === 'txn')
+    return [
+      ...call.compares.map(({ range }) => range),
+      ...[...call.success, ...call.failure].flatMap(listRanges),
+    ];
+  if ('range' in call) return [call.range];
+  return 'key' in call ? [keyOnly(call.key)] : [];
+}
