@@ -5,6 +5,8 @@ import { OxideError } from '../../lib/errors.ts';
 import { type Groups, LEADER, type Selector, selectorText } from '../engine/selectors.ts';
 import type { Condition } from './conditions.ts';
 import { type ClientRequest, requestText } from './client-request.ts';
+import type { WatchFault } from '../../net/watch-faults.ts';
+import type { RequestFault, RequestFaults } from './request-faults.ts';
 import type { DemoLoad } from './workload.ts';
 
 /** A change of members or of the leader, or a snapshot. `node`: its target. */
@@ -57,6 +59,12 @@ interface ActFields {
   readonly reset: object;
   readonly expect: { readonly condition: Condition };
   readonly message: { readonly act: MessageAct; readonly which: Selector };
+  readonly watchFault: { readonly fault: WatchFault };
+  readonly requestFault: { readonly fault: RequestFault };
+  /** Compacts the history of the keys; by default up to the current revision. */
+  readonly compact: { readonly revision?: number };
+  /** Lists the commands of the test server. */
+  readonly help: object;
   /** Rewinds the run to just before the last act. */
   readonly undo: object;
   /** Opens the tour of the dashboard. */
@@ -80,11 +88,22 @@ export interface StageAnswer {
   readonly text: string;
 }
 
+/** What only the test server can do (test-executor.ts). */
+export interface TestServerContext {
+  readonly requestFaults: Pick<RequestFaults, 'add'>;
+  injectWatchFault(fault: WatchFault): void;
+  /** Resolves with the oldest revision that is still readable. */
+  compact(revision: number | undefined): Promise<number>;
+  listCommands(): string;
+  reset(): Promise<void>;
+}
+
 /** What acts need of the `Stage` that carries them out (executor.ts). */
 export interface ActContext {
   readonly cluster: ShownCluster;
   /** @throws OxideError if time is real */
   readonly time: TimeControl;
+  readonly testServer: TestServerContext;
   readonly workload: Pick<DemoLoad, 'start' | 'setRate'>;
   request(request: ClientRequest, via: number): Promise<StageAnswer>;
   change(change: Change): Promise<StageAnswer>;
@@ -185,7 +204,7 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
   },
   runFor: {
     text({ ms, until, isSilent = false }) {
-      const time = ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`;
+      const time = formatDuration(ms);
       if (until === undefined) return `run ${time}${isSilent ? ' silent' : ''}`;
       return `run until ${until.text}${ms === RUN_MS_MAX ? '' : ` within ${time}`}`;
     },
@@ -208,6 +227,25 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
       cluster.handle(act, which);
       return act === 'duplicate' ? { text: 'One copy arrives now, the other at its usual time' } : undefined;
     },
+  },
+  watchFault: {
+    text: ({ fault }) => `${fault} watches`,
+    perform: ({ fault }, { testServer }) => testServer.injectWatchFault(fault),
+  },
+  requestFault: {
+    text: ({ fault }) => `${formatRequestFault(fault)} ${fault.prefix}`.trim(),
+    perform: ({ fault }, { testServer }) => testServer.requestFaults.add(fault),
+  },
+  compact: {
+    text: ({ revision }) => `compact ${revision ?? ''}`.trim(),
+    perform: async ({ revision }, { testServer }) => ({
+      text: `compacted to revision ${await testServer.compact(revision)}`,
+    }),
+  },
+  help: {
+    text: () => 'help',
+    perform: (_, { testServer }) => ({ text: testServer.listCommands() }),
+    isReadOnly: true,
   },
   undo: { text: () => 'undo', perform: (_, stage) => stage.undo(), isReadOnly: true },
   tour: {
@@ -266,6 +304,15 @@ function nodeText(node: number): string {
 /** Carries out an act. See `Stage.perform`. */
 export async function performAct<K extends ActKind>(act: Act<K>, stage: ActContext): Promise<StageAnswer> {
   return (await ACTS[act.kind].perform(act, stage)) ?? { text: '' };
+}
+
+function formatDuration(ms: number): string {
+  return ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`;
+}
+
+function formatRequestFault(fault: RequestFault): string {
+  if (fault.effect === 'delay') return `delay ${fault.count} ${formatDuration(fault.delayMs)}`;
+  return fault.effect === 'fail' ? `fail ${fault.count}` : 'lose response';
 }
 
 /** `slow n1>n2 40ms`. */

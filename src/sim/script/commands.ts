@@ -96,6 +96,32 @@ export const COMMANDS: readonly StageCommand[] = [
   })),
 ];
 
+/** The commands that need the screen of the demo, or would take the clock of the test server out of step with its clients. */
+const DEMO_ONLY: ReadonlySet<string> = new Set([
+  ...Object.values(TIME_WORDS).filter((form) => form !== 'run' && form !== 'stop'),
+  'undo',
+  'tour',
+  'share',
+]);
+
+/** The commands of the test server, in the order of its help. */
+export const TEST_SERVER_COMMANDS: readonly StageCommand[] = [
+  plain('help', 'list these commands', { kind: 'help' }),
+  plain('reset', 'delete all keys and leases, and undo every fault and command', { kind: 'reset' }),
+  onWatches('disconnect', 'end all watches with Unavailable; clients resume them'),
+  onWatches('hold', 'hold back the events of all watches, also of new ones'),
+  onWatches('release', 'let held watches catch up, or fail if they are behind a compaction'),
+  plain('compact', 'compact the history up to the current revision', { kind: 'compact' }),
+  { form: 'compact 42', does: 'compact it up to this revision', parse: parseCompaction },
+  { form: 'lose response', does: 'apply the next write, and lose its response', parse: parseLoss },
+  { form: 'lose response /jobs/', does: 'the same, for the next write with this key prefix', parse: parseLoss },
+  { form: 'fail 3', does: 'fail the next 3 requests with Unavailable, without effect', parse: parseFailure },
+  { form: 'fail 3 /jobs/', does: 'the same, for requests with this key prefix', parse: parseFailure },
+  { form: 'delay 3 2s', does: "delay the next 3 requests by 2s of the store's clock", parse: parseDelay },
+  { form: 'delay 3 2s /jobs/', does: 'the same, for requests with this key prefix', parse: parseDelay },
+  ...COMMANDS.filter(({ form }) => form !== 'reset' && !DEMO_ONLY.has(form)),
+];
+
 /** Error messages cut longer words: the file might not be a script at all. */
 const WORD_CHARACTERS_MAX = 40;
 
@@ -107,12 +133,12 @@ export function findCommand(words: string): StageCommand | undefined {
   return COMMANDS.find(({ form }) => form === words || form.startsWith(`${words} `));
 }
 
-/** Parses one command. */
-export function parseCommand(text: string): Parsed {
+/** Parses one command of a table, by default that of the demo. */
+export function parseCommand(text: string, commands: readonly StageCommand[] = COMMANDS): Parsed {
   const [name, rest] = splitCommand(text);
   if (name === '') return { kind: 'error', why: 'Type a command, such as: crash n1' };
   const forms: string[] = [];
-  for (const { form, parse } of COMMANDS) {
+  for (const { form, parse } of commands) {
     const [word, behind] = split(form);
     if (word !== name) continue;
     const act = parse(rest);
@@ -122,9 +148,10 @@ export function parseCommand(text: string): Parsed {
   if (forms.length > 0) return { kind: 'error', why: howToType(name, rest, forms) };
   const near = nearest(
     name,
-    COMMANDS.map(({ form }) => split(form)[0]),
+    commands.map(({ form }) => split(form)[0]),
   );
-  const hint = near === undefined ? 'in the demo, ? lists the commands' : `did you mean "${near}"?`;
+  const list = commands === COMMANDS ? 'in the demo, ? lists the commands' : '"help" lists the commands';
+  const hint = near === undefined ? list : `did you mean "${near}"?${commands === COMMANDS ? '' : ` ${list}`}`;
   return { kind: 'error', why: `There is no command "${name.slice(0, WORD_CHARACTERS_MAX)}": ${hint}` };
 }
 
@@ -247,6 +274,33 @@ function onMessages(act: MessageAct, example: string, does: string): StageComman
     return which && { kind: 'message', act, which };
   };
   return simulatedOnly({ form: `${act} ${example}`.trim(), does, parse });
+}
+
+function onWatches(fault: Act<'watchFault'>['fault'], does: string): StageCommand {
+  return plain(`${fault} watches`, does, { kind: 'watchFault', fault });
+}
+
+function parseCompaction(rest: string): Act | undefined {
+  return /^[1-9]\d{0,14}$/.test(rest) ? { kind: 'compact', revision: Number(rest) } : undefined;
+}
+
+function parseLoss(rest: string): Act | undefined {
+  const [word, prefix] = split(rest);
+  if (word !== 'response' || /\s/.test(prefix)) return undefined;
+  return { kind: 'requestFault', fault: { effect: 'loseResponse', count: 1, prefix } };
+}
+
+function parseFailure(rest: string): Act | undefined {
+  const [, count, prefix = ''] = /^([1-9]\d{0,8})(?:\s+(\S+))?$/.exec(rest) ?? [];
+  if (count === undefined) return undefined;
+  return { kind: 'requestFault', fault: { effect: 'fail', count: Number(count), prefix } };
+}
+
+function parseDelay(rest: string): Act | undefined {
+  const [, count, duration = '', prefix = ''] = /^([1-9]\d{0,8})\s+(\S+)(?:\s+(\S+))?$/.exec(rest) ?? [];
+  const delayMs = durationOf(duration) ?? 0;
+  if (delayMs === 0) return undefined;
+  return { kind: 'requestFault', fault: { effect: 'delay', count: Number(count), delayMs, prefix } };
 }
 
 function change(of: Change): Act {

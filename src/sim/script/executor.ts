@@ -3,12 +3,13 @@ import { type Clock, WORLD_CLOCK } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
 import type { ShownCluster, TimeControl } from '../time-travel/api.ts';
 import type { ShownView } from '../time-travel/view.ts';
-import { unreachable } from '../../lib/assert.ts';
+import { defined, unreachable } from '../../lib/assert.ts';
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
 import {
   type ActContext,
   type StageAnswer,
+  type TestServerContext,
   type Act,
   type Change,
   NEEDS_SIMULATION,
@@ -70,11 +71,13 @@ export class Stage implements ActContext {
   readonly #stopListening: readonly ((() => void) | undefined)[];
   /** Whether the run had commands before this stage, as a replay has. Their replies were not seen. */
   readonly #hasJoinedLate: boolean;
+  readonly #testServer: TestServerContext | undefined;
   #lastRequest: LastRequest | undefined;
   #requestCount = 0;
   #answerCount = 0;
 
-  constructor(cluster: ShownCluster) {
+  constructor(cluster: ShownCluster, testServer?: TestServerContext) {
+    this.#testServer = testServer;
     this.cluster = cluster;
     this.clock = cluster.time ?? WORLD_CLOCK;
     this.#hasJoinedLate = (cluster.time?.commands().length ?? 0) > 0;
@@ -154,6 +157,11 @@ export class Stage implements ActContext {
     return time;
   }
 
+  /** Only the test server parses the commands that need it. */
+  get testServer(): TestServerContext {
+    return defined(this.#testServer, 'test server');
+  }
+
   /** Call it after the run has jumped to another moment: rewinds the load and the history to it. */
   resume(): void {
     const atMs = this.clock.nowMs();
@@ -175,7 +183,7 @@ export class Stage implements ActContext {
 
   async reset(): Promise<void> {
     this.#fullHistory?.missedWrite();
-    await this.cluster.reset();
+    await (this.#testServer ?? this.cluster).reset();
   }
 
   async change(change: Change): Promise<StageAnswer> {

@@ -24,9 +24,15 @@ export class RequestFaults {
   readonly #waiting: Map<RequestFault, number> = new Map();
   /** For each delayed request, the function that fails it. */
   readonly #delayed: Set<() => void> = new Set();
+  #pendingWriteCount = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+  }
+
+  /** Whether a client waits for the response to a write. */
+  get hasPendingWrites(): boolean {
+    return this.#pendingWriteCount > 0;
   }
 
   /** @throws OxideError `bad_request` if the faults would affect too many requests */
@@ -45,7 +51,13 @@ export class RequestFaults {
 
   /** Returns a `submit` that gives each request the oldest fault that matches it. */
   wrap(service: NodeService): NodeService['submit'] {
-    return (request, options, done) => {
+    return (request, options, onReply) => {
+      const writeCount = request.kind === 'write' ? 1 : 0;
+      this.#pendingWriteCount += writeCount;
+      const done = (reply: Reply): void => {
+        this.#pendingWriteCount -= writeCount;
+        onReply(reply);
+      };
       const fault = this.#waiting.size === 0 || options.isInternal === true ? undefined : this.#find(request);
       if (fault === undefined) return service.submit(request, options, done);
       if (fault.effect === 'loseResponse')

@@ -7,7 +7,7 @@ import type { ClusterEvent } from '../../cluster/view.ts';
 import { messageOf, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
 import { type StageAnswer, type Act, actText } from './action.ts';
-import { parseCommand } from './commands.ts';
+import { type StageCommand, parseCommand } from './commands.ts';
 import { Stage, verdictOf } from './executor.ts';
 
 /** A line of a script. */
@@ -29,7 +29,7 @@ export class ScriptFailure extends Error {
 }
 
 /** Parses a script. @throws ScriptFailure for the first invalid line */
-export function readScript(source: string): readonly ScriptLine[] {
+export function readScript(source: string, commands?: readonly StageCommand[]): readonly ScriptLine[] {
   return source
     .trimEnd()
     .split(/\r?\n/)
@@ -37,7 +37,7 @@ export function readScript(source: string): readonly ScriptLine[] {
       const number = i + 1;
       if (/^\s+\S/.test(text)) return [];
       if (text.trim() === '' || text.startsWith('#')) return [{ number, text, act: undefined }];
-      const parsed = parseCommand(text);
+      const parsed = parseCommand(text, commands);
       if (parsed.kind === 'error') throw new ScriptFailure(number, parsed.why);
       return [{ number, text, act: parsed.act }];
     });

@@ -225,6 +225,11 @@ export class VirtualCluster implements ShownCluster {
     await this.#nodes.match();
   }
 
+  /** Whether a node has a request that it has not answered yet. */
+  get hasPendingRequests(): boolean {
+    return this.#clients.hasPending;
+  }
+
   /** The hash of all events so far: equal in equal runs. */
   get hash(): string {
     return this.#run.scheduler.hash.hex();

@@ -1,0 +1,200 @@
+/** Carries out the commands of the test server, and undoes all of them in `reset`. */
+import { pause } from '../../client/clock.ts';
+import type { StoreClient } from '../../client/store-client.ts';
+import { compactHistory } from '../../cluster/calls.ts';
+import { NEWEST_REVISION, deletionOf, putOf } from '../../kv/operation.ts';
+import { unlessExpected } from '../../lib/errors.ts';
+import type { NodeService } from '../../net/protocol.ts';
+import { type WatchFault, WatchFaults } from '../../net/watch-faults.ts';
+import type { VirtualCluster } from '../time-travel/virtual-cluster.ts';
+import type { Act, StageAnswer, TestServerContext } from './action.ts';
+import { TEST_SERVER_COMMANDS } from './commands.ts';
+import { Stage } from './executor.ts';
+import { RequestFaults } from './request-faults.ts';
+
+/** How long `reset` waits for requests that a fault has kept from their end. */
+const SETTLE_MS = 2000;
+const POLL_MS = 20;
+/** The writes that are sent together to raise the revision of new nodes. */
+const BATCH_WRITES = 2000;
+
+/** The steps of `reset`, in their order. */
+const RESET_STEPS = ['requests', 'watches', 'executor', 'messages', 'cluster', 'time'] as const;
+type ResetStep = (typeof RESET_STEPS)[number];
+
+/**
+ * The step of `reset` that undoes each kind of act. A new kind does not compile until it is listed here. Revisions and the clock
+ * only advance, so `reset` undoes neither a compaction nor the time that has passed.
+ */
+const UNDONE_BY: Readonly<Record<Act['kind'], ResetStep | 'nothing to undo'>> = {
+  requestFault: 'requests',
+  watchFault: 'watches',
+  workload: 'executor',
+  message: 'messages',
+  crash: 'cluster',
+  restart: 'cluster',
+  restartAll: 'cluster',
+  freeze: 'cluster',
+  thaw: 'cluster',
+  wipe: 'cluster',
+  cutPower: 'cluster',
+  timeout: 'cluster',
+  isolate: 'cluster',
+  rejoin: 'cluster',
+  partition: 'cluster',
+  link: 'cluster',
+  heal: 'cluster',
+  disk: 'cluster',
+  clock: 'cluster',
+  request: 'cluster',
+  change: 'cluster',
+  time: 'time',
+  runFor: 'time',
+  compact: 'nothing to undo',
+  expect: 'nothing to undo',
+  help: 'nothing to undo',
+  reset: 'nothing to undo',
+  share: 'nothing to undo',
+  tour: 'nothing to undo',
+  undo: 'nothing to undo',
+};
+
+/** How the test server was started, which is the state that `reset` restores. */
+interface InitialState {
+  readonly nodes: number;
+  readonly seed: number;
+  readonly isStopped: boolean;
+}
+
+export class TestExecutor implements TestServerContext {
+  readonly requestFaults: RequestFaults;
+  readonly #watchFaults: WatchFaults = new WatchFaults();
+  readonly #cluster: VirtualCluster;
+  readonly #initial: InitialState;
+  readonly #client: StoreClient;
+  #stage: Stage;
+  /** The highest revision before any command. It outlasts a `wipe` of all nodes. */
+  #revision = 0;
+  #rebuildCount = 0;
+
+  readonly #resetSteps: Readonly<Record<ResetStep, () => Promise<void> | void>> = {
+    requests: () => this.requestFaults.clear(),
+    watches: () => this.injectWatchFault('release'),
+    executor: () => this.#stage.close(),
+    messages: () => this.#cluster.handle('release', { links: [], kinds: [], which: 'all' }),
+    cluster: () => this.#restoreCluster(),
+    time: () => this.#cluster.time.steer(this.#initial.isStopped ? 'stop' : 'run'),
+  };
+
+  constructor(cluster: VirtualCluster, initial: InitialState) {
+    this.#cluster = cluster;
+    this.#initial = initial;
+    this.#client = cluster.client();
+    this.#stage = new Stage(cluster, this);
+    this.requestFaults = new RequestFaults(cluster.time);
+  }
+
+  /** Returns the service for clients, which is subject to the faults. The requests of commands are not. */
+  wrap(service: NodeService): NodeService {
+    return this.#watchFaults.wrap(service, this.requestFaults.wrap(service));
+  }
+
+  perform(act: Act): Promise<StageAnswer> {
+    this.#revision = Math.max(this.#revision, this.#findHighest('revision'));
+    return this.#stage.perform(act);
+  }
+
+  async close(): Promise<void> {
+    this.requestFaults.clear();
+    await Promise.all([this.#stage.close(), this.#client.close()]);
+  }
+
+  injectWatchFault(fault: WatchFault): void {
+    this.#watchFaults.inject(fault, this.#findHighest('compactedRevision'));
+  }
+
+  compact(revision: number | undefined): Promise<number> {
+    return compactHistory(this.#client, revision);
+  }
+
+  listCommands(): string {
+    return TEST_SERVER_COMMANDS.map(({ form, does }) => `${form.padEnd(28)}  ${does}`).join('\n');
+  }
+
+  async reset(): Promise<void> {
+    const needed = Object.values(UNDONE_BY);
+    // While time is stopped, an election takes no real time.
+    this.#cluster.time.steer('stop');
+    try {
+      for (const step of RESET_STEPS) if (needed.includes(step)) await this.#resetSteps[step]();
+    } finally {
+      this.#stage = new Stage(this.#cluster, this);
+    }
+  }
+
+  #findHighest(field: 'revision' | 'compactedRevision'): number {
+    return Math.max(...this.#cluster.view().nodes.map(({ status }) => status?.[field] ?? 0));
+  }
+
+  async #restoreCluster(): Promise<void> {
+    const { time } = this.#cluster;
+    const isBusy = (): boolean => this.#cluster.hasPendingRequests || this.requestFaults.hasPendingWrites;
+    const wasBusy = isBusy();
+    if (!(await this.#repairNodes())) await this.#rebuildCluster();
+    if (!wasBusy) return;
+    // A write that has waited for a leader may be applied after the keys were deleted.
+    for (let ms = 0; ms < SETTLE_MS && isBusy(); ms += POLL_MS) await pause(time, POLL_MS);
+    await this.#cluster.reset();
+  }
+
+  /** Ends the faults of nodes and links, and deletes all keys and leases. Watches stay open. Returns whether that was enough. */
+  async #repairNodes(): Promise<boolean> {
+    if (!this.#hasInitialMembers()) return false;
+    try {
+      await this.#cluster.reset();
+    } catch (error) {
+      unlessExpected(error);
+      return false;
+    }
+    // A change of members may have waited for a majority.
+    return this.#hasInitialMembers();
+  }
+
+  /** Whether the first nodes are the only members, all vote, and none has lost its data. */
+  #hasInitialMembers(): boolean {
+    const { nodes } = this.#initial;
+    const isInitial = (id: number, standing: string): boolean => id <= nodes && standing === 'voter';
+    const views = this.#cluster.view().nodes;
+    return (
+      views.length === nodes &&
+      views.every(
+        ({ id, status }) =>
+          !this.#cluster.node(id).isWiped &&
+          status?.members.length === nodes &&
+          status.members.every((member) => isInitial(member.id, member.standing)),
+      )
+    );
+  }
+
+  /**
+   * Starts the first nodes again on empty disks. Clients remember revisions, and a watch that resumed at a future one would miss
+   * changes in silence. So the revision is raised beyond the old one, and all open watches get the compaction error.
+   */
+  async #rebuildCluster(): Promise<void> {
+    const { nodes, seed } = this.#initial;
+    const lastRevision = Math.max(this.#revision, this.#findHighest('revision'));
+    this.#rebuildCount += 1;
+    this.injectWatchFault('hold');
+    // With the same seed, new sessions would get the ids that clients still use.
+    await this.#cluster.time.restart({ nodes, seed: seed + this.#rebuildCount, eager: [] });
+    for (;;) {
+      const { revision } = await this.#client.query(NEWEST_REVISION);
+      if (revision > lastRevision) break;
+      const length = Math.min(BATCH_WRITES, lastRevision + 1 - revision);
+      await Promise.all(Array.from({ length }, () => this.#client.operate(putOf('', ''))));
+    }
+    await this.#client.operate(deletionOf(''));
+    await this.compact(undefined);
+    this.injectWatchFault('release');
+  }
+}
