@@ -1,0 +1,298 @@
+/** The faults of the test server as clients of each protocol see them, and `reset` after every command. */
+import { connect } from 'node:net';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { at } from '../../../src/lib/assert.ts';
+import { TEST_SERVER_COMMANDS } from '../../../src/sim/script/commands.ts';
+import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { until } from '../../cluster/support.ts';
+import { type Call, GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
+
+const UNAVAILABLE = 14;
+
+let store: TestStore;
+let client: GrpcClient;
+let port: number;
+const cleanups: (() => void)[] = [];
+
+beforeAll(async () => {
+  store = await TestStore.start({ nodes: 3, seed: 1, isStopped: true, listen: [{ host: '127.0.0.1', port: 0 }] });
+  port = Number(at(store.addresses, 0).split(':')[1]);
+  client = new GrpcClient(port);
+});
+afterEach(async () => {
+  for (const cleanup of cleanups.splice(0)) cleanup();
+  await run('reset');
+});
+afterAll(async () => {
+  client.close();
+  await store.stop();
+});
+
+async function run(script: string): Promise<void> {
+  expect(await store.run(script)).toMatchObject({ kind: 'ok' });
+}
+
+function encode(text: string): string {
+  return Buffer.from(text).toString('base64');
+}
+
+function call(method: string, request: object): Promise<Outcome> {
+  return client.call(`/etcdserverpb.${method}`, request);
+}
+
+function put(key: string): Promise<Outcome> {
+  return call('KV/Put', { key: encode(key), value: encode('v') });
+}
+
+/** Returns how often a key was written. */
+async function readVersion(key: string): Promise<number> {
+  const { answers } = await call('KV/Range', { key: encode(key) });
+  return Number(Object(at(answers, 0)).kvs?.[0].version ?? 0);
+}
+
+async function readRevision(): Promise<number> {
+  return Number(Object(at((await call('KV/Range', { key: encode('a') })).answers, 0)).header.revision);
+}
+
+async function openWatch(options: object = {}): Promise<Call> {
+  const watch = client.open('/etcdserverpb.Watch/Watch');
+  cleanups.push(() => watch.send({ cancel_request: { watch_id: '0' } }));
+  watch.send({ create_request: { key: encode('a'), ...options } });
+  await until('the watch is created', () => watch.answers.length > 0);
+  return watch;
+}
+
+/** Sends text on a connection of its own, and returns a function that reads all that has arrived. */
+function send(text: string): () => string {
+  const socket = connect(port, '127.0.0.1').setEncoding('utf8');
+  let received = '';
+  socket.on('data', (chunk: string) => (received += chunk)).write(text);
+  cleanups.push(() => socket.destroy());
+  return () => received;
+}
+
+function post(path: string, request: object): () => string {
+  const body = JSON.stringify(request);
+  return send(`POST /v3/${path} HTTP/1.1\r\nHost: here\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+}
+
+function untilMatch(read: () => string, pattern: RegExp): Promise<unknown> {
+  return until(`${pattern} has arrived`, () => pattern.test(read()));
+}
+
+describe.each([
+  {
+    protocol: 'the gateway',
+    watch: () => post('watch', { create_request: { key: encode('a') } }),
+    write: () => post('kv/put', { key: encode('a'), value: encode('v') }),
+    event: /"events"/,
+    compacted: /"compact_revision"/,
+    unavailable: /unhealthy cluster|the test has failed/,
+    unknown: /possibly due to connection lost/,
+  },
+  {
+    protocol: 'JSON lines',
+    watch: () => send('{"Watch":{"prefix":"a"}}\n'),
+    write: () => send('{"Set":{"key":"a","value":"v"}}\n'),
+    event: /"key":"a"/,
+    compacted: /compacted/,
+    unavailable: /"code":"unavailable"/,
+    unknown: /"code":"unknown"/,
+  },
+])('through $protocol', ({ watch, write, event, compacted, unavailable, unknown }) => {
+  test.each([
+    ['release watches', event],
+    ['disconnect watches', unavailable],
+    ['compact\nrelease watches', compacted],
+  ])('a held watch gets nothing until %j', async (script, expected) => {
+    const read = watch();
+    await untilMatch(read, /revision/);
+    await run('hold watches');
+    await put('a');
+    await put('a');
+    expect(read()).not.toMatch(event);
+    await run(script);
+    await untilMatch(read, expected);
+    expect(event.test(read())).toBe(expected === event);
+  });
+
+  test('a failed write is not applied, and one without a response is applied once', async () => {
+    await run('fail 1\nlose response');
+    await untilMatch(write(), unavailable);
+    expect(await readVersion('a')).toBe(0);
+    await untilMatch(write(), unknown);
+    expect(await readVersion('a')).toBe(1);
+  });
+});
+
+describe('watches', () => {
+  test('end with Unavailable, and one that resumes while they are held fails at the release', async () => {
+    const first = await openWatch();
+    const next = String((await readRevision()) + 1);
+    await run('hold watches\ndisconnect watches');
+    expect(await first.outcome).toMatchObject({ code: UNAVAILABLE });
+    const early = await openWatch({ start_revision: next });
+    await run('set a 1\nset a 2\ncompact');
+    const revision = String(await readRevision());
+    const late = await openWatch({ start_revision: next });
+    const atCompaction = await openWatch({ start_revision: revision });
+    const watches = [early, late, atCompaction];
+    await readRevision();
+    expect(watches.map(({ answers }) => answers.length)).toEqual([1, 1, 1]);
+    await run('release watches');
+    await until('all have heard', () => watches.every(({ answers }) => answers.length === 2));
+    for (const { answers } of [early, late])
+      expect(answers[1]).toMatchObject({ canceled: true, compact_revision: revision });
+    expect(atCompaction.answers[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
+  });
+
+  test('report no progress while they are held, and miss no event', async () => {
+    const watch = await openWatch({ progress_notify: true });
+    await run('hold watches\nset a 1\nset a 2');
+    watch.send({ progress_request: {} });
+    await readRevision();
+    await run('run 21m');
+    await readRevision();
+    expect(watch.answers).toHaveLength(1);
+    await run('release watches\nset a 3');
+    const listValues = (): unknown[] =>
+      watch.answers.flatMap((answer) => Object(answer).events ?? []).map(({ kv }) => kv.value);
+    await until('all events have arrived', () => listValues().length === 3);
+    expect(listValues()).toEqual(['1', '2', '3'].map(encode));
+  });
+
+  test('of the lock service are not affected', async () => {
+    const lock = (): Promise<Outcome> => client.call('/v3lockpb.Lock/Lock', { name: encode('l') });
+    const { key } = Object(at((await lock()).answers, 0));
+    const revision = await readRevision();
+    const waiter = lock();
+    while ((await readRevision()) === revision);
+    await run(`hold watches\ndisconnect watches\nfail 1\ndel ${Buffer.from(key, 'base64').toString()}`);
+    expect(await waiter).toMatchObject({ code: 0 });
+    expect(await put('a')).toMatchObject({ code: UNAVAILABLE });
+  });
+});
+
+describe('requests', () => {
+  const key = encode('/é/1');
+  test.each([
+    ['KV/Put', { key }, true],
+    ['KV/Put', { key: encode('/é') }, false],
+    ['KV/Range', { key: encode('/'), range_end: encode('0') }, true],
+    ['KV/Range', { key: encode('/'), range_end: encode('/é/') }, false],
+    ['KV/DeleteRange', { key: encode('\0'), range_end: encode('\0') }, true],
+    ['KV/Txn', { compare: [{ key }] }, true],
+    ['KV/Txn', { failure: [{ request_txn: { success: [{ request_put: { key } }] } }] }, true],
+    ['KV/Txn', { success: [{ request_put: { key: encode('a') } }] }, false],
+    ['Lease/LeaseGrant', { TTL: '5' }, false],
+  ])('%s %j has the prefix: %s', async (method, request, isMatch) => {
+    await run('fail 1 /é/');
+    expect(await call(method, request)).toMatchObject({ code: isMatch ? UNAVAILABLE : 0 });
+  });
+
+  test('in the background and those of commands do not use up the count', async () => {
+    await call('Lease/LeaseGrant', { TTL: '60', ID: '7' });
+    await run('fail 2\nset b 1\nget b');
+    expect(await call('Lease/LeaseKeepAlive', { ID: '7' })).toMatchObject({ code: 0 });
+    expect(await call('Maintenance/Status', {})).toMatchObject({ code: 0 });
+    expect(await call('Cluster/MemberList', {})).toMatchObject({ code: 0 });
+    await untilMatch(send('GET /health HTTP/1.1\r\nHost: here\r\n\r\n'), /^HTTP\/1.1 200/);
+    await openWatch();
+    const outcomes = [await put('a'), await put('a'), await put('a')];
+    expect(outcomes.map(({ code }) => code)).toEqual([UNAVAILABLE, UNAVAILABLE, 0]);
+  });
+
+  test('lose their response only if they write keys and are applied', async () => {
+    await run('lose response');
+    expect(await call('Lease/LeaseGrant', { TTL: '5' })).toMatchObject({ code: 0 });
+    expect(await call('KV/Put', { key: encode('a'), lease: '9' })).toMatchObject({ code: 5 });
+    const outcomes = await Promise.all([put('a'), put('a')]);
+    expect(outcomes.map(({ code }) => code)).toEqual([UNAVAILABLE, 0]);
+    expect(await readVersion('a')).toBe(2);
+  });
+
+  test('are delayed by the clock of the store, and reset fails those that still wait', async () => {
+    await run('delay 1 2s a\ndelay 1 1h b');
+    const [soon, late] = [put('a'), put('b')];
+    await readVersion('c');
+    await run('run 1900ms');
+    expect(await readVersion('a')).toBe(0);
+    await run('run 200ms');
+    expect(await soon).toMatchObject({ code: 0 });
+    await run('reset');
+    expect(await late).toMatchObject({ code: UNAVAILABLE });
+  });
+});
+
+test('help lists the commands, and an error points to it or says what is possible', async () => {
+  expect((await store.run('help')).text.split('\n')).toHaveLength(TEST_SERVER_COMMANDS.length);
+  for (const command of ['xyzzy', 'crahs n1', 'undo', 'tour', 'step back'])
+    expect((await store.run(command)).text).toMatch(/"help" lists/);
+  for (const command of ['fail 0', 'fail x', 'delay 3', 'delay 1 0s', 'compact 0', 'lose it', 'fail 1 a b'])
+    expect((await store.run(command)).text).toMatch(/Type/);
+  expect((await store.run('compact 999999')).text).toMatch(/the store is at revision \d+/);
+  expect((await store.run('fail 999999')).text).toMatch(/at most 100000/);
+  await run('compact\ncompact');
+});
+
+describe('reset', () => {
+  /** Commands that need a certain state, or more nodes than there are. */
+  const SCRIPTS: Readonly<Record<string, string>> = {
+    'thaw n1': 'freeze n1\nthaw n1',
+    'timeout n1': 'transfer n2\ntimeout n1',
+    'partition n1 n2 | n3 n4 n5': 'partition n1 | n2 | n3',
+    'promote n1': 'add learner\npromote n4',
+    'hold votes from n1': 'hold',
+    'drop next': 'hold\nrun 1s\ndrop next',
+    'deliver next': 'hold\nrun 1s\ndeliver next',
+    'duplicate append n1>n2': 'hold\nrun 1s\nduplicate next',
+    'expire x': 'expire 7',
+  };
+  const commands = TEST_SERVER_COMMANDS.map(({ form }) => SCRIPTS[form] ?? form).filter(
+    (form) => !form.startsWith('expect ') && form !== 'compact 42',
+  );
+
+  test.each([
+    ...commands,
+    'crash n1\ncrash n2\nfreeze n3',
+    'disk n1 full\ndisk n2 full\ndisk n3 failing\nload 100\nrun 1s',
+    'isolate leader\nload 100\nrun 1s',
+    'wipe n1\nwipe n2',
+    'wipe n1\nwipe n2\nwipe n3',
+    'remove n1\nremove n2\ncrash n3',
+  ])('undoes %j', async (script) => {
+    await call('Lease/LeaseGrant', { TTL: '600', ID: '7' });
+    await put('a');
+    const revision = await readRevision();
+    await run(script);
+    // Without a majority, this write still waits when the reset begins.
+    const pending = put('/jobs/late');
+    await call('Maintenance/Alarm', {});
+    await run('reset');
+    await pending;
+    expect(store.cluster.view().time?.isRunning).toBe(false);
+    const watch = await openWatch();
+    await run('run 1s');
+    const all = await call('KV/Range', { key: encode('\0'), range_end: encode('\0') });
+    expect(Object(at(all.answers, 0)).kvs).toBeUndefined();
+    expect(Object(at((await call('Lease/LeaseLeases', {})).answers, 0)).leases).toBeUndefined();
+    expect(await readRevision()).toBeGreaterThan(revision);
+    for (const key of ['/jobs/1', 'a']) expect(await put(key)).toMatchObject({ code: 0 });
+    await until('the watch has an event', () => watch.answers.some((answer) => 'events' in Object(answer)));
+    await run('run 100ms');
+    const status = { storage: 'ok', keys: 2, problems: [], members: [{ id: 1 }, { id: 2 }, { id: 3 }] };
+    const hardware = { disk: 'healthy', clock: 'right' };
+    expect(store.cluster.view()).toMatchObject({
+      links: [],
+      nodes: [1, 2, 3].map((id) => ({ id, state: 'running', standing: 'voter', hardware, status })),
+    });
+  });
+
+  test('keeps watches open, unless the history is lost: then they get the compaction error', async () => {
+    const watch = await openWatch();
+    await run('crash leader\nreset\nset a 1');
+    await until('the watch has an event', () => watch.answers.some((answer) => 'events' in Object(answer)));
+    await run('wipe n1\nwipe n2\nreset');
+    await until('it has ended', () => 'compact_revision' in Object(watch.answers.at(-1)));
+  });
+});
