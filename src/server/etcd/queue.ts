@@ -151,7 +151,9 @@ export class Queueing implements Input<Candidate> {
     for (const [i, key] of keys.entries()) {
       const { service, forward } = this.#context;
       const request = { range: keyOnly(key), prevKv: false, after };
-      const watch = service.watch(request, { forward, isInternal: true }, (event) => onEvent(event, watches[i]));
+      const watch = service.watch(request, { forward, isInternal: true }, (event) =>
+        onEvent(event, watches[i]),
+      );
       watches.push(watch);
       if (isOver) return watch.cancel();
     }

@@ -114,7 +114,11 @@ export const TEST_SERVER_COMMANDS: readonly StageCommand[] = [
   plain('compact', 'compact the history up to the current revision', { kind: 'compact' }),
   { form: 'compact 42', does: 'compact it up to this revision', parse: parseCompaction },
   { form: 'lose response', does: 'apply the next write, and lose its response', parse: parseLoss },
-  { form: 'lose response /jobs/', does: 'the same, for the next write with this key prefix', parse: parseLoss },
+  {
+    form: 'lose response /jobs/',
+    does: 'the same, for the next write with this key prefix',
+    parse: parseLoss,
+  },
   { form: 'fail 3', does: 'fail the next 3 requests with Unavailable, without effect', parse: parseFailure },
   { form: 'fail 3 /jobs/', does: 'the same, for requests with this key prefix', parse: parseFailure },
   { form: 'delay 3 2s', does: "delay the next 3 requests by 2s of the store's clock", parse: parseDelay },
@@ -151,7 +155,8 @@ export function parseCommand(text: string, commands: readonly StageCommand[] = C
     commands.map(({ form }) => split(form)[0]),
   );
   const list = commands === COMMANDS ? 'in the demo, ? lists the commands' : '"help" lists the commands';
-  const hint = near === undefined ? list : `did you mean "${near}"?${commands === COMMANDS ? '' : ` ${list}`}`;
+  const hint =
+    near === undefined ? list : `did you mean "${near}"?${commands === COMMANDS ? '' : ` ${list}`}`;
   return { kind: 'error', why: `There is no command "${name.slice(0, WORD_CHARACTERS_MAX)}": ${hint}` };
 }
 

@@ -67,7 +67,8 @@ export class RequestFaults {
           done(isApplied && this.#take(fault) ? LOST : reply);
         });
       this.#take(fault);
-      if (fault.effect === 'delay') this.#delay(fault.delayMs, () => service.submit(request, options, done), done);
+      if (fault.effect === 'delay')
+        this.#delay(fault.delayMs, () => service.submit(request, options, done), done);
       else done(FAILED);
     };
   }
@@ -79,7 +80,7 @@ export class RequestFaults {
     const ranges = listRanges(call);
     // Only writes of keys lose their response: etcd's Go client silently repeats the calls for leases.
     const writesKeys = request.kind === 'write' && ranges.length > 0;
-    return this.#waiting.keys().find(({ effect, prefix }) => {
+    return [...this.#waiting.keys()].find(({ effect, prefix }) => {
       if (effect === 'loseResponse' && !writesKeys) return false;
       const keys = keysWith(latin1OfText(prefix));
       return prefix === '' || ranges.some((range) => overlaps(range, keys));

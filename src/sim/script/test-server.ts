@@ -4,12 +4,13 @@
  */
 import { messageOf } from '../../lib/errors.ts';
 import { addressText } from '../../net/address.ts';
-import type { NodeService, ScriptOutcome } from '../../net/protocol.ts';
+import type { ScriptOutcome } from '../../net/protocol.ts';
 import { operationIn } from '../../net/request-kinds.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 import { readScript, ScriptFailure, type ScriptLine } from './script.ts';
-import { Stage } from './executor.ts';
+import { TEST_SERVER_COMMANDS } from './commands.ts';
+import { TestExecutor } from './test-executor.ts';
 
 export interface TestStoreOptions {
   readonly nodes: number;
@@ -35,7 +36,7 @@ export class TestStore {
   /** The `host:port` of each address in {@link TestStoreOptions.listen}. */
   readonly addresses: string[] = [];
   readonly #servers: NodeServer[] = [];
-  readonly #stage: Stage;
+  readonly #executor: TestExecutor;
   /** The last script: those of several clients run one after the other. */
   #last: Promise<unknown> = Promise.resolve();
 
@@ -43,7 +44,7 @@ export class TestStore {
   static async start(options: TestStoreOptions): Promise<TestStore> {
     const { nodes, seed } = options;
     const cluster = await VirtualCluster.start({ nodes, seed, sleepAfterMs: 1, answersAtOnce: true });
-    const store = new TestStore(cluster);
+    const store = new TestStore(cluster, options);
     try {
       await store.run('run until leader');
       await store.#listen(options);
@@ -54,16 +55,16 @@ export class TestStore {
     return store;
   }
 
-  private constructor(cluster: VirtualCluster) {
+  private constructor(cluster: VirtualCluster, options: TestStoreOptions) {
     this.cluster = cluster;
-    this.#stage = new Stage(cluster);
+    this.#executor = new TestExecutor(cluster, { ...options, isStopped: true });
   }
 
   /** Carries out a script, if all its lines are valid. Never rejects. */
   run(script: string): Promise<ScriptOutcome> {
     let lines: readonly ScriptLine[];
     try {
-      lines = readScript(script);
+      lines = readScript(script, TEST_SERVER_COMMANDS);
     } catch (error) {
       if (!(error instanceof ScriptFailure)) throw error;
       return Promise.resolve({ kind: 'unreadable', text: error.message });
@@ -75,13 +76,13 @@ export class TestStore {
 
   async stop(): Promise<void> {
     await Promise.all(this.#servers.map((server) => server.close()));
-    await this.#stage.close();
+    await this.#executor.close();
     await this.cluster.stop();
   }
 
   async #listen({ listen, advertisedUrls = [], name }: TestStoreOptions): Promise<void> {
     const proxy = this.cluster.createProxy();
-    const service: NodeService = {
+    const service = this.#executor.wrap({
       get facts() {
         return proxy.facts;
       },
@@ -96,7 +97,7 @@ export class TestStore {
         run: (script, done) => void this.run(script).then(done),
         keepAlive: (lease, ttlSeconds) => this.cluster.keptLeases.add(lease, 1000 * ttlSeconds),
       },
-    };
+    });
     for (const address of listen) {
       const server = await NodeServer.listen({ ...address, service, forward: true, limits: LIMITS });
       this.#servers.push(server);
@@ -109,7 +110,7 @@ export class TestStore {
     for (const { number, act } of lines) {
       if (act === undefined) continue;
       try {
-        const { text } = await this.#stage.perform(act);
+        const { text } = await this.#executor.perform(act);
         answers.push(text === '' ? 'ok' : text);
       } catch (error) {
         answers.push(`line ${number}: ${messageOf(error)}`);

@@ -15,9 +15,15 @@ let port: number;
 const cleanups: (() => void)[] = [];
 
 beforeAll(async () => {
-  store = await TestStore.start({ nodes: 3, seed: 1, isStopped: true, listen: [{ host: '127.0.0.1', port: 0 }] });
+  store = await TestStore.start({
+    nodes: 3,
+    seed: 1,
+    isStopped: true,
+    listen: [{ host: '127.0.0.1', port: 0 }],
+  });
   port = Number(at(store.addresses, 0).split(':')[1]);
   client = new GrpcClient(port);
+  client.socket.setNoDelay();
 });
 afterEach(async () => {
   for (const cleanup of cleanups.splice(0)) cleanup();
