@@ -7,12 +7,12 @@ import { chmodSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, normalize, relative, resolve, sep } from 'node:path';
 import { build } from 'rolldown';
 
-function bundle(dir, input, external) {
+function bundle(dir, input, external, chunkFileNames = '[name].js') {
   return build({
     input,
     external,
     platform: 'node',
-    output: { dir, chunkFileNames: '[name].js', sourcemap: true },
+    output: { dir, chunkFileNames, sourcemap: true },
   });
 }
 
@@ -30,6 +30,14 @@ const entryPoints = await bundle(
   ['piscina', 'comlink'],
 );
 
+// Test suites start the test server again and again. Its bundle replaces what tsc has made of the file.
+const testServer = await bundle(
+  'dist/src/sim/script',
+  ['src/sim/script/test-server.ts'],
+  ['piscina', 'comlink'],
+  'test-server/[name].js',
+);
+
 // Fixtures run this file of a clone directly; only an installation would make it executable.
 chmodSync('dist/bin/oxide-etcd.js', 0o755);
 
@@ -37,7 +45,7 @@ const dashboard = await bundleDashboard();
 
 const page = await bundlePage();
 
-writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses([threads, entryPoints, dashboard, page]));
+writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses([threads, entryPoints, testServer, dashboard, page]));
 writeFileSync('dist/oxide-kv.html', renderPage(page));
 
 /** Bundles the script of the page, which contains the nodes of the store and the simulator. */

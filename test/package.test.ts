@@ -1,5 +1,6 @@
 /** What is published: its contents, its dependencies, and that it installs, imports, type-checks and runs elsewhere. */
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import {
   cpSync,
   mkdirSync,
@@ -21,6 +22,7 @@ const ROOT = fileURLToPath(new URL('..', import.meta.url));
 
 interface Manifest {
   readonly version: string;
+  readonly bin: Readonly<Record<string, string>>;
   readonly dependencies: Readonly<Record<string, string>>;
   readonly devDependencies: Readonly<Record<string, string>>;
 }
@@ -207,6 +209,23 @@ describe('the published package', () => {
     expect(run(process.execPath, [join(home, 'dist/bin/oxide-kv.js'), '--version'], folder).trim()).toBe(
       manifest.version,
     );
+  });
+
+  test.each(['SIGTERM', 'SIGINT'] as const)('runs through a link named etcd, until %s', async (signal) => {
+    const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
+    symlinkSync(join(home, manifest.bin['oxide-etcd'] ?? 'missing'), link);
+    const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
+      cwd: folder,
+    });
+    onTestFinished(() => void child.kill('SIGKILL'));
+    let log = '';
+    child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
+    await expect.poll(() => log).toContain('ready to serve client requests');
+    const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
+    expect(await health.json()).toMatchObject({ health: 'true' });
+    child.kill(signal);
+    expect(await once(child, 'exit')).toEqual([0, null]);
+    expect(readdirSync(folder)).not.toContain('data');
   });
 
   test('starts a cluster that keeps what it is told, without a native add-on', () => {
