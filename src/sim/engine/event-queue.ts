@@ -10,14 +10,17 @@ interface QueuedEvent<T> {
   readonly event: T;
 }
 
+const PRUNE_LENGTH_MIN = 1000;
+
 /** A binary heap of events. */
 export class EventQueue<T> {
-  readonly #random: Random;
-  readonly #heap: QueuedEvent<T>[] = [];
-  #firsts = 0;
+  readonly #random: Random | undefined;
+  #heap: QueuedEvent<T>[] = [];
+  #sequence = 0;
+  #pruneAtLength = PRUNE_LENGTH_MIN;
 
-  /** @param random draws the order of events at the same time */
-  constructor(random: Random) {
+  /** @param random draws the order of events at the same time; without it, they keep the order in which they were added */
+  constructor(random: Random | undefined) {
     this.#random = random;
   }
 
@@ -28,19 +31,26 @@ export class EventQueue<T> {
 
   /** All events, earliest first. */
   get inOrder(): readonly T[] {
-    return this.#heap.toSorted((a, b) => (isBefore(a, b) ? -1 : 1)).map(({ event }) => event);
+    return this.#heap.toSorted(compare).map(({ event }) => event);
   }
 
   push(atMs: number, event: T): void {
-    this.#insert({ atMs, tie: this.#random.uint32(), event });
+    this.#insert({ atMs, tie: this.#random?.uint32() ?? this.#sequence++, event });
   }
 
   /**
    * Adds an event that runs before those that `push` adds for the same time. Such events keep their order. Uses no randomness.
    */
   pushFirst(atMs: number, event: T): void {
-    this.#firsts += 1;
-    this.#insert({ atMs, tie: this.#firsts - Number.MAX_SAFE_INTEGER, event });
+    this.#insert({ atMs, tie: this.#sequence++ - Number.MAX_SAFE_INTEGER, event });
+  }
+
+  /** Drops cancelled events whenever the queue has doubled, so that a call takes little time on average. */
+  prune(isCancelled: (event: T) => boolean): void {
+    if (this.#heap.length < this.#pruneAtLength) return;
+    // A sorted array is a valid heap.
+    this.#heap = this.#heap.filter(({ event }) => !isCancelled(event)).toSorted(compare);
+    this.#pruneAtLength = Math.max(PRUNE_LENGTH_MIN, 2 * this.#heap.length);
   }
 
   #insert(queued: QueuedEvent<T>): void {
@@ -86,6 +96,10 @@ export class EventQueue<T> {
     }
     heap[i] = queued;
   }
+}
+
+function compare<T>(a: QueuedEvent<T>, b: QueuedEvent<T>): number {
+  return isBefore(a, b) ? -1 : 1;
 }
 
 function isBefore<T>(a: QueuedEvent<T>, b: QueuedEvent<T>): boolean {

@@ -47,7 +47,7 @@ export interface Arrival {
 
 /** Frames that a link keeps to replay them. */
 const REMEMBERED = 16;
-/** Between the arrivals of two frames in order. */
+/** Between the arrivals of two frames in order. A link without latency has no gap: see `Pace.isInstant`. */
 const GAP_MS = 0.001;
 
 interface SimulatedLink {
@@ -200,7 +200,7 @@ function arrivalOf(link: SimulatedLink, nowMs: number): number {
   const usual = quality.latencyMsMin + random.ratio() * quality.jitterMs;
   let atMs = Math.max(nowMs + usual * factor, link.cloggedUntilMs);
   const mayOvertake = quality.reorder > 0 && random.chance(quality.reorder);
-  if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + GAP_MS);
+  if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + (usual === 0 ? 0 : GAP_MS));
   link.lastArrivalMs = Math.max(link.lastArrivalMs, atMs);
   return atMs;
 }

@@ -44,6 +44,8 @@ export interface Pace {
   readonly timersFirst: boolean;
   /** Frames of a connection are lost when one of its ends restarts. */
   readonly dropsOldFrames: boolean;
+  /** Any number of requests may be served at one moment: its events keep their order, and cancelled timers do not pile up. */
+  readonly isInstant?: boolean;
 }
 
 /** Observes everything that happens to nodes. */
@@ -66,7 +68,15 @@ export type Answer = Reply | 'lost';
 
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
 
-type Event = FrameInFlight | { readonly kind: 'call' | 'alarm'; readonly run: () => void };
+type Event =
+  | FrameInFlight
+  | { readonly kind: 'turn'; readonly node: ScheduledNode; readonly stamp: number }
+  | { readonly kind: 'call' | 'alarm'; readonly run: () => void; readonly isCancelled?: () => boolean };
+
+function isCancelled(event: Event): boolean {
+  if (event.kind === 'turn') return event.stamp !== event.node.stamp;
+  return event.kind !== 'frame' && event.isCancelled?.() === true;
+}
 
 interface FrameInFlight extends Frame {
   readonly kind: 'frame';
@@ -78,8 +88,10 @@ interface PendingRequest extends QueuedRequest {
   readonly done: (answer: Answer) => void;
 }
 
-/** More events at one moment mean an endless loop. */
-const EVENTS_AT_ONE_TIME_MAX = 10_000;
+/** More turns at one moment, without a new request, mean an endless loop. */
+const TURNS_AT_ONE_TIME_MAX = 10_000;
+/** The least time between a turn and the timer that it sets, so that time advances even if turns take none. */
+export const TIMER_MS_MIN = 0.001;
 /** Added to deadlines, so that rounding never starts a turn too early. */
 const ROUNDING_MS = 1e-6;
 /** How long, and how many, lost frames are kept for the screen: about as long as they would have travelled. */
@@ -125,7 +137,7 @@ export class Scheduler {
   readonly #random: Random;
   readonly #pending: InFlight<PendingRequest> = new InFlight();
   #requestCount = 0;
-  #eventsNow = 0;
+  #turnsNow = 0;
   #lost: readonly Frame[] = [];
 
   /** Starts no node. The caller closes the host. */
@@ -153,7 +165,7 @@ export class Scheduler {
     this.#host = options.host;
     this.#observer = options.observer;
     this.#trace = options.trace;
-    this.#queue = new EventQueue(new Random(`${seed}/ties`));
+    this.#queue = new EventQueue(options.pace.isInstant === true ? undefined : new Random(`${seed}/ties`));
     this.#random = new Random(`${seed}/clients`);
     this.network = new Network({ nodes, seed, quality });
     for (const id of nodes) this.#nodes.add(id);
@@ -203,12 +215,13 @@ export class Scheduler {
 
   /** Schedules `run` as an event of the run. */
   after(delayMs: number, run: () => void): void {
-    this.#at(this.nowMs + delayMs, run);
+    this.#queue.push(this.nowMs + delayMs, { kind: 'call', run });
   }
 
   /** Schedules code that is not part of the run, such as a client's timer, before all events at that time. The run stays the same. */
-  alarm(delayMs: number, run: () => void): void {
-    this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'alarm', run });
+  alarm(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
+    if (this.#pace.isInstant === true) this.#queue.prune(isCancelled);
+    this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'alarm', run, isCancelled: isStopped });
   }
 
   /** Runs events up to `untilMs`, or until `isDone` holds after one. @returns whether it holds */
@@ -255,6 +268,8 @@ export class Scheduler {
     done: PendingRequest['done'] = () => undefined,
     options: SubmitOptions = { forward: true },
   ): number {
+    if (this.#pace.isInstant === true) this.#queue.prune(isCancelled);
+    this.#turnsNow = 0;
     this.#requestCount += 1;
     const pending = { id: this.#requestCount, request, options, done };
     this.after(this.#clientMs(), () => this.#arriveRequest(node, pending));
@@ -407,18 +422,14 @@ export class Scheduler {
     for (const batch of other.delayed) batch.sent = batch.sent.filter(({ to }) => to !== one.id);
   }
 
-  #at(atMs: number, run: () => void): void {
-    this.#queue.push(atMs, { kind: 'call', run });
-  }
-
   #step(): void {
     const atMs = this.#queue.nextMs;
     const event = defined(this.#queue.pop(), 'event');
-    this.#eventsNow = atMs > this.nowMs ? 0 : this.#eventsNow + 1;
-    assert(this.#eventsNow < EVENTS_AT_ONE_TIME_MAX, 'Too many events at one moment: time does not advance');
+    if (atMs > this.nowMs) this.#turnsNow = 0;
     this.nowMs = Math.max(this.nowMs, atMs);
     if (event.kind !== 'alarm') this.steps += 1;
     if (event.kind === 'frame') this.#arrive(event);
+    else if (event.kind === 'turn') this.#turn(event.node, event.stamp);
     else event.run();
     if (event.kind !== 'alarm') this.#observer.stepped?.();
   }
@@ -469,12 +480,13 @@ export class Scheduler {
     // The queued turn stays when the next one is due later: most timers are reset before they fire.
     if (turnMs >= node.turnMs) return;
     node.turnMs = turnMs;
-    const stamp = (node.stamp += 1);
-    this.#at(turnMs, () => this.#turn(node, stamp));
+    this.#queue.push(turnMs, { kind: 'turn', node, stamp: (node.stamp += 1) });
   }
 
   #turn(node: ScheduledNode, stamp: number): void {
     if (stamp !== node.stamp || !node.isUp) return;
+    this.#turnsNow += 1;
+    assert(this.#turnsNow < TURNS_AT_ONE_TIME_MAX, 'Too many turns at one moment: time does not advance');
     node.turnMs = Infinity;
     if (node.nextTurnMs(this.nowMs) > this.nowMs) return this.#schedule(node);
     this.#count(3, node.id);
@@ -521,7 +533,10 @@ export class Scheduler {
     node.config = result.seen.raft.config;
     const { turnMs, turnJitterMs } = this.#pace;
     node.busyUntilMs = this.nowMs + turnMs + node.random.ratio() * turnJitterMs + result.diskMs;
-    node.timerMs = node.clock.whenItShows(result.deadlineMs) + ROUNDING_MS;
+    node.timerMs = Math.max(
+      node.clock.whenItShows(result.deadlineMs) + ROUNDING_MS,
+      this.nowMs + TIMER_MS_MIN,
+    );
     this.#schedule(node);
     this.#observer.observed(node.id, result);
   }
