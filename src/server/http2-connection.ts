@@ -55,8 +55,11 @@ export class Http2ClientConnection implements Connection {
   check(): void {
     const { limits, nowMs } = this.#host;
     const pace = this.#pace.look();
-    if (this.#client.context.service.facts.leader !== 0) this.#leaderSeenAtMs = nowMs();
-    const isLeaderless = nowMs() - this.#leaderSeenAtMs > LEADERLESS_MS;
+    const { facts, tests } = this.#client.context.service;
+    if (facts.leader !== 0) this.#leaderSeenAtMs = nowMs();
+    // A store for tests has waited for an election on its own clock before it reports no leader.
+    const isLeaderless =
+      nowMs() - this.#leaderSeenAtMs > LEADERLESS_MS || (facts.leader === 0 && tests !== undefined);
     for (const call of this.#calls) call.check(isLeaderless);
     for (const request of this.#requests) if (request.isLate) request.fail(UNFINISHED);
     this.#client.gates.look();

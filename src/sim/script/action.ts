@@ -53,8 +53,10 @@ interface ActFields {
   /** `rate`: writes per second. Without it, the load is that of the lessons. */
   readonly workload: { readonly isOn: boolean; readonly rate?: number };
   readonly time: { readonly act: TimeAct };
-  /** Runs time at full speed for `ms`, or until the condition holds. `isSilent`: clients renew no leases meanwhile. */
-  readonly runFor: { readonly ms: number; readonly until?: Condition; readonly isSilent?: true };
+  /** Runs time at full speed for `ms`, or until the condition holds. */
+  readonly runFor: { readonly ms: number; readonly until?: Condition };
+  /** Ends a lease at once. `word`: its id, or one of its keys. */
+  readonly expire: { readonly word: string };
   /** Heals all faults and deletes all keys. Members and revisions stay. */
   readonly reset: object;
   readonly expect: { readonly condition: Condition };
@@ -109,6 +111,7 @@ export interface ActContext {
   change(change: Change): Promise<StageAnswer>;
   holds(condition: Condition): boolean;
   expect(condition: Condition): StageAnswer;
+  expire(word: string): Promise<StageAnswer>;
   undo(): Promise<StageAnswer>;
   reset(): Promise<void>;
 }
@@ -203,17 +206,18 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     isReadOnly: true,
   },
   runFor: {
-    text({ ms, until, isSilent = false }) {
+    text({ ms, until }) {
       const time = formatDuration(ms);
-      if (until === undefined) return `run ${time}${isSilent ? ' silent' : ''}`;
+      if (until === undefined) return `run ${time}`;
       return `run until ${until.text}${ms === RUN_MS_MAX ? '' : ` within ${time}`}`;
     },
-    async perform({ ms, until, isSilent = false }, stage) {
-      await stage.time.runFor(ms, () => until !== undefined && stage.holds(until), { isSilent });
+    async perform({ ms, until }, stage) {
+      await stage.time.runFor(ms, () => until !== undefined && stage.holds(until));
       return until && stage.expect(until);
     },
     isReadOnly: true,
   },
+  expire: { text: ({ word }) => `expire ${word}`, perform: ({ word }, stage) => stage.expire(word) },
   reset: { text: () => 'reset', perform: (_, stage) => stage.reset() },
   expect: {
     text: ({ condition }) => `expect ${condition.text}`,

@@ -61,6 +61,11 @@ export const COMMANDS: readonly StageCommand[] = [
   onStore('del x', 'delete a key', (text) => oneKey(text, 'delete')),
   onStore('cas x 1 2', 'set x to 2 if it is 1', compareAndSet),
   onStore('get x', 'read a key', (text) => oneKey(text, 'get')),
+  {
+    form: 'expire x',
+    does: 'end a lease, by its key or id',
+    parse: (word) => (word === '' ? undefined : { kind: 'expire', word }),
+  },
   plain('load on', 'start a load of 20 writes/s', { kind: 'workload', isOn: true }),
   plain('load off', 'end the load', { kind: 'workload', isOn: false }),
   { form: `load ${RATE_MAX}`, does: 'this many writes/s, or fewer', parse: parseLoad },
@@ -318,12 +323,9 @@ function parseLoad(rest: string): Act | undefined {
   return rate === 0 ? { kind: 'workload', isOn: false } : { kind: 'workload', isOn: true, rate };
 }
 
-/** `31m`; or `31m silent`, so that other programs renew no leases meanwhile. */
 function runFor(rest: string): Act | undefined {
-  const [length, silent] = split(rest);
-  const ms = durationOf(length);
-  if (ms === undefined || !['', 'silent'].includes(silent)) return undefined;
-  return { kind: 'runFor', ms, ...(silent === '' ? {} : { isSilent: true }) };
+  const ms = durationOf(rest);
+  return ms === undefined ? undefined : { kind: 'runFor', ms };
 }
 
 /** `until leader within 5s`. */

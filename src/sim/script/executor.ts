@@ -1,9 +1,10 @@
 /** Carries out the user's acts on a cluster, and reports the result of each. */
 import { type Clock, WORLD_CLOCK } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
+import { StoreClient } from '../../client/store-client.ts';
 import type { ShownCluster, TimeControl } from '../time-travel/api.ts';
 import type { ShownView } from '../time-travel/view.ts';
-import { defined, unreachable } from '../../lib/assert.ts';
+import { assert, defined, unreachable } from '../../lib/assert.ts';
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
 import {
@@ -23,6 +24,7 @@ import type { ClientRequest } from './client-request.ts';
 import { ClientHistory, type History, type Observed } from '../linearizability/client-history.ts';
 import { parseCommand } from './commands.ts';
 import type { Condition, ConditionResult, Situation } from './conditions.ts';
+import { expireLease } from './expire.ts';
 import { RevisionHistory } from './revision-history.ts';
 import { WriteTally } from '../linearizability/tally.ts';
 import { visitRecorder } from '../time-travel/visits.ts';
@@ -184,6 +186,14 @@ export class Stage implements ActContext {
   async reset(): Promise<void> {
     this.#fullHistory?.missedWrite();
     await (this.#testServer ?? this.cluster).reset();
+  }
+
+  async expire(word: string): Promise<StageAnswer> {
+    const client = this.#clientOf(0, { kind: 'delete' });
+    assert(client instanceof StoreClient, 'The clients of a cluster can revoke leases');
+    this.#fullHistory?.missedWrite();
+    await expireLease(word, client);
+    return { text: '' };
   }
 
   async change(change: Change): Promise<StageAnswer> {

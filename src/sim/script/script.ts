@@ -98,7 +98,7 @@ export async function nextLineAfter(act: Act, answered: Promise<unknown>): Promi
 }
 
 function hasAnswer({ kind }: Act): boolean {
-  return kind === 'request' || kind === 'change';
+  return kind === 'request' || kind === 'change' || kind === 'expire';
 }
 
 /** Reports the answer of a request as an event. */

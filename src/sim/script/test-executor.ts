@@ -52,6 +52,7 @@ const UNDONE_BY: Readonly<Record<Act['kind'], ResetStep | 'nothing to undo'>> = 
   runFor: 'time',
   compact: 'nothing to undo',
   expect: 'nothing to undo',
+  expire: 'nothing to undo',
   help: 'nothing to undo',
   reset: 'nothing to undo',
   share: 'nothing to undo',

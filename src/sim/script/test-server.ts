@@ -1,11 +1,10 @@
 /**
- * A store for the tests of programs in any language: a cluster in memory, whose time runs only while a request is pending. Scripts
+ * A store for the tests of programs in any language: a cluster in memory, whose clock keeps pace with real time. Scripts
  * (commands.ts) control its time and inject faults.
  */
 import { messageOf } from '../../lib/errors.ts';
 import { addressText } from '../../net/address.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
-import { operationIn } from '../../net/request-kinds.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 import { readScript, ScriptFailure, type ScriptLine } from './script.ts';
@@ -16,6 +15,8 @@ export interface TestStoreOptions {
   readonly nodes: number;
   /** The same seed and the same requests give the same run. */
   readonly seed: number;
+  /** Whether time is stopped at the start, and after each `reset`. Default: it runs. */
+  readonly isStopped?: boolean | undefined;
   /** Each address serves the whole cluster. Port 0 takes any free port. */
   readonly listen: readonly Pick<
     ServerSettings,
@@ -43,10 +44,17 @@ export class TestStore {
   /** Resolves once a node leads and all ports are open. @throws ListenError if a port is in use: then nothing keeps running */
   static async start(options: TestStoreOptions): Promise<TestStore> {
     const { nodes, seed } = options;
-    const cluster = await VirtualCluster.start({ nodes, seed, sleepAfterMs: 1, answersAtOnce: true });
+    const cluster = await VirtualCluster.start({
+      nodes,
+      seed,
+      sleepAfterMs: 1,
+      answersAtOnce: true,
+      isInstant: true,
+    });
     const store = new TestStore(cluster, options);
     try {
       await store.run('run until leader');
+      if (options.isStopped !== true) cluster.time.steer('run');
       await store.#listen(options);
     } catch (error) {
       await store.stop();
@@ -57,7 +65,7 @@ export class TestStore {
 
   private constructor(cluster: VirtualCluster, options: TestStoreOptions) {
     this.cluster = cluster;
-    this.#executor = new TestExecutor(cluster, { ...options, isStopped: true });
+    this.#executor = new TestExecutor(cluster, { ...options, isStopped: options.isStopped === true });
   }
 
   /** Carries out a script, if all its lines are valid. Never rejects. */
@@ -86,16 +94,13 @@ export class TestStore {
       get facts() {
         return proxy.facts;
       },
-      submit: (request, options, done) =>
-        operationIn(request)?.operation.kind === 'leaseKeepAlive'
-          ? this.cluster.keptLeases.admit(() => proxy.submit(request, options, done))
-          : proxy.submit(request, options, done),
+      submit: (request, options, done) => proxy.submit(request, options, done),
       watch: (request, options, onEvent) => proxy.watch(request, options, onEvent),
       tests: {
         name,
         advertisedUrls,
         run: (script, done) => void this.run(script).then(done),
-        keepAlive: (lease, ttlSeconds) => this.cluster.keptLeases.add(lease, 1000 * ttlSeconds),
+        every: (ms, run) => this.cluster.time.every(ms, run, false),
       },
     });
     for (const address of listen) {

@@ -83,9 +83,11 @@ export class DemoLoad {
     if (rate === 0) return;
     const ticksPerSecond = Math.min(rate, 1000 / INTERVAL_MS_MIN);
     let credit = 0;
-    this.#stop = this.#clock.every(1000 / ticksPerSecond, () => {
+    const tick = (): void => {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
-    });
+    };
+    // Nobody waits for the load, so it does not move a clock that is stopped.
+    this.#stop = this.#clock.every(1000 / ticksPerSecond, tick, false);
   }
 
   /** Resets the count of writes to what it was at `atMs`. */

@@ -89,12 +89,11 @@ export interface TimeControl extends Clock {
   /** Resolves when a step that `steer` has begun is complete or interrupted. */
   arrived(): Promise<void>;
   /**
-   * Runs for `ms` at full speed, or until `isDone`. Other programs live in real time and could not renew their leases, so the cluster does
-   * it for them, unless `isSilent`.
+   * Runs for `ms` at full speed, or until `isDone`. Requests of other programs wait until the end, as if those programs had stalled.
    *
    * @returns whether `isDone` holds
    */
-  runFor(ms: number, isDone: () => boolean, options?: { readonly isSilent?: boolean }): Promise<boolean>;
+  runFor(ms: number, isDone: () => boolean): Promise<boolean>;
   /**
    * To be called with the text of each command, before it is carried out. If the view shows the past, the run is replayed up to there and
    * branches off; the promise settles when that is done. Otherwise there is nothing to await.

@@ -105,7 +105,11 @@ export class ClusterProxy implements NodeService {
     return { ...this.#last, cluster: this.#cluster, leader, revision: this.#revision };
   }
 
-  submit(outer: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
+  submit(request: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
+    this.#options.clock.admit(() => this.#accept(request, options, done));
+  }
+
+  #accept(outer: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
     const request = this.#unmaskSession(outer);
     const recordReply = this.#options.onVisit(request);
     const onReply = (reply: Reply): void => {

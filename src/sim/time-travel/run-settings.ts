@@ -25,6 +25,8 @@ export interface RunSettings extends Pick<Beginning, 'seed' | 'eager' | 'isTrace
   readonly run: number;
   /** See `ClusterOptions`. */
   readonly sleepAfterMs?: number | undefined;
+  /** See `VirtualClusterOptions`. */
+  readonly isInstant?: boolean | undefined;
 }
 
 /** The minimum election timeout. */
@@ -49,9 +51,14 @@ const PACE: Pace = {
   timersFirst: false,
   dropsOldFrames: true,
 };
+const INSTANT_PACE: Pace = { ...PACE, turnMs: 0, turnJitterMs: 0, clientMs: 0, isInstant: true };
 
 /** The quality of a link with loss or delay. */
-export function linkQuality({ loss, delayMs }: Pick<LinkView, 'loss' | 'delayMs'>): LinkQuality {
+export function linkQuality(
+  { loss, delayMs }: Pick<LinkView, 'loss' | 'delayMs'>,
+  isInstant = false,
+): LinkQuality {
+  if (isInstant) return { ...QUALITY, loss, latencyMsMin: delayMs, jitterMs: 0 };
   return { ...QUALITY, loss, latencyMsMin: QUALITY.latencyMsMin + delayMs };
 }
 
@@ -104,6 +111,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
     singleEntries,
     extensions = EXTENSIONS,
     sleepAfterMs = 0,
+    isInstant = false,
   } = choice;
   return {
     nodes,
@@ -132,8 +140,8 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
       broken,
     },
     tuneNode: (id) => orderTimeouts(eager, id),
-    pace: PACE,
-    quality: QUALITY,
+    pace: isInstant ? INSTANT_PACE : PACE,
+    quality: linkQuality({ loss: 0, delayMs: 0 }, isInstant),
     livesBefore: (run - 1) * LIVES_MAX,
   };
 }

@@ -9,7 +9,6 @@ import { given } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
 import type { Breaker, NodeHost } from '../engine/host.ts';
 import type { Beginning, TimeAct, TimeControl, TimedCommand, VirtualAct } from './api.ts';
-import type { KeptLeases } from './kept-leases.ts';
 import type { PastViews } from './past-views.ts';
 import { BEGINNING, type Position } from './recording.ts';
 import { type RunSettings, pickChoices } from './run-settings.ts';
@@ -29,7 +28,6 @@ interface Parts {
   readonly clients: VirtualClients;
   readonly nodes: VirtualNodes;
   readonly identity: ClusterIdentity;
-  readonly keptLeases: KeptLeases;
   readonly breaker: Breaker | undefined;
   /** Replaces all nodes by new ones, for the start of the run. */
   readonly startOver: (why: string) => NodeHost;
@@ -76,8 +74,8 @@ export class TimeTravel implements TimeControl {
     this.#parts.clock.soon(call);
   }
 
-  every(ms: number, call: () => void): () => void {
-    return this.#parts.clock.every(ms, call);
+  every(ms: number, call: () => void, holds?: boolean): () => void {
+    return this.#parts.clock.every(ms, call, holds);
   }
 
   arrived(): Promise<void> {
@@ -89,11 +87,9 @@ export class TimeTravel implements TimeControl {
     this.#parts.run.act(act);
   }
 
-  runFor(ms: number, isDone: () => boolean, { isSilent = false } = {}): Promise<boolean> {
-    const { past, clock, clients, keptLeases } = this.#parts;
-    past.leave();
-    if (isSilent) return keptLeases.leapSilently(() => clock.runFor(ms, isDone));
-    return keptLeases.leap({ ms, isDone, clock, client: clients.open({}) });
+  runFor(ms: number, isDone: () => boolean): Promise<boolean> {
+    this.#parts.past.leave();
+    return this.#parts.clock.runFor(ms, isDone);
   }
 
   trace(): Trace {
@@ -115,6 +111,7 @@ export class TimeTravel implements TimeControl {
     switch (act) {
       case 'turnBack':
       case 'eventBack':
+        this.#checkRecorded();
         clock.steer('stop');
         past.back(act === 'turnBack' ? 'turn' : 'event');
         return changed();
@@ -145,6 +142,7 @@ export class TimeTravel implements TimeControl {
 
   async undo(): Promise<string> {
     const { run, past } = this.#parts;
+    this.#checkRecorded();
     const { actCount } = past.position ?? run.position;
     const command = run.commands.findLast(({ position }) => position.actCount < actCount);
     if (command === undefined) throw new OxideError('bad_request', 'there is no earlier command');
@@ -177,6 +175,7 @@ export class TimeTravel implements TimeControl {
 
   async share(): Promise<string> {
     const { run, past, identity } = this.#parts;
+    this.#checkRecorded();
     if (!identity.isNew)
       throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
     const { seed, eager, ...choices } = pickChoices(run.settings);
@@ -212,6 +211,11 @@ export class TimeTravel implements TimeControl {
   async close(): Promise<void> {
     this.#parts.run.close();
     await this.#rewinding;
+  }
+
+  #checkRecorded(): void {
+    if (this.#parts.run.settings.isInstant === true)
+      throw new OxideError('bad_request', 'this store does not record its run: use "reset" to start over');
   }
 
   #goBack(to: Position, undone?: string): Promise<void> {

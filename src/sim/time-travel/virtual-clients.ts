@@ -47,15 +47,14 @@ export class VirtualClients {
   readonly #programs: Map<PortLink, Program> = new Map();
   /** Clients for membership changes: they close when another run begins. */
   readonly #bound: Set<StoreClient> = new Set();
-  /** Unanswered requests and their callbacks. */
-  readonly #waiting: Map<number, (answer: Answer) => void> = new Map();
+  /** Unanswered requests with their callbacks and the times at which they were sent. */
+  readonly #waiting: Map<number, { readonly onAnswer: (answer: Answer) => void; readonly sentMs: number }> =
+    new Map();
   /** By running node. */
   readonly #watches: Map<number, Watches> = new Map();
   readonly #watchesAt: WatchesAt;
   readonly #onRequest: (isAnswered: boolean) => void;
   #leader = 0;
-  /** When the last request was sent. */
-  #requestedAtMs = -Infinity;
 
   /** @param onRequest called when a request that the user may want to follow is sent, and when it succeeds */
   constructor(
@@ -151,7 +150,7 @@ export class VirtualClients {
     this.#watches.clear();
     const waiting = [...this.#waiting.values()];
     this.#waiting.clear();
-    for (const onAnswer of waiting) onAnswer({ kind: 'error', code: 'unknown', message: why });
+    for (const { onAnswer } of waiting) onAnswer({ kind: 'error', code: 'unknown', message: why });
     // Their callbacks run before the clock changes to that of the new run.
     await betweenSlices();
   }
@@ -174,11 +173,10 @@ export class VirtualClients {
     const isAwaited = request.kind !== 'status' && !isOpening;
     if (isAwaited) this.#onRequest(false);
     const id = this.#run.nextRequestId;
-    this.#waiting.set(id, (answer) => {
+    this.onReply(id, (answer) => {
       if (isAwaited && answer !== 'lost' && answer.kind !== 'error') this.#onRequest(true);
       this.#time.runClientCode(() => done(answer));
     });
-    this.#requestedAtMs = this.#time.nowMs();
     this.#run.act({ kind: 'request', node, id, request, forward, ...(repeat ? { repeat } : {}) });
     this.#time.runWhileAwaited();
     return () => void this.#waiting.delete(id);
@@ -206,21 +204,23 @@ export class VirtualClients {
     this.#watches.get(node)?.advance(this.#time.nowMs());
   }
 
-  /** Calls `onAnswer` with the reply to a request in the replay of a shared run. */
+  /** Calls `onAnswer` with the reply to a request, also in the replay of a shared run. */
   onReply(id: number, onAnswer: (answer: Answer) => void): void {
-    this.#waiting.set(id, onAnswer);
+    this.#waiting.set(id, { onAnswer, sentMs: this.#time.nowMs() });
   }
 
   /** Whether a request may still get an answer. Timed-out ones do not count: a frozen node would keep time running for ever. */
   get hasPending(): boolean {
-    return this.#waiting.size > 0 && this.#time.nowMs() - this.#requestedAtMs < ANSWER_MS_MAX;
+    const sinceMs = this.#time.nowMs() - ANSWER_MS_MAX;
+    for (const { sentMs } of this.#waiting.values()) if (sentMs > sinceMs) return true;
+    return false;
   }
 
   /** Takes an answer. In a replay there may be no callback. */
   answered(id: number, answer: Answer): void {
-    const onAnswer = this.#waiting.get(id);
+    const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
-    onAnswer?.(answer);
+    waiting?.onAnswer(answer);
   }
 
   /** The client's end of a simulated connection to a node. */

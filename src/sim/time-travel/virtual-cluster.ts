@@ -25,7 +25,6 @@ import type { Beginning, MessageAct, ShownCluster, TimeControl, VisitListener, V
 import { resetCluster } from '../../cluster/calls.ts';
 import { EventStream, type News } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
-import { KeptLeases } from './kept-leases.ts';
 import { type ClusterData, createMemoryData } from './cluster-data.ts';
 import { ClusterProxy } from './cluster-proxy.ts';
 import { PastViews } from './past-views.ts';
@@ -73,6 +72,11 @@ export interface VirtualClusterOptions
   readonly isToPlay?: boolean;
   /** Stopped time advances by itself while a client waits for an answer, and does not keep the process alive. Default false. */
   readonly answersAtOnce?: boolean;
+  /**
+   * For the test server, with `answersAtOnce`. Healthy links, disks and nodes take no time, so running time keeps pace with real time
+   * however many requests are served. The run is not recorded, so it cannot be rewound. Default false.
+   */
+  readonly isInstant?: boolean;
   /** Time advances only in `runFor`, and the cluster owns no real timer, so that it uses no CPU in between. Default false. */
   readonly isManual?: boolean;
 }
@@ -99,7 +103,6 @@ export class VirtualCluster implements ShownCluster {
   readonly #events: EventStream = new EventStream(0);
   readonly #viewListeners: Listeners<ShownView> = new Listeners();
   readonly #visitListeners: Set<VisitListener> = new Set();
-  readonly keptLeases: KeptLeases = new KeptLeases();
   readonly #refresher: NodeJS.Timeout;
   #news: TurnNews = new TurnNews();
   #shownAtMs = -1;
@@ -130,8 +133,8 @@ export class VirtualCluster implements ShownCluster {
 
   private constructor(options: VirtualClusterOptions, data: ClusterData) {
     const { ids, founders, cluster, engine } = data.identity;
-    const { seed, sleepAfterMs, isTraced } = options;
-    const chosen = { ...pickChoices(options), sleepAfterMs, isTraced };
+    const { seed, sleepAfterMs, isTraced, isInstant } = options;
+    const chosen = { ...pickChoices(options), sleepAfterMs, isTraced, isInstant };
     [this.#options, this.#data] = [options, data];
     this.#host = this.#newHost(seed);
     const run = new VirtualRun({
@@ -146,6 +149,7 @@ export class VirtualCluster implements ShownCluster {
     this.#run = run;
     this.#clock = new VirtualTime({
       run,
+      isInstant,
       onChange: (isQuiet) => {
         if (isQuiet) this.#log({ atMs: this.time.nowMs(), node: 0, level: 1, ...QUIET });
         this.#show();
@@ -154,7 +158,7 @@ export class VirtualCluster implements ShownCluster {
         options.answersAtOnce === true
           ? () =>
               this.#clients.hasPending ||
-              run.isCatchingUp ||
+              (isInstant !== true && run.isCatchingUp) ||
               this.#nodes.all.some(({ state }) => state === 'starting')
           : undefined,
     });
@@ -173,7 +177,6 @@ export class VirtualCluster implements ShownCluster {
       clients: this.#clients,
       nodes: this.#nodes,
       identity: data.identity,
-      keptLeases: this.keptLeases,
       breaker: options.breaker,
       startOver: (why) => this.#startOver(why),
       arrived: (kind, text) => {
@@ -187,6 +190,7 @@ export class VirtualCluster implements ShownCluster {
       if (this.#shownAtMs !== this.time.nowMs()) this.#show();
     }, VIEW_EVERY_MS);
     if (options.answersAtOnce === true) this.#refresher.unref();
+    if (isInstant === true) clearInterval(this.#refresher);
     if (options.isManual === true) this.#stopTimers();
   }
 
@@ -408,7 +412,6 @@ export class VirtualCluster implements ShownCluster {
       cluster: this.#data.identity.cluster,
       factsOf: (id) => this.#host.node(id).node?.facts,
       onVisit: (request) => this.#visited(request),
-      keptLeases: this.keptLeases,
     });
     const { note } = this.#nodes.servers;
     if (note !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: note });
@@ -485,6 +488,7 @@ export class VirtualCluster implements ShownCluster {
   #notice(kind: TurnKind): boolean {
     this.#hasEvent ||= kind !== 'turn';
     this.#clock.notice(kind !== 'turn');
+    if (this.#options.isInstant === true) return kind === 'event';
     return this.#news.watch(kind, this.time.nowMs());
   }
 

@@ -184,7 +184,7 @@ export class VirtualRun {
 
   #do(act: VirtualAct): void {
     // First, since clients may react with further acts.
-    this.#recording.add({ position: this.position, act });
+    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, act });
     this.#actedAtMs = this.#scheduler.nowMs;
     this.#options.beforeAct(act);
     this.#perform(act);
@@ -348,7 +348,7 @@ export class VirtualRun {
     const { network } = this.#scheduler;
     if (blocked && !network.isCut(from, to)) network.cut(from, to);
     if (!blocked) network.mend(from, to);
-    network.setQuality(from, to, linkQuality(faults));
+    network.setQuality(from, to, linkQuality(faults, this.#settings.isInstant));
   }
 
   /** Selected messages, in flight or held back. */

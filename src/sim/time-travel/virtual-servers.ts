@@ -4,9 +4,7 @@ import type { NodeFacts, NodeService, NodeStatus } from '../../net/protocol.ts';
 import { NodeServer } from '../../server/node-server.ts';
 import type { ClientPortOptions } from '../../cluster/api.ts';
 import type { VisitListener } from './api.ts';
-import { operationIn } from '../../net/request-kinds.ts';
 import { ClientPorts } from '../../cluster/ports.ts';
-import type { KeptLeases } from './kept-leases.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
@@ -23,7 +21,6 @@ interface VirtualServersOptions {
   /** Undefined while the node is down. */
   readonly factsOf: (id: number) => NodeFacts | undefined;
   readonly onVisit: VisitListener;
-  readonly keptLeases: KeptLeases;
 }
 
 export class VirtualServers {
@@ -108,7 +105,7 @@ export class VirtualServers {
 /** The service behind a client port. It refuses requests while time is stopped, since there would be no reply. */
 function serviceOf(
   id: number,
-  { time, clients, cluster, factsOf, onVisit, keptLeases }: VirtualServersOptions,
+  { time, clients, cluster, factsOf, onVisit }: VirtualServersOptions,
   addresses: ReadonlyMap<number, string>,
 ): NodeService {
   const submit: NodeService['submit'] = (request, options, done) => {
@@ -126,16 +123,11 @@ function serviceOf(
       );
     });
   };
-  const admit: NodeService['submit'] = (request, options, done) => {
-    if (operationIn(request)?.operation.kind === 'leaseKeepAlive')
-      keptLeases.admit(() => submit(request, options, done));
-    else submit(request, options, done);
-  };
   return {
     get facts() {
       return factsOf(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
     },
-    submit: admit,
+    submit: (request, options, done) => time.admit(() => submit(request, options, done)),
     watch: (request, options, onEvent) =>
       clients.watch(id, request, onEvent, (read, done) => submit(read, options, done)),
   };

@@ -2,7 +2,7 @@
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setImmediate, setInterval } from 'node:timers';
 import { at, unreachable } from '../../lib/assert.ts';
-import type { Scheduler } from '../engine/scheduler.ts';
+import { type Scheduler, TIMER_MS_MIN } from '../engine/scheduler.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { TimeAct } from './api.ts';
 
@@ -12,7 +12,7 @@ const FULL_SPEED = 1000;
 const TICK_MS = 20;
 /** The longest slice of work before the event loop handles keys. */
 const SLICE_MS = 10;
-/** After the process was suspended, virtual time catches up on no more than this. */
+/** After the process was suspended, virtual time catches up on no more than this. An instant run catches up on all of it. */
 const LAG_MS_MAX = 100;
 /** A step ends after this long when nothing happens. */
 const STEP_MS_MAX = 1000;
@@ -25,9 +25,14 @@ const WAITING_MS = 100;
 /** Less than the time between any two events. */
 const JUST_MS = 1e-6;
 
+/** Events that are this close count as due now: a node that has more work asks for a turn with the shortest timer. */
+const DUE_MS = 2 * TIMER_MS_MIN;
+
 interface Call {
   readonly run: () => void;
   readonly everyMs: number;
+  /** Whether a client waits for it, so that stopped time advances by itself. */
+  readonly isAwaited: boolean;
 }
 
 type Motion = 'stopped' | 'running' | 'toTurn' | 'toEvent' | 'toGoal';
@@ -42,6 +47,9 @@ export class VirtualTime implements Clock {
   readonly #source: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
   readonly #onChange: (isQuiet: boolean) => void;
   readonly #isAwaited: (() => boolean) | undefined;
+  readonly #isInstant: boolean;
+  /** Requests of other programs that wait for {@link #admitRequests}. */
+  readonly #requests: (() => void)[] = [];
   #isAwaitedSoon = false;
   readonly #timer: NodeJS.Timeout;
   #isDue = false;
@@ -62,15 +70,18 @@ export class VirtualTime implements Clock {
   /**
    * @param options.onChange called when time starts, stops or changes its speed; `isQuiet`: a step found no event
    * @param options.isAwaited if given, stopped time advances by itself while a client waits for an answer, or this returns true
+   * @param options.isInstant see `VirtualClusterOptions`; requires `isAwaited`
    */
   constructor(options: {
     readonly run: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
     readonly onChange: (isQuiet: boolean) => void;
     readonly isAwaited?: (() => boolean) | undefined;
+    readonly isInstant?: boolean | undefined;
   }) {
     this.#source = options.run;
     this.#onChange = options.onChange;
     this.#isAwaited = options.isAwaited;
+    this.#isInstant = options.isInstant === true;
     this.#timer = setInterval(() => this.#advance(), TICK_MS);
     if (options.isAwaited !== undefined) this.#timer.unref();
   }
@@ -101,13 +112,20 @@ export class VirtualTime implements Clock {
     });
   }
 
-  every(ms: number, run: () => void): () => void {
-    const call = { run, everyMs: ms };
+  every(ms: number, run: () => void, holds = true): () => void {
+    const call = { run, everyMs: ms, isAwaited: ms < WAITING_MS && (holds || !this.#isInstant) };
     this.#calls.add(call);
     // During a replay, {@link adopt} does it at the end.
     if (!this.#source.isReplaying) this.#alarm(call);
     this.runWhileAwaited();
     return () => void this.#calls.delete(call);
+  }
+
+  /** Sends a request of another program: never during {@link runFor}, and in an instant run only when the clock is up to date. */
+  admit(send: () => void): void {
+    if (!this.#isInstant && this.#motion !== 'toGoal') return send();
+    this.#requests.push(send);
+    this.runWhileAwaited();
   }
 
   /** To be called after a replay: stops time, and registers all timers with the new scheduler. */
@@ -145,7 +163,10 @@ export class VirtualTime implements Clock {
 
   /** See `TimeControl.runFor`. */
   async runFor(ms: number, isDone: () => boolean): Promise<boolean> {
-    const untilMs = this.nowMs() + ms;
+    const runsOn = this.#isInstant && this.#motion === 'running';
+    // In an instant run nothing else moves the clock, so a lease that ends at the last moment would stay.
+    const extraMs = (runsOn ? performance.now() - this.#paidMs : 0) + (this.#isInstant ? DUE_MS : 0);
+    const untilMs = this.nowMs() + ms + extraMs;
     this.#motion = 'toGoal';
     let hasReached = isDone();
     while (!hasReached && this.#motion === 'toGoal' && this.nowMs() < untilMs) {
@@ -153,7 +174,8 @@ export class VirtualTime implements Clock {
       await betweenSlices();
       hasReached = isDone();
     }
-    if (this.#motion === 'toGoal') this.steer('stop');
+    if (this.#motion === 'toGoal') this.steer(runsOn ? 'run' : 'stop');
+    this.soon(() => this.#admitRequests());
     this.runWhileAwaited();
     return hasReached;
   }
@@ -199,8 +221,10 @@ export class VirtualTime implements Clock {
     this.#isAwaitedSoon = true;
     setImmediate(() => {
       this.#isAwaitedSoon = false;
-      const isAsked = [...this.#calls].some(({ everyMs }) => everyMs < WAITING_MS);
-      if (this.#motion !== 'stopped' || !(isAsked || isAwaited())) return;
+      if (this.#isInstant && this.#motion !== 'toGoal' && this.#serve()) return this.runWhileAwaited();
+      if (this.#motion !== 'stopped') return;
+      const isAsked = [...this.#calls].some((call) => call.isAwaited);
+      if (!isAsked && !isAwaited()) return;
       this.#advanceTo(
         this.nowMs() + WAITING_MS,
         performance.now() + SLICE_MS,
@@ -210,17 +234,35 @@ export class VirtualTime implements Clock {
     });
   }
 
+  /** Sends the waiting requests, and runs the events that are due without letting time pass. Returns whether there were any. */
+  #serve(): boolean {
+    this.#advance();
+    this.#admitRequests();
+    const scheduler = this.#scheduler;
+    const { steps } = scheduler;
+    const sliceEndMs = performance.now() + SLICE_MS;
+    while (scheduler.nextMs <= scheduler.nowMs + DUE_MS && performance.now() < sliceEndMs)
+      scheduler.run(scheduler.nextMs, () => performance.now() > sliceEndMs);
+    return scheduler.steps > steps;
+  }
+
+  #admitRequests(): void {
+    if (this.#motion !== 'toGoal') for (const send of this.#requests.splice(0)) send();
+  }
+
   get #scheduler(): Scheduler {
     return this.#source.scheduler;
   }
 
   #alarm(call: Call): void {
     const { run, everyMs } = call;
-    this.#scheduler.alarm(everyMs, () => {
-      if (!this.#calls.has(call)) return;
+    const isStopped = (): boolean => !this.#calls.has(call);
+    const fire = (): void => {
+      if (isStopped()) return;
       this.runClientCode(run);
       this.#alarm(call);
-    });
+    };
+    this.#scheduler.alarm(everyMs, fire, isStopped);
   }
 
   /** Runs until {@link notice} reports a turn or an event. */
@@ -252,7 +294,8 @@ export class VirtualTime implements Clock {
   #run(sliceEndMs: number): void {
     const nowMs = performance.now();
     const speed = Math.min(FULL_SPEED, this.speed);
-    const untilMs = this.nowMs() + speed * Math.min(LAG_MS_MAX, nowMs - this.#paidMs);
+    const untilMs =
+      this.nowMs() + speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, nowMs - this.#paidMs);
     this.#advanceTo(Math.min(untilMs, this.#holdMs), sliceEndMs, () => false);
     // Clients or the end of the slice may have interrupted it. The rest is then due at once.
     const restMs = Math.max(0, untilMs - this.nowMs()) / speed;

@@ -1,8 +1,9 @@
 /** A suite as other programs have it: the `etcd3` of npm, which knows nothing of this package, and no sleep. */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 import { packageOf } from '../../support/npm-packages.ts';
 
 /** As much of `etcd3` as is used here. */
@@ -17,7 +18,6 @@ interface Etcd3 {
   lease(ttlSeconds: number): {
     put(key: string): { value(value: string): Promise<unknown> };
     once(event: 'keepaliveSucceeded', hear: () => void): unknown;
-    release(): void;
   };
   close(): void;
 }
@@ -40,26 +40,21 @@ interface Ports {
 type Suite = Readonly<Record<string, (client: Etcd3, ports: Ports) => Promise<void>>>;
 
 const SUITE: Suite = {
-  'a lease expires, unless its client renews it': async (client, { run }) => {
-    const [lease, other] = [client.lease(1800), client.lease(1800)];
-    const renewed = [lease, other].map(
-      (each) => new Promise<void>((resolve) => void each.once('keepaliveSucceeded', resolve)),
-    );
-    await lease.put('gone').value('ann');
-    await other.put('kept').value('ben');
-    await Promise.all(renewed);
-    lease.release();
+  'a lease expires in a leap, although its client renews it': async (client, { run }) => {
+    const lease = client.lease(1800);
+    const renewed = new Promise<void>((resolve) => void lease.once('keepaliveSucceeded', resolve));
+    await lease.put('session').value('ann');
+    await renewed;
+    await run('run 29m');
+    expect(await client.get('session').string()).toBe('ann');
     await run('run 31m');
-    expect(await client.get('gone').string()).toBeNull();
-    expect(await client.get('kept').string()).toBe('ben');
-    await run('run 31m silent');
-    expect(await client.get('kept').string()).toBeNull();
+    expect(await client.get('session').string()).toBeNull();
   },
 
   'a lock is free once its holder has stalled': async (client, { run }) => {
     await client.lock('job').ttl(60).acquire();
     await expect(client.lock('job').ttl(60).acquire()).rejects.toThrow(/lock/i);
-    await run('run 2m silent');
+    await run('run 2m');
     await client.lock('job').ttl(60).acquire();
   },
 
@@ -104,4 +99,22 @@ test('leases, leaders and partitions of a suite for etcd need no sleep, and two 
   const first = await runSuite();
   expect(first).toHaveLength(Object.keys(SUITE).length);
   expect(await runSuite()).toEqual(first);
+}, 120_000);
+
+test('a lease of five seconds with keep-alive survives 10,000 puts, and the clock keeps pace with real time', async () => {
+  const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
+  const [realMs, storeMs] = [performance.now(), store.cluster.time.nowMs()];
+  await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '5' });
+  const stream = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
+  const renewing = setInterval(() => stream.send({ ID: '7' }), 5000 / 3);
+  onTestFinished(async () => {
+    clearInterval(renewing);
+    client.close();
+    await store.stop();
+  });
+  for (let i = 0; i < 10_000; i++)
+    expect((await client.call('/etcdserverpb.KV/Put', { key: 'YQ==', lease: '7' })).code).toBe(0);
+  // Load on the machine cannot break this: it only makes the real time longer.
+  expect(store.cluster.time.nowMs() - storeMs).toBeLessThan(performance.now() - realMs + 1000);
 }, 120_000);

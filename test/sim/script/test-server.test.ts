@@ -14,7 +14,12 @@ let clients: GrpcClient[];
 
 beforeEach(async () => {
   clients = [];
-  store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  store = await TestStore.start({
+    nodes: 3,
+    seed: 1,
+    isStopped: true,
+    listen: [{ host: '127.0.0.1', port: 0 }],
+  });
 });
 afterEach(async () => {
   for (const client of clients) client.close();
@@ -45,55 +50,6 @@ async function countOf(client: GrpcClient, key: string): Promise<unknown> {
   const { answers } = await client.call(`${KV}/Range`, { key: coded(key) });
   return answers.map((answer) => Object(answer).count ?? '0').join();
 }
-
-test('a lease of half an hour expires when a command says so, and not before', async () => {
-  const client = connectTo();
-  const { answers } = await client.call(`${LEASE}/LeaseGrant`, { TTL: '1800' });
-  await put(client, 'session', Object(at(answers, 0)).ID);
-  expect(await run('run 29m')).toBe('200 ok');
-  expect(await countOf(client, 'session')).toBe('1');
-  expect(await run('run 2m')).toBe('200 ok');
-  expect(await countOf(client, 'session')).toBe('0');
-});
-
-test('a lease with an open keep-alive stream lives on while time leaps, unless its client is to be silent', async () => {
-  const client = connectTo();
-  const { answers } = await client.call(`${LEASE}/LeaseGrant`, { TTL: '60' });
-  const { ID } = Object(at(answers, 0));
-  await put(client, 'session', ID);
-  const stream = client.open(`${LEASE}/LeaseKeepAlive`);
-  stream.send({ ID });
-  await until('it is renewed', () => stream.answers.length === 1);
-  expect(await run('run 5m')).toBe('200 ok');
-  expect(await countOf(client, 'session')).toBe('1');
-  expect(await run('run 2m silent')).toBe('200 ok');
-  expect(await countOf(client, 'session')).toBe('0');
-  // Once the stream is closed, nobody renews.
-  await put(
-    client,
-    'other',
-    Object(at((await client.call(`${LEASE}/LeaseGrant`, { TTL: '60', ID: '7' })).answers, 0)).ID,
-  );
-  const second = client.open(`${LEASE}/LeaseKeepAlive`);
-  second.send({ ID: '7' });
-  second.stream.end();
-  await second.outcome;
-  await run('run 2m');
-  expect(await countOf(client, 'other')).toBe('0');
-});
-
-test('no renewal arrives while time leaps silently', async () => {
-  const client = connectTo();
-  await client.call(`${LEASE}/LeaseGrant`, { TTL: '60', ID: '7' });
-  await put(client, 'session', '7');
-  const stream = client.open(`${LEASE}/LeaseKeepAlive`);
-  // With a node down, the leap takes long enough for renewals.
-  await run('crash n3\nrun until leader');
-  const renewing = setInterval(() => stream.send({ ID: '7' }), 5);
-  expect(await run('run 2m silent')).toBe('200 ok');
-  clearInterval(renewing);
-  expect(await countOf(client, 'session')).toBe('0');
-});
 
 test('reset gives the next test an empty store without faults', async () => {
   const client = connectTo();

@@ -1,0 +1,136 @@
+/** The clock of the test server, and the leases that depend on it. */
+import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
+import { at } from '../../../src/lib/assert.ts';
+import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { until } from '../../cluster/support.ts';
+import { GrpcClient } from '../../server/etcd/grpc-client.ts';
+
+const KV = '/etcdserverpb.KV';
+const LEASE = '/etcdserverpb.Lease';
+
+let store: TestStore;
+let client: GrpcClient;
+
+beforeAll(async () => {
+  store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+});
+afterAll(() => store.stop());
+beforeEach(async () => {
+  await run('reset\nstop');
+  client = new GrpcClient(Number(at(store.addresses, 0).split(':')[1]));
+});
+afterEach(() => client.close());
+
+async function run(script: string): Promise<void> {
+  expect(await store.run(script)).toMatchObject({ kind: 'ok' });
+}
+
+function encode(text: string): string {
+  return Buffer.from(text).toString('base64');
+}
+
+async function put(key: string, lease = '0'): Promise<void> {
+  expect(await client.call(`${KV}/Put`, { key: encode(key), lease })).toMatchObject({ code: 0 });
+}
+
+async function register(key: string, id: string, ttlSeconds: number): Promise<void> {
+  await client.call(`${LEASE}/LeaseGrant`, { ID: id, TTL: String(ttlSeconds) });
+  await put(key, id);
+}
+
+async function has(key: string): Promise<boolean> {
+  const { answers } = await client.call(`${KV}/Range`, { key: encode(key) });
+  return Object(at(answers, 0)).count === '1';
+}
+
+test('time runs by default and after a reset, so a lease expires by itself', async () => {
+  await run('reset');
+  await register('session', '7', 2);
+  await run('run 1900ms');
+  await expect.poll(() => has('session'), { timeout: 10_000 }).toBe(false);
+});
+
+test.each(['run', 'stop'])('a leap leaves the clock as "%s" has set it', async (command) => {
+  await run(`${command}\nrun 62m\nrun until leader`);
+  expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
+});
+
+test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
+  'requests do not move a stopped clock after "%s"',
+  async (fault) => {
+    await run(`transfer n1\n${fault}`);
+    await put('first');
+    const beforeMs = store.cluster.time.nowMs();
+    for (let i = 0; i < 20; i++) await Promise.all([put('a'), put('b'), has('a')]);
+    expect(store.cluster.time.nowMs() - beforeMs).toBeLessThan(1);
+    await run('load off');
+  },
+);
+
+test('a request that needs an election moves a stopped clock until it is answered', async () => {
+  await register('session', '7', 5);
+  await run('crash leader');
+  const beforeMs = store.cluster.time.nowMs();
+  expect(await has('session')).toBe(true);
+  expect(store.cluster.time.nowMs()).toBeGreaterThan(beforeMs);
+  expect(store.cluster.view().time?.isRunning).toBe(false);
+});
+
+test('a lease expires after exactly its time, although its stream is open', async () => {
+  await register('session', '7', 1800);
+  const stream = client.open(`${LEASE}/LeaseKeepAlive`);
+  stream.send({ ID: '7' });
+  await until('it is renewed', () => stream.answers.length === 1);
+  await run('run 29m59.999s');
+  expect(await has('session')).toBe(true);
+  await run('run 1ms');
+  expect(await has('session')).toBe(false);
+});
+
+test('a renewal that arrives during a leap is answered after it', async () => {
+  await register('session', '7', 3600);
+  const stream = client.open(`${LEASE}/LeaseKeepAlive`);
+  // With a node down, the leap takes long enough for the renewal to arrive.
+  await run('transfer n1\ncrash n3');
+  const stop = store.cluster.time.every(1000, () => {
+    stop();
+    stream.send({ ID: '7' });
+  });
+  await run('run 1m');
+  await until('it is renewed', () => stream.answers.length === 1);
+  const { answers } = await client.call(`${LEASE}/LeaseTimeToLive`, { ID: '7' });
+  expect(answers).toMatchObject([{ TTL: '3600' }]);
+});
+
+test('progress notifications follow the clock of the store', async () => {
+  const watch = client.open('/etcdserverpb.Watch/Watch');
+  watch.send({ create_request: { key: encode('a'), progress_notify: true } });
+  await until('it has begun', () => watch.answers.length === 1);
+  await run('run 31m');
+  await until('it has three notifications', () => watch.answers.length === 4);
+});
+
+test.each([
+  ['schlüssel 1', '77'],
+  ['77', '77'],
+  ['4d', '77'],
+  ['0x4D', '77'],
+  ['0000000000000010', '16'],
+  ['1234567812345678', '1311768465173141112'],
+  ['1234567812345678', '1234567812345678'],
+  ['-5', '-5'],
+])('"expire %s" ends lease %s and no other', async (word, id) => {
+  await register('schlüssel 1', id, 60);
+  await register('other', '10', 60);
+  await run(`expire ${word}`);
+  expect([await has('schlüssel 1'), await has('other')]).toEqual([false, true]);
+});
+
+test('expire prefers a key to an id, and changes nothing if it finds no lease', async () => {
+  await register('session', '16', 60);
+  await put('16');
+  expect((await store.run('expire 16')).text).toMatch(/key "16" has no lease/);
+  for (const word of ['10', '0', 'missing', '9999999999999999999'])
+    expect((await store.run(`expire ${word}`)).text).toContain(`no key or lease "${word}"`);
+  expect(await has('session')).toBe(true);
+});
