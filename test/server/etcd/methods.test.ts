@@ -200,12 +200,12 @@ const CALLS: readonly Case[] = [
   ],
   ['Maintenance/Alarm', '/maintenance/alarm', { action: 'GET' }, { header: header() }],
   ['Maintenance/Defragment', '/maintenance/defragment', {}, {}],
-  [
-    'Maintenance/HashKV',
+  ...['Maintenance/Hash', 'Maintenance/HashKV'].map((name): Case => [
+    name,
     '/maintenance/hash',
     {},
     { header: header(), hash: 1_848_723_582, compact_revision: '-1' },
-  ],
+  ]),
   ['Maintenance/MoveLeader', '/maintenance/transfer-leadership', { targetID: 3 }, { header: header() }],
   [
     'Maintenance/MoveLeader',
