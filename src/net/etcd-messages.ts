@@ -207,7 +207,12 @@ export const MemberRequest = message({ ID: uid64 });
 export const MemberUpdateRequest = message({ ID: uid64, peerURLs: listOf(line, ITEMS_MAX) });
 
 const alarm = oneOf('NONE', 'NOSPACE', 'CORRUPT');
-/** The alarms of nodes. */
+/** Lists, raises or clears the alarms of nodes. */
+export const AlarmRequest = message({
+  action: oneOf('GET', 'ACTIVATE', 'DEACTIVATE'),
+  memberID: uid64,
+  alarm,
+});
 export const AlarmResponse = message({ header, alarms: listOf(objectOf({ memberID: uid64, alarm })) });
 /** The status of a node. */
 export const StatusResponse = message({

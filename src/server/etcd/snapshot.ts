@@ -25,7 +25,7 @@ const STALLED = new EtcdError(
 );
 const IN_VIRTUAL_TIME = new EtcdError(
   'unimplemented',
-  'a store in virtual time cannot stream a snapshot: use "oxide-kv export"',
+  'the demo cannot stream a snapshot: use "oxide-kv export"',
 );
 
 /** One call of `Snapshot`. */

@@ -11,6 +11,7 @@ import { operationIn } from '../../net/request-kinds.ts';
 const REQUESTS_MAX = 100_000;
 const FAILED = failed('unavailable', 'the test has failed this request, which had no effect');
 const LOST = failed('unknown', 'The test has dropped the response: the write may or may not have happened');
+const NO_SPACE = failed('storage_full', 'The alarm NOSPACE is raised: run "etcdctl alarm disarm"');
 
 /** A fault for the next `count` requests. With a `prefix`, only requests count that may touch a key with it. */
 export type RequestFault = { readonly count: number; readonly prefix: string } & (
@@ -19,6 +20,8 @@ export type RequestFault = { readonly count: number; readonly prefix: string } &
 );
 
 export class RequestFaults {
+  /** See `TestControls.noSpaceAlarms`. */
+  readonly noSpaceAlarms: Set<bigint> = new Set();
   readonly #clock: Clock;
   /** The faults that wait, oldest first, with the number of requests that each has left. */
   readonly #waiting: Map<RequestFault, number> = new Map();
@@ -46,12 +49,15 @@ export class RequestFaults {
   /** Removes all faults. Delayed requests fail, so that they cannot write into the next test. */
   clear(): void {
     this.#waiting.clear();
+    this.noSpaceAlarms.clear();
     for (const fail of this.#delayed) fail();
   }
 
   /** Returns a `submit` that gives each request the oldest fault that matches it. */
   wrap(service: NodeService): NodeService['submit'] {
     return (request, options, onReply) => {
+      if (this.noSpaceAlarms.size > 0 && needsSpace(operationIn(request)?.operation))
+        return onReply(NO_SPACE);
       const writeCount = request.kind === 'write' ? 1 : 0;
       this.#pendingWriteCount += writeCount;
       const done = (reply: Reply): void => {
@@ -116,4 +122,10 @@ function listRanges(call: Operation | Query): readonly KeyRange[] {
     ];
   if ('range' in call) return [call.range];
   return 'key' in call ? [keyOnly(call.key)] : [];
+}
+
+/** Whether a call may add data. As in etcd, a put in either branch of a transaction counts. */
+function needsSpace(call: Operation | Query | undefined): boolean {
+  if (call?.kind === 'txn') return [...call.success, ...call.failure].some(needsSpace);
+  return call?.kind === 'put' || call?.kind === 'leaseGrant';
 }

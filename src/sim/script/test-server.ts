@@ -96,9 +96,11 @@ export class TestStore {
       },
       submit: (request, options, done) => proxy.submit(request, options, done),
       watch: (request, options, onEvent) => proxy.watch(request, options, onEvent),
+      backup: proxy.backup?.bind(proxy),
       tests: {
         name,
         advertisedUrls,
+        noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
         run: (script, done) => void this.run(script).then(done),
         every: (ms, run) => this.cluster.time.every(ms, run, false),
       },

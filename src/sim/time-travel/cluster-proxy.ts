@@ -6,6 +6,7 @@ import { lacksSession, tagCommand } from '../../kv/command-codec.ts';
 import type { HistoryPosition } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
 import {
+  type Backup,
   ENDED_WATCH,
   type NodeFacts,
   type NodeService,
@@ -49,6 +50,8 @@ interface ProxyOptions {
   readonly listWorking: () => readonly NodeFacts[];
   /** Whether all nodes have lost their data, so that the revisions will start over. */
   readonly isWiped: () => boolean;
+  /** Begins a backup at a node. It returns undefined if the node is down. */
+  readonly openBackup: (node: number) => Backup | undefined;
   readonly onVisit: VisitListener;
 }
 
@@ -143,6 +146,13 @@ export class ClusterProxy implements NodeService {
         watch.source.cancel();
       },
     };
+  }
+
+  /** Like a watch, a backup only reads the state of a node, so it is not an event of the run. */
+  backup(): Backup {
+    const node = this.#selectNode();
+    const backup = node === 0 ? undefined : this.#options.openBackup(node);
+    return backup ?? { next: () => ALL_DOWN, close: () => undefined };
   }
 
   /** Moves requests and watches to the leader. To be called after each event of the cluster. */

@@ -324,6 +324,7 @@ export class VirtualCluster implements ShownCluster {
         this.#run.scheduler.up
           .filter(({ pausedUntilMs, seen }) => pausedUntilMs !== Infinity && seen?.storage !== 'failed')
           .flatMap(({ id }) => this.#host.node(id).node?.facts ?? []),
+      openBackup: (id) => this.#host.node(id).node?.backup(),
       isWiped: () => this.#nodes.all.every(({ isWiped, state }) => isWiped && state === 'crashed'),
       onVisit: (request) => this.#visited(request),
     });

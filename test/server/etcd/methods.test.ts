@@ -199,6 +199,12 @@ const CALLS: readonly Case[] = [
     expect.objectContaining({ header: header(), version: '3.5.21', leader: '2', dbSize: '142' }),
   ],
   ['Maintenance/Alarm', '/maintenance/alarm', { action: 'GET' }, { header: header() }],
+  [
+    'Maintenance/Alarm',
+    '/maintenance/alarm',
+    { action: 'ACTIVATE', alarm: 'NOSPACE' },
+    [12, 'only the alarm NOSPACE can be raised, and only in the test server: start "oxide-etcd"'],
+  ],
   ['Maintenance/Defragment', '/maintenance/defragment', {}, {}],
   ...['Maintenance/Hash', 'Maintenance/HashKV'].map((name): Case => [
     name,

@@ -115,7 +115,7 @@ test('while the client reads nothing, nothing more is made', async () => {
   await expect.poll(() => backup.isClosed).toBe(true);
 });
 
-test('a store in virtual time says what to do instead', async () => {
+test('a node of the demo says what to do instead', async () => {
   await serve();
   const { code, message } = await client.call(PATH, {});
   expect([code, message]).toEqual([12, expect.stringContaining('oxide-kv export')]);

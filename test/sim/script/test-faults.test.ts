@@ -302,3 +302,42 @@ describe('reset', () => {
     await until('it has ended', () => 'compact_revision' in Object(watch.answers.at(-1)));
   });
 });
+
+test('the alarm NOSPACE rejects all that adds data, until the last one is cleared or the store is reset', async () => {
+  const alarm = async (action: string, memberID = '0'): Promise<unknown> =>
+    Object(at((await call('Maintenance/Alarm', { action, memberID, alarm: 'NOSPACE' })).answers, 0)).alarms;
+  const key = encode('a');
+  await put('a');
+  await alarm('ACTIVATE');
+  expect(await alarm('ACTIVATE', '2')).toEqual([{ memberID: '2', alarm: 'NOSPACE' }]);
+  expect(await alarm('GET')).toHaveLength(2);
+  expect(await alarm('DEACTIVATE')).toEqual([{ alarm: 'NOSPACE' }]);
+  expect(await alarm('DEACTIVATE')).toBeUndefined();
+  const rejected = await Promise.all([
+    put('a'),
+    call('KV/Txn', { failure: [{ request_txn: { success: [{ request_put: { key } }] } }] }),
+    call('Lease/LeaseGrant', { TTL: '60' }),
+  ]);
+  expect(rejected.map(({ message }) => message)).toEqual(
+    Array(3).fill('etcdserver: mvcc: database space exceeded'),
+  );
+  expect(await readVersion('a')).toBe(1);
+  await call('KV/DeleteRange', { key });
+  expect(await readVersion('a')).toBe(0);
+  await alarm('DEACTIVATE', '2');
+  await put('a');
+  expect(await readVersion('a')).toBe(1);
+  await alarm('ACTIVATE');
+  await run('reset');
+  expect(await alarm('GET')).toBeUndefined();
+});
+
+test('a snapshot has the keys while a node is down, and fails when all are', async () => {
+  await put('key in a snapshot');
+  await run('crash n1');
+  const { answers } = await call('Maintenance/Snapshot', {});
+  const file = Buffer.concat(answers.map((part) => Buffer.from(Object(part).blob, 'base64')));
+  expect(file.includes('key in a snapshot')).toBe(true);
+  await run('crash n2\ncrash n3');
+  expect(await call('Maintenance/Snapshot', {})).toMatchObject({ code: UNAVAILABLE });
+});

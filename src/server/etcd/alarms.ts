@@ -1,0 +1,35 @@
+/**
+ * etcd's `Alarm`. A node raises no alarms: `Status` and `/readyz` report its problems, and it accepts writes again by itself when
+ * its disk has room. The test server lets clients raise `NOSPACE`, so that they can test how they handle a full store.
+ */
+import { EtcdError } from '../../net/etcd-errors.ts';
+import * as m from '../../net/etcd-messages.ts';
+import { answer, unary } from './context.ts';
+import { TOO_MANY_REQUESTS } from './errors.ts';
+
+/** As in etcd, an alarm may name any member id, so their number needs a limit. */
+const ALARMS_MAX = 1024;
+const CANNOT_RAISE = new EtcdError(
+  'unimplemented',
+  'only the alarm NOSPACE can be raised, and only in the test server: start "oxide-etcd"',
+);
+
+/** Lists the alarms, or raises or clears one and answers with it. */
+export const Alarm = unary(
+  m.AlarmRequest,
+  m.AlarmResponse,
+  (context, { action, memberID, alarm }, output) => {
+    const raised = context.service.tests?.noSpaceAlarms;
+    let members: readonly bigint[] = [];
+    if (action === 'ACTIVATE') {
+      if (raised === undefined || alarm !== 'NOSPACE') throw CANNOT_RAISE;
+      if (raised.size >= ALARMS_MAX) throw TOO_MANY_REQUESTS;
+      raised.add(memberID);
+      members = [memberID];
+    } else if (action === 'DEACTIVATE') {
+      if (alarm === 'NOSPACE' && raised?.delete(memberID) === true) members = [memberID];
+    } else if (alarm === 'NONE' || alarm === 'NOSPACE') members = [...(raised ?? [])];
+    const alarms = members.map((id) => ({ memberID: id, alarm: 'NOSPACE' as const }));
+    answer(output, { header: context.header(), alarms });
+  },
+);
