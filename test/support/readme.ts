@@ -20,6 +20,7 @@ const FOLDERS = [
   'server',
   'sim/harness',
   'sim/fuzz',
+  'sim/script',
 ];
 
 /** A page by its path in the repository. */
