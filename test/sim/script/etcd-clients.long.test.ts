@@ -1,13 +1,17 @@
-/** Runs the faulty and the correct programs of etcd-clients.go, which use etcd's own Go client, against the built `oxide-etcd`. */
+/**
+ * Runs real clients of etcd against the built `oxide-etcd`: the etcdctl sessions of the guide, and the faulty and the correct programs of
+ * etcd-clients.go.
+ */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cli } from '../../cli/processes.ts';
 import { freePorts } from '../../support/ports.ts';
-import { ROOT, run } from '../../support/readme.ts';
+import { ROOT, blocks, pageAt, run } from '../../support/readme.ts';
 import { requirePrograms, skipBecause } from '../../support/requirements.ts';
 
+const SOURCE = 'test/sim/script/etcd-clients.go';
 /** Debian installs the sources of Go libraries here. */
 const GOPATH = '/usr/share/gocode';
 const RUNS = Array.from({ length: 10 }, (_, index) => index);
@@ -24,35 +28,46 @@ const requirements = existsSync(join(GOPATH, 'src/go.etcd.io/etcd/clientv3'))
   ? requirePrograms('go')
   : skipBecause('not installed: golang-etcd-server-dev');
 
+let folder: string;
+let address: string;
+let server: Cli;
+
+beforeAll(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-clients-'));
+  address = `127.0.0.1:${await freePorts(1)}`;
+  const words = [join(ROOT, 'dist/bin/oxide-etcd.js'), `--listen-client-urls=http://${address}`, '--log-outputs=stdout'];
+  server = new Cli(words, { program: process.execPath });
+  await server.printed(/ready to serve client requests/);
+}, 60_000);
+
+afterAll(async () => {
+  await server.stop();
+  rmSync(folder, { recursive: true, force: true });
+});
+
+test('the sessions of the guide print what it says', requirePrograms('etcdctl', 'curl'), async () => {
+  const steps = blocks('etcd').join('').split(/^\$ /m).slice(1);
+  expect(steps.length).toBeGreaterThan(15);
+  for (const step of steps) {
+    const [command = '', ...lines] = step.split('\n');
+    const words = ['-ec', command.replace('localhost:2379', address)];
+    const printed = await run(words, folder, { binary: 'sh', env: { ETCDCTL_ENDPOINTS: address } });
+    expect(printed, command).toBe(lines.join('\n'));
+  }
+});
+
+test('the Go excerpts of the guide are from the programs', () => {
+  const unindent = (code: string): string => code.replaceAll(/^\t+/gm, '');
+  expect(blocks('excerpt')).not.toEqual([]);
+  for (const excerpt of blocks('excerpt')) expect(unindent(pageAt(SOURCE))).toContain(unindent(excerpt));
+});
+
 describe("etcd's Go client", requirements, () => {
-  let folder: string;
-  let address: string;
-  let server: Cli | undefined;
-
   beforeAll(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'oxide-kv-go-'));
-    const source = join(ROOT, 'test/sim/script/etcd-clients.go');
     const env = { GOPATH, GO111MODULE: 'off', GOGC: '400' };
-    const build = new Cli(['build', ...BUILD_FLAGS, '-o', folder, source], { program: 'go', env });
+    const build = new Cli(['build', ...BUILD_FLAGS, '-o', folder, join(ROOT, SOURCE)], { program: 'go', env });
     expect(await build.finished).toMatchObject({ end: 0, err: '' });
-
-    address = `127.0.0.1:${await freePorts(1)}`;
-    const started = new Cli(
-      [join(ROOT, 'dist/bin/oxide-etcd.js'), `--listen-client-urls=http://${address}`],
-      {
-        program: process.execPath,
-      },
-    );
-    server = started;
-    await expect
-      .poll(() => started.out + started.err, { timeout: 40_000 })
-      .toContain('ready to serve client requests');
   }, 240_000);
-
-  afterAll(async () => {
-    await server?.stop();
-    rmSync(folder, { recursive: true, force: true });
-  });
 
   /** Runs the test of one version of a program with a key of its own, and returns the verdict. */
   function runProgram(name: string, version: string, index: number): Promise<string> {
