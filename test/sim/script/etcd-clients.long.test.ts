@@ -35,7 +35,11 @@ let server: Cli;
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-clients-'));
   address = `127.0.0.1:${await freePorts(1)}`;
-  const words = [join(ROOT, 'dist/bin/oxide-etcd.js'), `--listen-client-urls=http://${address}`, '--log-outputs=stdout'];
+  const words = [
+    join(ROOT, 'dist/bin/oxide-etcd.js'),
+    `--listen-client-urls=http://${address}`,
+    '--log-outputs=stdout',
+  ];
   server = new Cli(words, { program: process.execPath });
   await server.printed(/ready to serve client requests/);
 }, 60_000);
@@ -65,7 +69,10 @@ test('the Go excerpts of the guide are from the programs', () => {
 describe("etcd's Go client", requirements, () => {
   beforeAll(async () => {
     const env = { GOPATH, GO111MODULE: 'off', GOGC: '400' };
-    const build = new Cli(['build', ...BUILD_FLAGS, '-o', folder, join(ROOT, SOURCE)], { program: 'go', env });
+    const build = new Cli(['build', ...BUILD_FLAGS, '-o', folder, join(ROOT, SOURCE)], {
+      program: 'go',
+      env,
+    });
     expect(await build.finished).toMatchObject({ end: 0, err: '' });
   }, 240_000);
 
