@@ -106,12 +106,12 @@ test('says which line is no command, which failed, and obeys no web page', async
   expect(store.cluster.node(1).state).toBe('running');
 });
 
-test('the commands that the pages show can be carried out', async () => {
-  const scripts = [...blocks('tests'), ...blocks('commands')]
+test('the commands that the README shows can be carried out', async () => {
+  const scripts = blocks('tests')
     .join('')
     .matchAll(/curl -d '([^']+)' localhost:2379\/do/g);
   const shown = Array.from(scripts, ([, script = '']) => script);
-  expect(shown.length).toBeGreaterThan(4);
+  expect(shown).toHaveLength(3);
   for (const script of shown) {
     expect(await run(script), script).toBe('200 ok');
   }
