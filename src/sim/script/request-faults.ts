@@ -108,7 +108,7 @@ export class RequestFaults {
       then();
     };
     const fail = (): void => end(() => done(FAILED));
-    const stop = this.#clock.every(delayMs, () => end(submit));
+    const stop = this.#clock.every(delayMs, () => end(submit), false);
     this.#delayed.add(fail);
   }
 }
