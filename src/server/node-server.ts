@@ -118,19 +118,19 @@ export class NodeServer {
   }
 
   /** Closes the port. Pending requests have `lingerMs` for their replies, then connections are reset. Idempotent. */
-  close(): Promise<void> {
-    this.#closing ??= this.#close();
+  close(lingerMs: number = this.#host.limits.lingerMs): Promise<void> {
+    this.#closing ??= this.#close(lingerMs);
     return this.#closing;
   }
 
-  async #close(): Promise<void> {
+  async #close(lingerMs: number): Promise<void> {
     const portClosed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     const emptied = new Promise<void>((resolve) => (this.#onEmpty = resolve));
     this.#resolveIfEmpty();
     for (const connection of this.#connections.keys()) connection.finish();
     const lastCall = setTimeout(() => {
       for (const connection of [...this.#connections.keys(), ...this.#refused]) connection.destroy();
-    }, this.#host.limits.lingerMs);
+    }, lingerMs);
     await Promise.all([portClosed, emptied, ...this.#probes.map((probes) => probes.close())]);
     clearTimeout(lastCall);
     clearInterval(this.#sweep);

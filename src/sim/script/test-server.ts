@@ -29,7 +29,7 @@ export interface TestStoreOptions {
 }
 
 /** The store stops without a long wait for the responses to its last requests. */
-const LIMITS = { lingerMs: 100 };
+const LINGER_MS = 100;
 
 /** Keeps its ports open until {@link stop}. */
 export class TestStore {
@@ -83,7 +83,7 @@ export class TestStore {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#servers.map((server) => server.close()));
+    await Promise.all(this.#servers.map((server) => server.close(LINGER_MS)));
     await this.#executor.close();
     await this.cluster.stop();
   }
@@ -106,7 +106,7 @@ export class TestStore {
       },
     });
     for (const address of listen) {
-      const server = await NodeServer.listen({ ...address, service, forward: true, limits: LIMITS });
+      const server = await NodeServer.listen({ ...address, service, forward: true });
       this.#servers.push(server);
       this.addresses.push(addressText({ host: address.host, port: server.port }));
     }

@@ -120,7 +120,8 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
       seed: runSeed(seed),
       raft: {
         electionMs: ELECTION_MS,
-        heartbeatMs: 50,
+        // As in etcd. While a node is down the others never quiesce, and heartbeats are all that an idle server or a leap costs.
+        heartbeatMs: isInstant ? 100 : 50,
         quiesceAfterMs: sleepAfterMs,
         noop: choice.omitsNoop !== true,
         preVote: extensions.includes('pre-vote'),

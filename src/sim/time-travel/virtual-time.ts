@@ -10,6 +10,8 @@ const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
 /** Stands for full speed: faster than any machine. */
 const FULL_SPEED = 1000;
 const TICK_MS = 20;
+/** An instant run draws no screen, and each tick costs CPU while it is idle. Requests do not wait for a tick. */
+const INSTANT_TICK_MS = 50;
 /** The longest slice of work before the event loop handles keys. */
 const SLICE_MS = 10;
 /** After the process was suspended, virtual time catches up on no more than this. An instant run catches up on all of it. */
@@ -82,7 +84,7 @@ export class VirtualTime implements Clock {
     this.#onChange = options.onChange;
     this.#isAwaited = options.isAwaited;
     this.#isInstant = options.isInstant === true;
-    this.#timer = setInterval(() => this.#advance(), TICK_MS);
+    this.#timer = setInterval(() => this.#advance(), this.#isInstant ? INSTANT_TICK_MS : TICK_MS);
     if (options.isAwaited !== undefined) this.#timer.unref();
   }
 
@@ -116,7 +118,7 @@ export class VirtualTime implements Clock {
     const call = { run, everyMs: ms, isAwaited: ms < WAITING_MS && (holds || !this.#isInstant) };
     this.#calls.add(call);
     // During a replay, {@link adopt} does it at the end.
-    if (!this.#source.isReplaying) this.#alarm(call);
+    if (!this.#source.isReplaying) this.#alarm(call, this.#lagMs);
     this.runWhileAwaited();
     return () => void this.#calls.delete(call);
   }
@@ -165,8 +167,7 @@ export class VirtualTime implements Clock {
   async runFor(ms: number, isDone: () => boolean): Promise<boolean> {
     const runsOn = this.#isInstant && this.#motion === 'running';
     // In an instant run nothing else moves the clock, so a lease that ends at the last moment would stay.
-    const extraMs = (runsOn ? performance.now() - this.#paidMs : 0) + (this.#isInstant ? DUE_MS : 0);
-    const untilMs = this.nowMs() + ms + extraMs;
+    const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_MS : 0);
     this.#motion = 'toGoal';
     let hasReached = isDone();
     while (!hasReached && this.#motion === 'toGoal' && this.nowMs() < untilMs) {
@@ -250,11 +251,16 @@ export class VirtualTime implements Clock {
     if (this.#motion !== 'toGoal') for (const send of this.#requests.splice(0)) send();
   }
 
+  /** How far an instant run is behind real time between two ticks. A wait that begins now must not be shorter by that. */
+  get #lagMs(): number {
+    return this.#isInstant && this.#motion === 'running' ? performance.now() - this.#paidMs : 0;
+  }
+
   get #scheduler(): Scheduler {
     return this.#source.scheduler;
   }
 
-  #alarm(call: Call): void {
+  #alarm(call: Call, lagMs = 0): void {
     const { run, everyMs } = call;
     const isStopped = (): boolean => !this.#calls.has(call);
     const fire = (): void => {
@@ -262,7 +268,7 @@ export class VirtualTime implements Clock {
       this.runClientCode(run);
       this.#alarm(call);
     };
-    this.#scheduler.alarm(everyMs, fire, isStopped);
+    this.#scheduler.alarm(lagMs + everyMs, fire, isStopped);
   }
 
   /** Runs until {@link notice} reports a turn or an event. */
