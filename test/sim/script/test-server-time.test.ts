@@ -77,11 +77,11 @@ test('a request that needs an election moves a stopped clock until it is answere
 });
 
 test('a lease expires after exactly its time, although its stream is open', async () => {
-  await register('session', '7', 1800);
+  await register('session', '7', 60);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   stream.send({ ID: '7' });
   await until('it is renewed', () => stream.answers.length === 1);
-  await run('run 29m59.999s');
+  await run('run 59.999s');
   expect(await has('session')).toBe(true);
   await run('run 1ms');
   expect(await has('session')).toBe(false);
