@@ -100,6 +100,7 @@ describe('flags', () => {
     ['--listen-client-urls https://127.0.0.1:0 --auto-tls --client-cert-auth', 1, 'needs --trusted-ca-file'],
     ['--listen-client-urls https://127.0.0.1:0 --cert-file none --key-file none', 1, 'Cannot use TLS'],
     ['--listen-metrics-urls https://127.0.0.1:0', 1, 'Cannot honour https'],
+    ['--watch-progress-notify-interval 5', 1, 'expected a time'],
     ['--time paused', 1, 'expected running or stopped'],
   ])('%s ends with %i: %s', async (line, code, message) => {
     const context = fakeContext({ env: { ETCD_LOG_LEVEL: 'warn' } });
@@ -120,12 +121,13 @@ describe('flags', () => {
 
 describe('a server', () => {
   test('serves each URL, says what it ignores, and leaves its data directory alone', async () => {
-    const port = await freePorts(3);
+    const port = await freePorts(4);
     const data = mkdtempSync(join(folder, 'data'));
     const { errSink, outSink } = await start(
       `-name one --data-dir=${data} -listen-client-urls http://localhost:${port},http://127.0.0.1:${port},http://:${port + 1}
        --advertise-client-urls https://etcd.example:1 --listen-peer-urls=http://localhost:0 --unsafe-no-fsync=true
-       --initial-cluster one=http://a:1,one=http://b:1 --initial-cluster-state new --quota-backend-bytes 8589934592 --max-txn-ops 1024`,
+       --initial-cluster one=http://a:1,one=http://b:1 --initial-cluster-state new --quota-backend-bytes 8589934592 --max-txn-ops 1024
+       --listen-client-http-urls http://localhost:${port + 3}`,
       {
         ETCD_LISTEN_METRICS_URLS: `http://localhost:${port + 2}`,
         ETCD_ROOT_PASSWORD: 'secret',
@@ -133,7 +135,7 @@ describe('a server', () => {
       },
     );
     for (const { host } of expandAddress({ host: 'localhost', port })) {
-      for (const each of [port, port + 1, port + 2])
+      for (const each of [port, port + 1, port + 2, port + 3])
         expect(await send('http://localhost/health', { hostname: host, port: each })).toContain('"true"');
     }
     expect(await send(`http://127.0.0.1:${port}/v3/cluster/member/list`, {}, '{}')).toMatch(
@@ -187,6 +189,25 @@ describe('a server', () => {
     expect([readFileSync(log, 'utf8'), errSink.text]).toEqual([outSink.text, '']);
   });
 
+  test('notifies watches of their progress at the given interval, on a clock that starts stopped', async () => {
+    const { errSink } = await start(
+      '--listen-client-urls http://127.0.0.1:0 --experimental-watch-progress-notify-interval=5s --time stopped',
+    );
+    const url = `http://${/"address":"(.+?)"/.exec(errSink.text)?.[1]}`;
+    let received = '';
+    const watch = http.request(`${url}/v3/watch`, { method: 'POST', agent: false }, (response) => {
+      response.on('data', (chunk: Buffer) => (received += chunk.toString())).on('error', () => undefined);
+    });
+    onTestFinished(() => void watch.destroy());
+    watch.end('{"create_request":{"key":"YQ==","progress_notify":true}}');
+    await expect.poll(() => received).toContain('"created":true');
+    await send(`${url}/do`, {}, 'run 16s');
+    await send(`${url}/v3/kv/put`, {}, '{"key":"YQ=="}');
+    await expect.poll(() => received).toContain('"events"');
+    // The creation, the notifications, and the event.
+    expect(received.match(/"result"/g)).toHaveLength(1 + 3 + 1);
+  });
+
   test('replaces a socket file that a killed server has left, but no live socket and no other file', async () => {
     const [socketPath, other] = [join(folder, 'etcd.sock'), join(folder, 'other')];
     const dead = createServer();
@@ -194,10 +215,12 @@ describe('a server', () => {
     linkSync(other, socketPath);
     await once(dead.close(), 'close');
     writeFileSync(other, '');
-    await start(`--listen-client-urls unix://${socketPath} --advertise-client-urls http://127.0.0.111:0`);
+    await start(`--listen-client-urls unix://${socketPath}`);
     for (const path of [socketPath, other])
       expect(await run([`--listen-client-urls=unix://${path}`], fakeContext({}))).toBe(1);
-    expect(await send('http://localhost/health', { socketPath })).toContain('"true"');
+    expect(await send('http://localhost/v3/cluster/member/list', { socketPath }, '{}')).toContain(
+      `unix://${socketPath}`,
+    );
     expect(existsSync(other)).toBe(true);
   });
 

@@ -16,6 +16,7 @@ import {
 import { addressOf } from '../../net/address.ts';
 import { given } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
+import type { TestStoreOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context, StopSignal } from '../command.ts';
 import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
@@ -175,7 +176,7 @@ async function serveTests(args: Args, host: string, context: Context): Promise<n
     throw new UsageError(`Option --${unfit} does nothing with --test: that cluster is simulated in memory`);
   const port = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
   const probes = addressOf(probesOf(args).probes ?? '');
-  const options = {
+  const options: TestStoreOptions = {
     nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
     seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
     isStopped: isTimeStopped(args, context.env),

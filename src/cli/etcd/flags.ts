@@ -10,7 +10,8 @@ export const HONOURED_FLAGS: Options = {
   '--listen-client-urls URLS':
     'Where to serve clients: http://HOST:PORT, https://HOST:PORT or unix://PATH, separated by commas. Port 0 is any free port (default http://localhost:2379)',
   '--listen-client-http-urls URLS': 'More URLs of the same kind',
-  '--advertise-client-urls URLS': 'The client URLs in the member list (default: those it listens on)',
+  '--advertise-client-urls URLS':
+    'The client URLs in the member list (default: the one that the client has used)',
   '--listen-metrics-urls URLS': 'Where to serve only /health, /livez, /readyz and /metrics',
   '--name NAME': 'The name in the member list (default "default")',
   '--cert-file FILE': 'The server certificate for https URLs',

@@ -35,8 +35,15 @@ export function readListeners(args: Args): TestStoreOptions['listen'] {
   }));
 }
 
+/** Returns none if each client can be told the address that it has dialled. On a Unix socket a client names no address. */
+export function readAdvertisedUrls(args: Args): readonly string[] {
+  if (readUrls(args, 'advertise-client-urls').length > 0) return args.list('advertise-client-urls');
+  const urls = args.list('listen-client-urls');
+  return urls.some((url) => url.startsWith('unix:')) ? urls.filter((url) => !url.endsWith(':0')) : [];
+}
+
 /** Parses a list of URLs. A URL without a host means all interfaces. @throws UsageError */
-export function readUrls(args: Args, flag: string): readonly Url[] {
+function readUrls(args: Args, flag: string): readonly Url[] {
   return args.list(flag).map((url) => {
     const [, scheme = '', rest = ''] = /^(https?|unix):(?:\/\/)?(.+)$/.exec(url) ?? [];
     if (scheme === 'unix') return { scheme, host: resolve(rest), port: 0 };

@@ -3,6 +3,7 @@ import { appendFileSync } from 'node:fs';
 import { at } from '../../lib/assert.ts';
 import { codeOf } from '../../lib/errors.ts';
 import { ETCD_VERSION, VERSION } from '../../lib/version.ts';
+import type { TestStoreOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, explain } from '../failure.ts';
@@ -11,7 +12,7 @@ import { jsonText } from '../output.ts';
 import { isTimeStopped, runTestServer } from '../test-server.ts';
 import { type EtcdFlags, HONOURED_FLAGS, parseFlags } from './flags.ts';
 import { checkLimits } from './limits.ts';
-import { readListeners, readUrls } from './listeners.ts';
+import { readAdvertisedUrls, readListeners } from './listeners.ts';
 
 const HELP: Omit<CliCommand, 'run'> = {
   name: 'oxide-etcd',
@@ -58,13 +59,13 @@ function formatVersion(): string {
 async function serve({ args, ignored, unknownVariables }: EtcdFlags, context: Context): Promise<number> {
   const warnings = checkLimits(args);
   const listen = readListeners(args);
-  readUrls(args, 'advertise-client-urls');
-  const options = {
+  const options: TestStoreOptions = {
     nodes: 3,
     seed: 1,
     listen,
     name: args.text('name') ?? 'default',
-    advertisedUrls: args.list('advertise-client-urls'),
+    advertisedUrls: readAdvertisedUrls(args),
+    progressMs: readProgressMs(args),
     isStopped: isTimeStopped(args, context.env),
   };
   const log = createLogger(args, context);
@@ -82,6 +83,13 @@ async function serve({ args, ignored, unknownVariables }: EtcdFlags, context: Co
     log('info', 'grpc service status changed', { service: '', status: 'SERVING' });
     log('info', 'ready to serve client requests');
   });
+}
+
+/** As in etcd, zero means the default, and the shortest interval is 100 ms. */
+function readProgressMs(args: Args): number | undefined {
+  const flag = 'watch-progress-notify-interval';
+  const ms = args.text(flag) === '0' ? 0 : (args.time(flag) ?? 0);
+  return ms === 0 ? undefined : Math.max(ms, 100);
 }
 
 /** Returns a function that writes a line of JSON, in the format of etcd 3.5, to each target of `--log-outputs`. */

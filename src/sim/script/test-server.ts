@@ -26,6 +26,8 @@ export interface TestStoreOptions {
   readonly advertisedUrls?: readonly string[] | undefined;
   /** The name of the first member; the others are `NAME-2`, `NAME-3` and so on. Default: `n1`, `n2` and so on. */
   readonly name?: string | undefined;
+  /** How often idle watches report their progress, if they ask for that. Default: every ten minutes. */
+  readonly progressMs?: number | undefined;
 }
 
 /** The store stops without a long wait for the responses to its last requests. */
@@ -88,7 +90,7 @@ export class TestStore {
     await this.cluster.stop();
   }
 
-  async #listen({ listen, advertisedUrls = [], name }: TestStoreOptions): Promise<void> {
+  async #listen({ listen, advertisedUrls = [], name, progressMs }: TestStoreOptions): Promise<void> {
     const proxy = this.cluster.createProxy();
     const service = this.#executor.wrap({
       get facts() {
@@ -101,6 +103,7 @@ export class TestStore {
         name,
         advertisedUrls,
         noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
+        progressMs,
         run: (script, done) => void this.run(script).then(done),
         every: (ms, run) => this.cluster.time.every(ms, run, false),
       },
