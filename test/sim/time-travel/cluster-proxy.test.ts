@@ -1,0 +1,160 @@
+/** The one address of the test server works whichever minority of the nodes fails. */
+import { createServer, connect as dial } from 'node:net';
+import { once } from 'node:events';
+import { expect, onTestFinished, test } from 'vitest';
+import { connect } from '../../../src/client/connect.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { TestStore, type TestStoreOptions } from '../../../src/sim/script/test-server.ts';
+import { say, until } from '../../cluster/support.ts';
+import { GrpcClient } from '../../server/etcd/grpc-client.ts';
+
+const KEY = 'YQ==';
+const NEEDS_LEADER = { hasleader: 'true' };
+
+/** Each test has a store of its own, since a reset does not bring back the ids of removed nodes. */
+async function start(options: Partial<TestStoreOptions> = {}) {
+  const listen = [{ host: '127.0.0.1', port: 0 }];
+  const store = await TestStore.start({ nodes: 3, seed: 1, listen, ...options });
+  const address = at(store.addresses, 0);
+  const port = Number(address.split(':')[1]);
+  const client = new GrpcClient(port);
+  onTestFinished(async () => {
+    client.close();
+    await store.stop();
+  });
+  const run = async (script: string): Promise<void> =>
+    expect(await store.run(script), script).toMatchObject({ kind: 'ok' });
+  await run('stop');
+  const put = () => client.call('/etcdserverpb.KV/Put', { key: KEY, value: KEY }, NEEDS_LEADER);
+  const watch = (fields = {}): (() => readonly number[]) => {
+    const call = client.open('/etcdserverpb.Watch/Watch', fields);
+    call.send({ create_request: { key: KEY } });
+    return () =>
+      call.answers.flatMap((answer) => Object(answer).events ?? []).map(({ kv }) => Number(kv.version));
+  };
+  return { store, address, port, client, run, put, watch };
+}
+
+async function post(address: string, path: string) {
+  return Object(await (await fetch(`http://${address}/v3/${path}`, { method: 'POST', body: '{}' })).json());
+}
+
+function countTo(last: number): readonly number[] {
+  return Array.from({ length: last }, (_, i) => i + 1);
+}
+
+const FAULTS = ['crash', 'freeze', 'isolate', 'wipe', 'restart', 'remove'].map((verb) => `${verb} leader`);
+
+test.each([...FAULTS, 'disk leader failing'])('no call notices "%s"', async (fault) => {
+  const { address, client, run, put, watch } = await start();
+  const versions = watch(NEEDS_LEADER);
+  await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '60' });
+  const renewals = client.open('/etcdserverpb.Lease/LeaseKeepAlive', NEEDS_LEADER);
+  await run(fault);
+  renewals.send({ ID: '7' });
+  const [health, status, written] = await Promise.all([
+    fetch(`http://${address}/health`),
+    put().then(() => post(address, 'maintenance/status')),
+    put(),
+  ]);
+  expect([health.status, written.code, status.leader]).toEqual([200, 0, status.header.member_id]);
+  await until('the streams have answered', () => versions().length >= 2 && renewals.answers.length === 1);
+  expect(versions()).toEqual([1, 2]);
+});
+
+test.each(['crash', 'freeze', 'isolate'] as const)(
+  'writes in flight take effect once, and a watch sees each once, at whatever moment the leader meets a %s',
+  async (fault) => {
+    const { store, run, put, watch } = await start();
+    const { cluster } = store;
+    const versions = watch();
+    await put();
+    for (const delayMs of countTo(12)) {
+      const leader = cluster.node(cluster.view().leader);
+      const stopListening = cluster.onVisit(() => {
+        stopListening();
+        const stopTimer = cluster.time.every(delayMs, () => {
+          stopTimer();
+          void (fault === 'isolate' ? cluster.isolate(leader.id) : leader[fault]());
+        });
+        return () => undefined;
+      });
+      expect((await put()).code).toBe(0);
+      await run('run 20ms');
+      await run(`${{ crash: 'restart', freeze: 'thaw', isolate: 'rejoin' }[fault]} n${leader.id}\nrun 1s`);
+    }
+    await until('the watch has caught up', () => versions().length >= 13);
+    expect(versions()).toEqual(countTo(13));
+  },
+);
+
+test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 | n2 | n3'])(
+  'after %j calls fail as in etcd, and a watch waits for the majority',
+  async (fault) => {
+    const { address, client, run, put, watch } = await start();
+    const versions = watch();
+    await put();
+    await run(`${fault}\nrun 3s`);
+    expect(await put()).toMatchObject({ code: 14, message: 'etcdserver: no leader' });
+    const late = await client.call('/etcdserverpb.KV/Put', { key: KEY }, { 'grpc-timeout': '5S' });
+    expect(late).toMatchObject({ code: 14, message: 'etcdserver: request timed out' });
+    const health = await fetch(`http://${address}/health`);
+    expect(await health.json()).toEqual({ health: 'false', reason: 'RAFT NO LEADER' });
+    const body = 'heal\nrestart all\nrun until leader';
+    expect((await fetch(`http://${address}/do`, { method: 'POST', body })).status).toBe(200);
+    const later = watch();
+    await put();
+    await until('the watches have the write', () => versions().length >= 2 && later().length > 0);
+    expect([versions(), later()]).toEqual([[1, 2], [2]]);
+  },
+);
+
+test('a watch continues after the disks were full, and after its last event was compacted', async () => {
+  const { client, run, put, watch } = await start();
+  const versions = watch();
+  await put();
+  for (let i = 0; i < 3; i++) await client.call('/etcdserverpb.KV/Put', { key: 'Yg==' });
+  expect(await client.call('/etcdserverpb.KV/Compact', { revision: '5' })).toMatchObject({ code: 0 });
+  await run('crash leader\nrun until leader\nrestart all\nrun 2s\ndisk n1 full\ndisk n2 full\ndisk n3 full');
+  expect((await put()).code).not.toBe(0);
+  await run('run 5s\ndisk n1 healthy\ndisk n2 healthy\ndisk n3 healthy\nrun 3s');
+  await put();
+  await until('the watch has the write', () => versions().length >= 2);
+  expect(versions()).toEqual(countTo(versions().length));
+});
+
+test('the members have the advertised URLs, or else the address that the client has dialled', async () => {
+  const named = await start({ name: 'main', advertisedUrls: ['http://etcd:2379'] });
+  expect((await post(named.address, 'cluster/member/list')).members).toMatchObject(
+    ['main', 'main-2', 'main-3'].map((name) => ({ name, clientURLs: ['http://etcd:2379'] })),
+  );
+  const { port } = await start({ nodes: 1, advertisedUrls: ['http://0.0.0.0:2379'] });
+  const mapping = createServer((socket) => socket.pipe(dial(port, '127.0.0.1')).pipe(socket));
+  await once(mapping.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void mapping.close());
+  const mapped = `127.0.0.1:${Object(mapping.address()).port}`;
+  expect((await post(mapped, 'cluster/member/list')).members).toMatchObject([
+    { clientURLs: [`http://${mapped}`] },
+  ]);
+});
+
+test('stores with one seed differ in their cluster and session ids, and in nothing else', async () => {
+  const [one, other] = [await start(), await start()];
+  await expect(connect([one.address, other.address])).rejects.toMatchObject({ code: 'other_cluster' });
+  const sessions = [await say(one.address, 'OpenSession'), await say(other.address, 'OpenSession')];
+  expect(sessions).toMatchObject([{ status: 'ok' }, { status: 'ok' }]);
+  expect(sessions[0]).not.toEqual(sessions[1]);
+  const client = await connect(one.address);
+  onTestFinished(() => client.close());
+  await client.increment('n');
+  await one.run('crash leader');
+  expect(await client.increment('n')).toBe(2);
+  const twins = [await start(), await start()];
+  for (const { run, put } of twins) await put().then(() => run('crash leader').then(put));
+  expect(at(twins, 0).store.cluster.hash).toBe(at(twins, 1).store.cluster.hash);
+});
+
+test('a port that is taken is an error', async () => {
+  const { port } = await start({ nodes: 1 });
+  await expect(start({ listen: [{ host: '127.0.0.1', port }] })).rejects.toThrow('the port is taken');
+});
