@@ -96,7 +96,8 @@ function membersOf(context: Context, caller: Caller, done: (members: readonly Me
 }
 
 function memberOf(context: Context, { id, standing, address, client }: MemberStatus): Member {
-  const { tests } = context.service;
+  // All nodes of the test server share its address. A member that a client has added by a peer URL has no node there.
+  const tests = address === '' ? context.service.tests : undefined;
   const ownUrls = client === '' ? [] : [context.urlOf(client)];
   // A wildcard address is of no use to a client.
   const sharedUrls = tests?.advertisedUrls.filter((url) => !/\/\/(?:0\.0\.0\.0|\[::\]):/.test(url));

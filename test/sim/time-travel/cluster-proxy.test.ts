@@ -11,7 +11,6 @@ import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 const KEY = 'YQ==';
 const NEEDS_LEADER = { hasleader: 'true' };
 
-/** Each test has a store of its own, since a reset does not bring back the ids of removed nodes. */
 async function start(options: Partial<TestStoreOptions> = {}) {
   const listen = [{ host: '127.0.0.1', port: 0 }];
   const store = await TestStore.start({ nodes: 3, seed: 1, listen, ...options });
@@ -121,6 +120,19 @@ test('a watch continues after the disks were full, and after its last event was 
   await put();
   await until('the watch has the write', () => versions().length >= 2);
   expect(versions()).toEqual(countTo(versions().length));
+});
+
+test('requests are answered while a reset replaces all nodes', async () => {
+  const { run, put } = await start();
+  await run('wipe n2');
+  const state = { isReset: false };
+  const writers = countTo(4).map(async () => {
+    while (!state.isReset) expect([0, 14]).toContain((await put()).code);
+  });
+  await run('reset');
+  state.isReset = true;
+  await Promise.all(writers);
+  expect((await put()).code).toBe(0);
 });
 
 test('the members have the advertised URLs, or else the address that the client has dialled', async () => {
