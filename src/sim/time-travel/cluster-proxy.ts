@@ -203,7 +203,8 @@ export class ClusterProxy implements NodeService {
     for (const pending of this.#pending) {
       const isLate = this.#options.clock.nowMs() >= pending.deadlineMs;
       const { attempt, request } = pending;
-      if (attempt !== undefined && (isLate || (attempt.node !== node && isRepeatable(request)))) {
+      const target = isLocal(request) ? node : this.#leader;
+      if (attempt !== undefined && (isLate || (attempt.node !== target && isRepeatable(request)))) {
         attempt.abandon();
         pending.attempt = undefined;
         pending.mayHaveHappened = true;

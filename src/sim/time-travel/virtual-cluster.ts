@@ -321,7 +321,7 @@ export class VirtualCluster implements ShownCluster {
       clock: this.#clock,
       clients: this.#clients,
       listWorking: () =>
-        this.#run.scheduler.up
+        (this.#run.isReplaying ? [] : this.#run.scheduler.up)
           .filter(({ pausedUntilMs, seen }) => pausedUntilMs !== Infinity && seen?.storage !== 'failed')
           .flatMap(({ id }) => this.#host.node(id).node?.facts ?? []),
       openBackup: (id) => this.#host.node(id).node?.backup(),
