@@ -13,7 +13,7 @@ const NEEDS_LEADER = { hasleader: 'true' };
 
 async function start(options: Partial<TestStoreOptions> = {}) {
   const listen = [{ host: '127.0.0.1', port: 0 }];
-  const store = await TestStore.start({ nodes: 3, seed: 1, listen, ...options });
+  const store = await TestStore.start({ nodes: 3, seed: 1, isStopped: true, listen, ...options });
   const address = at(store.addresses, 0);
   const port = Number(address.split(':')[1]);
   const client = new GrpcClient(port);
@@ -23,7 +23,6 @@ async function start(options: Partial<TestStoreOptions> = {}) {
   });
   const run = async (script: string): Promise<void> =>
     expect(await store.run(script), script).toMatchObject({ kind: 'ok' });
-  await run('stop');
   const put = () => client.call('/etcdserverpb.KV/Put', { key: KEY, value: KEY }, NEEDS_LEADER);
   const watch = (fields = {}): (() => readonly number[]) => {
     const call = client.open('/etcdserverpb.Watch/Watch', fields);
@@ -69,6 +68,8 @@ test.each(['crash', 'freeze', 'isolate'] as const)(
     const versions = watch();
     await put();
     for (const delayMs of countTo(12)) {
+      for (const from of countTo(3))
+        for (const to of countTo(3)) if (from !== to) cluster.link(from, to, { delayMs: 4 });
       const leader = cluster.node(cluster.view().leader);
       const stopListening = cluster.onVisit(() => {
         stopListening();
