@@ -29,6 +29,8 @@ const JUST_MS = 1e-6;
 
 /** Events that are this close count as due now: a node that has more work asks for a turn with the shortest timer. */
 const DUE_MS = 2 * TIMER_MS_MIN;
+/** A node that always has more work lets the event loop continue after so many turns. */
+const DUE_ROUNDS_MAX = 100;
 
 interface Call {
   readonly run: () => void;
@@ -238,12 +240,16 @@ export class VirtualTime implements Clock {
   /** Sends the waiting requests, and runs the events that are due without letting time pass. Returns whether there were any. */
   #serve(): boolean {
     this.#advance();
-    this.#admitRequests();
     const scheduler = this.#scheduler;
     const { steps } = scheduler;
-    const sliceEndMs = performance.now() + SLICE_MS;
-    while (scheduler.nextMs <= scheduler.nowMs + DUE_MS && performance.now() < sliceEndMs)
-      scheduler.run(scheduler.nextMs, () => performance.now() > sliceEndMs);
+    // Real time must not decide which events come before a request, or stopped runs would not be repeatable.
+    const runDueEvents = (): void => {
+      for (let i = 0; i < DUE_ROUNDS_MAX && scheduler.nextMs <= scheduler.nowMs + DUE_MS; i++)
+        scheduler.run(scheduler.nextMs);
+    };
+    runDueEvents();
+    this.#admitRequests();
+    runDueEvents();
     return scheduler.steps > steps;
   }
 
