@@ -104,7 +104,7 @@ export class TestStore {
         advertisedUrls,
         noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
         progressMs,
-        run: (script, done) => void this.run(script).then(done),
+        run: (script, done) => void this.#answer(script, done),
         every: (ms, run) => this.cluster.time.every(ms, run, false),
       },
     });
@@ -113,6 +113,10 @@ export class TestStore {
       this.#servers.push(server);
       this.addresses.push(addressText({ host: address.host, port: server.port }));
     }
+  }
+
+  async #answer(script: string, done: (outcome: ScriptOutcome) => void): Promise<void> {
+    done(await this.run(script));
   }
 
   async #perform(lines: readonly ScriptLine[]): Promise<ScriptOutcome> {

@@ -7,7 +7,6 @@ import { until } from '../../cluster/support.ts';
 import { GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
 
 const KV = '/etcdserverpb.KV';
-const LEASE = '/etcdserverpb.Lease';
 
 let store: TestStore;
 let clients: GrpcClient[];
