@@ -23,6 +23,7 @@ import {
 import { MessageControl } from './message-control.ts';
 import { type LinkQuality, Network } from './network.ts';
 import { type Frame, type InFlightMessage, frameOf, messagesOf, takeOut } from './in-flight-message.ts';
+import { type Pace, TIMER_MS_MIN } from './pace.ts';
 import { RunHash, hashResult } from './run-hash.ts';
 import {
   type OutputBatch,
@@ -32,21 +33,6 @@ import {
   outputBatches,
 } from './scheduled-node.ts';
 import { frameText, inWords, resultTexts, traceLine } from './trace.ts';
-
-/** The timing of nodes. */
-export interface Pace {
-  /** A turn keeps a node busy for this long, and up to `turnJitterMs` more. */
-  readonly turnMs: number;
-  readonly turnJitterMs: number;
-  /** One-way latency between a client and a node. */
-  readonly clientMs: number;
-  /** After a pause, timers run before the input that arrived meanwhile. */
-  readonly timersFirst: boolean;
-  /** Frames of a connection are lost when one of its ends restarts. */
-  readonly dropsOldFrames: boolean;
-  /** Any number of requests may be served at one moment: its events keep their order, and cancelled timers do not pile up. */
-  readonly isInstant?: boolean;
-}
 
 /** Observes everything that happens to nodes. */
 export interface SchedulerObserver {
@@ -90,8 +76,6 @@ interface PendingRequest extends QueuedRequest {
 
 /** More turns at one moment, without a new request, mean an endless loop. */
 const TURNS_AT_ONE_TIME_MAX = 10_000;
-/** The least time between a turn and the timer that it sets, so that time advances even if turns take none. */
-export const TIMER_MS_MIN = 0.001;
 /** Added to deadlines, so that rounding never starts a turn too early. */
 const ROUNDING_MS = 1e-6;
 /** How long, and how many, lost frames are kept for the screen: about as long as they would have travelled. */

@@ -11,7 +11,7 @@ import type { Planned } from './fault-schedule.ts';
 import type { NodePlan } from '../engine/host.ts';
 import { FAULTLESS, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
-import type { Pace } from '../engine/scheduler.ts';
+import type { Pace } from '../engine/pace.ts';
 
 /** The kinds of disturbance. */
 export const FAULTS = [

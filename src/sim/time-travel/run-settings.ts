@@ -2,7 +2,8 @@
 import type { RaftConfig } from '../../raft/config.ts';
 import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
 import type { LinkQuality } from '../engine/network.ts';
-import type { Pace, Scheduler } from '../engine/scheduler.ts';
+import type { Pace } from '../engine/pace.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { SLOW_SYNC_MS } from '../../cluster/hardware.ts';
 import type { Hardware, LinkView } from '../../cluster/view.ts';

@@ -2,7 +2,8 @@
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setImmediate, setInterval } from 'node:timers';
 import { at, unreachable } from '../../lib/assert.ts';
-import { type Scheduler, TIMER_MS_MIN } from '../engine/scheduler.ts';
+import { TIMER_MS_MIN } from '../engine/pace.ts';
+import type { Scheduler } from '../engine/scheduler.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { TimeAct } from './api.ts';
 

@@ -1,0 +1,19 @@
+/** How much virtual time the work of simulated nodes takes. */
+
+/** The timing of nodes. */
+export interface Pace {
+  /** A turn keeps a node busy for this long, and up to `turnJitterMs` more. */
+  readonly turnMs: number;
+  readonly turnJitterMs: number;
+  /** One-way latency between a client and a node. */
+  readonly clientMs: number;
+  /** After a pause, timers run before the input that arrived meanwhile. */
+  readonly timersFirst: boolean;
+  /** Frames of a connection are lost when one of its ends restarts. */
+  readonly dropsOldFrames: boolean;
+  /** Any number of requests may be served at one moment: its events keep their order, and cancelled timers do not pile up. */
+  readonly isInstant?: boolean;
+}
+
+/** The least time between a turn and the timer that it sets, so that time advances even if turns take none. */
+export const TIMER_MS_MIN = 0.001;
