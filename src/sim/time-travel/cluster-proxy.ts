@@ -179,8 +179,7 @@ export class ClusterProxy implements NodeService {
   /** Returns the leader of the highest term, or else the node with the newest data; 0 if no node works. */
   #selectNode(): number {
     const { clock, listWorking } = this.#options;
-    const rank = ({ id, leader, term }: NodeFacts): number => (leader === id ? term : 0);
-    const [best] = listWorking().toSorted((a, b) => rank(b) - rank(a) || b.revision - a.revision);
+    const [best] = listWorking().toSorted((a, b) => ledTerm(b) - ledTerm(a) || b.revision - a.revision);
     const leader = best !== undefined && best.leader === best.id ? best.id : 0;
     if (leader !== this.#leader) this.#graceUntilMs = clock.nowMs() + ELECTION_GRACE_MS;
     this.#leader = leader;
@@ -285,6 +284,11 @@ export class ClusterProxy implements NodeService {
     tagCommand(command, { ...tag, id: shiftSessionId(tag.id, -this.#sessionShift) });
     return { kind: 'write', command };
   }
+}
+
+/** The term in which a node believes that it leads; 0 if it does not. */
+function ledTerm({ id, leader, term }: NodeFacts): number {
+  return leader === id ? term : 0;
 }
 
 /** Whether any node can answer a request by itself. */
