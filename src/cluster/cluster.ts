@@ -9,9 +9,11 @@ import { PortLink } from '../client/port-link.ts';
 import { StoreClient } from '../client/store-client.ts';
 import { assert, defined } from '../lib/assert.ts';
 import { OxideError } from '../lib/errors.ts';
-import { checkOptions } from '../lib/options.ts';
+import { checkArgument, checkOptions } from '../lib/options.ts';
 import { Random } from '../lib/random.ts';
+import { natural } from '../lib/validate.ts';
 import { LinkTable, NODES_MAX } from '../net/faults.ts';
+import type { WatchFault } from '../net/watch-faults.ts';
 import { NOTICE } from '../node/events.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
@@ -24,7 +26,7 @@ import type {
   RemoveNodeOptions,
 } from './api.ts';
 import type { ClientOptions, LogClient } from '../client/api.ts';
-import { awaitLeader, resetCluster } from './calls.ts';
+import { awaitLeader, compactHistory, resetCluster } from './calls.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { warningOf } from './disk-kind.ts';
 import { EventStream } from './event-stream.ts';
@@ -78,11 +80,13 @@ export class Cluster implements ClusterHandle {
   #identity: ClusterIdentity | undefined;
   #clientPorts: ClientPorts | undefined;
   readonly #clients: Map<StoreClient, PortLink> = new Map();
-  /** The client of {@link reset}, kept to open only one session. */
+  /** The client of {@link reset} and {@link compactHistory}, kept to open only one session. */
   #cleaner: StoreClient | undefined;
   readonly #events: EventStream = new EventStream(performance.timeOrigin + this.#startedMs);
   readonly #viewListeners: Listeners<ClusterView> = new Listeners();
   #leader = 0;
+  #isHoldingWatches = false;
+  #compactedRevision = 0;
   #refresher: NodeJS.Timeout | undefined;
   #stopping: Promise<void> | undefined;
 
@@ -185,6 +189,48 @@ export class Cluster implements ClusterHandle {
     this.#network.heal();
   }
 
+  /** Ends all watches, in every protocol, with the error `unavailable`. Clients then resume them at their next revision. */
+  disconnectWatches(): Promise<void> {
+    return this.#injectWatchFault('disconnect');
+  }
+
+  /**
+   * Keeps events and progress notifications from all watches, also from later ones, until {@link releaseWatches} or `reset()`.
+   *
+   * @example
+   * await cluster.holdWatches();
+   * await client.set('color', 'red');
+   * await client.set('color', 'green');
+   * await cluster.compactHistory();
+   * await cluster.releaseWatches(); // the watches fail, since "red" is compacted
+   */
+  holdWatches(): Promise<void> {
+    return this.#injectWatchFault('hold');
+  }
+
+  /** Lets held watches catch up. Those whose next revision was compacted end with the compaction error. */
+  releaseWatches(): Promise<void> {
+    return this.#injectWatchFault('release');
+  }
+
+  /**
+   * Discards the history before `revision`, by default before the current one. Resolves with the oldest readable revision.
+   *
+   * @throws OxideError `bad_request` if `revision` is compacted already, or does not exist yet
+   */
+  async compactHistory(revision?: number): Promise<number> {
+    if (revision !== undefined) checkArgument('compactHistory()', 'revision', revision, natural(1));
+    this.#cleaner ??= this.#storeClient();
+    this.#compactedRevision = await compactHistory(this.#cleaner, revision);
+    return this.#compactedRevision;
+  }
+
+  async #injectWatchFault(fault: WatchFault): Promise<void> {
+    this.#checkRunning();
+    if (fault !== 'disconnect') this.#isHoldingWatches = fault === 'hold';
+    await Promise.all(this.#nodes.map((node) => node.injectWatchFault(fault, this.#compactedRevision)));
+  }
+
   /** @internal The delay of a healthy link between two nodes, which `demo --slow` sets. It is not part of the public API. */
   get baseDelayMs(): number {
     return this.#network.baseDelayMs;
@@ -218,6 +264,7 @@ export class Cluster implements ClusterHandle {
   async reset(): Promise<void> {
     this.#checkRunning();
     this.#cleaner ??= this.#storeClient();
+    if (this.#isHoldingWatches) await this.releaseWatches();
     await resetCluster(this, this.#cleaner);
   }
 
@@ -368,6 +415,7 @@ export class Cluster implements ClusterHandle {
 
   /** Connects a node that came up with all others and all clients. */
   #connect(node: SupervisedNode): void {
+    if (this.#isHoldingWatches) void node.injectWatchFault('hold', 0);
     if (this.#options.transport === 'tcp') this.#announcePeers();
     else this.#openChannels(node);
     for (const link of this.#clients.values()) this.#attach(link, node);

@@ -2,6 +2,7 @@
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
 import type { SocketPeer } from '../net/socket.ts';
+import type { WatchFault } from '../net/watch-faults.ts';
 import type { NodeOptions } from '../node/env.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import type { ServerSettings } from '../server/node-server.ts';
@@ -75,6 +76,8 @@ export interface Control {
   attachClient(port: MessagePort): void;
   /** See `Node.readKeyspace`. */
   readKeyspace(query: KeyspaceQuery): KeyspacePage | undefined;
+  /** See `WatchFaults.inject`. The node may not have applied the compaction to `compactedRevision` yet. */
+  injectWatchFault(fault: WatchFault, compactedRevision: number): void;
   /** Wakes the thread, so that it sees the freeze flag and the rate of its clock. */
   poke(): void;
   /** Stops cleanly: ends pending requests, closes ports and files. */

@@ -5,6 +5,7 @@ import type { MessagePort } from 'node:worker_threads';
 import { OxideError, StorageError, messageOf } from '../lib/errors.ts';
 import { NOTICE } from '../node/events.ts';
 import type { SocketPeer } from '../net/socket.ts';
+import type { WatchFault } from '../net/watch-faults.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import type { ClusterNode } from './api.ts';
 import type { NodeAddresses } from './control.ts';
@@ -264,6 +265,13 @@ export class SupervisedNode implements ClusterNode, EventReporter {
 
   attachClient(port: MessagePort): void {
     this.#worker?.transfer(port, (control, moved) => control.attachClient(moved)).catch(() => undefined);
+  }
+
+  /** Never rejects: a node that stops has no watches. A frozen node gets the fault when it thaws, and is not awaited. */
+  async injectWatchFault(fault: WatchFault, compactedRevision: number): Promise<void> {
+    const call = this.#worker?.call((control) => control.injectWatchFault(fault, compactedRevision));
+    const settled = call?.catch(() => undefined);
+    if (this.#state === 'running') await settled;
   }
 
   /** See `ShownCluster.readKeyspace`. */

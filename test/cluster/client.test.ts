@@ -17,6 +17,30 @@ const shared = sharedCluster({ clientPorts: true });
 let running: Cluster;
 const healthy = async (): Promise<Cluster> => (running = await shared());
 
+describe('the faults of watches', () => {
+  test('lose no change, unless it is compacted while the watch is held', async () => {
+    const cluster = await healthy();
+    const client = cluster.client();
+    const after = await client.set('a', '0');
+    const changes = client.watch('a', { after })[Symbol.asyncIterator]();
+    await cluster.holdWatches();
+    const first = changes.next();
+    const revision = await client.set('a', '1');
+    await cluster.disconnectWatches();
+    await cluster.compactHistory();
+    await cluster.releaseWatches();
+    expect((await first).value).toMatchObject({ revision });
+    await cluster.holdWatches();
+    const failure = changes.next().catch((error: unknown) => error);
+    await client.set('a', '2');
+    const last = await client.set('a', '3');
+    expect(await cluster.compactHistory()).toBe(last);
+    await expect(cluster.compactHistory(last)).rejects.toMatchObject({ code: 'bad_request' });
+    await cluster.reset();
+    expect(String(await failure)).toMatch(/compacted/);
+  });
+});
+
 describe('Cluster.reset()', () => {
   test('leaves no key and no lease, with a few entries of the log for 1,000 keys', async () => {
     const cluster = await healthy();
