@@ -50,6 +50,10 @@ function put(key: string): Promise<Outcome> {
   return call('KV/Put', { key: encode(key), value: encode('v') });
 }
 
+function lock(): Promise<Outcome> {
+  return client.call('/v3lockpb.Lock/Lock', { name: encode('l') });
+}
+
 /** Returns how often a key was written. */
 async function readVersion(key: string): Promise<number> {
   const { answers } = await call('KV/Range', { key: encode(key) });
@@ -168,7 +172,6 @@ describe('watches', () => {
   });
 
   test('of the lock service are not affected', async () => {
-    const lock = (): Promise<Outcome> => client.call('/v3lockpb.Lock/Lock', { name: encode('l') });
     const { key } = Object(at((await lock()).answers, 0));
     const revision = await readRevision();
     const waiter = lock();
