@@ -12,7 +12,7 @@ const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
 const FULL_SPEED = 1000;
 const TICK_MS = 20;
 /** An instant run draws no screen, and each tick costs CPU while it is idle. Requests do not wait for a tick. */
-const INSTANT_TICK_MS = 50;
+const INSTANT_TICK_MS = 100;
 /** The longest slice of work before the event loop handles keys. */
 const SLICE_MS = 10;
 /** After the process was suspended, virtual time catches up on no more than this. An instant run catches up on all of it. */
