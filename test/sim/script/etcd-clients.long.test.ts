@@ -60,11 +60,18 @@ test('the sessions of the guide print what it says', requirePrograms('etcdctl', 
   }
 });
 
+const unindent = (code: string): string => code.replaceAll(/^\t+/gm, '');
+
 test('the Go excerpts of the guide are from the programs', () => {
-  const unindent = (code: string): string => code.replaceAll(/^\t+/gm, '');
   expect(blocks('excerpt')).not.toEqual([]);
   for (const excerpt of blocks('excerpt')) expect(unindent(pageAt(SOURCE))).toContain(unindent(excerpt));
 });
+
+/** Runs the test of one version of a program with a key of its own, and returns the verdict. */
+function runProgram(name: string, version: string, index: number): Promise<string> {
+  const binary = join(folder, 'etcd-clients');
+  return run([address, name, version, `${name}/${version}/${index}`], folder, { binary });
+}
 
 describe("etcd's Go client", requirements, () => {
   beforeAll(async () => {
@@ -75,12 +82,6 @@ describe("etcd's Go client", requirements, () => {
     });
     expect(await build.finished).toMatchObject({ end: 0, err: '' });
   }, 240_000);
-
-  /** Runs the test of one version of a program with a key of its own, and returns the verdict. */
-  function runProgram(name: string, version: string, index: number): Promise<string> {
-    const binary = join(folder, 'etcd-clients');
-    return run([address, name, version, `${name}/${version}/${index}`], folder, { binary });
-  }
 
   test.each([
     ['watch', 'the watcher keeps asking for a compacted revision'],
