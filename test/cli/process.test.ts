@@ -360,7 +360,7 @@ describe('demo --screen-reader', () => {
     const demo = new Cli(['demo', '--screen-reader', '--nodes', '3', '--client-port', port]);
     await demo.printed(/A real cluster of 3 nodes is ready/);
     await demo.printed(/n\d wins term \d/);
-    demo.child.stdin.write('write color red\n');
+    demo.child.stdin.write('set color red\n');
     await demo.printed(/set color red: at index \d+\./);
     demo.child.stdin.write('quit\n');
     expect(await demo.finished).toMatchObject({ end: 0, err: '' });
