@@ -78,6 +78,8 @@ export interface NodeOptions {
   readonly trailingEntries?: number;
   /** Old revisions that stay readable; fewer if the history gets too large. The leader compacts older ones. Default 100,000. */
   readonly historyRevisions?: number;
+  /** A fixed size limit of the history. By default the limit follows the size of the data and the free space. */
+  readonly historyBytesMax?: number;
   readonly segmentBytesMax?: number;
   /**
    * Free space that client writes leave for elections and other needs of the cluster, besides the room for a snapshot. Default 4 MiB; 0

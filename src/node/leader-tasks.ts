@@ -37,7 +37,7 @@ interface Compacting {
 
 /** What {@link Upkeep} needs of its node. */
 export interface UpkeepContext {
-  readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions'>;
+  readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions' | 'historyBytesMax'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases' | 'historyDue'>;
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'step'>;
@@ -172,7 +172,8 @@ export class Upkeep {
 
   /** The size limit of the history; 0 on a full disk, where the history is dropped first. */
   get #historyBytesMax(): number {
-    const { machine, raft, room } = this.#node;
+    const { machine, options, raft, room } = this.#node;
+    if (options.historyBytesMax !== undefined) return options.historyBytesMax;
     if (raft.lacksWriteQuorum && (room.shortage ?? 'space') === 'space') return 0;
     const { revision, compactedRevision, bytes } = machine.store;
     const overheadBytes = (revision - compactedRevision) * OLD_VERSION_BYTES;

@@ -41,7 +41,11 @@ export function checkLimits(args: Args): readonly string[] {
   const warnings: readonly Rule[] = [
     ['max-txn-ops', readNumber('max-txn-ops') > TXN_OPERATIONS_MAX, operations],
     ['max-request-bytes', readNumber('max-request-bytes') > LIMITS.requestBytesMax, bytes],
-    ['auto-compaction-retention', args.text('auto-compaction-retention') !== '0', 'send "compact" to /do'],
+    [
+      'auto-compaction-retention',
+      args.text('auto-compaction-retention') !== '0',
+      'nothing is compacted on a schedule. Send "compact" to /do',
+    ],
     ['enable-v2', true, 'only the v3 API is served'],
   ];
   const explain = (rules: readonly Rule[]): readonly string[] =>

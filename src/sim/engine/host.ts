@@ -34,6 +34,8 @@ export interface NodePlan {
   readonly segmentBytesMax: number;
   /** Minimum number of revisions that stay readable. */
   readonly historyRevisions: number;
+  /** See `NodeOptions`. */
+  readonly historyBytesMax?: number;
   /** With less free space than this, a node refuses clients' writes. */
   readonly reserveBytes: number;
   readonly storage: StorageChoice;

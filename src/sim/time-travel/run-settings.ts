@@ -76,6 +76,11 @@ export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
 
 /** Some minutes of load: all nodes keep them in the memory of one process. */
 const KEPT_WRITES = 5000;
+/**
+ * By default etcd never compacts by itself, and tests rely on that. So the test server compacts only to bound its memory. The limit
+ * is far below etcd's quota, because one process holds each byte many times: in the store, the log and the snapshot of every node.
+ */
+const TEST_SERVER_HISTORY = { historyRevisions: Number.MAX_SAFE_INTEGER, historyBytesMax: 64 * 2 ** 20 };
 /** A node starts less often in one run. */
 const LIVES_MAX = 1_000_000;
 /**
@@ -136,7 +141,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
       snapshotEntries: KEPT_WRITES,
       trailingEntries: 1000,
       segmentBytesMax: 1024 * 1024,
-      historyRevisions: KEPT_WRITES,
+      ...(isInstant ? TEST_SERVER_HISTORY : { historyRevisions: KEPT_WRITES }),
       reserveBytes: 0,
       storage: { kind: engine },
       broken,

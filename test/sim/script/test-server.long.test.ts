@@ -118,3 +118,27 @@ test('a lease of five seconds with keep-alive survives 10,000 puts, and the cloc
   // Load on the machine cannot break this: it only makes the real time longer.
   expect(store.cluster.time.nowMs() - storeMs).toBeLessThan(performance.now() - realMs + 1000);
 }, 120_000);
+
+test('the history outlasts many writes, large values and full disks, until it reaches its size limit', async () => {
+  const store = await TestStore.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
+  onTestFinished(async () => {
+    client.close();
+    await store.stop();
+  });
+  const put = async (value: string): Promise<void> =>
+    expect((await client.call('/etcdserverpb.KV/Put', { key: 'YQ==', value })).code).toBe(0);
+  const isKept = async (): Promise<boolean> =>
+    (await client.call('/etcdserverpb.KV/Range', { key: 'YQ==', revision: '2' })).code === 0;
+  const mebibyte = Buffer.alloc(2 ** 20, 'v').toString('base64');
+
+  for (let i = 0; i < 65; i++) await Promise.all(Array.from({ length: 100 }, () => put('')));
+  expect(await isKept()).toBe(true);
+  for (let i = 0; i < 20; i++) await put(mebibyte);
+  expect(await isKept()).toBe(true);
+  expect(await store.run('stop\ndisk n1 full\nset b 1')).toMatchObject({ kind: 'failed' });
+  expect(await store.run('run 5s\ndisk n1 healthy\nrun 5s')).toMatchObject({ kind: 'ok' });
+  expect(await isKept()).toBe(true);
+  for (let i = 0; i < 50; i++) await put(mebibyte);
+  expect(await isKept()).toBe(false);
+}, 120_000);
