@@ -142,3 +142,25 @@ test('the history outlasts many writes, large values and full disks, until it re
   for (let i = 0; i < 50; i++) await put(mebibyte);
   expect(await isKept()).toBe(false);
 }, 120_000);
+
+test('no call ends with DeadlineExceeded before its deadline, when the Go client would send it again', async () => {
+  const store = await TestStore.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
+  onTestFinished(async () => {
+    client.close();
+    await store.stop();
+  });
+  await store.run('delay 1000 1h');
+  const measureCall = async (): Promise<number> => {
+    const sentAtMs = performance.now();
+    const { code } = await client.call('/etcdserverpb.KV/Put', { key: 'YQ==' }, { 'grpc-timeout': '490m' });
+    expect(code).toBe(4);
+    return performance.now() - sentAtMs;
+  };
+  // The calls begin at all moments between two of the server's checks.
+  const calls = [measureCall()];
+  const sending = setInterval(() => calls.push(measureCall()), 20);
+  await calls[0]?.finally(() => clearInterval(sending));
+  // Load on the machine cannot break this: it only makes the calls longer.
+  expect(Math.min(...(await Promise.all(calls)))).toBeGreaterThan(490);
+});
