@@ -187,8 +187,16 @@ describe('time', () => {
   });
 
   test('a stream ends when the time is up that its client has given', async () => {
-    const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive', { 'grpc-timeout': '100m' });
-    expect(await call.outcome).toMatchObject({ code: 4, message: 'context deadline exceeded' });
+    // Several timeouts, so that some of them end between two ticks of the server's clock.
+    const calls = Array.from({ length: 30 }, async (_, i) => {
+      const timeoutMs = 10 * (i + 1);
+      const openedAtMs = performance.now();
+      const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive', { 'grpc-timeout': `${timeoutMs}m` });
+      expect(await call.outcome).toMatchObject({ code: 4, message: 'context deadline exceeded' });
+      // It never ends early, however fast the machine is: etcd's Go client would then repeat the call, even a write.
+      expect(performance.now() - openedAtMs).toBeGreaterThanOrEqual(timeoutMs);
+    });
+    await Promise.all(calls);
   });
 
   test('a node that stops ends streams at once, so that their clients go on at another', async () => {
