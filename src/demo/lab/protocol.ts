@@ -1,0 +1,142 @@
+/**
+ * The plain data that the parts of the lab exchange. A learner's node is a function from events to effects, and a result can be
+ * written as JSON, so that a pipe or a link can carry either. All texts may come from the learner's code, and are never markup.
+ */
+
+/** A log entry. A `null` command is a no-op entry. */
+export interface Entry {
+  readonly term: number;
+  readonly command: string | null;
+}
+
+/** What the lab reads from a node after every step (Figure 2, "State"). */
+export interface NodeState {
+  readonly role: 'follower' | 'candidate' | 'leader';
+  readonly currentTerm: number;
+  readonly votedFor: number | null;
+  /** The entries without any placeholder: the entry with index 1 is first. */
+  readonly log: readonly Entry[];
+  /** The number of committed entries, however the learner's code counts. */
+  readonly commitIndex: number;
+  /** For each peer's id, the number of entries that the leader believes to match. It is absent if the node has no such field. */
+  readonly matchIndex?: Readonly<Record<number, number>>;
+}
+
+/** An input of a node. `start` replaces the node's object with a new one. Messages and saved states are JSON texts. */
+export type NodeEvent =
+  | { readonly kind: 'start'; readonly peers: readonly number[]; readonly saved: string | undefined }
+  | { readonly kind: 'timer'; readonly name: string }
+  | { readonly kind: 'message'; readonly from: number; readonly json: string }
+  | { readonly kind: 'command'; readonly command: string };
+
+/** A call that a node made while it handled an event. */
+export type Effect =
+  | { readonly kind: 'send'; readonly to: number; readonly type: string; readonly json: string }
+  | { readonly kind: 'setTimer'; readonly name: string; readonly delayMs: number }
+  | { readonly kind: 'clearTimer'; readonly name: string }
+  | { readonly kind: 'persist'; readonly json: string }
+  | { readonly kind: 'apply'; readonly command: string | null }
+  | { readonly kind: 'print'; readonly text: string };
+
+/** A mistake that is not about Raft: the code does not load, throws, never returns, or breaks a convention of the lab. */
+export interface CodeError {
+  readonly kind: 'syntax' | 'exception' | 'convention' | 'limit';
+  readonly message: string;
+  readonly remedy?: string;
+  readonly location?: { readonly file: string; readonly line: number; readonly source: string };
+  /** The fields of the node's object at that moment, as short texts. */
+  readonly fields?: Readonly<Record<string, string>>;
+}
+
+/** What a node did with an event. */
+export type Reaction =
+  | { readonly kind: 'ok'; readonly effects: readonly Effect[]; readonly state: NodeState }
+  | { readonly kind: 'error'; readonly effects: readonly Effect[]; readonly error: CodeError };
+
+/** The learner's code. It keeps one object per slot. */
+export interface Program {
+  /**
+   * @param node the id that the node is given, from 1
+   * @param dice a number in [0, 1) that determines all random numbers of this call
+   * @param slot the object that handles the event. It is the node's id, except for a copy that is rebuilt from saved state.
+   */
+  handle(node: number, event: NodeEvent, dice: number, slot?: number): Reaction;
+}
+
+export type Stage = 1 | 2 | 3 | 4;
+
+/** A message of a failing run. Its id is unique in the run. */
+export interface SentMessage {
+  readonly id: number;
+  readonly from: number;
+  readonly to: number;
+  readonly type: string;
+  readonly json: string;
+}
+
+/** One step of a failing run. */
+export interface StoryStep {
+  readonly node: number;
+  readonly input:
+    | { readonly kind: 'timer'; readonly name: string }
+    | { readonly kind: 'message'; readonly id: number; readonly isRepeated: boolean }
+    | { readonly kind: 'command'; readonly command: string }
+    /** `isTorn` says that the crash came after the node's last send and before its next call of `persist`. */
+    | { readonly kind: 'restart'; readonly isTorn: boolean };
+  /** The node's state after the step. It is unchanged if the step ended with an error. */
+  readonly state: NodeState;
+  readonly sent: readonly SentMessage[];
+  readonly applied: readonly string[];
+  readonly printed: readonly string[];
+  /** The virtual time of a step in the fault-free end of a run, where liveness is checked. Other steps have no time. */
+  readonly atMs?: number;
+}
+
+/** The shortest run that was found to violate a property. */
+export interface Failure {
+  readonly stage: Stage;
+  /** The name of the property, such as `Election Safety`, and what it demands. */
+  readonly property: string;
+  readonly definition: string;
+  /** What went wrong, in a sentence. */
+  readonly text: string;
+  /** The nodes that show the violation, and the index of the entry that it concerns. */
+  readonly nodes: readonly number[];
+  readonly index?: number;
+  /** The state of each node after its constructor, with what the constructor sent and printed. */
+  readonly start: readonly Pick<StoryStep, 'node' | 'state' | 'sent' | 'printed'>[];
+  readonly steps: readonly StoryStep[];
+  readonly end: readonly {
+    readonly node: number;
+    readonly state: NodeState;
+    readonly isDown: boolean;
+    readonly timers: readonly { readonly name: string; readonly remainingMs: number }[];
+  }[];
+  /** The step (a position in `steps`) and node at which the mistake was made, and what was observed there. It is never a solution. */
+  readonly cause?: { readonly text: string; readonly node?: number; readonly step?: number };
+  /** The rules of Figure 2 to read again. */
+  readonly reread: readonly string[];
+  readonly error?: CodeError;
+}
+
+/** Behaviour that departs from Figure 2, but did no harm in any run. */
+export interface Note {
+  readonly text: string;
+  readonly reread: string;
+}
+
+export interface LabResult {
+  readonly seed: number;
+  /** The stages that held, each with the number of runs and the faults that they contained. */
+  readonly passed: readonly {
+    readonly stage: Stage;
+    readonly runs: number;
+    readonly faults: readonly string[];
+  }[];
+  readonly notes: readonly Note[];
+  readonly outcome:
+    | { readonly kind: 'passed' }
+    | { readonly kind: 'failed'; readonly failure: Failure }
+    /** The code could not be run far enough to give a story. */
+    | { readonly kind: 'error'; readonly error: CodeError };
+}
