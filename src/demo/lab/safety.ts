@@ -1,0 +1,192 @@
+/** The properties of the lab, and the check of those that must hold after every step. It reads states, never messages. */
+import { at } from '../../lib/assert.ts';
+import type { CodeError, Entry, NodeState, Stage } from './protocol.ts';
+
+/** What each property demands. */
+export const DEFINITIONS = {
+  'Election Safety': 'at most one leader is elected in a term (Figure 3)',
+  'Leader Append-Only': 'a leader only appends to its log (Figure 3)',
+  'Log Matching': 'logs that have an entry with the same index and term are equal up to it (Figure 3)',
+  'Leader Completeness': 'the leaders of later terms have all committed entries (Figure 3)',
+  'State Machine Safety': 'all nodes commit the same entry at an index (Figure 3)',
+  'Committed is stored': 'a committed entry is, and stays, in a majority of the logs (§5.3)',
+  'matchIndex is true': 'a leader counts only entries that a peer has stored (§5.3)',
+  'Apply in order': 'a node applies each committed command once, in the order of the log (§5.3)',
+  'Terms only grow': 'the currentTerm of a running node never decreases (§5.1)',
+  'A leader is elected': 'a majority whose messages arrive elects a leader (§5.2)',
+  'A leader stays': 'there are no elections while the leader is heard (§5.2)',
+  'Commands arrive': 'a command reaches the logs of all running nodes (§5.3)',
+  'Commands are applied': 'all running nodes apply a command (§5.3)',
+  'No storm': 'a node that has nothing new to say waits',
+  'No exception': 'a handler returns, and keeps the conventions of the lab',
+} as const;
+
+export type Property = keyof typeof DEFINITIONS;
+
+/** Ends a run in which a property does not hold. Its message says what went wrong, in a sentence. */
+export class Violation extends Error {
+  override readonly name = 'Violation';
+  readonly property: Property;
+  readonly nodes: readonly number[];
+  readonly details: { readonly index?: number; readonly error?: CodeError };
+
+  constructor(
+    property: Property,
+    text: string,
+    nodes: readonly number[],
+    details: Violation['details'] = {},
+  ) {
+    super(text);
+    this.property = property;
+    this.nodes = nodes;
+    this.details = details;
+  }
+}
+
+/** Tells whether both entries exist and are equal. */
+export function isSameEntry(a: Entry | undefined, b: Entry | undefined): boolean {
+  return a !== undefined && b !== undefined && a.term === b.term && a.command === b.command;
+}
+
+/** Returns the number of entries at the start of two logs that are equal. */
+export function countCommonEntries(a: readonly Entry[], b: readonly Entry[]): number {
+  let count = 0;
+  while (isSameEntry(a[count], b[count])) count += 1;
+  return count;
+}
+
+/** Writes an entry as its command with its term raised, such as `a²`. A no-op is `∅`. */
+export function formatEntry({ term, command }: Entry): string {
+  return `${command ?? '∅'}${String(term).replaceAll(/\d/g, (digit) => '⁰¹²³⁴⁵⁶⁷⁸⁹'.charAt(Number(digit)))}`;
+}
+
+interface CheckedNode {
+  readonly id: number;
+  readonly state: NodeState;
+}
+
+/** Remembers what the nodes of one run have done, because most properties also speak of the past. */
+export class SafetyChecker {
+  /** The committed log. Each entry has the node that first committed it, and that node's term at the time. */
+  readonly committed: { readonly entry: Entry; readonly by: number; readonly term: number }[] = [];
+  readonly #leaderByTerm = new Map<number, number>();
+  /** For each index and term: the first log that had such an entry, and all nodes that ever had it, in that order. */
+  readonly #entries = new Map<string, { readonly log: readonly Entry[]; readonly holders: number[] }>();
+  readonly #nodes: readonly CheckedNode[];
+  readonly #stage: Stage;
+
+  constructor(nodes: readonly CheckedNode[], stage: Stage) {
+    this.#nodes = nodes;
+    this.#stage = stage;
+  }
+
+  /**
+   * Throws a {@link Violation} if the new state of a node breaks a property.
+   * @param before the node's previous state, or undefined if it has just started
+   */
+  checkState(node: CheckedNode, before: NodeState | undefined): void {
+    const { id, state } = node;
+    if (before !== undefined && state.currentTerm < before.currentTerm) {
+      const text = `n${id} goes back from term ${before.currentTerm} to term ${state.currentTerm}.`;
+      throw new Violation('Terms only grow', text, [id]);
+    }
+    const keptCount = countCommonEntries(before?.log ?? [], state.log);
+    if (state.role === 'leader') this.#checkLeader(node, before, keptCount);
+    this.#checkLogMatching(node, keptCount);
+    if (this.#stage >= 2 && state.role === 'leader') this.#checkMatchIndex(node);
+    if (this.#stage >= 3) {
+      this.#checkCommitIndex(node);
+      this.#checkCommittedEntries();
+    }
+  }
+
+  /** Checks a command that a node applies after it has applied `count` others since its start. */
+  checkApply(id: number, command: string, count: number): void {
+    if (this.#stage < 3) return;
+    const due = this.committed.filter(({ entry }) => entry.command !== null)[count]?.entry.command;
+    if (command === due) return;
+    const reason = due === undefined ? 'no further command is committed' : `${due} is next`;
+    throw new Violation('Apply in order', `n${id} applies ${command}, but ${reason}.`, [id]);
+  }
+
+  #checkLeader({ id, state }: CheckedNode, before: NodeState | undefined, keptCount: number): void {
+    const term = state.currentTerm;
+    const first = this.#leaderByTerm.get(term) ?? id;
+    if (first !== id) {
+      throw new Violation('Election Safety', `n${first} and n${id} were both elected in term ${term}.`, [
+        first,
+        id,
+      ]);
+    }
+    this.#leaderByTerm.set(term, id);
+    if (before?.role === 'leader' && before.currentTerm === term && keptCount < before.log.length) {
+      const index = keptCount + 1;
+      throw new Violation(
+        'Leader Append-Only',
+        `n${id} changes entry ${index} of its log while it leads.`,
+        [id],
+        { index },
+      );
+    }
+  }
+
+  #checkLogMatching({ id, state: { log } }: CheckedNode, keptCount: number): void {
+    for (let index = keptCount + 1; index <= log.length; index++) {
+      const { term } = at(log, index - 1);
+      const known = this.#entries.get(`${index} ${term}`) ?? { log, holders: [id] };
+      if (countCommonEntries(known.log, log) < index) {
+        const first = at(known.holders, 0);
+        const [theirs, ours] = [known.log, log].map((each) =>
+          each.slice(0, index).map(formatEntry).join(' '),
+        );
+        const text = `Entry ${index} is of term ${term} in both logs, but n${first} had [${theirs}] and n${id} has [${ours}].`;
+        throw new Violation('Log Matching', text, [first, id], { index });
+      }
+      if (!known.holders.includes(id)) known.holders.push(id);
+      this.#entries.set(`${index} ${term}`, known);
+    }
+  }
+
+  #checkMatchIndex({ id, state }: CheckedNode): void {
+    for (const { id: peer } of this.#nodes) {
+      const index = state.matchIndex?.[peer] ?? 0;
+      if (peer === id || index <= 0) continue;
+      if (this.#entries.get(`${index} ${state.log[index - 1]?.term}`)?.holders.includes(peer) === true)
+        continue;
+      const text = `n${id} has matchIndex ${index} for n${peer}, but n${peer} never had that entry.`;
+      throw new Violation('matchIndex is true', text, [id, peer], { index });
+    }
+  }
+
+  /** It is not demanded that commitIndex only grows, because Figure 2 as it is written can lower it. */
+  #checkCommitIndex({ id, state: { log, commitIndex, currentTerm } }: CheckedNode): void {
+    if (commitIndex > log.length) {
+      const text = `n${id} has commitIndex ${commitIndex}, but its log ends at index ${log.length}.`;
+      throw new Violation('Committed is stored', text, [id], { index: log.length + 1 });
+    }
+    for (let index = 1; index <= commitIndex; index++) {
+      const entry = at(log, index - 1);
+      const first = (this.committed[index - 1] ??= { entry, by: id, term: currentTerm });
+      if (isSameEntry(first.entry, entry)) continue;
+      const text = `At index ${index}, n${first.by} has committed ${formatEntry(first.entry)} and n${id} ${formatEntry(entry)}.`;
+      throw new Violation('State Machine Safety', text, [first.by, id], { index });
+    }
+  }
+
+  #checkCommittedEntries(): void {
+    for (const [position, { entry, by, term }] of this.committed.entries()) {
+      const index = position + 1;
+      let copies = 0;
+      for (const { id, state } of this.#nodes) {
+        if (isSameEntry(entry, state.log[position])) copies += 1;
+        else if (state.role === 'leader' && state.currentTerm > term) {
+          const text = `n${id} leads term ${state.currentTerm} without ${formatEntry(entry)}, which n${by} committed in term ${term}.`;
+          throw new Violation('Leader Completeness', text, [id, by], { index });
+        }
+      }
+      if (2 * copies > this.#nodes.length) continue;
+      const text = `n${by} has committed ${formatEntry(entry)}, but it is in only ${copies} of ${this.#nodes.length} logs.`;
+      throw new Violation('Committed is stored', text, [by], { index });
+    }
+  }
+}

@@ -1,0 +1,299 @@
+/**
+ * A cluster of the learner's nodes without a common clock. Nothing happens unless an action says so, and the safety
+ * properties are checked after each. Messages are opaque: a lost one is never delivered, and a repeated one twice.
+ */
+import { at, unreachable } from '../../lib/assert.ts';
+import type { Random } from '../../lib/random.ts';
+import type { Effect, NodeEvent, NodeState, Program, SentMessage, Stage, StoryStep } from './protocol.ts';
+import { SafetyChecker, Violation } from './safety.ts';
+
+/** The most timers that fire in one step while a node only counts ticks. */
+const TICKS_MAX = 1000;
+const SENDS_PER_STEP_MAX = 500;
+
+const INITIAL_STATE: NodeState = {
+  role: 'follower',
+  currentTerm: 0,
+  votedFor: null,
+  log: [],
+  commitIndex: 0,
+};
+
+/** A message that has been sent. Its id is its position in `World.sent`. */
+export interface Message extends SentMessage {
+  /** The id of the action that sent it, and its position among the messages of that step. Replays find it by these. */
+  readonly cause: number;
+  readonly position: number;
+  /** What its sender had last persisted when it was sent. */
+  readonly saved: string | undefined;
+  deliveryCount: number;
+}
+
+export type Move =
+  | { readonly kind: 'timer' }
+  | { readonly kind: 'message'; readonly message: Message }
+  | { readonly kind: 'command' }
+  /**
+   * If the node's last step sent messages, the crash comes right after the last of them. With `sendCount`, and directly after
+   * that step, it comes after so many messages, and the others are never sent.
+   */
+  | { readonly kind: 'restart'; readonly sendCount?: number };
+
+/** A move at a node. A list of actions repeats a run. */
+export interface Action {
+  /** It is unique in the run, and stays the same when other actions are removed. */
+  readonly id: number;
+  readonly node: number;
+  readonly move: Move;
+  readonly dice: number;
+  /** The time, if all nodes share a clock. Then a `timer` move fires exactly one timer. */
+  readonly atMs?: number;
+}
+
+/** An action and what came of it. */
+export interface Step extends StoryStep {
+  readonly action: Action;
+  readonly before: NodeState;
+  input: StoryStep['input'];
+  state: NodeState;
+  readonly effects: Effect[];
+  readonly sent: Message[];
+  readonly applied: string[];
+  readonly printed: string[];
+}
+
+/** A node, and what the world keeps for it. */
+export interface WorldNode {
+  readonly id: number;
+  readonly peers: readonly number[];
+  state: NodeState;
+  /** The node's own time, and for each running timer the time at which it is due. */
+  clockMs: number;
+  readonly timers: Map<string, number>;
+  /** The number of commands that the node has applied since it started. */
+  appliedCount: number;
+  /** What the node last persisted, and what it would find after a crash that came right after its last send. */
+  saved: string | undefined;
+  savedAtCrash: string | undefined;
+}
+
+/** Describes the fault-free end of a run, in which liveness is checked. */
+export interface CalmPlan {
+  readonly seed: number;
+  /** The ids of the nodes that stay silent. They are a minority. */
+  readonly down: readonly number[];
+  /** The id of a node that happens to draw short timeouts. */
+  readonly hasty?: number | undefined;
+}
+
+/** Returns the timer of a node that is due first. */
+export function findNextTimer(
+  node: WorldNode,
+): { readonly name: string; readonly dueMs: number } | undefined {
+  let next: { name: string; dueMs: number } | undefined;
+  for (const [name, dueMs] of node.timers)
+    if (next === undefined || dueMs < next.dueMs) next = { name, dueMs };
+  return next;
+}
+
+export class World {
+  readonly program: Program;
+  readonly stage: Stage;
+  readonly nodes: readonly WorldNode[];
+  readonly majority: number;
+  readonly safety: SafetyChecker;
+  /** The first start of each node, and all steps since. */
+  readonly starts: Step[] = [];
+  readonly steps: Step[] = [];
+  readonly sent: Message[] = [];
+  #commandCount = 0;
+
+  constructor(program: Program, size: number, stage: Stage) {
+    const ids = Array.from({ length: size }, (_, position) => position + 1);
+    this.program = program;
+    this.stage = stage;
+    this.majority = Math.floor(size / 2) + 1;
+    this.nodes = ids.map((id) => ({
+      id,
+      peers: ids.filter((peer) => peer !== id),
+      state: INITIAL_STATE,
+      clockMs: 0,
+      timers: new Map(),
+      appliedCount: 0,
+      saved: undefined,
+      savedAtCrash: undefined,
+    }));
+    this.safety = new SafetyChecker(this.nodes, stage);
+  }
+
+  node(id: number): WorldNode {
+    return at(this.nodes, id - 1);
+  }
+
+  /** Runs the constructors of all nodes. */
+  start(random: Random): void {
+    for (const node of this.nodes) {
+      const action: Action = { id: -node.id, node: node.id, move: { kind: 'restart' }, dice: random.ratio() };
+      this.#boot(node, this.#record(this.starts, action, { kind: 'restart', isTorn: false }));
+    }
+  }
+
+  /**
+   * Carries out an action, and returns its step. A `timer` move at a node without timers does nothing.
+   * @throws {Violation} if a property breaks. The step is then the last of `steps`.
+   */
+  take(action: Action): Step | undefined {
+    const { move } = action;
+    const node = this.node(action.node);
+    node.clockMs = action.atMs ?? node.clockMs;
+    switch (move.kind) {
+      case 'timer':
+        return this.#fireTimers(node, action);
+      case 'message': {
+        const { id, from, json, deliveryCount } = move.message;
+        const step = this.#record(this.steps, action, { kind: 'message', id, isRepeated: deliveryCount > 0 });
+        move.message.deliveryCount += 1;
+        return this.#handle(node, step, { kind: 'message', from, json });
+      }
+      case 'command': {
+        // The commands are named a, b, c and so on.
+        const event = { kind: 'command', command: (10 + this.#commandCount++).toString(36) } as const;
+        return this.#handle(node, this.#record(this.steps, action, event), event);
+      }
+      case 'restart': {
+        if (move.sendCount !== undefined) this.#withdrawMessages(node, move.sendCount);
+        const isTorn = node.saved !== node.savedAtCrash;
+        return this.#boot(node, this.#record(this.steps, action, { kind: 'restart', isTorn }));
+      }
+      default:
+        return unreachable(move);
+    }
+  }
+
+  #record(steps: Step[], action: Action, input: Step['input']): Step {
+    const { id, state } = this.node(action.node);
+    const step: Step = {
+      action,
+      node: id,
+      input,
+      before: state,
+      state,
+      effects: [],
+      sent: [],
+      applied: [],
+      printed: [],
+    };
+    steps.push(action.atMs === undefined ? step : Object.assign(step, { atMs: action.atMs }));
+    return step;
+  }
+
+  #boot(node: WorldNode, step: Step): Step {
+    node.timers.clear();
+    node.appliedCount = 0;
+    node.saved = node.savedAtCrash;
+    return this.#handle(node, step, { kind: 'start', peers: node.peers, saved: node.saved });
+  }
+
+  /** Moves the crash of a node back to an earlier send of the step that it has just taken. */
+  #withdrawMessages(node: WorldNode, sendCount: number): void {
+    const step = this.steps.at(-1);
+    const last = step?.sent[sendCount - 1];
+    if (step?.node !== node.id || last === undefined || step.state.commitIndex > step.before.commitIndex)
+      return;
+    step.sent.length = sendCount;
+    this.sent.length = last.id + 1;
+    node.savedAtCrash = last.saved;
+  }
+
+  /** Lets time pass for one node until it acts, so that a timer which only counts ticks makes no difference. */
+  #fireTimers(node: WorldNode, action: Action): Step | undefined {
+    let step: Step | undefined;
+    for (let left = action.atMs === undefined ? TICKS_MAX : 1; left > 0; left--) {
+      const timer = findNextTimer(node);
+      if (timer === undefined) break;
+      const event = { kind: 'timer', name: timer.name } as const;
+      step ??= this.#record(this.steps, action, event);
+      step.input = event;
+      node.clockMs = Math.max(node.clockMs, timer.dueMs);
+      node.timers.delete(timer.name);
+      this.#handle(node, step, event);
+      if (step.sent.length > 0 || step.state.role !== step.before.role) break;
+    }
+    return step;
+  }
+
+  #handle(node: WorldNode, step: Step, event: NodeEvent): Step {
+    const reaction = this.program.handle(node.id, event, step.action.dice);
+    for (const effect of reaction.effects) this.#carryOut(node, step, effect);
+    if (reaction.kind === 'error') {
+      const { error } = reaction;
+      throw new Violation('No exception', `n${node.id} stops with an error.`, [node.id], { error });
+    }
+    const before = event.kind === 'start' ? undefined : node.state;
+    const committedCount = this.safety.committed.length;
+    node.state = reaction.state;
+    step.state = reaction.state;
+    this.safety.checkState(node, before);
+    for (const effect of reaction.effects) {
+      if (effect.kind !== 'apply' || effect.command === null) continue;
+      this.safety.checkApply(node.id, effect.command, node.appliedCount++);
+    }
+    // The checker has taken note of a new commit, so no crash may come before the end of the step that made it.
+    const lastSent = this.safety.committed.length > committedCount ? undefined : step.sent.at(-1);
+    node.savedAtCrash = lastSent === undefined ? node.saved : lastSent.saved;
+    return step;
+  }
+
+  #carryOut(node: WorldNode, step: Step, effect: Effect): void {
+    step.effects.push(effect);
+    switch (effect.kind) {
+      case 'send':
+        this.#send(node, step, effect);
+        break;
+      case 'setTimer':
+        node.timers.set(effect.name, node.clockMs + Math.max(1, effect.delayMs));
+        break;
+      case 'clearTimer':
+        node.timers.delete(effect.name);
+        break;
+      case 'persist':
+        node.saved = effect.json;
+        break;
+      case 'apply':
+        if (effect.command !== null) step.applied.push(effect.command);
+        break;
+      case 'print':
+        step.printed.push(effect.text);
+        break;
+      default:
+        unreachable(effect);
+    }
+  }
+
+  #send({ id: from, saved }: WorldNode, step: Step, { to, type, json }: Effect & { kind: 'send' }): void {
+    const position = step.sent.length;
+    if (this.nodes[to - 1] === undefined) {
+      throw new Violation(
+        'No exception',
+        `n${from} sends a message to ${to}, which is not the id of a node.`,
+        [from],
+      );
+    }
+    if (position === SENDS_PER_STEP_MAX) {
+      throw new Violation('No storm', `n${from} sends more than ${position} messages in one step.`, [from]);
+    }
+    const message = {
+      id: this.sent.length,
+      from,
+      to,
+      type,
+      json,
+      cause: step.action.id,
+      position,
+      saved,
+      deliveryCount: 0,
+    };
+    this.sent.push(message);
+    step.sent.push(message);
+  }
+}
