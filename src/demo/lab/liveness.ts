@@ -1,0 +1,169 @@
+/**
+ * Checks liveness at the end of a run, in a calm: the messages of the past are lost, all nodes share one clock, and every new message
+ * between running nodes arrives. Timeouts are drawn fairly, because Raft promises progress only with high probability (§5.2).
+ */
+import { Random } from '../../lib/random.ts';
+import { measureTimeouts } from './probe.ts';
+import { Violation } from './safety.ts';
+import {
+  type CalmPlan,
+  type Message,
+  type Move,
+  type Step,
+  type World,
+  type WorldNode,
+  findNextTimer,
+} from './world.ts';
+
+/** The time that a message takes in the calm. */
+export const LATENCY_MS = 5;
+
+/** The lab waits for multiples of the program's longest election timeout, so a program with slow timers has the same chances. */
+const TIMEOUTS_TO_ELECT = 50;
+const TIMEOUTS_TO_STAY = 4;
+const TIMEOUTS_TO_REPLICATE = 20;
+const TIMEOUT_MIN_MS = 300;
+const TIMEOUT_MAX_MS = 10_000;
+
+/** It is a storm if the nodes send more than this many messages each within the window. */
+const STORM_MESSAGES_PER_NODE = 500;
+const STORM_WINDOW_MS = 500;
+
+/** The ids of actions in the calm begin here, far above those of the adversary. */
+const FIRST_ACTION_ID = 1_000_000;
+
+/** Takes the steps of the running nodes in the order of virtual time. */
+class Calm {
+  readonly running: readonly WorldNode[];
+  nowMs = 0;
+  readonly #world: World;
+  readonly #random: Random;
+  /** The messages of the calm in the order of their arrival, and the number of those that have arrived. */
+  readonly #messages: { readonly message: Message; readonly dueMs: number }[] = [];
+  #arrivedCount = 0;
+
+  constructor(world: World, { seed, down }: CalmPlan) {
+    this.#world = world;
+    this.#random = new Random(seed);
+    this.running = world.nodes.filter(({ id }) => !down.includes(id));
+    for (const node of world.nodes) {
+      for (const [name, dueMs] of node.timers) node.timers.set(name, dueMs - node.clockMs);
+      node.clockMs = 0;
+    }
+  }
+
+  take(node: number, move: Move): Step | undefined {
+    const id = FIRST_ACTION_ID + this.#world.steps.length;
+    const step = this.#world.take({ id, node, move, dice: this.#random.ratio(), atMs: this.nowMs });
+    for (const message of step?.sent ?? []) this.#messages.push({ message, dueMs: this.nowMs + LATENCY_MS });
+    const limit = STORM_MESSAGES_PER_NODE * this.running.length;
+    if ((this.#messages.at(-limit - 1)?.dueMs ?? -Infinity) > this.nowMs - STORM_WINDOW_MS) {
+      throw new Violation(
+        'No storm',
+        `The nodes send more than ${limit} messages in ${STORM_WINDOW_MS} ms.`,
+        [node],
+      );
+    }
+    return step;
+  }
+
+  /** Runs until `isDone` holds or `limitMs` have passed, and returns whether it holds. */
+  runUntil(isDone: () => boolean, limitMs: number): boolean {
+    const endMs = this.nowMs + limitMs;
+    while (!isDone()) {
+      if (this.nowMs >= endMs) return false;
+      this.#advance(endMs);
+    }
+    return true;
+  }
+
+  /** Takes the next step, unless it is due after `endMs`. */
+  #advance(endMs: number): void {
+    const arrival = this.#messages[this.#arrivedCount];
+    let dueMs = arrival?.dueMs ?? Infinity;
+    let timedOut: WorldNode | undefined;
+    for (const node of this.running) {
+      const timerMs = findNextTimer(node)?.dueMs ?? Infinity;
+      if (timerMs < dueMs) [dueMs, timedOut] = [timerMs, node];
+    }
+    this.nowMs = Math.max(this.nowMs, Math.min(dueMs, endMs));
+    if (dueMs > endMs) return;
+    if (timedOut !== undefined) this.take(timedOut.id, { kind: 'timer' });
+    else if (arrival !== undefined) {
+      const { message } = arrival;
+      this.#arrivedCount += 1;
+      if (this.running.some(({ id }) => id === message.to))
+        this.take(message.to, { kind: 'message', message });
+    }
+  }
+}
+
+const formatSeconds = (ms: number): string => `${Math.round(ms / 1000)} s`;
+
+/** Waits for a leader whose term all running nodes share, and which keeps its office for some election timeouts. */
+function awaitLeader(calm: Calm, timeoutMs: number): WorldNode {
+  const { running } = calm;
+  const findLeader = (): WorldNode | undefined =>
+    running.find(
+      ({ state }) =>
+        state.role === 'leader' && running.every((peer) => peer.state.currentTerm === state.currentTerm),
+    );
+  const limitMs = TIMEOUTS_TO_ELECT * timeoutMs;
+  const ids = running.map(({ id }) => id);
+  let electedCount = 0;
+  while (calm.nowMs < limitMs) {
+    calm.runUntil(() => findLeader() !== undefined, limitMs - calm.nowMs);
+    const leader = findLeader();
+    if (leader === undefined) break;
+    electedCount += 1;
+    if (calm.runUntil(() => findLeader() !== leader, TIMEOUTS_TO_STAY * timeoutMs)) continue;
+    const rival = running.find(({ state }) => state.role === 'candidate');
+    if (rival === undefined) return leader;
+    const text = `n${rival.id} is still a candidate, although n${leader.id} leads its term.`;
+    throw new Violation('A leader stays', text, [rival.id, leader.id]);
+  }
+  const limit = formatSeconds(limitMs);
+  if (electedCount > 1)
+    throw new Violation('A leader stays', `${electedCount} leaders come and go in ${limit}.`, ids);
+  throw new Violation(
+    'A leader is elected',
+    `After ${limit} on a good network, there is no leader that all follow.`,
+    ids,
+  );
+}
+
+/**
+ * Ends a run with a calm, in which a leader must be elected and stay. From stage 2 on, a command must reach all running nodes, and
+ * from stage 3 on they must apply it. The steps of the calm are added to `world.steps`, and only they have an `atMs`.
+ * @throws {Violation} if a property breaks, whether of liveness or of safety
+ */
+export function checkLiveness(world: World, plan: CalmPlan): void {
+  const longestMs = measureTimeouts(world.program)?.longestMs ?? 0;
+  const timeoutMs = Math.min(Math.max(longestMs, TIMEOUT_MIN_MS), TIMEOUT_MAX_MS);
+  const calm = new Calm(world, plan);
+  const leader = awaitLeader(calm, timeoutMs);
+  if (world.stage < 2) return;
+
+  const input = calm.take(leader.id, { kind: 'command' })?.input;
+  const command = input?.kind === 'command' ? input.command : undefined;
+  const demand = (
+    property: Violation['property'],
+    lack: string,
+    isBehind: (node: WorldNode) => boolean,
+  ): void => {
+    const limitMs = TIMEOUTS_TO_REPLICATE * timeoutMs;
+    if (calm.runUntil(() => !calm.running.some(isBehind), limitMs)) return;
+    const { id } = isBehind(leader) ? leader : (calm.running.find(isBehind) ?? leader);
+    const text = `${formatSeconds(limitMs)} after a client sent ${command} to n${leader.id}, n${id} ${lack}.`;
+    throw new Violation(property, text, [...new Set([id, leader.id])]);
+  };
+  demand(
+    'Commands arrive',
+    'does not have it in its log',
+    ({ state }) => !state.log.some((entry) => entry.command === command),
+  );
+  if (world.stage < 3) return;
+
+  const count = leader.state.log.filter((entry) => entry.command !== null).length;
+  demand('Commands are applied', 'has not applied it', ({ appliedCount }) => appliedCount < count);
+}

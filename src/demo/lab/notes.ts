@@ -1,0 +1,130 @@
+/**
+ * Finds departures from Figure 2 that need not break any property. Each has a small experiment, in which real messages of the
+ * learner's nodes are passed between probes. An experiment that does not go as Figure 2 describes, as with pre-vote, gives no note.
+ */
+import { RULES } from './figure2.ts';
+import { Probe } from './probe.ts';
+import type { Note, Program } from './protocol.ts';
+
+/** Returns the RequestVote that a new node sends to n1 when it campaigns in `term`. */
+function createRequest(program: Program, id: number, term: number): string | undefined {
+  const node = new Probe(program, id);
+  for (let count = 0; count < term; count++) node.waitForSend();
+  return node.state?.currentTerm === term ? node.takeMessage(1) : undefined;
+}
+
+/** Returns the response to a request of n1 by a new node that has meanwhile campaigned until `term`. */
+function createResponse(program: Program, id: number, term: number, request?: string): string | undefined {
+  const node = new Probe(program, id);
+  for (let count = 0; count < term; count++) node.waitForSend();
+  return node.receive(1, request);
+}
+
+/** Returns n1 as a candidate of term 1, and its requests to n2 and n3. */
+function createCandidate(program: Program): { node: Probe; toSecond?: string; toThird?: string } {
+  const node = new Probe(program, 1);
+  node.waitForSend();
+  const [toSecond, toThird] = [node.takeMessage(2), node.takeMessage(3)];
+  const isCandidate = node.state?.currentTerm === 1 && toSecond !== undefined && toThird !== undefined;
+  return isCandidate ? { node, toSecond, toThird } : { node };
+}
+
+/**
+ * Returns whether an event postpones the next election, or undefined if the experiment failed. The node is run with and without the
+ * event, so the answer is the same for a timer that is set again, for a counter of ticks, and for a flag.
+ * @param prepare creates the node
+ * @param disturb delivers the event, and returns whether the node took it as the experiment intends
+ */
+function isElectionPostponed(prepare: () => Probe, disturb: (node: Probe) => boolean): boolean | undefined {
+  const control = prepare();
+  const startMs = control.nowMs;
+  if (!control.waitForSend()) return undefined;
+  const timeoutMs = control.nowMs - startMs;
+  const node = prepare();
+  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !disturb(node) || !node.waitForSend()) return undefined;
+  return node.nowMs > control.nowMs;
+}
+
+function keepsTimerOnGrantedVote(program: Program): boolean {
+  const request = createRequest(program, 2, 1);
+  const grant = (node: Probe): boolean =>
+    node.receive(2, request) !== undefined && node.state?.votedFor === 2;
+  return isElectionPostponed(() => new Probe(program, 1), grant) === false;
+}
+
+function resetsTimerOnRefusedVote(program: Program): boolean {
+  const [first, second] = [createRequest(program, 2, 1), createRequest(program, 3, 1)];
+  const prepare = (): Probe => {
+    const node = new Probe(program, 1);
+    node.receive(2, first);
+    return node;
+  };
+  const refuse = (node: Probe): boolean => {
+    node.receive(3, second);
+    return node.state?.votedFor === 2;
+  };
+  return isElectionPostponed(prepare, refuse) === true;
+}
+
+function resetsTimerOnHigherTerm(program: Program): boolean {
+  const { toSecond, toThird } = createCandidate(program);
+  const [first, second] = [createResponse(program, 2, 2, toSecond), createResponse(program, 3, 3, toThird)];
+  const prepare = (): Probe => {
+    const { node } = createCandidate(program);
+    node.receive(2, first);
+    return node;
+  };
+  const raiseTerm = (node: Probe): boolean => {
+    const wasFollower = node.state?.role === 'follower';
+    node.receive(3, second);
+    return wasFollower && node.state?.currentTerm === 3;
+  };
+  return isElectionPostponed(prepare, raiseTerm) === true;
+}
+
+/** n1 wins term 1 with the vote of n2, and then gets a response of term 2 to one of its requests. */
+function ignoresHigherTerm(program: Program, request: 'vote' | 'heartbeat' | 'answered vote'): boolean {
+  const { node, toSecond, toThird } = createCandidate(program);
+  const heartbeat = node.receive(2, createResponse(program, 2, 0, toSecond));
+  if (node.state?.role !== 'leader') return false;
+  const from = request === 'vote' ? 3 : 2;
+  const json = { vote: toThird, heartbeat, 'answered vote': toSecond }[request];
+  const response = createResponse(program, from, 2, json);
+  node.receive(from, response);
+  return response !== undefined && node.state?.currentTerm === 1;
+}
+
+/** Returns the notes on a program. They depend on no seed. */
+export function findNotes(program: Program): Note[] {
+  const notes: Note[] = [];
+  if (resetsTimerOnRefusedVote(program)) {
+    notes.push({
+      text: 'A node restarts its election timer when it refuses a vote. A candidate that cannot win can so delay one that can.',
+      reread: RULES.electionTimer,
+    });
+  }
+  if (resetsTimerOnHigherTerm(program)) {
+    notes.push({
+      text: 'A follower restarts its election timer whenever it learns of a later term, even without a leader or a granted vote. A candidate that cannot win can so delay one that can.',
+      reread: RULES.electionTimer,
+    });
+  }
+  if (keepsTimerOnGrantedVote(program)) {
+    notes.push({
+      text: 'A node does not restart its election timer when it grants a vote, so it may disturb the candidate that it has just voted for.',
+      reread: RULES.electionTimer,
+    });
+  }
+  if (ignoresHigherTerm(program, 'vote') || ignoresHigherTerm(program, 'heartbeat')) {
+    notes.push({
+      text: 'A leader stays in its term after a response from a later term, so it goes on accepting commands that it cannot commit.',
+      reread: RULES.higherTerm,
+    });
+  } else if (ignoresHigherTerm(program, 'answered vote')) {
+    notes.push({
+      text: 'A node drops a second response to the same request, even if it comes from a later term. It learns of that term from another message.',
+      reread: RULES.higherTerm,
+    });
+  }
+  return notes;
+}

@@ -1,0 +1,89 @@
+/** Runs one node on its own, to measure behaviour that its fields do not show, such as when its election timeout ends. */
+import type { NodeEvent, NodeState, Program } from './protocol.ts';
+
+/** Probes keep their objects in slots above this one, so they never replace a node of a run. */
+const FIRST_SLOT = 100;
+/** The number of timer events after which a node that stays idle is taken never to start an election. */
+const TIMER_EVENTS_MAX = 5000;
+
+/** A node of a cluster of three that has a clock of its own. It does nothing more after its code has failed. */
+export class Probe {
+  /** The node's state, which is undefined after an error. */
+  state: NodeState | undefined;
+  nowMs = 0;
+  readonly #program: Program;
+  readonly #id: number;
+  readonly #dice: number;
+  readonly #timers = new Map<string, number>();
+  /** The last message that the node sent to each peer, until that message is taken. */
+  readonly #outbox = new Map<number, string>();
+
+  /** @param dice determines the node's random numbers. It is the same in all calls, so that equal timeouts are drawn. */
+  constructor(program: Program, id: number, dice = 0.5) {
+    this.#program = program;
+    this.#id = id;
+    this.#dice = dice;
+    this.#handle({ kind: 'start', peers: [1, 2, 3].filter((peer) => peer !== id), saved: undefined });
+  }
+
+  /** Removes the last message that the node sent to `peer` from the network, and returns it. */
+  takeMessage(peer: number): string | undefined {
+    const json = this.#outbox.get(peer);
+    this.#outbox.delete(peer);
+    return json;
+  }
+
+  /** Delivers a message, if there is one, and returns the node's reply. */
+  receive(from: number, json: string | undefined): string | undefined {
+    this.#outbox.clear();
+    if (json !== undefined && this.state !== undefined) this.#handle({ kind: 'message', from, json });
+    return this.takeMessage(from);
+  }
+
+  /** Lets time pass until the node sends a message, but not beyond `untilMs`. Returns whether the node sent one. */
+  waitForSend(untilMs = Infinity): boolean {
+    this.#outbox.clear();
+    for (let count = 0; count < TIMER_EVENTS_MAX && this.state !== undefined; count++) {
+      const [next] = [...this.#timers].toSorted(([, a], [, b]) => a - b);
+      if (next === undefined || next[1] > untilMs) break;
+      const [name, dueMs] = next;
+      this.nowMs = dueMs;
+      this.#timers.delete(name);
+      this.#handle({ kind: 'timer', name });
+      if (this.#outbox.size > 0) return true;
+    }
+    if (untilMs < Infinity) this.nowMs = untilMs;
+    return false;
+  }
+
+  #handle(event: NodeEvent): void {
+    const reaction = this.#program.handle(this.#id, event, this.#dice, FIRST_SLOT + this.#id);
+    this.state = reaction.kind === 'ok' ? reaction.state : undefined;
+    for (const effect of reaction.effects) {
+      if (effect.kind === 'send') this.#outbox.set(effect.to, effect.json);
+      if (effect.kind === 'setTimer') this.#timers.set(effect.name, this.nowMs + Math.max(1, effect.delayMs));
+      if (effect.kind === 'clearTimer') this.#timers.delete(effect.name);
+    }
+  }
+}
+
+/** The range of a program's election timeouts. */
+export interface Timeouts {
+  readonly shortestMs: number;
+  readonly longestMs: number;
+}
+
+const measured = new WeakMap<Program, Timeouts | undefined>();
+
+/** Measures how long new nodes wait before they send their first message. Returns undefined if they never send one. */
+export function measureTimeouts(program: Program): Timeouts | undefined {
+  if (!measured.has(program)) {
+    const waits = [0, 0.2, 0.4, 0.6, 0.8, 0.999].flatMap((dice, i) => {
+      const probe = new Probe(program, 1 + (i % 3), dice);
+      return probe.waitForSend() ? [probe.nowMs] : [];
+    });
+    const range = { shortestMs: Math.min(...waits), longestMs: Math.max(...waits) };
+    measured.set(program, waits.length > 0 ? range : undefined);
+  }
+  return measured.get(program);
+}
