@@ -1,0 +1,28 @@
+/** Writes the page in which a learner steps through a failure. */
+import { readFile, writeFile } from 'node:fs/promises';
+import { join, parse } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { packageFile } from '../../cluster/package-files.ts';
+import { createFailureAddress } from './failure-link.ts';
+import type { Failure } from './protocol.ts';
+
+/**
+ * Writes a copy of the page that opens with a failure, beside the learner's file, and returns its `file:` URL. The next failure
+ * replaces the copy, so the link is always the same, and reloading it shows the latest run.
+ *
+ * A link with the run in its fragment would fill the terminal, and the programs that open `file:` URLs often drop fragments. The
+ * copy also works without the package, so that a learner can send it to a teacher.
+ *
+ * @throws if the file cannot be written, or the run is too long for the page
+ * @example
+ * await writeFailurePage(failure, '/course/raft.ts'); // 'file:///course/raft.failure.html'
+ */
+export async function writeFailurePage(failure: Failure, sourcePath: string): Promise<string> {
+  const { dir, name } = parse(sourcePath);
+  const path = join(dir, `${name}.failure.html`);
+  const page = await readFile(packageFile('#page'), 'utf8');
+  // An address has only letters, digits, `=`, `-` and `_`, so it cannot end the attribute.
+  const address = await createFailureAddress(failure);
+  await writeFile(path, page.replace('<div id="root"', `$& data-address="${address}"`));
+  return pathToFileURL(path).href;
+}
