@@ -1,0 +1,244 @@
+/**
+ * Plays one run against the learner's nodes. Random steps almost never reach a bug such as Figure 8 of the paper, so the
+ * adversary pursues goals: it lets a node win and cuts it off, or lets a leader replicate until it commits. It knows no
+ * message and no timer by name, and acts only on the role, term, log and commitIndex of the nodes.
+ */
+import { at } from '../../lib/assert.ts';
+import type { Random } from '../../lib/random.ts';
+import type { PersistenceChecker } from './persistence.ts';
+import { countCommonEntries, isSameEntry } from './safety.ts';
+import type { CalmPlan, Message, Move, Step, World, WorldNode } from './world.ts';
+
+/** Each run draws its probabilities from these, so that some moves are frequent in it and others absent (swarm testing). */
+const FREQUENCIES = [0, 0.1, 0.3, 0.6];
+const EXCHANGE_MESSAGES_MAX = 40;
+
+type Nodes = readonly WorldNode[];
+
+function isLeader(node: WorldNode): boolean {
+  return node.state.role === 'leader';
+}
+
+/** Returns a positive number if the log of `a` is more up-to-date than that of `b` (§5.4.1), and 0 if they are alike. */
+function compareLogs({ state: a }: WorldNode, { state: b }: WorldNode): number {
+  return (a.log.at(-1)?.term ?? 0) - (b.log.at(-1)?.term ?? 0) || a.log.length - b.log.length;
+}
+
+export class Adversary {
+  readonly #world: World;
+  readonly #random: Random;
+  /** The probabilities of a restart, of the delivery of old messages, and of a loss during replication. */
+  readonly #odds: { readonly restart: number; readonly echo: number; readonly loss: number };
+  /** For each kind of unpersisted send, the probability of a crash. A harmless kind must not hide a harmful one. */
+  readonly #crashOdds = new Map<string, number>();
+  #persistence: PersistenceChecker | undefined;
+
+  /** @param persistence if it is given, nodes are crashed when they send a message without having persisted their state */
+  constructor(world: World, random: Random, persistence?: PersistenceChecker) {
+    this.#world = world;
+    this.#random = random;
+    this.#persistence = persistence;
+    this.#odds = {
+      restart: world.stage === 4 ? random.pick(FREQUENCIES) : 0,
+      echo: random.pick([0, 0.3, 0.9]),
+      loss: random.pick(FREQUENCIES) / 3,
+    };
+  }
+
+  /**
+   * Lets rivals take the lead from each other. The first reigns are starved: their leaders get commands but reach no majority,
+   * so that logs diverge. Then `reignCount` ordinary reigns follow.
+   */
+  attack(reignCount: number): void {
+    const random = this.#random;
+    const { nodes, stage } = this.#world;
+    const rivals = this.#choose(nodes, random.pick([2, 2, 2, nodes.length]));
+    const starvedCount = stage > 1 ? random.pick([0, 1, 2, 2, 2, 3]) : 0;
+    const raceOdds = stage > 1 ? random.pick(FREQUENCIES) / 2 : 0.5;
+    let leader = random.pick(rivals);
+    for (let reign = 0; reign < starvedCount + reignCount; reign++) {
+      const isStarved = reign < starvedCount;
+      if (random.chance(raceOdds)) this.#race();
+      const mustChange = reign <= starvedCount;
+      if (mustChange || !isLeader(leader) || random.chance(0.6)) {
+        const previous = leader;
+        leader = random.pick(rivals.filter((rival) => rival !== previous));
+        // Sometimes a deposed leader that has not heard of its successor simply goes on.
+        if (mustChange || !isLeader(leader) || random.chance(0.7)) this.#elect(leader, this.#chooseVoters(leader, isStarved));
+      }
+      this.#reign(leader, isStarved);
+      this.#electNodesThatLackCommit();
+    }
+  }
+
+  /** Plans the fault-free end of the run. Often the best logs are down, and the worst log is the most eager to lead. */
+  planCalm(): CalmPlan {
+    const { nodes, majority } = this.#world;
+    const isMean = this.#random.chance(0.5);
+    const shuffled = this.#random.shuffled(nodes);
+    const ids = (isMean ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(({ id }) => id);
+    const down = isMean || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
+    return { seed: this.#random.uint32(), down, hasty: isMean ? ids.at(-1) : undefined };
+  }
+
+  #reign(leader: WorldNode, isStarved: boolean): void {
+    const random = this.#random;
+    const { nodes, stage, majority } = this.#world;
+    const commandCount = stage < 2 ? 0 : random.pick(isStarved ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
+    for (let count = 0; count < commandCount && isLeader(leader); count++) this.#take(leader, { kind: 'command' });
+    if (random.chance(this.#odds.echo)) this.#echo(leader);
+    const peers = this.#listPeers(leader);
+    if (isStarved) {
+      const diverged = peers.filter(({ state }) => countCommonEntries(state.log, leader.state.log) < state.log.length);
+      const group = diverged.length > 0 && random.chance(0.7) ? diverged : peers;
+      this.#replicate(leader, this.#choose(group, random.chance(0.8) ? majority - 2 : 0));
+    } else {
+      this.#replicate(leader, this.#choose(peers, random.pick([0, 1, majority - 1, majority - 1, nodes.length])));
+    }
+    if (random.chance(this.#odds.echo)) this.#echo(random.pick(nodes));
+    if (random.chance(this.#odds.restart)) this.#take(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
+  }
+
+  /** Mostly chooses just enough voters that may vote for the candidate. Sometimes they must refuse, or are one too few. */
+  #chooseVoters(candidate: WorldNode, mustWin: boolean): Nodes {
+    const { majority } = this.#world;
+    const backers = this.#listBackers(candidate);
+    const isBacked = (mustWin || this.#random.chance(0.7)) && backers.length + 1 >= majority;
+    const count = majority - (mustWin || this.#random.chance(0.9) ? 1 : 2);
+    return this.#choose(isBacked ? backers : this.#listPeers(candidate), count);
+  }
+
+  /** Lets a node win with these voters if it can, and stops at that moment, when nobody has heard of the result. */
+  #elect(candidate: WorldNode, voters: Nodes): void {
+    const hasWon = (): boolean =>
+      isLeader(candidate) && voters.every(({ state }) => state.currentTerm <= candidate.state.currentTerm);
+    for (let round = 0; round < 4 && !hasWon(); round++) {
+      // With pre-vote, voters stay loyal to a leader until their own timeout, and a leader until it misses its quorum.
+      for (const voter of round === 2 ? voters : []) {
+        for (let count = 0; count < 12 && (count === 0 || isLeader(voter)); count++) this.#take(voter, { kind: 'timer' });
+      }
+      const firstId = this.#world.sent.length;
+      this.#take(candidate, { kind: 'timer' });
+      this.#exchange([candidate, ...voters], firstId, hasWon);
+    }
+  }
+
+  /** If a node that lacks a committed entry could win by the paper's rule, the commit was wrong, and the election shows it. */
+  #electNodesThatLackCommit(): void {
+    const { nodes, majority, safety } = this.#world;
+    const position = safety.committed.length - 1;
+    for (const node of position < 0 ? [] : nodes) {
+      if (isSameEntry(node.state.log[position], at(safety.committed, position).entry)) continue;
+      const backers = this.#listBackers(node);
+      if (backers.length + 1 >= majority) this.#elect(node, backers);
+    }
+  }
+
+  /** Lets a leader reach these followers, one after the other. Mostly it is cut off at the moment when it commits. */
+  #replicate(leader: WorldNode, followers: Nodes): void {
+    const { sent, nodes } = this.#world;
+    const { commitIndex } = leader.state;
+    const stopsAtCommit = this.#random.chance(0.7);
+    const roundCount = this.#random.pick([1, 3, 3]);
+    const isOver = (): boolean => !isLeader(leader) || (stopsAtCommit && leader.state.commitIndex > commitIndex);
+    for (const follower of followers) {
+      for (let round = 0; round < roundCount && !isOver(); round++) {
+        const firstId = sent.length;
+        // A leader may have a timer for each peer.
+        for (let left = nodes.length; left > 0 && !sent.slice(firstId).some(({ to }) => to === follower.id); left--) {
+          this.#take(leader, { kind: 'timer' });
+        }
+        this.#exchange([leader, follower], firstId, () => isOver() || this.#random.chance(this.#odds.loss));
+        if (compareLogs(follower, leader) === 0 && this.#random.chance(0.7)) break;
+      }
+    }
+  }
+
+  /** Delivers old messages to a node, whether they have reached it before or not. */
+  #echo(node: WorldNode): void {
+    const firstId = this.#world.sent.length;
+    const old = this.#world.sent.filter(({ to }) => to === node.id);
+    for (const message of this.#choose(old, this.#random.pick([2, 30]))) this.#deliver(message);
+    if (this.#random.chance(0.3)) this.#exchange([node, this.#random.pick(this.#listPeers(node))], firstId);
+  }
+
+  /** Lets one node time out unheard, or two at once, whose messages then arrive in any order. */
+  #race(): void {
+    const random = this.#random;
+    const { sent, nodes } = this.#world;
+    const firstId = sent.length;
+    const runners = this.#choose(nodes, random.pick([1, 2]));
+    const timeoutOdds = random.pick(FREQUENCIES) / 2;
+    for (const node of runners) this.#take(node, { kind: 'timer' });
+    for (let left = runners.length === 2 ? 8 * nodes.length : 0; left > 0 && sent.length > firstId; left--) {
+      if (random.chance(timeoutOdds)) this.#take(random.pick(runners), { kind: 'timer' });
+      this.#deliver(random.pick(sent.slice(firstId)), this.#odds.restart / 2);
+    }
+  }
+
+  /** Delivers, in order, what the nodes of a group send to each other from the message `firstId` on. All else stays in flight. */
+  #exchange(group: Nodes, firstId: number, isOver = (): boolean => false): void {
+    const { sent } = this.#world;
+    const ids = group.map(({ id }) => id);
+    for (let id = firstId, left = EXCHANGE_MESSAGES_MAX; id < sent.length && left > 0 && !isOver(); id++) {
+      const message = at(sent, id);
+      if (!ids.includes(message.from) || !ids.includes(message.to)) continue;
+      left -= 1;
+      this.#deliver(message, this.#odds.restart / 6);
+    }
+  }
+
+  #deliver(message: Message, restartOdds = 0): void {
+    const receiver = this.#world.node(message.to);
+    this.#take(receiver, { kind: 'message', message });
+    if (this.#random.chance(restartOdds)) this.#take(receiver, { kind: 'restart' });
+  }
+
+  #take(node: WorldNode, move: Move): void {
+    const world = this.#world;
+    const step = world.take({ id: world.steps.length, node: node.id, move, dice: this.#random.ratio() });
+    const persistence = this.#persistence;
+    const loss = step === undefined ? undefined : persistence?.findLoss(world, step);
+    if (step === undefined || loss === undefined) return;
+    const kind = `${step.before.role} ${step.state.role} ${move.kind} ${loss.fields.join()}`;
+    const odds = this.#crashOdds.get(kind) ?? this.#random.pick([0, 0, 0.3, 1]);
+    this.#crashOdds.set(kind, odds);
+    if (!this.#random.chance(odds)) return;
+    // Further crashes would disturb the search for the consequences of this one.
+    this.#persistence = undefined;
+    this.#take(node, { kind: 'restart', sendCount: loss.message.position + 1 });
+    this.#exploitLoss(node, step);
+    if (this.#random.chance(0.5)) this.#persistence = persistence;
+  }
+
+  /** Makes the other nodes rely on what a crashed node told them in its last step, and then asks it for the opposite. */
+  #exploitLoss(victim: WorldNode, { sent, state: { currentTerm: term } }: Step): void {
+    const { nodes } = this.#world;
+    // Nodes of earlier terms must not hear of this one, because they are needed as rivals.
+    for (const message of sent) if (this.#world.node(message.to).state.currentTerm >= term) this.#deliver(message);
+    const behind = nodes.filter(({ state }) => state.currentTerm < term);
+    if (behind.length === 0 || (victim.state.currentTerm >= term && victim.state.votedFor !== null)) return;
+    // The rival is a deposed leader that the victim would obey again, or it stands in the term that the victim has forgotten.
+    const rival = this.#random.pick(behind);
+    for (let left = 12; left > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; left--) {
+      this.#take(rival, { kind: 'timer' });
+    }
+    const followers = this.#listPeers(rival).filter((node) => rival === victim || node === victim || behind.includes(node));
+    if (!isLeader(rival)) this.#elect(rival, followers);
+    if (isLeader(rival)) this.#take(rival, { kind: 'command' });
+    this.#replicate(rival, followers);
+  }
+
+  #choose<T>(list: readonly T[], count: number): readonly T[] {
+    return this.#random.shuffled(list).slice(0, count);
+  }
+
+  #listPeers(node: WorldNode): Nodes {
+    return this.#world.nodes.filter((other) => other !== node);
+  }
+
+  /** Returns the peers whose logs allow them to vote for a node. */
+  #listBackers(node: WorldNode): Nodes {
+    return this.#listPeers(node).filter((other) => compareLogs(other, node) <= 0);
+  }
+}

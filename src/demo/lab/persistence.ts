@@ -1,0 +1,64 @@
+/**
+ * Finds the moments at which a crash would do harm. Figure 2 demands that a node persists its term, vote and log before it
+ * responds, so after each send the node is rebuilt from what it had persisted by then, and the copy is compared with it.
+ * A difference is no verdict, because some are harmless. It only tells the adversary when to crash the node.
+ */
+import type { NodeState, Note } from './protocol.ts';
+import { countCommonEntries } from './safety.ts';
+import type { Message, Step, World } from './world.ts';
+
+/** The slot of the program that holds the rebuilt copy. No node has this id. */
+const COPY_SLOT = 0;
+const COPIES_MAX = 10_000;
+
+type PersistentField = 'currentTerm' | 'votedFor' | 'log';
+
+/** What a node would lose in a crash right after it sent a message. */
+export interface Loss {
+  readonly message: Message;
+  readonly fields: readonly PersistentField[];
+}
+
+function findLostFields(state: NodeState, copy: NodeState | undefined): readonly PersistentField[] {
+  if (copy === undefined) return ['currentTerm', 'votedFor', 'log'];
+  const fields: PersistentField[] = [];
+  if (copy.currentTerm < state.currentTerm) fields.push('currentTerm');
+  // A constructor may start an election at once. In the later term, the old vote no longer matters.
+  if (copy.currentTerm <= state.currentTerm && copy.votedFor !== state.votedFor) fields.push('votedFor');
+  if (countCommonEntries(state.log, copy.log) < Math.max(state.log.length, copy.log.length)) fields.push('log');
+  return fields;
+}
+
+export class PersistenceChecker {
+  /** Describes the first step that ended with an unpersisted difference. It is shown if no run turns one into a violation. */
+  note: Note | undefined;
+  /** The state of each copy, or undefined if its constructor failed. Many runs persist the same states. */
+  readonly #copies = new Map<string, NodeState | undefined>();
+
+  /** Returns the last send of a step after which a crash would lose something. */
+  findLoss(world: World, step: Step): Loss | undefined {
+    for (const message of step.sent.toReversed()) {
+      const fields = findLostFields(step.state, this.#rebuild(world, message));
+      if (fields.length === 0) continue;
+      // The state is only known at the end of the step, so a difference at an earlier send may be a later change.
+      if (message === step.sent.at(-1)) {
+        this.note ??= {
+          text: `A ${step.state.role} sent ${message.type} while a restart would not have restored its ${fields.join(' and ')}. Nodes were crashed at such moments, and no property broke.`,
+          reread: 'State: what is persistent, and when it is written',
+        };
+      }
+      return { message, fields };
+    }
+    return undefined;
+  }
+
+  #rebuild(world: World, { from, saved }: Message): NodeState | undefined {
+    const key = `${from} ${saved}`;
+    if (!this.#copies.has(key)) {
+      if (this.#copies.size === COPIES_MAX) this.#copies.clear();
+      const copy = world.program.handle(from, { kind: 'start', peers: world.node(from).peers, saved }, 0, COPY_SLOT);
+      this.#copies.set(key, copy.kind === 'ok' ? copy.state : undefined);
+    }
+    return this.#copies.get(key);
+  }
+}
