@@ -1,0 +1,112 @@
+/** Takes a program through the four stages, and turns the first stage that fails into the shortest story that was found. */
+import { at } from '../../lib/assert.ts';
+import { Random } from '../../lib/random.ts';
+import { Adversary } from './adversary.ts';
+import { findNotes } from './notes.ts';
+import { PersistenceChecker } from './persistence.ts';
+import type { Failure, LabResult, Program, Stage } from './protocol.ts';
+import { DEFINITIONS } from './safety.ts';
+import { type FailedRun, type Setup, playRun, shrink } from './shrink.ts';
+import type { Step } from './world.ts';
+
+/** So many failing runs are shrunk, because the length of a shrunk run depends much on the run that it came from. */
+const FAILED_RUNS_MAX = 5;
+/** One run in so many ends with a calm. */
+const CALM_INTERVAL = 5;
+const REIGNS_MAX = 6;
+/** Once a node was seen to send before it persisted, stage 4 makes so many times its usual runs. */
+const UNPERSISTED_RUNS_FACTOR = 2;
+
+const NETWORK_FAULTS = ['partitions', 'lost, late and repeated messages'];
+
+/** For each stage, the sizes of its clusters and the runs on each. Small clusters come first, since their stories are short. */
+const PLAN: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
+  { stage: 1, sizes: [3, 4, 5], runCounts: [300, 30, 70] },
+  { stage: 2, sizes: [3, 5], runCounts: [300, 100] },
+  { stage: 3, sizes: [3, 4, 5], runCounts: [600, 50, 600] },
+  { stage: 4, sizes: [3, 5], runCounts: [500, 100] },
+];
+
+export interface CheckOptions {
+  readonly seed: number;
+  /** It is called whenever a stage begins, with the stages that have held so far. */
+  readonly onProgress?: (progress: { readonly stage: Stage; readonly passed: LabResult['passed'] }) => void;
+}
+
+/** Plays the run with this number. The first run has no faults, so that the plainest mistakes get the plainest story. */
+function playNumberedRun(setup: Setup, number: number, persistence: PersistenceChecker | undefined): FailedRun | undefined {
+  return playRun(setup, (world) => {
+    const random = new Random(`${setup.seed}/adversary`);
+    if (number === 0) return { seed: random.uint32(), down: [] };
+    const adversary = new Adversary(world, random, persistence);
+    adversary.attack(1 + (number % REIGNS_MAX));
+    return number % CALM_INTERVAL === 0 ? adversary.planCalm() : undefined;
+  });
+}
+
+/** Shrinks runs and returns the shortest. A story of safety is preferred, because it points at the mistake more exactly. */
+function findShortest(runs: readonly FailedRun[]): FailedRun {
+  const measure = ({ actions, calm }: FailedRun): number => actions.length + (calm !== undefined && actions.length > 0 ? 10 : 0);
+  return at(runs.map(shrink).toSorted((a, b) => measure(a) - measure(b)), 0);
+}
+
+function describeFailure({ world, violation, calm }: FailedRun): Failure {
+  const listSent = (step: Step): Failure['steps'][number]['sent'] =>
+    step.sent.map(({ id, from, to, type, json }) => ({ id, from, to, type, json }));
+  const nowMs = world.steps.at(-1)?.atMs;
+  return {
+    stage: world.stage,
+    property: violation.property,
+    definition: DEFINITIONS[violation.property],
+    text: violation.message,
+    nodes: violation.nodes,
+    ...violation.details,
+    start: world.starts.map((step) => ({ node: step.node, state: step.state, sent: listSent(step), printed: step.printed })),
+    steps: world.steps.map((step) => {
+      const { node, input, state, applied, printed, atMs } = step;
+      return { node, input, state, sent: listSent(step), applied, printed, ...(atMs === undefined ? {} : { atMs }) };
+    }),
+    end: world.nodes.map(({ id, state, timers, clockMs }) => ({
+      node: id,
+      state,
+      isDown: calm?.down.includes(id) ?? false,
+      timers: Array.from(timers, ([name, dueMs]) => ({ name, remainingMs: Math.max(0, Math.round(dueMs - (nowMs ?? clockMs))) })),
+    })),
+    reread: [],
+  };
+}
+
+/**
+ * Checks a program stage by stage, until one fails. The same program and seed give the same result.
+ * @example
+ * const { outcome } = checkProgram(loadProgram('raft.ts'), { seed: 1 });
+ * if (outcome.kind === 'failed') console.log(outcome.failure.text);
+ */
+export function checkProgram(program: Program, { seed, onProgress }: CheckOptions): LabResult {
+  const passed: LabResult['passed'][number][] = [];
+  const persistence = new PersistenceChecker();
+  for (const { stage, sizes, runCounts } of PLAN) {
+    onProgress?.({ stage, passed: [...passed] });
+    let runs = 0;
+    for (const [position, size] of sizes.entries()) {
+      const countRuns = (): number => at(runCounts, position) * (persistence.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
+      const failed: FailedRun[] = [];
+      for (let number = 0; number < countRuns() && failed.length < FAILED_RUNS_MAX; number++, runs++) {
+        const setup = { program, stage, size, seed: `${seed}/${stage}/${size}/${number}` };
+        const run = playNumberedRun(setup, number, stage === 4 ? persistence : undefined);
+        if (run !== undefined) failed.push(run);
+        if (run?.actions.length === 0) break;
+      }
+      if (failed.length === 0) continue;
+      const failure = describeFailure(findShortest(failed));
+      // A constructor that fails at its first call leaves no story to tell.
+      if (failure.error !== undefined && failure.steps.length === 0) {
+        return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };
+      }
+      return { seed, passed, notes: findNotes(program), outcome: { kind: 'failed', failure } };
+    }
+    passed.push({ stage, runs, faults: stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS });
+  }
+  const notes = [...findNotes(program), ...(persistence.note === undefined ? [] : [persistence.note])];
+  return { seed, passed, notes, outcome: { kind: 'passed' } };
+}

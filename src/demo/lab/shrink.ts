@@ -1,0 +1,104 @@
+/** Plays a run from plain data, and shrinks a failing run by leaving out actions for as long as the same property breaks. */
+import { Random } from '../../lib/random.ts';
+import { checkLiveness } from './liveness.ts';
+import type { Program, Stage } from './protocol.ts';
+import { Violation } from './safety.ts';
+import { type Action, type CalmPlan, type Message, World } from './world.ts';
+
+/** The most replays for one run. A run that ends with a calm takes far longer than one that does not. */
+const REPLAYS_MAX = 4000;
+const CALM_REPLAYS_MAX = 100;
+const PAIRS_LENGTH_MAX = 40;
+
+export interface Setup {
+  readonly program: Program;
+  readonly stage: Stage;
+  readonly size: number;
+  readonly seed: string;
+}
+
+/** A run that broke a property. Its setup, its actions and its calm repeat it. */
+export interface FailedRun {
+  readonly setup: Setup;
+  /** The actions before the calm. */
+  readonly actions: readonly Action[];
+  readonly calm: CalmPlan | undefined;
+  readonly world: World;
+  readonly violation: Violation;
+}
+
+/**
+ * Starts a cluster and plays a run on it. The result is undefined if all properties held.
+ * @param play takes the actions, and returns the plan of the calm that is to follow, if any
+ */
+export function playRun(setup: Setup, play: (world: World) => CalmPlan | undefined): FailedRun | undefined {
+  const world = new World(setup.program, setup.size, setup.stage);
+  let calm: CalmPlan | undefined;
+  try {
+    world.start(new Random(setup.seed));
+    calm = play(world);
+    if (calm !== undefined) checkLiveness(world, calm);
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof Violation)) throw error;
+    const actions = world.steps.map(({ action }) => action).filter(({ atMs }) => atMs === undefined);
+    return { setup, actions, calm, world, violation: error };
+  }
+}
+
+/** Finds a message of an earlier run in this one. If the step that sent it is gone, the newest of its kind replaces it. */
+function findMessage({ sent }: World, wanted: Message): Message | undefined {
+  const alike = sent.filter(({ from, to, type }) => from === wanted.from && to === wanted.to && type === wanted.type);
+  return alike.find(({ cause, position }) => cause === wanted.cause && position === wanted.position) ?? alike.at(-1);
+}
+
+/** Repeats actions, and skips those that have become impossible. */
+function replay(setup: Setup, actions: readonly Action[], calm: CalmPlan | undefined): FailedRun | undefined {
+  return playRun(setup, (world) => {
+    for (const { id, node, move, dice } of actions) {
+      if (move.kind === 'message') {
+        const message = findMessage(world, move.message);
+        if (message !== undefined) world.take({ id, node, move: { kind: 'message', message }, dice });
+      } else if (move.kind !== 'command' || world.node(node).state.role === 'leader') {
+        world.take({ id, node, move, dice });
+      }
+    }
+    return calm;
+  });
+}
+
+/** Returns a run that breaks the same property with as few actions as could be found. */
+export function shrink(run: FailedRun): FailedRun {
+  let best = run;
+  const tryRun = (actions: readonly Action[], calm: CalmPlan | undefined): void => {
+    const result = replay(run.setup, actions, calm);
+    if (result?.violation.property === run.violation.property) best = result;
+  };
+  // What breaks safety in the calm is told step by step, like any other failure.
+  if (run.calm !== undefined) tryRun(run.world.steps.map(({ action }) => action), undefined);
+
+  let replaysLeft = best.calm === undefined ? REPLAYS_MAX : CALM_REPLAYS_MAX;
+  const tryActions = (actions: readonly Action[]): void => {
+    replaysLeft -= 1;
+    tryRun(actions, best.calm);
+  };
+  for (let length = Infinity; best.actions.length < length; ) {
+    length = best.actions.length;
+    // Long stretches are removed side by side, and short ones at every position.
+    for (let count = length; count > 0; count = count > 6 ? Math.floor(count / 2) : count - 1) {
+      for (let start = best.actions.length - count; start >= 0 && replaysLeft > 0; ) {
+        tryActions(best.actions.toSpliced(start, count));
+        start = Math.min(start - (count > 6 ? count : 1), best.actions.length - count);
+      }
+    }
+    if (best.actions.length < length || length > PAIRS_LENGTH_MAX) continue;
+    // Two actions may only cancel each other, such as the timeouts of two rivals.
+    for (let second = length - 1; second > 0; second--) {
+      for (let first = second - 1; first >= 0 && second < best.actions.length && replaysLeft > 0; first--) {
+        tryActions(best.actions.toSpliced(second, 1).toSpliced(first, 1));
+      }
+    }
+  }
+  if (best.calm !== undefined) tryRun(best.actions, { ...best.calm, down: [] });
+  return best;
+}
