@@ -64,39 +64,47 @@ export class Adversary {
         const previous = leader;
         leader = random.pick(rivals.filter((rival) => rival !== previous));
         // Sometimes a deposed leader that has not heard of its successor simply goes on.
-        if (mustChange || !isLeader(leader) || random.chance(0.7)) this.#elect(leader, this.#chooseVoters(leader, isStarved));
+        if (mustChange || !isLeader(leader) || random.chance(0.7))
+          this.#elect(leader, this.#chooseVoters(leader, isStarved));
       }
       this.#reign(leader, isStarved);
       this.#electNodesThatLackCommit();
     }
   }
 
-  /** Plans the fault-free end of the run. Often the best logs are down, and the worst log is the most eager to lead. */
+  /** Plans the fault-free end of the run. Often the nodes with the best logs are down in it. */
   planCalm(): CalmPlan {
     const { nodes, majority } = this.#world;
     const isMean = this.#random.chance(0.5);
     const shuffled = this.#random.shuffled(nodes);
     const ids = (isMean ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(({ id }) => id);
     const down = isMean || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
-    return { seed: this.#random.uint32(), down, hasty: isMean ? ids.at(-1) : undefined };
+    return { seed: this.#random.uint32(), down };
   }
 
   #reign(leader: WorldNode, isStarved: boolean): void {
     const random = this.#random;
     const { nodes, stage, majority } = this.#world;
     const commandCount = stage < 2 ? 0 : random.pick(isStarved ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
-    for (let count = 0; count < commandCount && isLeader(leader); count++) this.#take(leader, { kind: 'command' });
+    for (let count = 0; count < commandCount && isLeader(leader); count++)
+      this.#take(leader, { kind: 'command' });
     if (random.chance(this.#odds.echo)) this.#echo(leader);
     const peers = this.#listPeers(leader);
     if (isStarved) {
-      const diverged = peers.filter(({ state }) => countCommonEntries(state.log, leader.state.log) < state.log.length);
+      const diverged = peers.filter(
+        ({ state }) => countCommonEntries(state.log, leader.state.log) < state.log.length,
+      );
       const group = diverged.length > 0 && random.chance(0.7) ? diverged : peers;
       this.#replicate(leader, this.#choose(group, random.chance(0.8) ? majority - 2 : 0));
     } else {
-      this.#replicate(leader, this.#choose(peers, random.pick([0, 1, majority - 1, majority - 1, nodes.length])));
+      this.#replicate(
+        leader,
+        this.#choose(peers, random.pick([0, 1, majority - 1, majority - 1, nodes.length])),
+      );
     }
     if (random.chance(this.#odds.echo)) this.#echo(random.pick(nodes));
-    if (random.chance(this.#odds.restart)) this.#take(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
+    if (random.chance(this.#odds.restart))
+      this.#take(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
   }
 
   /** Mostly chooses just enough voters that may vote for the candidate. Sometimes they must refuse, or are one too few. */
@@ -115,7 +123,8 @@ export class Adversary {
     for (let round = 0; round < 4 && !hasWon(); round++) {
       // With pre-vote, voters stay loyal to a leader until their own timeout, and a leader until it misses its quorum.
       for (const voter of round === 2 ? voters : []) {
-        for (let count = 0; count < 12 && (count === 0 || isLeader(voter)); count++) this.#take(voter, { kind: 'timer' });
+        for (let count = 0; count < 12 && (count === 0 || isLeader(voter)); count++)
+          this.#take(voter, { kind: 'timer' });
       }
       const firstId = this.#world.sent.length;
       this.#take(candidate, { kind: 'timer' });
@@ -140,12 +149,17 @@ export class Adversary {
     const { commitIndex } = leader.state;
     const stopsAtCommit = this.#random.chance(0.7);
     const roundCount = this.#random.pick([1, 3, 3]);
-    const isOver = (): boolean => !isLeader(leader) || (stopsAtCommit && leader.state.commitIndex > commitIndex);
+    const isOver = (): boolean =>
+      !isLeader(leader) || (stopsAtCommit && leader.state.commitIndex > commitIndex);
     for (const follower of followers) {
       for (let round = 0; round < roundCount && !isOver(); round++) {
         const firstId = sent.length;
         // A leader may have a timer for each peer.
-        for (let left = nodes.length; left > 0 && !sent.slice(firstId).some(({ to }) => to === follower.id); left--) {
+        for (
+          let left = nodes.length;
+          left > 0 && !sent.slice(firstId).some(({ to }) => to === follower.id);
+          left--
+        ) {
           this.#take(leader, { kind: 'timer' });
         }
         this.#exchange([leader, follower], firstId, () => isOver() || this.#random.chance(this.#odds.loss));
@@ -215,7 +229,8 @@ export class Adversary {
   #exploitLoss(victim: WorldNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#world;
     // Nodes of earlier terms must not hear of this one, because they are needed as rivals.
-    for (const message of sent) if (this.#world.node(message.to).state.currentTerm >= term) this.#deliver(message);
+    for (const message of sent)
+      if (this.#world.node(message.to).state.currentTerm >= term) this.#deliver(message);
     const behind = nodes.filter(({ state }) => state.currentTerm < term);
     if (behind.length === 0 || (victim.state.currentTerm >= term && victim.state.votedFor !== null)) return;
     // The rival is a deposed leader that the victim would obey again, or it stands in the term that the victim has forgotten.
@@ -223,7 +238,9 @@ export class Adversary {
     for (let left = 12; left > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; left--) {
       this.#take(rival, { kind: 'timer' });
     }
-    const followers = this.#listPeers(rival).filter((node) => rival === victim || node === victim || behind.includes(node));
+    const followers = this.#listPeers(rival).filter(
+      (node) => rival === victim || node === victim || behind.includes(node),
+    );
     if (!isLeader(rival)) this.#elect(rival, followers);
     if (isLeader(rival)) this.#take(rival, { kind: 'command' });
     this.#replicate(rival, followers);

@@ -25,7 +25,8 @@ function findLostFields(state: NodeState, copy: NodeState | undefined): readonly
   if (copy.currentTerm < state.currentTerm) fields.push('currentTerm');
   // A constructor may start an election at once. In the later term, the old vote no longer matters.
   if (copy.currentTerm <= state.currentTerm && copy.votedFor !== state.votedFor) fields.push('votedFor');
-  if (countCommonEntries(state.log, copy.log) < Math.max(state.log.length, copy.log.length)) fields.push('log');
+  if (countCommonEntries(state.log, copy.log) < Math.max(state.log.length, copy.log.length))
+    fields.push('log');
   return fields;
 }
 
@@ -56,7 +57,12 @@ export class PersistenceChecker {
     const key = `${from} ${saved}`;
     if (!this.#copies.has(key)) {
       if (this.#copies.size === COPIES_MAX) this.#copies.clear();
-      const copy = world.program.handle(from, { kind: 'start', peers: world.node(from).peers, saved }, 0, COPY_SLOT);
+      const copy = world.program.handle(
+        from,
+        { kind: 'start', peers: world.node(from).peers, saved },
+        0,
+        COPY_SLOT,
+      );
       this.#copies.set(key, copy.kind === 'ok' ? copy.state : undefined);
     }
     return this.#copies.get(key);

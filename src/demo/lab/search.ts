@@ -34,7 +34,11 @@ export interface CheckOptions {
 }
 
 /** Plays the run with this number. The first run has no faults, so that the plainest mistakes get the plainest story. */
-function playNumberedRun(setup: Setup, number: number, persistence: PersistenceChecker | undefined): FailedRun | undefined {
+function playNumberedRun(
+  setup: Setup,
+  number: number,
+  persistence: PersistenceChecker | undefined,
+): FailedRun | undefined {
   return playRun(setup, (world) => {
     const random = new Random(`${setup.seed}/adversary`);
     if (number === 0) return { seed: random.uint32(), down: [] };
@@ -46,8 +50,12 @@ function playNumberedRun(setup: Setup, number: number, persistence: PersistenceC
 
 /** Shrinks runs and returns the shortest. A story of safety is preferred, because it points at the mistake more exactly. */
 function findShortest(runs: readonly FailedRun[]): FailedRun {
-  const measure = ({ actions, calm }: FailedRun): number => actions.length + (calm !== undefined && actions.length > 0 ? 10 : 0);
-  return at(runs.map(shrink).toSorted((a, b) => measure(a) - measure(b)), 0);
+  const measure = ({ actions, calm }: FailedRun): number =>
+    actions.length + (calm !== undefined && actions.length > 0 ? 10 : 0);
+  return at(
+    runs.map(shrink).toSorted((a, b) => measure(a) - measure(b)),
+    0,
+  );
 }
 
 function describeFailure({ world, violation, calm }: FailedRun): Failure {
@@ -61,16 +69,32 @@ function describeFailure({ world, violation, calm }: FailedRun): Failure {
     text: violation.message,
     nodes: violation.nodes,
     ...violation.details,
-    start: world.starts.map((step) => ({ node: step.node, state: step.state, sent: listSent(step), printed: step.printed })),
+    start: world.starts.map((step) => ({
+      node: step.node,
+      state: step.state,
+      sent: listSent(step),
+      printed: step.printed,
+    })),
     steps: world.steps.map((step) => {
       const { node, input, state, applied, printed, atMs } = step;
-      return { node, input, state, sent: listSent(step), applied, printed, ...(atMs === undefined ? {} : { atMs }) };
+      return {
+        node,
+        input,
+        state,
+        sent: listSent(step),
+        applied,
+        printed,
+        ...(atMs === undefined ? {} : { atMs }),
+      };
     }),
     end: world.nodes.map(({ id, state, timers, clockMs }) => ({
       node: id,
       state,
       isDown: calm?.down.includes(id) ?? false,
-      timers: Array.from(timers, ([name, dueMs]) => ({ name, remainingMs: Math.max(0, Math.round(dueMs - (nowMs ?? clockMs))) })),
+      timers: Array.from(timers, ([name, dueMs]) => ({
+        name,
+        remainingMs: Math.max(0, Math.round(dueMs - (nowMs ?? clockMs))),
+      })),
     })),
     reread: [],
   };
@@ -89,7 +113,8 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
     onProgress?.({ stage, passed: [...passed] });
     let runs = 0;
     for (const [position, size] of sizes.entries()) {
-      const countRuns = (): number => at(runCounts, position) * (persistence.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
+      const countRuns = (): number =>
+        at(runCounts, position) * (persistence.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
       const failed: FailedRun[] = [];
       for (let number = 0; number < countRuns() && failed.length < FAILED_RUNS_MAX; number++, runs++) {
         const setup = { program, stage, size, seed: `${seed}/${stage}/${size}/${number}` };

@@ -48,8 +48,13 @@ export function playRun(setup: Setup, play: (world: World) => CalmPlan | undefin
 
 /** Finds a message of an earlier run in this one. If the step that sent it is gone, the newest of its kind replaces it. */
 function findMessage({ sent }: World, wanted: Message): Message | undefined {
-  const alike = sent.filter(({ from, to, type }) => from === wanted.from && to === wanted.to && type === wanted.type);
-  return alike.find(({ cause, position }) => cause === wanted.cause && position === wanted.position) ?? alike.at(-1);
+  const alike = sent.filter(
+    ({ from, to, type }) => from === wanted.from && to === wanted.to && type === wanted.type,
+  );
+  return (
+    alike.find(({ cause, position }) => cause === wanted.cause && position === wanted.position) ??
+    alike.at(-1)
+  );
 }
 
 /** Repeats actions, and skips those that have become impossible. */
@@ -75,18 +80,22 @@ export function shrink(run: FailedRun): FailedRun {
     if (result?.violation.property === run.violation.property) best = result;
   };
   // What breaks safety in the calm is told step by step, like any other failure.
-  if (run.calm !== undefined) tryRun(run.world.steps.map(({ action }) => action), undefined);
+  if (run.calm !== undefined)
+    tryRun(
+      run.world.steps.map(({ action }) => action),
+      undefined,
+    );
 
   let replaysLeft = best.calm === undefined ? REPLAYS_MAX : CALM_REPLAYS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
     replaysLeft -= 1;
     tryRun(actions, best.calm);
   };
-  for (let length = Infinity; best.actions.length < length; ) {
+  for (let length = Infinity; best.actions.length < length;) {
     length = best.actions.length;
     // Long stretches are removed side by side, and short ones at every position.
     for (let count = length; count > 0; count = count > 6 ? Math.floor(count / 2) : count - 1) {
-      for (let start = best.actions.length - count; start >= 0 && replaysLeft > 0; ) {
+      for (let start = best.actions.length - count; start >= 0 && replaysLeft > 0;) {
         tryActions(best.actions.toSpliced(start, count));
         start = Math.min(start - (count > 6 ? count : 1), best.actions.length - count);
       }

@@ -82,8 +82,6 @@ export interface CalmPlan {
   readonly seed: number;
   /** The ids of the nodes that stay silent. They are a minority. */
   readonly down: readonly number[];
-  /** The id of a node that happens to draw short timeouts. */
-  readonly hasty?: number | undefined;
 }
 
 /** Returns the timer of a node that is due first. */
