@@ -51,7 +51,7 @@ interface Packed {
 }
 
 const CONTENTS =
-  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|dist\/oxide-kv\.html|dist\/THIRD-PARTY-LICENSES\.txt|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/README\.md|src\/\w+\.(?:cjs|d\.cts))$/;
+  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|dist\/oxide-kv\.html|dist\/THIRD-PARTY-LICENSES\.txt|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/(?:README|HANDOUT)\.md|src\/\w+\.(?:cjs|d\.cts))$/;
 
 /** Matches a static import of a package, and captures its name. */
 const PACKAGE_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]((?:@[\w-]+\/)?\w[\w:-]*)/gm;
@@ -178,6 +178,7 @@ describe('the published package', () => {
       'dist/src/index.js',
       'dist/src/index.d.ts',
       'dist/threads/node.js',
+      'src/demo/lessons/HANDOUT.md',
     ])
       expect(names).toContain(name);
   });

@@ -126,6 +126,17 @@ describe('readLevel()', () => {
   });
 });
 
+test('the handout lists every level with its number, its sections of the paper, a question and an answer', () => {
+  const handout = readFileSync(new URL('../../../src/demo/lessons/HANDOUT.md', import.meta.url), 'utf8');
+  const findSections = (text = '') => text.match(/(?:thesis )?§[\d.]*\d|Figure \d+/g);
+  const items = handout.replaceAll(/\n +/g, ' ').match(/^\d+\. .*/gm) ?? [];
+  const listed = items.map((item) => {
+    const [, heading, source] = /^(\d+\. \*\*.+?\*\*) \((.+?)\)\. _.+?\?_ \S/.exec(item) ?? [];
+    return [heading, findSections(source)];
+  });
+  expect(listed).toEqual(LEVELS.map(({ title, rule }, i) => [`${i + 1}. **${title}**`, findSections(rule)]));
+});
+
 test('the level of README.md is as good as it says', async () => {
   const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
   const level = readLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
