@@ -1,0 +1,213 @@
+/**
+ * What the learner's code can call: `io`, and replacements for the globals that would make a run differ from its repetition.
+ * This protects against mistakes and not against malice: the code runs with the rights of the user.
+ */
+import { formatWithOptions } from 'node:util';
+import { isObject } from '../../lib/validate.ts';
+import { INSPECT_OPTIONS, Mistake, clip, createConventionError, formatValue } from './code-error.ts';
+import type { Effect } from './protocol.ts';
+import { ASYNC_REMEDY } from './sources.ts';
+import { readCommand } from './state-reader.ts';
+
+const CALLS_PER_EVENT_MAX = 500;
+const PRINTS_PER_EVENT_MAX = 20;
+const JSON_CHARACTERS_MAX = 1 << 18;
+/** This many random numbers of an event lie in the same tenth of the range as the first. */
+const SIMILAR_DRAWS = 8;
+
+const TIMER_REMEDY =
+  'Call io.setTimer(name, ms), and do the work in onTimer(name). io.clearTimer(name) stops a timer.';
+const CLOCK_REMEDY =
+  'Start a timer with io.setTimer(name, ms) instead of comparing times, or count the ticks of a timer.';
+const NETWORK_REMEDY = 'Call io.send(to, message).';
+
+/** The globals that cannot be used, each with its remedy. */
+const FORBIDDEN = {
+  setTimeout: TIMER_REMEDY,
+  setInterval: TIMER_REMEDY,
+  setImmediate: TIMER_REMEDY,
+  clearTimeout: TIMER_REMEDY,
+  clearInterval: TIMER_REMEDY,
+  Date: CLOCK_REMEDY,
+  performance: CLOCK_REMEDY,
+  Promise: ASYNC_REMEDY,
+  queueMicrotask: ASYNC_REMEDY,
+  fetch: NETWORK_REMEDY,
+  crypto: 'Use io.random() or a counter.',
+  process: 'Throw an error to stop, and print with console.log.',
+};
+
+/** Records what a node does while it handles one event. */
+export class Sandbox {
+  effects: Effect[] = [];
+  /** The first mistake of the current event. It is kept here because the learner's code may catch what is thrown. */
+  mistake: Mistake | undefined;
+  #dice = 0;
+  #draws = 0;
+  #prints = 0;
+
+  beginEvent(dice: number): void {
+    this.effects = [];
+    this.mistake = undefined;
+    this.#dice = dice;
+    this.#draws = 0;
+    this.#prints = 0;
+  }
+
+  /** Ends the current event with a mistake. */
+  fail(mistake: Mistake): never {
+    this.mistake ??= mistake;
+    throw mistake;
+  }
+
+  /** Creates the values that replace global variables. */
+  createGlobals(): Record<string, unknown> {
+    const print = (...values: unknown[]): void => this.#print(values);
+    const globals: Record<string, unknown> = {
+      Math: Object.create(Math, { random: { value: () => this.#drawRandom() } }),
+      console: new Proxy(
+        {},
+        {
+          get: (_, method) =>
+            method === 'assert'
+              ? (isTrue: unknown, ...values: unknown[]) => isTrue || print('Assertion failed:', ...values)
+              : print,
+        },
+      ),
+    };
+    for (const [name, remedy] of Object.entries(FORBIDDEN)) {
+      const refuse = (what: string): never =>
+        this.#refuse(`The lab cannot run ${what}, because every run must be repeatable.`, remedy);
+      globals[name] = new Proxy(Object, {
+        apply: () => refuse(name),
+        construct: () => refuse(name),
+        // People guard their debug output with an environment variable.
+        get: (_, key) => (name === 'process' && key === 'env' ? {} : refuse(`${name}.${String(key)}`)),
+      });
+    }
+    return globals;
+  }
+
+  /** Creates the first argument of a node's constructor. */
+  createIo(id: number, peers: readonly number[]): object {
+    return {
+      id,
+      peers: [...peers],
+      random: () => this.#drawRandom(),
+      send: (to: unknown, message: unknown) => {
+        if (to === id)
+          this.#refuse(
+            `n${id} sends a message to itself.`,
+            'Send only to io.peers. A node counts its own vote and its own log without a message.',
+          );
+        if (typeof to !== 'number' || !peers.includes(to))
+          this.#refuse(
+            `n${id} sends to ${formatValue(to)}, which is not the id of a node.`,
+            `Call io.send(to, message) with one of the numbers in io.peers: ${peers.join(', ')}.`,
+          );
+        if (!isObject(message))
+          this.#refuse(
+            `The message is ${formatValue(message)}.`,
+            "Send an object such as { type: 'RequestVote', term }.",
+          );
+        const type = message['type'] ?? message['kind'];
+        const label =
+          typeof type === 'string' && /^\w{1,40}$/.test(type)
+            ? type
+            : formatValue(type ?? 'message')
+                .replaceAll("'", '')
+                .slice(0, 40);
+        this.#record({ kind: 'send', to, type: label, json: this.#serialize(message, 'The message') });
+      },
+      setTimer: (name: unknown, delayMs: unknown) => {
+        if (typeof name !== 'string' || typeof delayMs !== 'number' || !Number.isFinite(delayMs))
+          this.#refuse(
+            `io.setTimer needs a string and a number, but got ${formatValue(name)} and ${formatValue(delayMs)}.`,
+            TIMER_REMEDY,
+          );
+        this.#record({ kind: 'setTimer', name, delayMs });
+      },
+      clearTimer: (name: unknown) => this.#record({ kind: 'clearTimer', name: String(name) }),
+      persist: (state: unknown) =>
+        this.#record({ kind: 'persist', json: this.#serialize(state, 'The persisted state') }),
+      apply: (command: unknown) => {
+        if (typeof command === 'number' || (isObject(command) && 'term' in command))
+          this.#refuse(`io.apply got ${formatValue(command)}.`, 'Pass only the command of the entry.');
+        this.#record({ kind: 'apply', command: readCommand(command) });
+      },
+    };
+  }
+
+  #refuse(message: string, remedy: string): never {
+    this.fail(createConventionError(message, remedy));
+  }
+
+  #record(effect: Effect): void {
+    if (this.effects.push(effect) <= CALLS_PER_EVENT_MAX) return;
+    const message = `The node calls io more than ${CALLS_PER_EVENT_MAX} times for one event.`;
+    this.fail(
+      new Mistake({
+        kind: 'limit',
+        message,
+        remedy: 'Look for a loop or a recursion around this call that does not end.',
+      }),
+    );
+  }
+
+  #print(values: readonly unknown[]): void {
+    this.#prints += 1;
+    if (this.#prints > PRINTS_PER_EVENT_MAX + 1) return;
+    const text =
+      this.#prints > PRINTS_PER_EVENT_MAX
+        ? '(further lines are left out)'
+        : formatWithOptions(INSPECT_OPTIONS, ...values);
+    this.effects.push({ kind: 'print', text: clip(text.replaceAll('\n', ' ')) });
+  }
+
+  /**
+   * The search chooses the dice to give a node a short or a long timeout. The next few numbers stay close to the dice, because a
+   * node may restart its timer twice in one event. Later numbers cover the whole range, for code that draws until it is content.
+   */
+  #drawRandom(): number {
+    const draw = this.#draws++;
+    if (draw === 0) return this.#dice;
+    const scattered = (this.#dice * 9973 + draw * Math.SQRT2) % 1;
+    return draw < SIMILAR_DRAWS ? (Math.floor(this.#dice * 10) + scattered) / 10 : scattered;
+  }
+
+  /** Writes a value as JSON, and refuses what JSON would silently lose. */
+  #serialize(value: unknown, subject: string): string {
+    const refuse = (problem: string): never =>
+      this.#refuse(
+        `${subject} is not plain data: ${problem}.`,
+        'Use only numbers, strings, booleans, null, arrays and objects, without cycles.',
+      );
+    const checkMember = (key: string, member: unknown): unknown =>
+      member instanceof Map || member instanceof Set || typeof member === 'function'
+        ? refuse(`${key || 'it'} is ${formatValue(member)}`)
+        : member;
+    let json: string | undefined;
+    try {
+      json = JSON.stringify(value);
+    } catch (error) {
+      if (!(error instanceof TypeError)) throw error;
+      refuse('it contains itself or a bigint');
+    }
+    if (json === undefined) return refuse(`it is ${formatValue(value)}`);
+    // Visiting every member is slow, so it is done only on suspicion. JSON writes a Map or a Set as {}.
+    if (
+      json.includes('{}') ||
+      (isObject(value) && Object.values(value).some((member) => typeof member === 'function'))
+    )
+      JSON.stringify(value, checkMember);
+    if (json.length > JSON_CHARACTERS_MAX)
+      this.fail(
+        new Mistake({
+          kind: 'limit',
+          message: `${subject} is larger than 256 KiB.`,
+          remedy: 'Look for data that grows without end.',
+        }),
+      );
+    return json;
+  }
+}

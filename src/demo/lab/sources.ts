@@ -1,0 +1,226 @@
+/** Finds, compiles and evaluates the learner's files. Compiling keeps all line numbers, so errors need no source map. */
+import { readFileSync, statSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, relative, resolve } from 'node:path';
+import { runInThisContext } from 'node:vm';
+import { transform } from 'sucrase';
+import type * as Parser from 'sucrase/dist/types/parser/index.js';
+import type * as TokenTypes from 'sucrase/dist/types/parser/tokenizer/types.js';
+import { at } from '../../lib/assert.ts';
+import { messageOf } from '../../lib/errors.ts';
+import { isObject, valueAt } from '../../lib/validate.ts';
+import { Mistake, clip, createConventionError } from './code-error.ts';
+import type { CodeError } from './protocol.ts';
+
+// Only a parser can tell a loop from the same words in a string. Sucrase does not export its own, so its version is pinned.
+const requirePackage = createRequire(import.meta.url);
+const { parse }: typeof Parser = requirePackage('sucrase/dist/parser/index.js');
+const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/parser/tokenizer/types.js');
+
+export type Location = NonNullable<CodeError['location']>;
+
+/** The remedy for every kind of asynchronous code. */
+export const ASYNC_REMEDY =
+  'Handle each event to its end: a reply arrives as a later call of onMessage, and a delay ends with a call of onTimer.';
+
+const FILE_BYTES_MAX = 1 << 20;
+
+interface Token {
+  /** The keyword or punctuation itself, or a class of tokens such as `name` or `string`. */
+  readonly type: string;
+  readonly text: string;
+  readonly end: number;
+}
+
+type ModuleFunction = (...values: unknown[]) => void;
+
+/** The files of one solution. Each is read and compiled once, when it is first imported. */
+export class Sources {
+  /** The position of every loop. The compiled code calls `__countTurn` with an index of this list at every turn. */
+  readonly loops: Location[] = [];
+  readonly #entry: string;
+  readonly #globals: Readonly<Record<string, unknown>>;
+  readonly #globalProperties: PropertyDescriptorMap;
+  readonly #onFile: (path: string) => void;
+  readonly #texts = new Map<string, string>();
+  readonly #compiled = new Map<string, ModuleFunction>();
+  readonly #resolved = new Map<string, string>();
+
+  /**
+   * @param globals the values that replace global variables in the learner's code
+   * @param onFile receives the path of each file that the solution consists of, or lacks
+   */
+  constructor(entry: string, globals: Readonly<Record<string, unknown>>, onFile: (path: string) => void) {
+    this.#entry = resolve(entry);
+    this.#globals = globals;
+    this.#globalProperties = Object.getOwnPropertyDescriptors(globals);
+    this.#onFile = onFile;
+  }
+
+  /**
+   * Runs all modules anew and returns the exports of the first. As in a process of its own, a node therefore shares no module
+   * variable or static field with another node, and loses them all in a crash.
+   */
+  evaluate(): unknown {
+    const modules = new Map<string, { exports: unknown }>();
+    const globalObject: unknown = Object.create(globalThis, this.#globalProperties);
+    const load = (path: string): unknown => {
+      let module = modules.get(path);
+      if (module === undefined) {
+        const run = this.#compiled.get(path) ?? this.#compile(path);
+        module = { exports: {} };
+        modules.set(path, module);
+        const require = (specifier: string): unknown => load(this.#resolve(specifier, path));
+        run(module, module.exports, require, globalObject, globalObject, ...Object.values(this.#globals));
+      }
+      return module.exports;
+    };
+    return load(this.#entry);
+  }
+
+  /** Returns the lines of the learner's code in the stack of an error, the innermost first. */
+  readStack(error: unknown): readonly Location[] {
+    const frames = String(valueAt(error, 'stack')).matchAll(/^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm);
+    const paths = [...this.#texts.keys()];
+    return Array.from(frames, ([, file, line]) =>
+      this.#locate(paths[Number(file)] ?? this.#entry, Number(line)),
+    );
+  }
+
+  /** Returns the lines that match a pattern, without comment lines. Those of the first file come first. */
+  findLines(pattern: RegExp): readonly Location[] {
+    return [...this.#texts].flatMap(([path, text]) =>
+      text
+        .split('\n')
+        .flatMap((line, i) =>
+          !/^\s*(?:\/[/*]|\*)/.test(line) && pattern.test(line) ? [this.#locate(path, i + 1)] : [],
+        ),
+    );
+  }
+
+  #locate(path: string, line: number): Location {
+    const source = this.#texts.get(path)?.split('\n')[line - 1] ?? '';
+    return {
+      file: clip(relative(dirname(this.#entry), path)),
+      line,
+      source: clip(source.trim().replaceAll('\t', ' ')),
+    };
+  }
+
+  #resolve(specifier: string, importer: string): string {
+    const key = `${importer}\0${specifier}`;
+    const known = this.#resolved.get(key);
+    if (known !== undefined) return known;
+    if (!specifier.startsWith('.')) {
+      throw createConventionError(
+        `The lab cannot import '${specifier}'.`,
+        "Import only your own files, as in './log.ts'. The network, the disk and the clock come from io.",
+      );
+    }
+    const base = resolve(dirname(importer), specifier);
+    // As in TypeScript, './log.js' means log.ts if that file exists.
+    const candidates = [
+      base.replace(/\.([cm]?)js$/, '.$1ts'),
+      base,
+      `${base}.ts`,
+      `${base}.js`,
+      resolve(base, 'index.ts'),
+      resolve(base, 'index.js'),
+    ];
+    const path = candidates.find((candidate) => statSync(candidate, { throwIfNoEntry: false })?.isFile());
+    if (path === undefined) {
+      this.#onFile(/\.[cm]?[jt]s$/.test(base) ? at(candidates, 0) : `${base}.ts`);
+      throw createConventionError(
+        `There is no file '${specifier}'.`,
+        'Correct the path, or create the file.',
+      );
+    }
+    this.#resolved.set(key, path);
+    return path;
+  }
+
+  #compile(path: string): ModuleFunction {
+    this.#onFile(path);
+    const text = readSource(path);
+    this.#texts.set(path, text);
+    const locateOffset = (offset: number): Location =>
+      this.#locate(path, text.slice(0, offset).split('\n').length);
+    try {
+      const tokens = tokenize(text);
+      const asynchronous = tokens.find((_, i) => isAsyncKeyword(tokens, i));
+      if (asynchronous !== undefined)
+        throw createConventionError(
+          'The lab cannot run async functions or await.',
+          ASYNC_REMEDY,
+          locateOffset(asynchronous.end),
+        );
+      const counted = countLoopTurns(text, tokens, (offset) => this.loops.push(locateOffset(offset)) - 1);
+      const { code } = transform(counted, {
+        transforms: ['typescript', 'imports'],
+        disableESTransforms: true,
+      });
+      // The inner function lets the learner declare variables with the names of globals.
+      const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];
+      const run: ModuleFunction = runInThisContext(`(${names.join(', ')}) => (function () {${code}\n})()`, {
+        filename: `lab-file-${[...this.#texts.keys()].indexOf(path)}`,
+      });
+      this.#compiled.set(path, run);
+      return run;
+    } catch (error) {
+      if (error instanceof Mistake) throw error;
+      // Sucrase gives the position of a syntax error as a field. V8 finds further errors, and gives it in the stack.
+      const offset = isObject(error) ? error['pos'] : undefined;
+      const location = typeof offset === 'number' ? locateOffset(offset) : this.readStack(error)[0];
+      const message = messageOf(error).replace(/ \(\d+:\d+\)$/, '');
+      throw new Mistake({ kind: 'syntax', message, ...(location && { location }) });
+    }
+  }
+}
+
+function readSource(path: string): string {
+  const stats = statSync(path, { throwIfNoEntry: false });
+  if (stats?.isFile() !== true)
+    throw createConventionError(`There is no file ${path}.`, 'To get a skeleton, run: oxide-kv lab init');
+  if (stats.size > FILE_BYTES_MAX)
+    throw createConventionError(`${path} is larger than 1 MiB.`, 'Give the lab the source of your node.');
+  return readFileSync(path, 'utf8').replace(/^\ufeff?(?:#!.*)?/, '');
+}
+
+function tokenize(text: string): readonly Token[] {
+  return parse(text, false, true, false)
+    .tokens.filter((token) => !token.isType)
+    .map(({ type, start, end }) => ({ type: formatTokenType(type), text: text.slice(start, end), end }));
+}
+
+/** `async` and `await` are also valid names of fields. As keywords they come before a function or an operand. */
+function isAsyncKeyword(tokens: readonly Token[], index: number): boolean {
+  const { type, text } = at(tokens, index);
+  if (type === 'async') return true;
+  if (type !== 'name' || (text !== 'async' && text !== 'await') || tokens[index - 1]?.text.endsWith('.'))
+    return false;
+  return ['name', 'function', 'this', 'new', '(', '*'].includes(tokens[index + 1]?.type ?? '');
+}
+
+/**
+ * Makes every loop call `__countTurn` at each turn, so that an endless loop ends with an error, and always at the same turn.
+ * `for (…) if (__countTurn(0)); else body` works for every kind of `for` and of body, because the call returns nothing.
+ *
+ * @param addLoop returns the number that identifies the loop at an offset of the text
+ */
+function countLoopTurns(text: string, tokens: readonly Token[], addLoop: (offset: number) => number): string {
+  let result = '';
+  let copiedUpTo = 0;
+  const insert = (offset: number, code: string): void => {
+    result += text.slice(copiedUpTo, offset) + code;
+    copiedUpTo = offset;
+  };
+  // For each open parenthesis, this stack has the token before it.
+  const openers: (Token | undefined)[] = [];
+  for (const [i, { type, end }] of tokens.entries()) {
+    if (type === '(') openers.push(tokens[i - 1]);
+    if (type === '(' && tokens[i - 1]?.type === 'while') insert(end, `__countTurn(${addLoop(end)}), `);
+    const opener = type === ')' ? openers.pop() : undefined;
+    if (opener?.type === 'for') insert(end, ` if (__countTurn(${addLoop(opener.end)})); else `);
+  }
+  return result + text.slice(copiedUpTo);
+}

@@ -1,0 +1,164 @@
+/** Reads the state of Figure 2 from the learner's object, in whichever of the usual ways it is written. */
+import { nearest } from '../../lib/nearest.ts';
+import { isNatural, isObject } from '../../lib/validate.ts';
+import { Mistake, createConventionError, formatValue } from './code-error.ts';
+import type { Entry, NodeState } from './protocol.ts';
+import type { Sources } from './sources.ts';
+
+export type LearnerObject = Readonly<Record<string, unknown>>;
+
+const FIELDS = ['role', 'currentTerm', 'votedFor', 'log', 'commitIndex'];
+const ROLES = ['follower', 'candidate', 'leader'] as const;
+const LOG_ENTRIES_MAX = 10_000;
+
+/** Returns the text of a command, or null for a no-op entry, which may also have no command or one such as `'noop'`. */
+export function readCommand(command: unknown): string | null {
+  return typeof command !== 'string' ||
+    (command.length !== 1 && /^[\W_]*(?:no[-_ ]?o?p[\W_]*)?$/i.test(command))
+    ? null
+    : command;
+}
+
+/** Learns from the first node how a solution numbers its log, and then reads the state of all its nodes. */
+export class StateReader {
+  readonly #sources: Sources;
+  /** The number of entries at the start of the log that stand for no command: 1 if there is a placeholder, and otherwise 0. */
+  readonly #placeholders: number;
+  /** What turns an index into a number of entries. It is 1 if the first entry has index 0, which commitIndex shows by starting at -1. */
+  readonly #indexOffset: number;
+
+  /** @param node an object that was constructed without saved state */
+  constructor(node: LearnerObject, sources: Sources) {
+    this.#sources = sources;
+    const missing = FIELDS.find((field) => !(field in node));
+    if (missing !== undefined) {
+      throw createConventionError(
+        `The node has no field ${missing}, which the lab reads after every step.`,
+        `Give the class a public field or a getter for each of ${FIELDS.join(', ')}.`,
+        sources.findLines(new RegExp(`#${missing}\\b`))[0],
+      );
+    }
+    const { log, commitIndex } = node;
+    this.#placeholders = Array.isArray(log) ? Math.min(log.length, 1) : 0;
+    this.#indexOffset = commitIndex === -1 && this.#placeholders === 0 ? 1 : 0;
+    this.#checkRoleSpellings();
+  }
+
+  /** @param previous the node's last state, whose log is used again as far as it is unchanged */
+  read(node: LearnerObject, peers: readonly number[], previous: NodeState | undefined): NodeState {
+    const { role, currentTerm, votedFor, log, commitIndex, matchIndex } = node;
+    if (!isNatural(currentTerm))
+      throw this.#reject('currentTerm', currentTerm, 'Keep it a whole number, and start at 0.');
+    if (typeof commitIndex !== 'number' || !isNatural(commitIndex + 1))
+      throw this.#reject(
+        'commitIndex',
+        commitIndex,
+        'Keep it a whole number. Start at 0, or at -1 if your first entry has index 0.',
+      );
+    const vote = Number(votedFor ?? 0);
+    if (!Number.isInteger(vote))
+      throw this.#reject('votedFor', votedFor, 'Keep it the id of a node, or null.');
+    const state = {
+      role: this.#readRole(role),
+      currentTerm,
+      // Ids start at 1, so 0 and -1 also mean that the node has not voted.
+      votedFor: vote > 0 ? vote : null,
+      log: this.#readLog(log, previous?.log ?? []),
+      commitIndex: Math.max(0, commitIndex + this.#indexOffset),
+    };
+    const matches = this.#readMatchIndex(matchIndex, peers);
+    return matches === undefined ? state : Object.assign(state, { matchIndex: matches });
+  }
+
+  #readRole(role: unknown): NodeState['role'] {
+    if (role === 'follower' || role === 'candidate' || role === 'leader') return role;
+    const name = typeof role === 'string' ? role.toLowerCase() : '';
+    // A pre-candidate has neither raised its term nor voted (dissertation, section 9.6), so to the lab it is a follower.
+    const known =
+      ROLES.find((each) => each === name) ??
+      (/^pre[-_ ]?(?:cand|vot|elect)/.test(name) ? 'follower' : undefined);
+    if (known !== undefined) return known;
+    const remedy = "Use the strings 'follower', 'candidate' and 'leader'. An enum needs them as its values.";
+    const pattern = /^[\w -]+$/.test(name) ? new RegExp(`['"\`]${name}['"\`]`, 'i') : /\benum\b/;
+    throw this.#reject('role', role, remedy, pattern);
+  }
+
+  /** A role that is spelled in two ways makes a comparison fail silently, which would look like a mistake about Raft. */
+  #checkRoleSpellings(): void {
+    const usage = /\brole\s*[!=]?==?\s*['"](\w+)['"]|\brole\s*=\s*['"](\w+)['"]/g;
+    const spellings = new Map<string, string>();
+    for (const location of this.#sources.findLines(/\brole\b/)) {
+      for (const [, compared, assigned] of location.source.replace(/\/\/.*/, '').matchAll(usage)) {
+        const spelling = compared ?? assigned ?? '';
+        const role = nearest(spelling.toLowerCase(), ROLES);
+        if (role === undefined || spelling === 'learner') continue;
+        const expected = spellings.get(role) ?? (spelling.toLowerCase() === role ? spelling : role);
+        spellings.set(role, expected);
+        if (spelling !== expected)
+          throw createConventionError(
+            `The role '${expected}' is spelled '${spelling}' here.`,
+            `Write '${role}' everywhere.`,
+            location,
+          );
+      }
+    }
+  }
+
+  #readLog(log: unknown, previous: readonly Entry[]): readonly Entry[] {
+    const remedy = 'Keep the log an array of { term, command } without gaps.';
+    if (!Array.isArray(log)) throw this.#reject('log', log, remedy);
+    if (log.length > LOG_ENTRIES_MAX) {
+      const message = `The log has grown to more than ${LOG_ENTRIES_MAX} entries.`;
+      throw new Mistake({
+        kind: 'limit',
+        message,
+        remedy: 'Look for entries that are appended again and again.',
+      });
+    }
+    if (log.length < this.#placeholders)
+      throw this.#reject('log', log, 'Keep the placeholder at index 0 when you truncate or restore the log.');
+    // A log that starts empty may leave index 0 unused.
+    const first = 0 in log ? this.#placeholders : 1;
+    let entries: Entry[] | undefined;
+    for (let i = first; i < log.length; i++) {
+      const entry: unknown = log[i];
+      if (!isObject(entry) || !isNatural(entry['term'])) throw this.#reject(`log[${i}]`, entry, remedy);
+      const old = previous[i - first];
+      if (entries === undefined && old?.term === entry['term'] && old.command === entry['command']) continue;
+      entries ??= previous.slice(0, i - first);
+      entries.push({ term: entry['term'], command: readCommand(entry['command']) });
+    }
+    const length = Math.max(0, log.length - first);
+    return entries ?? (length === previous.length ? previous : previous.slice(0, length));
+  }
+
+  /** Returns undefined unless the field is clearly indexed by the ids of the peers, because a wrong guess would be a false alarm. */
+  #readMatchIndex(matchIndex: unknown, peers: readonly number[]): Record<number, number> | undefined {
+    if (typeof matchIndex !== 'object' || matchIndex === null) return undefined;
+    const get = (id: number): unknown =>
+      matchIndex instanceof Map ? matchIndex.get(id) : Reflect.get(matchIndex, id);
+    if (get(0) !== undefined && get(peers.length + 1) === undefined) return undefined;
+    const matches: Record<number, number> = {};
+    for (const peer of peers) {
+      const match = get(peer);
+      if (typeof match !== 'number' || !Number.isInteger(match)) return undefined;
+      matches[peer] = Math.max(0, match + this.#indexOffset);
+    }
+    return matches;
+  }
+
+  /** The lab sees a wrong value only after the step, so it names a line only if no other line can be the cause. */
+  #reject(
+    field: string,
+    value: unknown,
+    remedy: string,
+    pattern = new RegExp(`\\b${field.replace(/\W.*/, '')}\\b`),
+  ): Mistake {
+    const lines = this.#sources.findLines(pattern);
+    return createConventionError(
+      `${field} is ${formatValue(value)}.`,
+      remedy,
+      lines.length === 1 || field === 'role' ? lines[0] : undefined,
+    );
+  }
+}
