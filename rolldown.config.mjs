@@ -23,6 +23,9 @@ const threads = await bundle(
   ['piscina'],
 );
 
+// The lab's worker has a bundle of its own, so that it does not split the chunks that every node loads.
+await bundle('dist/threads', ['workers/lab.ts'], ['sucrase']);
+
 // The entry points that package.json exports.
 const entryPoints = await bundle(
   'dist/src/public',

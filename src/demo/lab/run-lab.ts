@@ -1,0 +1,129 @@
+/**
+ * Checks the learner's code in a worker, and stops it if it takes too much time or memory. The worker is a process: when a thread
+ * runs out of memory in one large allocation, V8 ends the whole process.
+ */
+import { spawn } from 'node:child_process';
+import { resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
+import { packageFile } from '../../cluster/package-files.ts';
+import { unreachable } from '../../lib/assert.ts';
+import { clip } from './code-error.ts';
+import type { CodeError, LabResult } from './protocol.ts';
+import type { Progress, WorkerReport } from './worker.ts';
+
+const HEAP_MIB_MAX = 512;
+/** The limit of all memory of the worker. Buffers are not on the heap. */
+const MEMORY_BYTES_MAX = 1 << 30;
+const EVENT_SECONDS_MAX = 5;
+const TOTAL_SECONDS_MAX = 300;
+const STDERR_CHARACTERS_MAX = 10_000;
+
+const OUT_OF_MEMORY: CodeError = {
+  kind: 'limit',
+  message: 'The node runs out of memory.',
+  remedy: 'Look for an array, a Map or a string that grows without end.',
+};
+const STUCK: CodeError = {
+  kind: 'limit',
+  message: `The node has not finished one event after ${EVENT_SECONDS_MAX} seconds.`,
+  remedy: 'Look for a loop or a recursion that does not end.',
+};
+const TOO_SLOW: CodeError = {
+  kind: 'limit',
+  message: `The check has not finished after ${TOTAL_SECONDS_MAX} seconds.`,
+  remedy: 'Do less work for each event, and print less.',
+};
+
+export interface LabOptions {
+  readonly seed: number;
+  readonly signal?: AbortSignal | undefined;
+  readonly onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+/**
+ * Checks a solution. Whatever its code does, the promise resolves with a result, and `files` has the absolute paths of the files
+ * on which that result depends. The worker has ended by then.
+ *
+ * @throws the reason of `signal` if it is aborted
+ */
+export async function runLab(
+  path: string,
+  { seed, signal, onProgress }: LabOptions,
+): Promise<LabResult & { readonly files: readonly string[] }> {
+  signal?.throwIfAborted();
+  const program = fileURLToPath(packageFile('#workers/lab'));
+  const worker = spawn(
+    process.execPath,
+    [
+      `--max-old-space-size=${HEAP_MIB_MAX}`,
+      '--max-semi-space-size=32',
+      '--stack-trace-limit=50',
+      program,
+      resolve(path),
+      String(seed),
+    ],
+    { stdio: ['ignore', 'pipe', 'pipe'] },
+  );
+  const files = new Set([resolve(path)]);
+  let result: LabResult | undefined;
+  let exceeded: CodeError | undefined;
+  let slowLoop: CodeError['location'];
+  let stderr = '';
+  let totalSeconds = 0;
+  let eventSeconds = 0;
+  const stop = (limit?: CodeError): void => {
+    exceeded ??= limit;
+    worker.kill('SIGKILL');
+  };
+  const onAbort = (): void => stop();
+  // Counting ticks instead of reading a clock leaves out the time in which the machine was asleep.
+  const watchdog = setInterval(() => {
+    if (++eventSeconds > EVENT_SECONDS_MAX) stop(STUCK);
+    if (++totalSeconds > TOTAL_SECONDS_MAX) stop(TOO_SLOW);
+  }, 1000);
+  signal?.addEventListener('abort', onAbort);
+  worker.stderr.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(0, STDERR_CHARACTERS_MAX)));
+  createInterface({ input: worker.stdout }).on('line', (line) => {
+    // A worker that is stopped may leave an incomplete line.
+    if (worker.killed) return;
+    const report: WorkerReport = JSON.parse(line);
+    switch (report.kind) {
+      case 'file':
+        return void files.add(report.path);
+      case 'progress':
+        return onProgress?.(report.progress);
+      case 'pulse':
+        slowLoop = report.loop;
+        if (slowLoop === undefined) eventSeconds = 0;
+        if (report.memoryBytes > MEMORY_BYTES_MAX) stop(OUT_OF_MEMORY);
+        return;
+      case 'result':
+        result = report.result;
+        return stop();
+      default:
+        return unreachable(report);
+    }
+  });
+  try {
+    await new Promise((onClose, onError) => worker.on('close', onClose).on('error', onError));
+  } finally {
+    clearInterval(watchdog);
+    signal?.removeEventListener('abort', onAbort);
+  }
+  signal?.throwIfAborted();
+  const error = { ...(exceeded ?? explainExit(stderr)), ...(slowLoop && { location: slowLoop }) };
+  return {
+    ...(result ?? { seed, passed: [], notes: [], outcome: { kind: 'error', error } }),
+    files: [...files],
+  };
+}
+
+function explainExit(stderr: string): CodeError {
+  if (/out of memory|invalid (?:size|array length|table size)/i.test(stderr)) return OUT_OF_MEMORY;
+  const reason = /^\w*Error\b.*/m.exec(stderr)?.[0] ?? '';
+  return {
+    kind: 'exception',
+    message: clip(`The process that runs the node has ended early. ${reason}`.trim()),
+  };
+}

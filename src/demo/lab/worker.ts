@@ -1,0 +1,65 @@
+/** The worker of `runLab`. The search never yields to the event loop, so the worker reports with synchronous writes. */
+import { writeSync } from 'node:fs';
+import { performance } from 'node:perf_hooks';
+import { codeOf } from '../../lib/errors.ts';
+import { loadProgram } from './load-program.ts';
+import type { LabResult, Program } from './protocol.ts';
+import { type CheckOptions, checkProgram } from './search.ts';
+import type { Location } from './sources.ts';
+
+const PULSE_INTERVAL_MS = 100;
+/** A loop that runs when its event has taken this long is probably the reason if the worker has to be stopped. */
+const SLOW_EVENT_MS = 20;
+
+export type Progress = Parameters<NonNullable<CheckOptions['onProgress']>>[0];
+
+/** A line of the worker's standard output. */
+export type WorkerReport =
+  | { readonly kind: 'file'; readonly path: string }
+  | { readonly kind: 'progress'; readonly progress: Progress }
+  /** A pulse with a loop comes from the middle of a slow event. One without says that the last event has ended. */
+  | { readonly kind: 'pulse'; readonly memoryBytes: number; readonly loop: Location | undefined }
+  | { readonly kind: 'result'; readonly result: LabResult };
+
+/** Checks a solution, and writes {@link WorkerReport}s. If the parent has ended, the next write fails and ends the worker too. */
+export function runWorker(path: string, seed: number): void {
+  let eventStartMs = 0;
+  let nextPulseMs = 0;
+  let isEventSlow = false;
+  const sendPulse = (nowMs: number, loop: Location | undefined): void => {
+    isEventSlow = loop !== undefined;
+    nextPulseMs = nowMs + (isEventSlow ? SLOW_EVENT_MS : PULSE_INTERVAL_MS);
+    report({ kind: 'pulse', memoryBytes: process.memoryUsage.rss(), loop });
+  };
+  const loaded = loadProgram(path, {
+    onFile: (file) => report({ kind: 'file', path: file }),
+    onTurn(loop) {
+      const nowMs = performance.now();
+      if (nowMs > (isEventSlow ? nextPulseMs : eventStartMs + SLOW_EVENT_MS)) sendPulse(nowMs, loop);
+    },
+  });
+  const program: Program = {
+    handle(node, event, dice, slot) {
+      eventStartMs = performance.now();
+      if (isEventSlow || eventStartMs > nextPulseMs) sendPulse(eventStartMs, undefined);
+      return loaded.handle(node, event, dice, slot);
+    },
+  };
+  const result = checkProgram(program, {
+    seed,
+    onProgress: (progress) => report({ kind: 'progress', progress }),
+  });
+  report({ kind: 'result', result });
+}
+
+function report(message: WorkerReport): void {
+  const bytes = Buffer.from(`${JSON.stringify(message)}\n`);
+  for (let written = 0; written < bytes.length;) {
+    try {
+      written += writeSync(1, bytes, written);
+    } catch (error) {
+      // The pipe is full until the parent has read from it.
+      if (codeOf(error) !== 'EAGAIN') throw error;
+    }
+  }
+}
