@@ -13,7 +13,7 @@ import { Logs } from './logs.tsx';
 import { findFrameIndex } from './pace.ts';
 import type { Player, PlayerView } from './player.ts';
 import { recordProgress } from './progress.ts';
-import { SpaceTime } from './space-time.tsx';
+import { Evidence, SpaceTime } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 import { type Action, isAllowed, listMessageActions, listServerActions } from './tools.ts';
 
@@ -71,6 +71,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
         <main className="stage wide">
           {toggle}
           <SpaceTime story={story} />
+          <Evidence story={story} />
         </main>
       )}
       <Timeline {...view} onSeek={seek} onPlayPause={playOrPause} onStep={step} onSpeed={player.setSpeed} />
@@ -100,7 +101,7 @@ function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isSh
 }
 
 /** Takes the place of a scene that is still being played to its start, or that has failed to open. */
-function Placeholder({ failure }: { failure: string }): ReactNode {
+export function Placeholder({ failure }: { failure: string }): ReactNode {
   if (failure === '') return <main className="placeholder">Starting the servers…</main>;
   return (
     <main className="placeholder">
@@ -161,7 +162,7 @@ function Picture(props: PanelProps & { frameIndex: number; toggle: ReactNode }):
 }
 
 /** Handles keys by the character that they type, so that every keyboard layout works. */
-function useKeys(handlers: Readonly<Record<string, () => void>>): void {
+export function useKeys(handlers: Readonly<Record<string, () => void>>): void {
   const onKey = useEffectEvent((event: KeyboardEvent) => {
     const { key, target, ctrlKey, altKey, metaKey } = event;
     // Windows reports AltGr as Ctrl and Alt together, and macOS types brackets with Alt alone.

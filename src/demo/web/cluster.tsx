@@ -246,12 +246,14 @@ function Legend({ frame }: { readonly frame: Frame }): ReactNode {
             {nameShape(message)}
           </span>
         ))}
-      <span>
-        <Sample>
-          <Stroke d="M0-7A7 7 0 11-7 0" stroke="var(--muted)" strokeWidth={2.5} />
-        </Sample>
-        election timeout
-      </span>
+      {frame.servers.some(({ electionTimer }) => electionTimer !== undefined) && (
+        <span>
+          <Sample>
+            <Stroke d="M0-7A7 7 0 11-7 0" stroke="var(--muted)" strokeWidth={2.5} />
+          </Sample>
+          election timeout
+        </span>
+      )}
     </div>
   );
 }

@@ -17,7 +17,7 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
   const style = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
   return (
     <header>
-      <Brand />
+      <Brand caption="simulated in your browser" />
       <nav aria-label="Main">
         <a className={style('tour')} href="#tour-1">
           Tour
@@ -52,16 +52,13 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
       <button className="quiet" aria-label="Glossary and keys" onClick={() => onDialog('glossary')}>
         ?
       </button>
-      <button className="quiet" aria-label="Light or dark" title="Light or dark" onClick={toggleTheme}>
-        <svg className="icon" viewBox="0 0 16 16" aria-hidden="true">
-          <path d="M8 2a6 6 0 100 12A6 6 0 008 2v12M9.5 3v10M11 3.5v9M12.5 5v6" />
-        </svg>
-      </button>
+      <ThemeButton />
     </header>
   );
 }
 
-function Brand(): ReactNode {
+/** The logo, which leads to the start page. */
+export function Brand({ caption }: { readonly caption: string }): ReactNode {
   return (
     <a className="brand" href="#opening">
       <svg className="logo" viewBox="-10 -10 20 20" role="img" aria-label="Start page">
@@ -70,8 +67,19 @@ function Brand(): ReactNode {
         ))}
       </svg>
       <span className="roomy">Oxide-KV</span>
-      <small className="roomy">simulated in your browser</small>
+      <small className="roomy">{caption}</small>
     </a>
+  );
+}
+
+/** Switches between the light and the dark theme. */
+export function ThemeButton(): ReactNode {
+  return (
+    <button className="quiet" aria-label="Light or dark" title="Light or dark" onClick={toggleTheme}>
+      <svg className="icon" viewBox="0 0 16 16" aria-hidden="true">
+        <path d="M8 2a6 6 0 100 12A6 6 0 008 2v12M9.5 3v10M11 3.5v9M12.5 5v6" />
+      </svg>
+    </button>
   );
 }
 

@@ -12,29 +12,32 @@ export interface InspectorProps {
   readonly selection: Selection;
   /** What the receiver will do with the selected message. */
   readonly reception?: Reception | undefined;
-  readonly actions: readonly Action[];
-  readonly onCommand: (command: string) => void;
+  readonly actions?: readonly Action[];
+  readonly onCommand?: (command: string) => void;
+  /** Whether the servers run a learner's code. Then nothing is said about what they will do, and `lastApplied` is unknown. */
+  readonly isForeign?: boolean;
 }
 
 /** Shows the selection, and the actions that are possible on it. */
-export function Inspector({ frame, selection, reception, actions, onCommand }: InspectorProps): ReactNode {
+export function Inspector(props: InspectorProps): ReactNode {
+  const { frame, selection, reception, actions = [], onCommand, isForeign = false } = props;
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const pending = frame.pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   );
   return (
     <>
-      {server !== undefined && <ServerDetails server={server} frame={frame} />}
+      {server !== undefined && <ServerDetails {...{ server, frame, isForeign }} />}
       {pending !== undefined && <MessageDetails pending={pending} reception={reception} />}
       {server === undefined && pending === undefined && (
         <p className="muted">
           {selection?.kind === 'message' && 'That message is no longer on its way. '}
-          Select a server or a message to see its fields and to act on it.
+          Select a server or a message to see its fields{isForeign ? '' : ' and to act on it'}.
         </p>
       )}
       <div className="actions inspector-actions">
         {actions.map(({ label, command, key }) => (
-          <button key={label} title={command} onClick={() => onCommand(command)}>
+          <button key={label} title={command} onClick={() => onCommand?.(command)}>
             {label} {key !== undefined && <kbd aria-hidden="true">{key === 'Enter' ? '↵' : key}</kbd>}
           </button>
         ))}
@@ -47,7 +50,7 @@ function Fields({ fields }: { fields: readonly (readonly [name: string, value: R
   return (
     <dl className="fields">
       {fields.map(([name, value]) => (
-        <div key={name}>
+        <div key={name} className={typeof value === 'string' && value.length > 20 ? 'long' : undefined}>
           <dt>{name}</dt>
           <dd>{value}</dd>
         </div>
@@ -56,14 +59,15 @@ function Fields({ fields }: { fields: readonly (readonly [name: string, value: R
   );
 }
 
-function ServerDetails({ server, frame }: { server: ServerState; frame: Frame }): ReactNode {
+function ServerDetails(props: { server: ServerState; frame: Frame; isForeign: boolean }): ReactNode {
+  const { server, frame, isForeign } = props;
   const { id, status, currentTerm, votedFor, commitIndex, lastApplied, snapshot, faults } = server;
   const end = findLogEnd(server);
   const state = {
     currentTerm,
     votedFor: votedFor === undefined ? 'none' : `n${votedFor}`,
     commitIndex: status === 'crashed' ? 'lost' : commitIndex,
-    lastApplied: status === 'crashed' ? 'lost' : lastApplied,
+    ...(!isForeign && { lastApplied: status === 'crashed' ? 'lost' : lastApplied }),
     lastLogIndex: end.index,
     lastLogTerm: end.term,
     ...snapshot,
@@ -79,9 +83,11 @@ function ServerDetails({ server, frame }: { server: ServerState; frame: Frame })
         <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
       </h2>
       <Fields fields={Object.entries(state)} />
-      <p>
-        <Prose text={describeSituation(server, frame)} />
-      </p>
+      {!isForeign && (
+        <p>
+          <Prose text={describeSituation(server, frame)} />
+        </p>
+      )}
     </>
   );
 }

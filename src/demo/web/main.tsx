@@ -1,13 +1,24 @@
 /** Starts the page, and connects the player to the address, the animation frames and the input of the browser. */
 import { createRoot } from 'react-dom/client';
 import { defined } from '../../lib/assert.ts';
-import { App } from './app.tsx';
+import { messageOf } from '../../lib/errors.ts';
+import { isFailureAddress, parseFailureAddress } from '../lab/failure-link.ts';
+import { App, Placeholder } from './app.tsx';
 import { isTeacherAddress, TeacherView } from './classroom.tsx';
+import { LabView } from './lab-view.tsx';
 import { Player } from './player.ts';
 
-const root = createRoot(defined(document.querySelector('#root') ?? undefined, 'root element'));
+const element = defined(document.querySelector('#root') ?? undefined, 'root element');
+const root = createRoot(element);
 const player = new Player();
 let isAnimating = false;
+
+/** Returns the fragment of the address. A copy of the page that the lab has written has a default for it. */
+function readFragment(): string {
+  // Some chat programs escape the characters of a fragment.
+  const fragment = location.hash.slice(1).replaceAll('%26', '&').replaceAll(/%3d/gi, '=');
+  return fragment || (element.getAttribute('data-address') ?? '');
+}
 
 function openAddress(): void {
   if (isTeacherAddress()) {
@@ -15,11 +26,20 @@ function openAddress(): void {
     root.render(<TeacherView />);
     return;
   }
+  const fragment = readFragment();
+  if (isFailureAddress(fragment)) return void openFailure(fragment);
   root.render(<App player={player} />);
-  // Some chat programs escape the characters of a fragment.
-  const fragment = location.hash.slice(1).replaceAll('%26', '&').replaceAll(/%3d/gi, '=');
   void player.open(fragment, !matchMedia('(prefers-reduced-motion: reduce)').matches);
   scrollTo(0, 0);
+}
+
+async function openFailure(fragment: string): Promise<void> {
+  player.setPlaying(false);
+  const content = await parseFailureAddress(fragment).then(
+    (failure) => <LabView key={fragment} failure={failure} />,
+    (error: unknown) => <Placeholder failure={messageOf(error)} />,
+  );
+  if (fragment === readFragment()) root.render(content);
 }
 
 /** Asks for animation frames only while the player plays. */

@@ -36,7 +36,7 @@ function createCanvas(story: Story, deliveries: Story['deliveries'], isPhone: bo
   return { ...layout, story, isPhone, pitch, indexes, cellLength, corner, place };
 }
 
-/** Draws a story, with the property that was violated and the rule that was off. */
+/** Draws a story, with a legend. */
 export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
   const isPhone = useIsPhone();
   const [showsAll, setShowsAll] = useState(false);
@@ -80,7 +80,6 @@ export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
           )}
         </span>
       </div>
-      <Evidence story={story} />
     </div>
   );
 }
@@ -120,7 +119,8 @@ export function StorySteps({ story }: { readonly story: Story }): ReactNode {
   );
 }
 
-function Evidence({ story: { property, cause, steps } }: { readonly story: Story }): ReactNode {
+/** The property that a story violates, and the rule that was off. */
+export function Evidence({ story: { property, cause, steps } }: { readonly story: Story }): ReactNode {
   if (property === undefined) return undefined;
   const letter = STEP_LETTERS[steps.findIndex(({ isFaulty }) => isFaulty)];
   return (

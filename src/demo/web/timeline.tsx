@@ -9,14 +9,15 @@ export interface TimelineProps {
   readonly nowMs: number;
   /** The latest moment that the run has reached. */
   readonly endMs: number;
-  readonly violation: Violation | undefined;
+  readonly violation: Pick<Violation, 'frameIndex'> | undefined;
   readonly isPlaying: boolean;
-  /** Virtual time as a multiple of real time. */
-  readonly speed: number;
+  /** Virtual time as a multiple of real time. A run without a clock has no speed, and names its moments with `formatTime`. */
+  readonly speed?: number;
+  readonly formatTime?: (ms: number) => string;
   readonly onSeek: (atMs: number) => void;
   readonly onPlayPause: () => void;
   readonly onStep: (direction: -1 | 1) => void;
-  readonly onSpeed: (speed: number) => void;
+  readonly onSpeed?: (speed: number) => void;
 }
 
 interface Mark {
@@ -32,7 +33,7 @@ const GROWTH_MS = 250;
 
 /** Draws the controls of time around the track. */
 export function Timeline(props: TimelineProps): ReactNode {
-  const { nowMs, isPlaying, speed, onPlayPause, onStep, onSpeed } = props;
+  const { nowMs, isPlaying, speed, onPlayPause, onStep, onSpeed, formatTime = formatSeconds } = props;
   return (
     <footer className="timeline">
       <button className="quiet" aria-label="Step back" title="Step back" onClick={() => onStep(-1)}>
@@ -45,19 +46,21 @@ export function Timeline(props: TimelineProps): ReactNode {
         <Icon name="step" />
       </button>
       <Track {...props} />
-      <b className="roomy">{formatSeconds(nowMs)}</b>
-      <select
-        aria-label="Speed"
-        title="Speed"
-        value={speed}
-        onChange={({ target }) => onSpeed(Number(target.value))}
-      >
-        {[...new Set([...SPEEDS, speed])]
-          .toSorted((a, b) => a - b)
-          .map((each) => (
-            <option key={each} value={each}>{`${each}×`}</option>
-          ))}
-      </select>
+      <b className="roomy">{formatTime(nowMs)}</b>
+      {speed !== undefined && (
+        <select
+          aria-label="Speed"
+          title="Speed"
+          value={speed}
+          onChange={({ target }) => onSpeed?.(Number(target.value))}
+        >
+          {[...new Set([...SPEEDS, speed])]
+            .toSorted((a, b) => a - b)
+            .map((each) => (
+              <option key={each} value={each}>{`${each}×`}</option>
+            ))}
+        </select>
+      )}
     </footer>
   );
 }
@@ -68,7 +71,7 @@ function formatSeconds(ms: number): string {
 
 /** An invisible range input covers the track, and handles the pointer and the keys. */
 function Track(props: TimelineProps): ReactNode {
-  const { trace, nowMs, endMs, violation, onSeek } = props;
+  const { trace, nowMs, endMs, violation, onSeek, formatTime = formatSeconds } = props;
   const { terms, marks } = useMemo(() => summarize(trace), [trace, trace.at(-1)]);
   // Nothing happens before the first election, so the track leaves out most of that time.
   const startMs = Math.max(trace[0]?.atMs ?? 0, Math.min(nowMs, (terms[0]?.atMs ?? 0) - 20));
@@ -96,7 +99,7 @@ function Track(props: TimelineProps): ReactNode {
       <input
         type="range"
         aria-label="Time"
-        aria-valuetext={`${formatSeconds(nowMs)}, term ${terms.findLast(({ atMs }) => atMs <= nowMs)?.term ?? 0}`}
+        aria-valuetext={`${formatTime(nowMs)}, term ${terms.findLast(({ atMs }) => atMs <= nowMs)?.term ?? 0}`}
         min={startMs}
         max={startMs + spanMs}
         step="any"

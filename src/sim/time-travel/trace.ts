@@ -33,7 +33,8 @@ export interface ServerState {
   /** What a leader knows about each other server. It is empty on all other servers. */
   readonly progress: readonly {
     readonly id: number;
-    readonly nextIndex: number;
+    /** It is undefined for a learner's node, from which the lab does not read it. */
+    readonly nextIndex: number | undefined;
     readonly matchIndex: number;
   }[];
   /** The running election timer. Leaders and crashed servers have none. */

@@ -1,0 +1,121 @@
+/** Converts a failure of the lab to what the page draws. It shows only what the lab has observed of the learner's node. */
+import { isObject, parseJson } from '../../lib/validate.ts';
+import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import type { Failure, NodeState, SentMessage } from './protocol.ts';
+
+/** A run of the lab has no clock, so its frames are this far apart. The start is at 0, and the first step at `STEP_MS`. */
+export const STEP_MS = 20;
+/** The picture has no room for more messages. */
+const PENDING_MAX = 40;
+
+/** Returns the position of the last frame in steps. It is one after the last step if the run went on beyond the steps that are told. */
+export function findLastPosition({ start, steps, end }: Failure): number {
+  const hasGoneOn = end.some(({ node, state, isDown }) => {
+    const told = [...start, ...steps].findLast((step) => step.node === node);
+    return isDown || JSON.stringify(state) !== JSON.stringify(told?.state ?? state);
+  });
+  return steps.length + Number(hasGoneOn);
+}
+
+/** Returns a frame for the start and for each step. A restart has one more before it, in which the node is down. */
+export function createTrace(failure: Failure): Trace {
+  const { start, steps, end } = failure;
+  const lastPosition = findLastPosition(failure);
+  const servers = new Map([...end, ...start].map(({ node, state }) => [node, createServer(node, state)]));
+  const messages = new Map<number, Message>();
+  const frames: Frame[] = [];
+  let pending: readonly PendingMessage[] = [];
+
+  const dueTimes = new Map(
+    steps.flatMap(({ input }, i) => (input.kind === 'message' ? [[input.id, (i + 1) * STEP_MS]] : [])),
+  );
+  const addFrame = (atMs: number, outbox: readonly SentMessage[] = [], received?: Message): void => {
+    const sent = outbox.map((each) => ({
+      ...describeMessage(each, servers.get(each.from)?.currentTerm ?? 0),
+      sentMs: atMs - STEP_MS / 2,
+      dueMs: dueTimes.get(each.id),
+    }));
+    for (const message of sent) messages.set(message.id, message);
+    // A message that plays no further part is drawn only in the step that sends it.
+    pending = [
+      ...pending.filter(({ message }) => (message.dueMs ?? 0) > atMs),
+      ...sent.map((message) => ({ message, status: 'inFlight' as const, selector: undefined })),
+    ].slice(-PENDING_MAX);
+    const sorted = [...servers.values()].toSorted((a, b) => a.id - b.id);
+    const rest = { links: [], occurrences: [], received: received === undefined ? [] : [received] };
+    frames.push({ atMs, servers: sorted, pending, sent, ...rest });
+  };
+
+  addFrame(
+    0,
+    start.flatMap(({ sent }) => sent),
+  );
+  for (const [i, { node, input, state, sent, atMs: timeMs }] of steps.entries()) {
+    const atMs = (i + 1) * STEP_MS;
+    // Nodes go down for good when the part of the run begins that has a clock.
+    if (timeMs !== undefined && steps[i - 1]?.atMs === undefined)
+      for (const each of end)
+        if (each.isDown) servers.set(each.node, createServer(each.node, each.state, true));
+    if (input.kind === 'restart') {
+      servers.set(node, createServer(node, state, true));
+      addFrame(atMs - STEP_MS / 2);
+    }
+    servers.set(node, createServer(node, state));
+    addFrame(atMs, sent, input.kind === 'message' ? messages.get(input.id) : undefined);
+  }
+  if (lastPosition > steps.length) {
+    for (const { node, state, isDown } of end) servers.set(node, createServer(node, state, isDown));
+    addFrame(lastPosition * STEP_MS);
+  }
+  return frames;
+}
+
+function createServer(id: number, state: NodeState, isDown = false): ServerState {
+  const { role, currentTerm, votedFor, log, commitIndex, matchIndex = {} } = state;
+  const progress = Object.entries(role === 'leader' && !isDown ? matchIndex : {})
+    .map(([peer, index]) => ({ id: Number(peer), nextIndex: undefined, matchIndex: index }))
+    .filter((peer) => peer.id !== id);
+  return {
+    id,
+    status: isDown ? 'crashed' : 'running',
+    role,
+    membership: 'voter',
+    currentTerm,
+    votedFor: votedFor ?? undefined,
+    log: log.map(({ term, command }, i) => ({ index: i + 1, term, command: command ?? 'no-op' })),
+    commitIndex,
+    progress,
+    // The lab does not read the following from a node, and the page does not show them.
+    votes: [],
+    lastApplied: 0,
+    snapshot: undefined,
+    electionTimer: undefined,
+    faults: [],
+  };
+}
+
+/** Keeps the learner's own name and fields. The format is free, so only the shape and colour of a message are guessed from them. */
+function describeMessage(message: SentMessage, senderTerm: number): Omit<Message, 'sentMs' | 'dueMs'> {
+  const { id, from, to, type, json } = message;
+  const parsed = parseJson(json);
+  const body = isObject(parsed) ? parsed : { message: json };
+  const fields = Object.entries(body)
+    .filter(([name]) => name !== 'type')
+    .map(([name, value]) => ({ name, value: formatValue(value) }));
+  const term = typeof body['term'] === 'number' ? body['term'] : senderTerm;
+  return { id, from, to, name: type, term, fields, entries: [], note: undefined, ...guessShape(type, body) };
+}
+
+function formatValue(value: unknown): string {
+  return JSON.stringify(value)
+    .replaceAll(/"(\w+)":/g, '$1: ')
+    .replaceAll(/,(?=\w+: |\{)/g, ', ');
+}
+
+function guessShape(type: string, body: Readonly<Record<string, unknown>>): Pick<Message, 'rpc' | 'kind'> {
+  const answer = Object.entries(body).find(([name]) => /grant|success|^ok$/i.test(name))?.[1];
+  const kind = answer === true ? 'accepted' : answer === false ? 'rejected' : 'request';
+  if (kind === 'request' && /reply|resp|result|ack/i.test(type)) return { rpc: 'other', kind };
+  if (/vote/i.test(type)) return { rpc: /^pre/i.test(type) ? 'PreVote' : 'RequestVote', kind };
+  return { rpc: /append/i.test(type) ? 'AppendEntries' : 'other', kind };
+}

@@ -1,0 +1,142 @@
+/** The text beside a run of the lab: what the lab has found, and what happens in the step that is shown. */
+import type { ReactNode } from 'react';
+import type { Message, Trace } from '../../sim/time-travel/trace.ts';
+import { STEP_MS } from '../lab/failure-trace.ts';
+import type { CodeError, Failure, StoryStep } from '../lab/protocol.ts';
+import { formatServers } from '../lessons/story-steps.ts';
+import { findFrameIndex } from './pace.ts';
+import { Prose } from './prose.tsx';
+
+interface LabPanelProps {
+  readonly failure: Failure;
+  readonly trace: Trace;
+  /** The position that is shown and the last one, in steps. */
+  readonly position: number;
+  readonly last: number;
+  readonly onGoTo: (position: number) => void;
+}
+
+/** Draws the findings, and the present step below them. */
+export function LabPanel(props: LabPanelProps): ReactNode {
+  const { stage, property, definition, text, cause, reread, error } = props.failure;
+  const causePosition = cause?.step === undefined ? undefined : cause.step + 1;
+  return (
+    <article className="lesson level" aria-label="Report">
+      <hgroup>
+        <p className="eyebrow">{`Stage ${stage} · this property is violated`}</p>
+        <h1>{property}</h1>
+      </hgroup>
+      <div className="lesson-body" tabIndex={0} role="group" aria-label="Findings">
+        <Finding title="What went wrong" texts={[error?.message === text ? '' : text]} />
+        {error !== undefined && <ErrorDetails error={error} />}
+        <Finding title="The property" texts={[definition]} />
+        <Finding title="The cause" texts={[cause?.text ?? '']}>
+          {causePosition !== undefined && (
+            <button onClick={() => props.onGoTo(causePosition)}>{`Go to step ${causePosition}`}</button>
+          )}
+        </Finding>
+        <Finding title="Reread in Figure 2" texts={reread} />
+      </div>
+      <div className="goal lab-step" tabIndex={0} role="status">
+        <StepDetails {...props} />
+      </div>
+    </article>
+  );
+}
+
+function Finding(props: { title: string; texts: readonly string[]; children?: ReactNode }): ReactNode {
+  if (props.texts.every((text) => text === '')) return undefined;
+  return (
+    <section>
+      <small>
+        {props.title} {props.children}
+      </small>
+      {props.texts.map((text, i) => (
+        <p key={i}>
+          <Prose text={text} />
+        </p>
+      ))}
+    </section>
+  );
+}
+
+function ErrorDetails({ error: { message, remedy, location, fields } }: { error: CodeError }): ReactNode {
+  const lines = Object.entries(fields ?? {}).map(([name, value]) => `${name}: ${value}`);
+  return (
+    <section>
+      <small>{location === undefined ? 'The error' : `${location.file}:${location.line}`}</small>
+      {location !== undefined && <pre>{location.source.trim()}</pre>}
+      <p>
+        <b>{message}</b> <Prose text={remedy ?? ''} />
+      </p>
+      {lines.length > 0 && (
+        <details>
+          <summary>The fields of the node</summary>
+          <pre>{lines.join('\n')}</pre>
+        </details>
+      )}
+    </section>
+  );
+}
+
+function StepDetails({ failure, trace, position, last }: LabPanelProps): ReactNode {
+  const { start, steps, end } = failure;
+  const step = steps[position - 1];
+  const { sent = [], received = [] } = trace[findFrameIndex(trace, position * STEP_MS)] ?? {};
+  const [message] = received;
+  const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms, on a good network`;
+  const printers = position === 0 ? start : step === undefined ? [] : [step];
+  const printed = printers.flatMap((each) => each.printed.map((line) => `n${each.node} prints: ${line}`));
+  const timers = end.map(({ node, isDown, timers: running }) => {
+    const texts = running.map(({ name, remainingMs }) => `"${name}" in ${Math.round(remainingMs)} ms`);
+    return `n${node}: ${isDown ? 'down' : texts.join(', ') || 'no timer is running'}`;
+  });
+  return (
+    <>
+      <small>
+        {step
+          ? `Step ${position} of ${steps.length}${time}`
+          : position === 0
+            ? 'The start'
+            : 'The end of the run'}
+        <kbd aria-hidden="true">← →</kbd>
+      </small>
+      {position === 0 && <p>The nodes have run their constructors.</p>}
+      {step !== undefined && <p>{describeInput(step, message)}</p>}
+      {message !== undefined && (
+        <pre>{message.fields.map(({ name, value }) => `${name}=${value}`).join(' ')}</pre>
+      )}
+      {step !== undefined && <p className="muted">{describeOutput(step, sent)}</p>}
+      {printed.length > 0 && <pre>{printed.join('\n')}</pre>}
+      {position === last && (
+        <details open={step === undefined}>
+          <summary>The timers at the end</summary>
+          <pre>{timers.join('\n')}</pre>
+        </details>
+      )}
+    </>
+  );
+}
+
+function describeInput({ node, input }: StoryStep, message: Message | undefined): string {
+  switch (input.kind) {
+    case 'timer':
+      return `The timer "${input.name}" of n${node} fires.`;
+    case 'command':
+      return `A client sends ${input.command} to n${node}.`;
+    case 'restart':
+      return `n${node} crashes${input.isTorn ? ' after its last send(), before the next persist(),' : ''} and restarts.`;
+    case 'message': {
+      const what = message === undefined ? 'a message' : `${message.name} from n${message.from}`;
+      return `n${node} receives ${what}${input.isRepeated ? ' again' : ''}.`;
+    }
+  }
+}
+
+function describeOutput({ applied }: StoryStep, sent: readonly Message[]): string {
+  const sentences = [...new Set(sent.map(({ name }) => name))].map((name) => {
+    const receivers = sent.filter((message) => message.name === name).map(({ to }) => to);
+    return `It sends ${name} to ${formatServers(receivers)}.`;
+  });
+  return [...sentences, ...(applied.length > 0 ? [`It applies ${applied.join(', ')}.`] : [])].join(' ');
+}

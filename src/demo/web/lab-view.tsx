@@ -1,0 +1,162 @@
+/** A failing run of the learner's own node (`oxide-kv lab`), step by step. The run is a recording, so nothing can change it. */
+import { type ReactNode, useEffect, useMemo, useState } from 'react';
+import type { Trace } from '../../sim/time-travel/trace.ts';
+import { createTrace, findLastPosition, STEP_MS } from '../lab/failure-trace.ts';
+import type { Failure } from '../lab/protocol.ts';
+import { readHistory } from '../lessons/run-history.ts';
+import type { Story } from '../lessons/story.ts';
+import { useKeys } from './app.tsx';
+import { Cluster } from './cluster.tsx';
+import type { Selection } from './glyphs.tsx';
+import { Brand, ThemeButton } from './header.tsx';
+import { Inspector } from './inspector.tsx';
+import { LabPanel } from './lab-panel.tsx';
+import { Logs } from './logs.tsx';
+import { findFrameIndex } from './pace.ts';
+import { SpaceTime } from './space-time.tsx';
+import { Timeline } from './timeline.tsx';
+
+/** While the run plays, each step is shown for this much real time. */
+const PLAY_STEP_MS = 1200;
+/** The diagram shows at most this many of the latest frames and entries. */
+const DIAGRAM_FRAMES_MAX = 40;
+const DIAGRAM_ENTRIES_MAX = 12;
+
+/** Opens at the end of the run, with the diagram. A position counts steps: 0 is the start, and 1 is after the first step. */
+export function LabView({ failure }: { readonly failure: Failure }): ReactNode {
+  const trace = useMemo(() => createTrace(failure), [failure]);
+  const last = useMemo(() => findLastPosition(failure), [failure]);
+  const [position, setPosition] = useState(last);
+  const [isDiagram, setDiagram] = useState(true);
+  const [wantsToPlay, setPlaying] = useState(false);
+  const isPlaying = wantsToPlay && position < last;
+  useEffect(() => {
+    const timer = isPlaying ? setInterval(() => setPosition((now) => now + 1), PLAY_STEP_MS) : undefined;
+    return () => clearInterval(timer);
+  }, [isPlaying]);
+
+  const goTo = (next: number): void => {
+    setPlaying(false);
+    setPosition(Math.max(0, Math.min(last, Math.round(next))));
+  };
+  const playOrPause = (): void => {
+    if (position === last) setPosition(0);
+    setPlaying(!isPlaying);
+  };
+  useKeys({
+    ' ': playOrPause,
+    ArrowLeft: () => goTo(position - 1),
+    ArrowRight: () => goTo(position + 1),
+    Home: () => goTo(0),
+    End: () => goTo(last),
+    v: () => setDiagram(!isDiagram),
+  });
+
+  const frameIndex = findFrameIndex(trace, position * STEP_MS);
+  const toggle = (
+    <button className="view-toggle" onClick={() => setDiagram(!isDiagram)}>
+      {isDiagram ? 'Show cluster' : 'Diagram'} <kbd aria-hidden="true">v</kbd>
+    </button>
+  );
+  return (
+    <div className="app lab" aria-busy={false}>
+      <title>{`${failure.property} · Oxide-KV lab`}</title>
+      <header>
+        <Brand caption="the lab" />
+        <b className="grow">A recorded run of your own node</b>
+        <ThemeButton />
+      </header>
+      <LabPanel {...{ failure, trace, position, last }} onGoTo={goTo} />
+      {isDiagram ? (
+        <main className="stage wide">
+          {toggle}
+          <SpaceTime story={createStory(failure, trace, position)} />
+        </main>
+      ) : (
+        <Picture {...{ trace, frameIndex, toggle }} actor={failure.steps[position - 1]?.node ?? 1} />
+      )}
+      <Timeline
+        trace={trace}
+        nowMs={position * STEP_MS}
+        endMs={last * STEP_MS}
+        violation={{ frameIndex: trace.length - 1 }}
+        isPlaying={isPlaying}
+        formatTime={(ms) => namePosition(failure, Math.round(ms / STEP_MS))}
+        onSeek={(ms) => goTo(ms / STEP_MS)}
+        onPlayPause={playOrPause}
+        onStep={(direction) => goTo(position + direction)}
+      />
+    </div>
+  );
+}
+
+function namePosition({ steps }: Failure, position: number): string {
+  return position === 0 ? 'start' : position > steps.length ? 'end' : `step ${position}`;
+}
+
+/** Until the learner selects something, the inspector follows the node that takes the step. */
+function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggle: ReactNode }): ReactNode {
+  const { trace, frameIndex } = props;
+  const [chosen, onSelect] = useState<Selection>();
+  const selection = chosen ?? { kind: 'server', id: props.actor };
+  const frame = trace[frameIndex];
+  const ids = frame?.pending.map(({ message }) => message.id) ?? [];
+  const nextId = ids[(ids.indexOf(chosen?.kind === 'message' ? chosen.id : -1) + 1) % ids.length];
+  useKeys({
+    ...Object.fromEntries(
+      (frame?.servers ?? []).map(({ id }) => [id, () => onSelect({ kind: 'server', id })]),
+    ),
+    m: () => nextId !== undefined && onSelect({ kind: 'message', id: nextId }),
+  });
+  if (frame === undefined) return undefined;
+  return (
+    <>
+      <main className="stage">
+        {props.toggle}
+        <Cluster {...{ trace, frame, selection, onSelect }} nowMs={frame.atMs} />
+      </main>
+      <aside>
+        <section aria-label="Logs">
+          <Logs {...{ trace, frameIndex, selection, onSelect }} />
+        </section>
+        <section aria-label="Selection">
+          <Inspector frame={frame} selection={selection} isForeign />
+        </section>
+      </aside>
+    </>
+  );
+}
+
+/**
+ * Returns the diagram of the run up to a position, with every message that arrived. It marks only that position and the cause
+ * that the lab has named: `tellStory` would draw its own conclusions from messages whose meaning is only guessed.
+ */
+function createStory(failure: Failure, trace: Trace, position: number): Story {
+  const { property, definition, cause, nodes, index } = failure;
+  const history = readHistory(trace.slice(0, findFrameIndex(trace, position * STEP_MS) + 1));
+  const isEnd = history.trace.length === trace.length;
+  const startAt = Math.max(0, history.trace.length - DIAGRAM_FRAMES_MAX);
+  const mark = (markedPosition: number, label: string): Story['steps'] => {
+    const at = findFrameIndex(trace, markedPosition * STEP_MS);
+    const node = failure.steps[markedPosition - 1]?.node ?? (isEnd ? nodes[0] : undefined);
+    const server = trace[at]?.servers.find(({ id }) => id === node);
+    return server === undefined || at < startAt ? [] : [{ at, server, label, text: label }];
+  };
+  const causePosition = (cause?.step ?? Infinity) + 1;
+  const present = mark(position, namePosition(failure, position));
+  const appended = history.events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
+  const entries = new Map(appended.map((entry) => [JSON.stringify(entry), entry]));
+  return {
+    title: 'The run so far',
+    steps: [
+      ...(causePosition < position ? mark(causePosition, `cause: step ${causePosition}`) : []),
+      ...present,
+    ],
+    history,
+    startAt,
+    deliveries: history.deliveries.filter(({ sentAt }) => sentAt >= startAt),
+    entries: [...entries.values()].slice(-DIAGRAM_ENTRIES_MAX),
+    conflicts: isEnd && index !== undefined ? [index] : [],
+    ...(isEnd && present.length > 0 && { property: { name: property, section: '', text: definition } }),
+  };
+}
