@@ -6,9 +6,14 @@ import * as is from '../../lib/validate.ts';
 import { packed, unpacked } from '../../sim/time-travel/run-text.ts';
 import type { Failure, StoryStep } from './protocol.ts';
 
+/** A failure in an address. `stepCount` includes the steps that were left out at the end of `steps`. */
+export interface LinkedFailure extends Failure {
+  readonly stepCount: number;
+}
+
 const PREFIX = 'lab=';
 const BYTES_MAX = 4_000_000;
-const STEPS_MAX = 2000;
+const STEPS_MAX = 4000;
 const NODES_MAX = 9;
 const ITEMS_MAX = 1000;
 const TEXT_CHARS_MAX = 2000;
@@ -68,7 +73,7 @@ const sent = firstItems(pick({ id: number, from: node, to: number, type: text, j
 const reaction = { node, state, sent, printed: texts };
 const timers = firstItems(pick({ name: text, remainingMs: number }));
 
-const FAILURE: is.Shape<Failure> = pick({
+const FAILURE: is.Shape<LinkedFailure> = pick({
   stage: is.via(number, (value) => ([1, 2, 3, 4] as const).find((stage) => stage === value)),
   property: text,
   definition: text,
@@ -77,6 +82,7 @@ const FAILURE: is.Shape<Failure> = pick({
   index: is.optional(number),
   start: is.listOf(pick(reaction), NODES_MAX),
   steps: is.listOf(pick({ ...reaction, input, applied: texts, atMs: is.optional(number) }), STEPS_MAX),
+  stepCount: is.natural(),
   end: is.listOf(pick({ node, state, isDown: is.flag, timers }), NODES_MAX),
   cause: is.optional(pick({ text, node: is.optional(node), step: is.optional(number) })),
   reread: texts,
@@ -91,11 +97,14 @@ const FAILURE: is.Shape<Failure> = pick({
   ),
 });
 
-/** Returns the address of a failure, without the `#`. @throws if the page would refuse it, because the run is too long */
+/** Returns the address of a failure, without the `#`. Of a very long run it keeps the first steps and the final state. */
 export async function createFailureAddress(failure: Failure): Promise<string> {
-  const bytes = utf8(JSON.stringify(FAILURE(JSON.parse(JSON.stringify(failure)), 'the run')));
-  if (bytes.length > BYTES_MAX) refuse('The run is too long for the page');
-  return PREFIX + (await packed(bytes));
+  for (let count = STEPS_MAX; count > 0; count = Math.floor(count / 2)) {
+    const shortened = { ...failure, steps: failure.steps.slice(0, count), stepCount: failure.steps.length };
+    const bytes = utf8(JSON.stringify(FAILURE(JSON.parse(JSON.stringify(shortened)), 'the run')));
+    if (bytes.length <= BYTES_MAX) return PREFIX + (await packed(bytes));
+  }
+  return refuse('The state of the nodes is too large for the page');
 }
 
 /** Whether an address contains a failure of the lab. */
@@ -104,7 +113,7 @@ export function isFailureAddress(address: string): boolean {
 }
 
 /** Returns the failure in an address, with its texts shortened and sanitized. @throws OxideError that says what is wrong */
-export async function parseFailureAddress(address: string): Promise<Failure> {
+export async function parseFailureAddress(address: string): Promise<LinkedFailure> {
   const remedy = 'Run "oxide-kv lab" again, and open the link in its report';
   const body = address.slice(PREFIX.length);
   const bytes = body.length > BYTES_MAX ? undefined : await unpacked(body, BYTES_MAX).catch(() => undefined);

@@ -13,7 +13,7 @@ import type { Failure } from './protocol.ts';
  * A link with the run in its fragment would fill the terminal, and the programs that open `file:` URLs often drop fragments. The
  * copy also works without the package, so that a learner can send it to a teacher.
  *
- * @throws if the file cannot be written, or the run is too long for the page
+ * @throws if the file cannot be written, or the state of the nodes is too large for the page
  * @example
  * await writeFailurePage(failure, '/course/raft.ts'); // 'file:///course/raft.failure.html'
  */

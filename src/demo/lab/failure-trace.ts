@@ -1,24 +1,21 @@
 /** Converts a failure of the lab to what the page draws. It shows only what the lab has observed of the learner's node. */
 import { isObject, parseJson } from '../../lib/validate.ts';
 import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/time-travel/trace.ts';
-import type { Failure, NodeState, SentMessage } from './protocol.ts';
+import type { LinkedFailure } from './failure-link.ts';
+import type { NodeState, SentMessage } from './protocol.ts';
 
 /** A run of the lab has no clock, so its frames are this far apart. The start is at 0, and the first step at `STEP_MS`. */
 export const STEP_MS = 20;
 /** The picture has no room for more messages. */
 const PENDING_MAX = 40;
 
-/** Returns the position of the last frame in steps. It is one after the last step if the run went on beyond the steps that are told. */
-export function findLastPosition({ start, steps, end }: Failure): number {
-  const hasGoneOn = end.some(({ node, state, isDown }) => {
-    const told = [...start, ...steps].findLast((step) => step.node === node);
-    return isDown || JSON.stringify(state) !== JSON.stringify(told?.state ?? state);
-  });
-  return steps.length + Number(hasGoneOn);
+/** Returns the position of the last frame, in steps. If steps were left out, the final state follows the last one. */
+export function findLastPosition({ steps, stepCount }: LinkedFailure): number {
+  return steps.length + Number(stepCount > steps.length);
 }
 
 /** Returns a frame for the start and for each step. A restart has one more before it, in which the node is down. */
-export function createTrace(failure: Failure): Trace {
+export function createTrace(failure: LinkedFailure): Trace {
   const { start, steps, end } = failure;
   const lastPosition = findLastPosition(failure);
   const servers = new Map([...end, ...start].map(({ node, state }) => [node, createServer(node, state)]));

@@ -1,14 +1,15 @@
 /** The text beside a run of the lab: what the lab has found, and what happens in the step that is shown. */
 import type { ReactNode } from 'react';
 import type { Message, Trace } from '../../sim/time-travel/trace.ts';
+import type { LinkedFailure } from '../lab/failure-link.ts';
 import { STEP_MS } from '../lab/failure-trace.ts';
-import type { CodeError, Failure, StoryStep } from '../lab/protocol.ts';
+import type { CodeError, StoryStep } from '../lab/protocol.ts';
 import { formatServers } from '../lessons/story-steps.ts';
 import { findFrameIndex } from './pace.ts';
 import { Prose } from './prose.tsx';
 
 interface LabPanelProps {
-  readonly failure: Failure;
+  readonly failure: LinkedFailure;
   readonly trace: Trace;
   /** The position that is shown and the last one, in steps. */
   readonly position: number;
@@ -18,8 +19,8 @@ interface LabPanelProps {
 
 /** Draws the findings, and the present step below them. */
 export function LabPanel(props: LabPanelProps): ReactNode {
-  const { stage, property, definition, text, cause, reread, error } = props.failure;
-  const causePosition = cause?.step === undefined ? undefined : cause.step + 1;
+  const { stage, property, definition, text, cause, reread, error, steps } = props.failure;
+  const causePosition = cause?.step !== undefined && steps[cause.step] ? cause.step + 1 : undefined;
   return (
     <article className="lesson level" aria-label="Report">
       <hgroup>
@@ -80,7 +81,7 @@ function ErrorDetails({ error: { message, remedy, location, fields } }: { error:
 }
 
 function StepDetails({ failure, trace, position, last }: LabPanelProps): ReactNode {
-  const { start, steps, end } = failure;
+  const { start, steps, stepCount, end } = failure;
   const step = steps[position - 1];
   const { sent = [], received = [] } = trace[findFrameIndex(trace, position * STEP_MS)] ?? {};
   const [message] = received;
@@ -95,13 +96,14 @@ function StepDetails({ failure, trace, position, last }: LabPanelProps): ReactNo
     <>
       <small>
         {step
-          ? `Step ${position} of ${steps.length}${time}`
+          ? `Step ${position} of ${stepCount}${time}`
           : position === 0
             ? 'The start'
             : 'The end of the run'}
         <kbd aria-hidden="true">← →</kbd>
       </small>
       {position === 0 && <p>The nodes have run their constructors.</p>}
+      {position > steps.length && <p>{`Steps ${position} to ${stepCount} are left out.`}</p>}
       {step !== undefined && <p>{describeInput(step, message)}</p>}
       {message !== undefined && (
         <pre>{message.fields.map(({ name, value }) => `${name}=${value}`).join(' ')}</pre>

@@ -1,8 +1,8 @@
 /** A failing run of the learner's own node (`oxide-kv lab`), step by step. The run is a recording, so nothing can change it. */
 import { type ReactNode, useEffect, useMemo, useState } from 'react';
 import type { Trace } from '../../sim/time-travel/trace.ts';
+import type { LinkedFailure } from '../lab/failure-link.ts';
 import { createTrace, findLastPosition, STEP_MS } from '../lab/failure-trace.ts';
-import type { Failure } from '../lab/protocol.ts';
 import { readHistory } from '../lessons/run-history.ts';
 import type { Story } from '../lessons/story.ts';
 import { useKeys } from './app.tsx';
@@ -23,7 +23,7 @@ const DIAGRAM_FRAMES_MAX = 40;
 const DIAGRAM_ENTRIES_MAX = 12;
 
 /** Opens at the end of the run, with the diagram. A position counts steps: 0 is the start, and 1 is after the first step. */
-export function LabView({ failure }: { readonly failure: Failure }): ReactNode {
+export function LabView({ failure }: { readonly failure: LinkedFailure }): ReactNode {
   const trace = useMemo(() => createTrace(failure), [failure]);
   const last = useMemo(() => findLastPosition(failure), [failure]);
   const [position, setPosition] = useState(last);
@@ -90,7 +90,7 @@ export function LabView({ failure }: { readonly failure: Failure }): ReactNode {
   );
 }
 
-function namePosition({ steps }: Failure, position: number): string {
+function namePosition({ steps }: LinkedFailure, position: number): string {
   return position === 0 ? 'start' : position > steps.length ? 'end' : `step ${position}`;
 }
 
@@ -131,7 +131,7 @@ function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggl
  * Returns the diagram of the run up to a position, with every message that arrived. It marks only that position and the cause
  * that the lab has named: `tellStory` would draw its own conclusions from messages whose meaning is only guessed.
  */
-function createStory(failure: Failure, trace: Trace, position: number): Story {
+function createStory(failure: LinkedFailure, trace: Trace, position: number): Story {
   const { property, definition, cause, nodes, index } = failure;
   const history = readHistory(trace.slice(0, findFrameIndex(trace, position * STEP_MS) + 1));
   const isEnd = history.trace.length === trace.length;
