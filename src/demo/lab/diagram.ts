@@ -1,0 +1,238 @@
+/** Draws the steps of a failing run as a space-time diagram in text: a column for each node, and a row for each step. */
+import { counted } from '../../lib/units.ts';
+import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
+import type { Failure, NodeState, SentMessage, StoryStep } from './protocol.ts';
+
+/** A story of at most this many steps is told in full. */
+const FULL_STORY_STEPS_MAX = 12;
+/** An excerpt of the fault-free end has this many of its first steps, and as many of those that change a state. */
+const EXCERPT_STEPS = 5;
+const PRINTED_LINES_MAX = 5;
+const LANE_COLUMNS = 4;
+const LABEL_COLUMNS = 7;
+
+/** Returns the diagram in lines of at most `width` columns. */
+export function drawDiagram(failure: Failure, width: number): readonly Line[] {
+  return new Diagram(failure, width).draw();
+}
+
+class Diagram {
+  readonly #failure: Failure;
+  readonly #width: number;
+  readonly #lines: Line[] = [];
+  /** All messages by id, each with the position of the step that sent it. That of a constructor is -1. */
+  readonly #messages = new Map<number, SentMessage & { readonly position: number }>();
+
+  constructor(failure: Failure, width: number) {
+    this.#failure = failure;
+    this.#width = width;
+    for (const [i, { sent }] of [...failure.start, ...failure.steps].entries()) {
+      const position = Math.max(-1, i - failure.start.length);
+      for (const message of sent) this.#messages.set(message.id, { ...message, position });
+    }
+  }
+
+  draw(): readonly Line[] {
+    const { start, steps, end } = this.#failure;
+    const names = end.map(({ node }) => `n${node}`.padEnd(LANE_COLUMNS)).join('');
+    this.#lines.push({ text: `${'step'.padStart(LABEL_COLUMNS)}  ${names.trimEnd()}` });
+    for (const { node, printed } of start.filter((each) => each.printed.length > 0)) {
+      this.#addRow('', this.#drawLanes(node), 'starts');
+      this.#addPrinted(printed);
+    }
+    const firstTimed = steps.findIndex(({ atMs }) => atMs !== undefined);
+    const untimedCount = firstTimed === -1 ? steps.length : firstTimed;
+    for (let position = 0; position < untimedCount;) {
+      const last = untimedCount > FULL_STORY_STEPS_MAX ? this.#findElection(position) : undefined;
+      if (last === undefined) this.#addStep(position);
+      else this.#addElection(position, last);
+      position = (last ?? position) + 1;
+    }
+    if (firstTimed !== -1) this.#addFaultFreeEnd(firstTimed);
+    else if (steps.length === 0) this.#addRemark('The nodes start, and nothing else happens.');
+    else this.#addRemark('Messages that are not shown have not arrived.');
+    return this.#lines;
+  }
+
+  /** Returns the last position of an election that begins at `first`, if nothing in it matters but its result. */
+  #findElection(first: number): number | undefined {
+    const { steps, cause } = this.#failure;
+    if (steps[first]?.input.kind !== 'timer') return undefined;
+    // The last step shows the violation, and is never folded.
+    for (const [offset, { node, input, state, printed, atMs }] of steps.slice(first, -1).entries()) {
+      const position = first + offset;
+      const before = this.#findStateBefore(node, position);
+      const isOrdinary = input.kind === 'timer' || (input.kind === 'message' && !input.isRepeated);
+      if (!isOrdinary || printed.length > 0 || atMs !== undefined || position === cause?.step) break;
+      if (state.role === 'leader' && before?.role !== 'leader') return offset > 1 ? position : undefined;
+      if (before?.role === 'leader' && state.role === 'leader') break;
+      if (listChanges(before, state).some((change) => /^(?:log|commitIndex)/.test(change))) break;
+    }
+    return undefined;
+  }
+
+  #addElection(first: number, last: number): void {
+    const { steps, end } = this.#failure;
+    const step = steps[last];
+    if (step === undefined) return;
+    const { node, state } = step;
+    const voters = end.flatMap((other) => {
+      const { votedFor, currentTerm } = this.#findStateBefore(other.node, last) ?? {};
+      return other.node !== node && votedFor === node && currentTerm === state.currentTerm ? other.node : [];
+    });
+    const by =
+      voters.length > 0 ? ` by ${new Intl.ListFormat('en').format(voters.map((id) => `n${id}`))}` : '';
+    this.#addRow(
+      `${first + 1}–${last + 1}`,
+      this.#drawLanes(node),
+      `is elected in term ${state.currentTerm}${by}`,
+    );
+    for (const { node: id } of end.filter((other) => !voters.includes(other.node))) {
+      const all = listChanges(this.#findStateBefore(id, first), this.#findStateBefore(id, last + 1));
+      const changes = id === node ? all.filter((change) => change.startsWith('log')) : all;
+      if (changes.length > 0) this.#addDetail(`→ n${id}: ${changes.join(', ')}`, 'change');
+    }
+  }
+
+  /** The end of a run may have thousands of steps, of which only an excerpt and a summary are shown. */
+  #addFaultFreeEnd(first: number): void {
+    const { steps, end, cause, error } = this.#failure;
+    const down = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
+    const lost = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
+    this.#addRemark(`${lost}, the network works and a clock runs.${down}`);
+    const timed = steps.map((step, position) => ({ ...step, position })).slice(first);
+    const changing = timed.filter(
+      ({ node, state, position }, i) =>
+        i < 500 && listChanges(this.#findStateBefore(node, position), state).length > 0,
+    );
+    const command = timed.findIndex(({ input }) => input.kind === 'command');
+    const excerpt = [
+      ...timed.slice(0, timed.length > FULL_STORY_STEPS_MAX ? EXCERPT_STEPS : undefined),
+      ...(command === -1 ? changing.slice(0, EXCERPT_STEPS) : timed.slice(command, command + EXCERPT_STEPS)),
+      ...timed.filter(({ position }) => position === cause?.step),
+      ...(error === undefined ? [] : timed.slice(-2)),
+    ];
+    const shown = new Set(excerpt.map(({ position }) => position));
+    let next = first;
+    for (const position of [...[...shown].toSorted((a, b) => a - b), steps.length]) {
+      if (position > next)
+        this.#addRow('⋮', this.#drawLanes(), counted(position - next, 'more step'), 'faint');
+      this.#addStep(position);
+      next = position + 1;
+    }
+    if (shown.size < timed.length) this.#addRemark(this.#summarize(timed));
+  }
+
+  #summarize(steps: readonly StoryStep[]): string {
+    const counts = new Map<string, number>();
+    for (const { input } of steps) {
+      const type = input.kind === 'message' ? this.#messages.get(input.id)?.type : undefined;
+      const name = input.kind === 'timer' ? `timer "${input.name}"` : (type ?? input.kind);
+      counts.set(name, (counts.get(name) ?? 0) + 1);
+    }
+    const frequent = [...counts].toSorted((a, b) => b[1] - a[1]).slice(0, 6);
+    const list = frequent.map(([name, count]) => `${count.toLocaleString('en')} × ${name}`).join(', ');
+    return `In ${((steps.at(-1)?.atMs ?? 0) / 1000).toFixed(1)} s of virtual time: ${list}.`;
+  }
+
+  #addStep(position: number): void {
+    const { steps, cause, error } = this.#failure;
+    const step = steps[position];
+    if (step === undefined) return;
+    const { node, input, state, sent, applied, printed, atMs } = step;
+    const isCause = position === cause?.step;
+    const from = input.kind === 'message' ? this.#messages.get(input.id)?.from : undefined;
+    const time = atMs === undefined ? '' : `${Math.round(atMs)} ms: `;
+    const label = `${isCause ? '» ' : ''}${position + 1}`;
+    const text = time + this.#describeInput(step, position);
+    this.#addRow(label, this.#drawLanes(node, from), text, isCause ? 'cause' : undefined);
+    this.#addPrinted(printed);
+    const changes = listChanges(this.#findStateBefore(node, position), state);
+    if (applied.length > 0) changes.push(`applies ${applied.join(' ')}`);
+    if (error !== undefined && position === steps.length - 1) changes.push('stops with the error below');
+    if (changes.length === 0 && sent.length === 0 && (isCause || input.kind === 'timer'))
+      changes.push('no change, and nothing is sent');
+    if (changes.length > 0) this.#addDetail(`→ ${changes.join(', ')}`, 'change');
+    // A response that never arrives has no row of its own, but it may be the mistake.
+    const response = isCause ? sent.find(({ to }) => to === from) : undefined;
+    if (response !== undefined) this.#addDetail(`→ sends ${formatMessage(response)}`, 'change');
+  }
+
+  #describeInput({ input, atMs }: StoryStep, position: number): string {
+    switch (input.kind) {
+      case 'timer':
+        return `timer "${input.name}" fires`;
+      case 'command':
+        return `a client sends the command ${input.command}`;
+      case 'restart':
+        return input.isTorn
+          ? 'crashes after its last send() and before the persist() that follows, and restarts'
+          : 'crashes and restarts';
+      case 'message': {
+        const message = this.#messages.get(input.id);
+        if (message === undefined) return 'a message';
+        const isLate = atMs === undefined && message.position >= 0 && message.position < position - 2;
+        const origin = isLate ? ` (sent\u00a0in\u00a0step\u00a0${message.position + 1})` : '';
+        return `${input.isRepeated ? 'again: ' : ''}${formatMessage(message)}${origin}`;
+      }
+    }
+  }
+
+  #findStateBefore(node: number, position: number): NodeState | undefined {
+    const { start, steps } = this.#failure;
+    const earlier = steps.slice(0, position).findLast((step) => step.node === node);
+    return (earlier ?? start.find((each) => each.node === node))?.state;
+  }
+
+  /** Draws an arrow between two nodes, a dot on one node, or only the lanes. */
+  #drawLanes(to = 0, from = to): string {
+    const [head, tail] = [(to - 1) * LANE_COLUMNS, (from - 1) * LANE_COLUMNS];
+    const length = (this.#failure.end.length - 1) * LANE_COLUMNS + 1;
+    return Array.from({ length }, (_, x) => {
+      if (x === head) return head === tail ? '●' : head > tail ? '▶' : '◀';
+      if (x === tail) return '○';
+      if (x > Math.min(head, tail) && x < Math.max(head, tail)) return '─';
+      return x % LANE_COLUMNS === 0 ? '│' : ' ';
+    }).join('');
+  }
+
+  #addRow(label: string, lanes: string, text: string, style?: Line['style'], indent = ''): void {
+    const margin = `${label.padStart(LABEL_COLUMNS)}  ${lanes}  ${indent}`;
+    const hanging = `${' '.repeat(LABEL_COLUMNS)}  ${this.#drawLanes()}    ${indent}`;
+    this.#lines.push(...wrapLine({ margin, text, style }, this.#width, hanging));
+  }
+
+  #addDetail(text: string, style: Line['style']): void {
+    this.#addRow('', this.#drawLanes(), text, style, '  ');
+  }
+
+  #addPrinted(printed: readonly string[]): void {
+    for (const text of printed.slice(0, PRINTED_LINES_MAX)) this.#addDetail(`console: ${text}`, 'faint');
+    const restCount = printed.length - PRINTED_LINES_MAX;
+    if (restCount > 0) this.#addDetail(`console: and ${counted(restCount, 'more line')}`, 'faint');
+  }
+
+  #addRemark(text: string): void {
+    this.#lines.push(...wrapLine({ margin: '  ', text }, this.#width));
+  }
+}
+
+/** Lists the fields that differ, with their new values. */
+function listChanges(before: NodeState | undefined, after: NodeState | undefined): string[] {
+  if (before === undefined || after === undefined) return [];
+  const describe = ({ role, currentTerm, votedFor, log, commitIndex }: NodeState): readonly string[] => [
+    role,
+    `term ${currentTerm}`,
+    `votedFor ${votedFor === null ? 'null' : `n${votedFor}`}`,
+    `log ${formatLog(log)}`,
+    `commitIndex ${commitIndex}`,
+  ];
+  const old = describe(before);
+  const changes = describe(after).filter((text, i) => text !== old[i]);
+  const matches = Object.entries(after.role === 'leader' ? (after.matchIndex ?? {}) : {})
+    .filter(
+      ([peer, index]) => index !== (before.role === 'leader' ? (before.matchIndex?.[Number(peer)] ?? 0) : 0),
+    )
+    .map(([peer, index]) => `matchIndex[n${peer}] ${index}`);
+  return [...changes, ...matches];
+}

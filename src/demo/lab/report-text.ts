@@ -1,0 +1,78 @@
+/** The lines of a report, and how logs and messages are written in them. Any text may come from the learner's code. */
+import { clip, makePrintable, measure } from '../tui/text.ts';
+import type { Entry, SentMessage } from './protocol.ts';
+import { formatEntry } from './safety.ts';
+
+/** A line of a report. Its style gives the colour of `text`; the margin before it is never coloured or broken. */
+export interface Line {
+  readonly margin?: string;
+  readonly text: string;
+  readonly style?: 'passed' | 'failed' | 'heading' | 'cause' | 'change' | 'faint' | undefined;
+}
+
+const PARAGRAPH_CHARACTERS_MAX = 1000;
+const MESSAGE_COLUMNS_MAX = 200;
+const LIST_ITEMS_MAX = 12;
+
+/**
+ * Makes a line safe for a terminal, and breaks it at spaces to fit `width` columns. A no-break space holds two words together.
+ *
+ * @param hanging the margin of the lines after the first
+ */
+export function wrapLine(
+  { margin = '', text, style }: Line,
+  width: number,
+  hanging: string = ' '.repeat(margin.length),
+): readonly Line[] {
+  const room = width - Math.max(margin.length, hanging.length);
+  const lines: string[] = [];
+  for (const raw of clip(text, PARAGRAPH_CHARACTERS_MAX).split(/[ \n]/)) {
+    const word = clip(makePrintable(raw.replaceAll('\u00a0', ' ')), room);
+    const last = lines.at(-1);
+    if (last !== undefined && measure(`${last} ${word}`) <= room) lines[lines.length - 1] = `${last} ${word}`;
+    else lines.push(word);
+  }
+  return lines.map((each, i) => ({ margin: i === 0 ? margin : hanging, text: each.trimEnd(), style }));
+}
+
+/** Writes a log as `[a¹ b²]`. The middle of a long one is left out. */
+export function formatLog(log: readonly Entry[]): string {
+  return formatList(log.map(formatEntry));
+}
+
+function formatList(items: readonly string[]): string {
+  const half = LIST_ITEMS_MAX / 2;
+  const shown = items.length > LIST_ITEMS_MAX ? [...items.slice(0, half), '…', ...items.slice(-half)] : items;
+  return `[${shown.join(' ')}]`;
+}
+
+/** Writes a message of any format as its type and its other fields: `RequestVoteReply term=1 voteGranted=true`. */
+export function formatMessage({ type, json }: SentMessage): string {
+  let message: unknown;
+  try {
+    message = JSON.parse(json);
+  } catch {
+    message = json; // A long message may have been cut short.
+  }
+  const fields = typeof message === 'object' && message !== null ? message : { value: message };
+  const others = Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== type));
+  return clip(`${type} ${formatFields(others, 0)}`.trim(), MESSAGE_COLUMNS_MAX);
+}
+
+function formatFields(fields: object, depth: number): string {
+  return Object.entries(fields)
+    .map(([key, value]) => `${key}=${formatValue(value, depth + 1)}`)
+    .join(' ');
+}
+
+function formatValue(value: unknown, depth: number): string {
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
+  if (depth > 4) return '…';
+  if (Array.isArray(value)) return formatList(value.map((item) => formatValue(item, depth + 1)));
+  if ('term' in value && 'command' in value) {
+    const { term, command } = value;
+    const isEntry = typeof term === 'number' && (typeof command === 'string' || command === null);
+    if (isEntry) return formatEntry({ term, command });
+  }
+  return `{${formatFields(value, depth)}}`;
+}

@@ -1,0 +1,156 @@
+/** Tells the result of a check in a terminal. The text depends only on the result, so a file and a seed always give the same report. */
+import { counted, tableLines } from '../../lib/units.ts';
+import { drawDiagram } from './diagram.ts';
+import type { CodeError, Failure, LabResult, Stage } from './protocol.ts';
+import { formatLog, type Line, wrapLine } from './report-text.ts';
+
+export interface ReportOptions {
+  /** The number of columns, at least 80. */
+  readonly width: number;
+  readonly isColored: boolean;
+}
+
+/** The names of the stages, which are checked in this order. */
+export const STAGE_NAMES: Readonly<Record<Stage, string>> = {
+  1: 'election',
+  2: 'replication',
+  3: 'commit and apply',
+  4: 'crash and restart',
+};
+
+const ERROR_TITLES: Readonly<Record<CodeError['kind'], string>> = {
+  syntax: 'Your code cannot be loaded',
+  exception: 'Your code threw an exception',
+  convention: 'Your code breaks a convention of the lab',
+  limit: 'Your code exceeds a limit of the lab',
+};
+
+/** The ANSI code of each style. Colour only repeats what the text says. */
+const COLORS: Readonly<Record<NonNullable<Line['style']>, string>> = {
+  passed: '32',
+  failed: '1;31',
+  heading: '1',
+  cause: '1;35',
+  change: '36',
+  faint: '2',
+};
+
+const BLANK: Line = { text: '' };
+
+/** Returns the report as lines that each end with a line break. It has no control characters from the learner's code. */
+export function formatReport({ seed, passed, notes, outcome }: LabResult, options: ReportOptions): string {
+  const { width, isColored } = options;
+  const wrap = (lines: readonly Line[]): readonly Line[] => lines.flatMap((line) => wrapLine(line, width));
+  const lines = [...wrap(passed.map(describePass))];
+  switch (outcome.kind) {
+    case 'passed': {
+      const runs = counted(
+        passed.reduce((sum, stage) => sum + stage.runs, 0),
+        'run',
+      );
+      const text = `No violation was found in ${runs} with seed ${seed}. That is evidence, not proof: --seed\u00a0${seed + 1} tries other runs.`;
+      lines.push(...wrap([BLANK, { text }]));
+      break;
+    }
+    case 'failed':
+      lines.push(...wrap(describeViolation(outcome.failure)), BLANK, ...drawDiagram(outcome.failure, width));
+      lines.push(BLANK, ...drawFinalState(outcome.failure, width), ...wrap(explainFailure(outcome.failure)));
+      break;
+    case 'error': {
+      const title: Line = { text: `✗ ${ERROR_TITLES[outcome.error.kind]}.`, style: 'failed' };
+      lines.push(title, BLANK, ...wrap(describeError(outcome.error)));
+      break;
+    }
+  }
+  const noteItems = notes.map(({ text, reread }) => `${text} Reread: ${reread}`);
+  lines.push(...wrap(createSection('Notes (these depart from Figure 2, but fail no stage)', noteItems)));
+  return lines
+    .map(({ margin = '', text, style }) =>
+      isColored && style !== undefined ? `${margin}\u001b[${COLORS[style]}m${text}\u001b[0m` : margin + text,
+    )
+    .map((line) => `${line.trimEnd()}\n`)
+    .join('');
+}
+
+function describePass({ stage, runs, faults }: LabResult['passed'][number]): Line {
+  const tried = faults.length > 0 ? `with ${faults.join(', ')}` : 'without faults';
+  const text = `Stage ${stage}, ${STAGE_NAMES[stage]}: held in ${counted(runs, 'run')} ${tried}.`;
+  return { margin: '✓ ', text, style: 'passed' };
+}
+
+function describeViolation({ stage, text, property, definition, error }: Failure): readonly Line[] {
+  const title = `Stage ${stage}, ${STAGE_NAMES[stage]}: ${error === undefined ? text : `${ERROR_TITLES[error.kind]}.`}`;
+  const violation = { margin: '  ', text: `This violates "${property}": ${definition.replace(/\.$/, '')}.` };
+  return [{ margin: '✗ ', text: title, style: 'failed' }, ...(error === undefined ? [violation] : [])];
+}
+
+function drawFinalState({ end }: Failure, width: number): readonly Line[] {
+  const rows = end.map(({ node, state, isDown, timers }) => {
+    const running = timers.map(({ name, remainingMs }) => `${name} in ${Math.round(remainingMs)} ms`);
+    const cells = [
+      `n${node}`,
+      isDown ? 'down' : state.role,
+      String(state.currentTerm),
+      state.votedFor === null ? 'null' : `n${state.votedFor}`,
+      String(state.commitIndex),
+    ];
+    const timerText = running.map((text) => text.replaceAll(' ', '\u00a0')).join(', ') || 'none';
+    return { cells, log: formatLog(state.log), timerText: isDown ? '' : timerText };
+  });
+  const header = {
+    cells: ['', 'role', 'term', 'votedFor', 'commitIndex'],
+    log: 'log',
+    timerText: 'running timers',
+  };
+  const table = [header, ...rows];
+  const margins = tableLines(table.map(({ cells }) => [...cells, '.'])).map(
+    (line) => `  ${line.slice(0, -1)}`,
+  );
+  const logColumns = Math.max(...table.map(({ log }) => log.length));
+  const lines = table.flatMap(({ log, timerText }, i) =>
+    wrapLine({ margin: margins[i] ?? '', text: `${log.padEnd(logColumns)}  ${timerText}` }, width),
+  );
+  const legend =
+    'In a log, a² is an entry of term 2 with the command a, and ∅ is a no-op. Indexes begin at 1.';
+  const hasEntries = end.some(({ state }) => state.log.length > 0);
+  return [
+    { margin: '  ', text: 'At the end', style: 'heading' },
+    ...lines,
+    ...(hasEntries ? wrapLine({ margin: '  ', text: legend, style: 'faint' }, width) : []),
+  ];
+}
+
+function explainFailure({ cause, reread, error, steps }: Failure): readonly Line[] {
+  const lines: Line[] = [];
+  if (error !== undefined) {
+    const last = steps.at(-1);
+    const text = last === undefined ? 'Error' : `Error on n${last.node}, in step ${steps.length}`;
+    lines.push(BLANK, { margin: '  ', text, style: 'heading' }, ...describeError(error));
+  }
+  if (cause !== undefined) {
+    const text = cause.step === undefined ? 'Where to look' : `Where to look: » step ${cause.step + 1}`;
+    lines.push(BLANK, { margin: '  ', text, style: 'cause' }, { margin: '  ', text: cause.text });
+  }
+  return [...lines, ...createSection('Reread in Figure 2', reread)];
+}
+
+function describeError({ message, location, remedy, fields = {} }: CodeError): readonly Line[] {
+  const lines: Line[] = [{ margin: '  ', text: message }];
+  if (location !== undefined) {
+    const { file, line, source } = location;
+    lines.push({ margin: '    ', text: `${file}:${line}` });
+    lines.push({ margin: `    ${line} │ `, text: source.trim().replaceAll('\t', ' '), style: 'change' });
+  }
+  if (remedy !== undefined) lines.push({ margin: '  ', text: remedy });
+  const values = Object.entries(fields).map(([name, value]) => `${name} = ${value}`);
+  return [...lines, ...createSection("The node's fields at that moment", values)];
+}
+
+function createSection(title: string, items: readonly string[]): readonly Line[] {
+  if (items.length === 0) return [];
+  return [
+    BLANK,
+    { margin: '  ', text: title, style: 'heading' },
+    ...items.map((text) => ({ margin: '  · ', text })),
+  ];
+}
