@@ -8,6 +8,7 @@ const READER_GONE: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
 /** The methods that this file needs of a stream such as `process.stdout`. */
 export interface Sink {
   readonly isTTY?: boolean;
+  readonly columns?: number;
   write(chunk: string | Uint8Array, done?: (error?: Error | null) => void): boolean;
   on(event: 'error', listener: (error: Error) => void): unknown;
   once(event: 'drain', listener: () => void): unknown;
@@ -82,6 +83,11 @@ export class CliOutput {
   /** The first error that lost output, such as a full disk. A closed pipe does not count. */
   get failure(): Error | undefined {
     return this.#failure;
+  }
+
+  /** The present width of the terminal, if the stream is one. */
+  get columns(): number | undefined {
+    return this.#sink.columns;
   }
 
   get isClosed(): boolean {

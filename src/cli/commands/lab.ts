@@ -1,0 +1,168 @@
+/** `oxide-kv lab`: writes the skeleton of a Raft node, and checks the learner's node once or at every save. */
+import { existsSync, writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { writeFailurePage } from '../../demo/lab/failure-page.ts';
+import type { LabResult, Stage } from '../../demo/lab/protocol.ts';
+import { formatReport, STAGE_NAMES } from '../../demo/lab/report.ts';
+import { runLab } from '../../demo/lab/run-lab.ts';
+import { SKELETON } from '../../demo/lab/skeleton.ts';
+import { codeOf, messageOf } from '../../lib/errors.ts';
+import { type Args, checkAction } from '../args.ts';
+import { type CliCommand, type Context, done } from '../command.ts';
+import { CommandError, EXIT, UsageError } from '../failure.ts';
+import { ProgressLine } from '../progress.ts';
+import { SaveWatcher } from '../save-watcher.ts';
+import { watchForStop } from '../show-cluster.ts';
+
+const DEFAULT_FILE = 'raft.ts';
+const SEEDS = { min: 0, max: 999_999_999 };
+const COLUMNS = { min: 80, max: 100 };
+const SPINNER = '◐◓◑◒';
+const SPINNER_MS = 250;
+const CLEAR_SCREEN = '\u001b[H\u001b[2J';
+
+/** A single check ends with 0 if all stages held, 1 if not, and 130 if it was interrupted. */
+export const command: CliCommand = {
+  name: 'lab',
+  positionals: ['[init]', '[FILE]'],
+  description: [
+    `init [FILE]: writes the skeleton of a Raft node in TypeScript to FILE (default ${DEFAULT_FILE}), for you to complete with Figure 2 of the paper. It never replaces a file.`,
+    '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is told as the shortest run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. The same code and seed give the same report.',
+    'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C. Elsewhere it runs once. The exit code of a single check is 0 if all stages held, and 1 if not. FILE is run as a program with your permissions, so check the code of others in a container.',
+  ],
+  options: {
+    '--once': 'Check once and exit, also in a terminal',
+    '--seed N': 'Selects the runs that are tried (default 1)',
+    '--json': 'Check once, and print the result as JSON',
+  },
+  examples: {
+    'oxide-kv lab init': `Write the skeleton to ${DEFAULT_FILE}`,
+    'oxide-kv lab': `Check ${DEFAULT_FILE} now and at every save`,
+    'oxide-kv lab --once --seed 2': 'Try other runs',
+    'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
+  },
+  async run(args, context) {
+    if (args.positional(0) === 'init') return writeSkeleton(args, context);
+    if (args.positionals.length > 1)
+      throw new UsageError(`There is no action "${args.positional(0)}"`, 'Use init, or give one FILE');
+    const path = args.positionals[0] ?? DEFAULT_FILE;
+    const seed = args.integer('seed', SEEDS, 1);
+    if (!existsSync(path))
+      throw new UsageError(
+        `There is no file "${path}"`,
+        'Give the file of your node, or begin with: oxide-kv lab init',
+      );
+    const stop = new AbortController();
+    const { stopped, release } = watchForStop(context);
+    void stopped.then(() => stop.abort());
+    try {
+      const check = { path, seed, args, context };
+      if (context.out.isTty && !args.has('once') && !args.has('json')) {
+        await checkAtEverySave(check, stop.signal);
+        return EXIT.ok;
+      }
+      const result = await checkAndPrint(check, stop.signal);
+      if (result === undefined)
+        throw new CommandError('stopped', 'The check was stopped', { exitCode: EXIT.interrupted });
+      return result.outcome.kind === 'passed' ? EXIT.ok : EXIT.failed;
+    } finally {
+      stop.abort();
+      release();
+    }
+  },
+};
+
+function writeSkeleton(args: Args, context: Context): number {
+  checkAction(args, 'lab init', 2, ['once', 'seed']);
+  const file = args.positionals[1] ?? DEFAULT_FILE;
+  const checkCommand = file === DEFAULT_FILE ? 'oxide-kv lab' : `oxide-kv lab ${file}`;
+  try {
+    writeFileSync(file, SKELETON, { flag: 'wx' });
+  } catch (error) {
+    const message =
+      codeOf(error) === 'EEXIST'
+        ? `"${file}" exists, and was left as it is. Check it with "${checkCommand}", or give init another FILE`
+        : `Cannot write "${file}": ${messageOf(error)}`;
+    throw new CommandError('storage_failed', message, { cause: error });
+  }
+  return done(args, context, { file }, `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`);
+}
+
+interface Check {
+  readonly path: string;
+  readonly seed: number;
+  readonly args: Args;
+  readonly context: Context;
+}
+
+async function checkAtEverySave(check: Check, stop: AbortSignal): Promise<void> {
+  const { out, env } = check.context;
+  const watcher = new SaveWatcher();
+  await watcher.add([resolve(check.path)]);
+  while (!stop.aborted) {
+    const outdated = new AbortController();
+    const saved = watcher.waitForSave(stop).then(() => outdated.abort());
+    out.write(env['TERM'] === 'dumb' ? '\n' : CLEAR_SCREEN);
+    const startedAtMs = Date.now();
+    const result = await checkAndPrint(check, outdated.signal);
+    if (result !== undefined) {
+      await watcher.add(result.files, startedAtMs);
+      out.line('');
+      out.line(`Save ${check.path} to check it again. Press Ctrl-C to stop.`);
+    }
+    await saved;
+  }
+}
+
+/** Returns undefined, and prints nothing, if `signal` aborts the check. */
+async function checkAndPrint(
+  { path, seed, args, context }: Check,
+  signal: AbortSignal,
+): Promise<Awaited<ReturnType<typeof runLab>> | undefined> {
+  const { out, env } = context;
+  const progress = new ProgressLine(context, args);
+  let activity = 'Loading';
+  let turns = 0;
+  const spinner = setInterval(
+    () => progress.show(`${SPINNER.charAt(turns++ % SPINNER.length)} ${activity}`),
+    SPINNER_MS,
+  );
+  const onProgress = ({ stage }: { readonly stage: Stage }): void => {
+    activity = `Checking stage ${stage} of 4, ${STAGE_NAMES[stage]}`;
+  };
+  try {
+    const { files, ...result } = await runLab(path, { seed, signal, onProgress });
+    const { link, problem } = await createLink(result, path);
+    progress.clear();
+    if (args.has('json')) {
+      out.json({ ok: result.outcome.kind === 'passed', ...result, link });
+    } else {
+      const width = Math.min(Math.max(out.columns ?? COLUMNS.max, COLUMNS.min), COLUMNS.max);
+      out.write(
+        formatReport(result, { width, isColored: out.isTty && !env['NO_COLOR'] && env['TERM'] !== 'dumb' }),
+      );
+      if (link !== undefined) out.write(`\n  Step through this run in a browser:\n  ${link}\n`);
+    }
+    if (problem !== undefined) context.err.line(`This run cannot be shown in a browser: ${problem}`);
+    return { ...result, files };
+  } catch (error) {
+    progress.clear();
+    if (signal.aborted) return undefined;
+    throw error;
+  } finally {
+    clearInterval(spinner);
+  }
+}
+
+/** The report is of use without its page, for example in a directory that cannot be written. */
+async function createLink(
+  { outcome }: LabResult,
+  path: string,
+): Promise<{ link?: string; problem?: string }> {
+  if (outcome.kind !== 'failed' || outcome.failure.steps.length === 0) return {};
+  try {
+    return { link: await writeFailurePage(outcome.failure, path) };
+  } catch (error) {
+    return { problem: messageOf(error) };
+  }
+}

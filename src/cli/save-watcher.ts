@@ -1,0 +1,53 @@
+/**
+ * Notices when files are saved. It polls their paths, because `fs.watch` loses a file that an editor saves by renaming another
+ * over it, and reports nothing on many network and container file systems.
+ */
+import { stat } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+const POLL_MS = 100;
+
+export class SaveWatcher {
+  /** The last known version of each file. A file that does not exist is watched, too. */
+  readonly #versions = new Map<string, string>();
+
+  /**
+   * Watches more files.
+   *
+   * @param readAtMs the time of day before the caller read them. A file that has changed since then counts as saved.
+   */
+  async add(paths: readonly string[], readAtMs: number = Infinity): Promise<void> {
+    for (const path of paths.filter((each) => !this.#versions.has(each))) {
+      const { version, changedAtMs } = await readVersion(path);
+      this.#versions.set(path, changedAtMs >= readAtMs ? 'outdated' : version);
+    }
+  }
+
+  /** Resolves when a file has changed and all have come to rest, because a save may be several writes, or when `signal` aborts. */
+  async waitForSave(signal: AbortSignal): Promise<void> {
+    let isSaved = false;
+    while (!signal.aborted) {
+      await sleep(POLL_MS);
+      const hasChanged = await this.#poll();
+      if (isSaved && !hasChanged) return;
+      isSaved ||= hasChanged;
+    }
+  }
+
+  async #poll(): Promise<boolean> {
+    let hasChanged = false;
+    for (const [path, known] of this.#versions) {
+      const { version } = await readVersion(path);
+      hasChanged ||= version !== known;
+      this.#versions.set(path, version);
+    }
+    return hasChanged;
+  }
+}
+
+async function readVersion(path: string): Promise<{ version: string; changedAtMs: number }> {
+  const found = await stat(path).catch(() => undefined);
+  if (found === undefined) return { version: 'missing', changedAtMs: 0 };
+  const { ino, size, mtimeMs, ctimeMs } = found;
+  return { version: `${ino} ${size} ${mtimeMs} ${ctimeMs}`, changedAtMs: ctimeMs };
+}

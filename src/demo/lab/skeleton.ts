@@ -1,0 +1,135 @@
+/** The file that `oxide-kv lab init` writes. */
+
+/** A node that does nothing yet. It imports nothing, so that it needs no installed package, and it lists the lab's conventions. */
+export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper beside you: https://raft.github.io/raft.pdf
+// "oxide-kv lab" checks this file at every save, in four stages:
+//   1 election   2 replication   3 commit and apply   4 crash and restart
+//
+// The conventions of the lab
+// * The default export is a class with the constructor and the three methods below. The lab makes
+//   an object for each node of a cluster of 3 to 5. Nodes share no variables.
+// * After every call, the lab reads role, currentTerm, votedFor, log, commitIndex and matchIndex.
+//   Keep their names and meanings, and keep them public (a getter will do, a #field will not).
+//   The roles are the three strings below. Add any other fields, methods, messages and timers.
+// * An entry is { term, command }. log[0] is a placeholder, so that the first entry is log[1], as
+//   in the paper. If you prefer log[0], start with an empty log and a commitIndex of -1.
+// * Every call runs to its end at once. There is no async, await or Promise, and no loop can
+//   wait: a reply is a message of its own, which arrives in a later call of onMessage.
+// * Time comes only from io.setTimer, not from setTimeout or Date. Chance comes from io.random.
+// * A node sends only to io.peers, never to itself. One call may use io at most 500 times.
+// * Messages and saved state are copied as JSON, so they cannot hold a Map, a Set or a function.
+// * A message may be lost, late, reordered or repeated. When the network works, it takes 5 ms.
+//   Election timeouts of 150 to 300 ms and a heartbeat every 50 ms fit that. A majority must
+//   then elect a leader that stays, and all running nodes must get and apply a new command.
+// * In stage 4, a node may crash at any time, even right after io.send. It loses its fields and
+//   timers, and its state machine is empty again. Only what it gave to io.persist survives.
+// * console.log prints in the report, at the step that called it.
+// * You may import your own files by relative paths, but no packages.
+
+/** All that a node can do to the world around it. */
+export interface Io {
+  /** The id of this node. Ids begin at 1. */
+  readonly id: number;
+  /** The ids of the other nodes. */
+  readonly peers: readonly number[];
+  send(to: number, message: Message): void;
+  /** Calls onTimer(name) once, after a delay. It replaces a running timer of the same name. */
+  setTimer(name: string, delayMs: number): void;
+  clearTimer(name: string): void;
+  /** Returns a number from 0 up to, but not including, 1. */
+  random(): number;
+  /** Writes to stable storage at once, and replaces all that was written before. */
+  persist(state: Saved): void;
+  /** Gives a committed command to the state machine: each once, in order. null is ignored. */
+  apply(command: string | null): void;
+}
+
+/** A null command is a no-op entry, which you may use but do not need. */
+export interface Entry {
+  term: number;
+  command: string | null;
+}
+
+/** "Persistent state on all servers" */
+export interface Saved {
+  currentTerm: number;
+  votedFor: number | null;
+  log: Entry[];
+}
+
+/** Figure 2's candidateId and leaderId are the "from" of onMessage. */
+export type Message = RequestVote | RequestVoteReply | AppendEntries | AppendEntriesReply;
+
+export interface RequestVote {
+  type: 'RequestVote';
+  term: number;
+  lastLogIndex: number;
+  lastLogTerm: number;
+}
+
+export interface RequestVoteReply {
+  type: 'RequestVoteReply';
+  term: number;
+  voteGranted: boolean;
+}
+
+export interface AppendEntries {
+  type: 'AppendEntries';
+  term: number;
+  prevLogIndex: number;
+  prevLogTerm: number;
+  entries: Entry[];
+  leaderCommit: number;
+}
+
+export interface AppendEntriesReply {
+  type: 'AppendEntriesReply';
+  term: number;
+  success: boolean;
+  /**
+   * On success, the index up to which the request has shown the two logs to agree. Figure 2 has no
+   * such result, because there the leader knows which request a reply belongs to.
+   */
+  matchIndex: number;
+}
+
+export default class Raft {
+  readonly io: Io;
+  role: 'follower' | 'candidate' | 'leader' = 'follower';
+
+  // Persistent state on all servers
+  currentTerm = 0;
+  votedFor: number | null = null;
+  log: Entry[] = [{ term: 0, command: null }];
+
+  // Volatile state on all servers
+  commitIndex = 0;
+  lastApplied = 0;
+
+  // Volatile state on leaders, by the id of the peer
+  nextIndex: Record<number, number> = {};
+  matchIndex: Record<number, number> = {};
+
+  /** Runs at the first start, where "saved" is undefined, and again after every crash. */
+  constructor(io: Io, saved?: Saved) {
+    this.io = io;
+    // Stage 1: start the election timer.
+    // Stage 4: "State". Continue from "saved".
+  }
+
+  onTimer(name: string): void {
+    // Stage 1: "Rules for Servers": Followers, Candidates, and the first rule of Leaders.
+  }
+
+  onMessage(from: number, message: Message): void {
+    // Stage 1: "All Servers", "RequestVote RPC", "Candidates", and heartbeats.
+    // Stage 2: "AppendEntries RPC", and the third rule of Leaders.
+    // Stage 3: leaderCommit, the last rule of Leaders, and the first rule of All Servers.
+  }
+
+  /** A client's command. It is only given to a node whose role is 'leader'. */
+  onCommand(command: string): void {
+    // Stage 2: the second rule of Leaders.
+  }
+}
+`;

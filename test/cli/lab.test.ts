@@ -1,0 +1,98 @@
+/** `oxide-kv lab`: its skeleton, its exit codes, and when it checks again. */
+import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { run } from '../../src/cli/main.ts';
+import { SaveWatcher } from '../../src/cli/save-watcher.ts';
+import { SKELETON } from '../../src/demo/lab/skeleton.ts';
+import { type FakeContext, fakeContext, runHere } from './fake-context.ts';
+
+/** Returns the path of a `raft.ts` in a folder that exists until the test ends. */
+function createNode(source?: string): string {
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-lab-'));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const path = join(folder, 'raft.ts');
+  if (source !== undefined) writeFileSync(path, source);
+  return path;
+}
+
+/** Starts the command in a terminal. `interrupt` is Ctrl-C, and resolves with the exit code. */
+function startLab(words: readonly string[]): FakeContext & { interrupt(): Promise<number> } {
+  const context = fakeContext({ isTty: true });
+  const signal = new AbortController();
+  const stopped = new Promise<void>((resolve) => signal.signal.addEventListener('abort', () => resolve()));
+  const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
+  const ended = run(['lab', ...words], { ...context, watchSignals });
+  const interrupt = (): Promise<number> => {
+    signal.abort();
+    return ended;
+  };
+  onTestFinished(async () => void (await interrupt()));
+  return { ...context, interrupt };
+}
+
+test('init writes the skeleton, and never replaces a file', async () => {
+  const path = createNode();
+  expect(await runHere(['lab', path])).toMatchObject({ code: 64, err: expect.stringContaining('lab init') });
+  expect(await runHere(['lab', 'init', path])).toMatchObject({ code: 0, err: '' });
+  expect(readFileSync(path, 'utf8')).toBe(SKELETON);
+  writeFileSync(path, 'my work');
+  expect(await runHere(['lab', 'init', path])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('exists'),
+  });
+  expect(readFileSync(path, 'utf8')).toBe('my work');
+});
+
+test('--json checks once with the given seed, also in a terminal', async () => {
+  const { code, out, err } = await runHere(['lab', createNode(SKELETON), '--json', '--seed', '7'], {
+    isTty: true,
+  });
+  expect({ code, err }).toEqual({ code: 1, err: '' });
+  expect(JSON.parse(out)).toMatchObject({ ok: false, seed: 7, outcome: { failure: { stage: 1 } } });
+});
+
+test('NO_COLOR removes the colours, and a page that cannot be written does not cost the report', async () => {
+  const path = createNode(SKELETON.replace('this.io = io;', "io.setTimer('election', 150);"));
+  mkdirSync(path.replace(/ts$/, 'failure.html'));
+  const { code, out, err } = await runHere(['lab', path, '--once'], { isTty: true, env: { NO_COLOR: '1' } });
+  expect(code).toBe(1);
+  expect(out).toMatch(/^✗ Stage 1/);
+  expect(out).not.toContain('\u001b');
+  expect(err).toContain('cannot be shown in a browser');
+});
+
+test('a save cancels the running check, and imported files are watched, also missing ones', async () => {
+  const path = createNode('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);');
+  const lab = startLab([path]);
+  const waitFor = (text: string): Promise<void> =>
+    expect.poll(() => lab.outSink.text + lab.errSink.text, { timeout: 20_000 }).toContain(text);
+  await waitFor('Loading');
+  writeFileSync(path, "import './state.ts';");
+  await waitFor('Ctrl-C');
+  expect(lab.outSink.text.match(/✗.*/g)).toEqual([expect.stringContaining('\u001b[0m')]);
+  expect(lab.outSink.text).toContain('./state.ts');
+  writeFileSync(join(path, '../state.ts'), "throw new Error('from the import');");
+  await waitFor('from the import');
+  expect(await lab.interrupt()).toBe(0);
+});
+
+test('Ctrl-C ends a single check with 130', async () => {
+  const lab = startLab([createNode(SKELETON), '--once']);
+  expect(await lab.interrupt()).toBe(130);
+  expect(lab.outSink.text).toBe('');
+});
+
+test('the watcher follows a path through saves by rename, and notices a save before it knew the file', async () => {
+  const path = createNode('first');
+  const watcher = new SaveWatcher();
+  const { signal } = new AbortController();
+  await watcher.add([path], 0);
+  await watcher.waitForSave(signal);
+  for (const text of ['again', 'later']) {
+    writeFileSync(`${path}~`, text);
+    renameSync(`${path}~`, path);
+    await expect(watcher.waitForSave(signal)).resolves.toBeUndefined();
+  }
+});
