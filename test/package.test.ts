@@ -212,6 +212,32 @@ describe('the published package', () => {
     );
   });
 
+  test('writes a skeleton for the lab that strict TypeScript compiles, and checks it', () => {
+    const lab = [join(home, 'dist/bin/oxide-kv.js'), 'lab'];
+    const cwd = mkdtempSync(join(folder, 'lab'));
+    run(process.execPath, [...lab, 'init'], cwd);
+    const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+    run(
+      process.execPath,
+      [tsc, '--noEmit', '--strict', '--erasableSyntaxOnly', '--lib', 'es2020', 'raft.ts'],
+      cwd,
+    );
+    const check = (): object => spawnSync(process.execPath, lab, { cwd, encoding: 'utf8', timeout: 60_000 });
+    expect(check()).toMatchObject({
+      status: 1,
+      stdout: expect.stringMatching(/^✗ Stage 1, .*no timer/s),
+      stderr: '',
+    });
+    const path = join(cwd, 'raft.ts');
+    writeFileSync(path, readFileSync(path, 'utf8').replace('this.io = io;', "io.setTimer('election', 150);"));
+    expect(check()).toMatchObject({
+      status: 1,
+      stdout: expect.stringContaining('/raft.failure.html'),
+      stderr: '',
+    });
+    expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-address="lab=');
+  });
+
   test.each(['SIGTERM', 'SIGINT'] as const)('runs through a link named etcd, until %s', async (signal) => {
     const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
     symlinkSync(join(home, manifest.bin['oxide-etcd'] ?? 'missing'), link);
