@@ -1,0 +1,331 @@
+/** Detectors for the steps at which a node breaks a rule that safety depends on. The violation often shows much later, and elsewhere. */
+import { at } from '../../lib/assert.ts';
+import { RULES } from './figure2.ts';
+import type { NodeState } from './protocol.ts';
+import { countCommonEntries, formatEntry, isSameEntry } from './safety.ts';
+import {
+  type Detector,
+  createFinding,
+  formatLog,
+  formatNodes,
+  isCampaign,
+  isUpToDate,
+  isVictory,
+  listEarlierSteps,
+  readField,
+} from './trace.ts';
+
+const PERSISTENT_FIELDS: readonly ((state: NodeState) => string)[] = [
+  (state) => `currentTerm ${state.currentTerm}`,
+  (state) => `votedFor ${state.votedFor === null ? 'null' : `n${state.votedFor}`}`,
+  (state) => `log ${formatLog(state)}`,
+];
+
+/** A restart loses state on which the node has acted. The mistake is at the step that changed this state. */
+export const detectLostState: Detector = (step, trace) => {
+  const { node, input, before, state } = step;
+  if (input.kind !== 'restart' || step.position === undefined) return undefined;
+  if (state.role === 'leader')
+    return createFinding(step, `n${node} is a leader directly after its restart.`, RULES.persistent);
+  const lost = PERSISTENT_FIELDS.filter((format) => format(before) !== format(state));
+  const own = listEarlierSteps(trace, step).filter((earlier) => earlier.node === node);
+  const change = own.findLast((earlier) =>
+    lost.some((format) => format(earlier.before) !== format(earlier.state)),
+  );
+  if (change === undefined || !own.slice(own.indexOf(change)).some(({ sent }) => sent.length > 0))
+    return undefined;
+  const [had, has] = [before, state].map((each) => lost.map((format) => format(each)).join(', '));
+  const kinds = change.effects.map(({ kind }) => kind);
+  let detail = 'What it persisted in this step, or what its constructor made of that, lacks the change.';
+  if (!kinds.includes('persist')) detail = 'It did not call persist() in this step.';
+  else if (input.isTorn) detail = 'The crash came between its send() and a later persist().';
+  return createFinding(
+    change,
+    `n${node} sent messages with ${had} in memory, but restarted with ${has}. ${detail}`,
+    RULES.persistent,
+  );
+};
+
+/** A node changes its vote within a term, or does not record it. */
+export const detectSecondVote: Detector = (step, trace) => {
+  const { node, input, before, state, received } = step;
+  const term = state.currentTerm;
+  if (
+    input.kind === 'timer' &&
+    state.role === 'candidate' &&
+    before.role === 'follower' &&
+    term === before.currentTerm &&
+    state.votedFor === node &&
+    before.votedFor !== node
+  ) {
+    return createFinding(step, `n${node} starts an election, and stays in term ${term}.`, RULES.campaign);
+  }
+  if (isCampaign(step) && state.votedFor !== node) {
+    return createFinding(
+      step,
+      `n${node} is a candidate in term ${term}, but its votedFor is not n${node}.`,
+      RULES.campaign,
+    );
+  }
+  if (
+    input.kind !== 'restart' &&
+    term === before.currentTerm &&
+    before.votedFor !== null &&
+    state.votedFor !== before.votedFor
+  ) {
+    const vote = `n${node} has voted for n${before.votedFor} in term ${term}`;
+    if (state.votedFor === null)
+      return createFinding(step, `${vote}, and forgets that in the same term.`, RULES.votedFor);
+    return createFinding(step, `${vote}, and now votes for n${state.votedFor} in the same term.`, RULES.vote);
+  }
+  if (received?.purpose !== 'vote request' || state.votedFor === received.from) return undefined;
+  if (!step.sent.some(({ id }) => readField(trace.messages[id], 'voteGranted') === true)) return undefined;
+  return createFinding(
+    step,
+    `n${node} grants n${received.from} its vote, but its votedFor is not n${received.from}.`,
+    RULES.vote,
+    RULES.votedFor,
+  );
+};
+
+/** A node votes for a candidate of an earlier term, or for one whose log is behind its own. */
+export const detectWrongVote: Detector = (step) => {
+  const { node, before, state, received } = step;
+  if (received?.purpose !== 'vote request' || state.votedFor !== received.from) return undefined;
+  const { from, sender } = received;
+  if (before.votedFor === from && before.currentTerm === state.currentTerm) return undefined;
+  if (sender.currentTerm < state.currentTerm) {
+    return createFinding(
+      step,
+      `n${node} is in term ${state.currentTerm}, and grants a request of term ${sender.currentTerm}.`,
+      RULES.voteTerm,
+    );
+  }
+  if (isUpToDate(sender, before)) return undefined;
+  const text = `n${node} has the log ${formatLog(before)}, and votes for n${from}, whose log ${formatLog(sender)} is less up-to-date.`;
+  return createFinding(step, text, RULES.upToDate);
+};
+
+/** A node becomes the leader before a majority has told it of its votes. */
+export const detectFalseVictory: Detector = (step, trace) => {
+  if (!isVictory(step)) return undefined;
+  const { node, state } = step;
+  const responses = [...listEarlierSteps(trace, step), step].flatMap(({ node: to, before, received }) =>
+    to === node && before.currentTerm === state.currentTerm && received !== undefined ? [received] : [],
+  );
+  const votes = responses.filter(
+    ({ sender }) => sender.currentTerm === state.currentTerm && sender.votedFor === node,
+  );
+  const voters = new Set([node, ...votes.map(({ from }) => from)]);
+  if (voters.size >= trace.world.majority) return undefined;
+  const text = `n${node} becomes the leader of term ${state.currentTerm} with the votes of only ${voters.size} of ${trace.world.nodes.length} nodes (${formatNodes(voters)}).`;
+  const stale = responses.findLast(({ sender }) => sender.currentTerm < state.currentTerm);
+  if (stale !== undefined) {
+    const detail = `It has received a response that n${stale.from} sent in term ${stale.sender.currentTerm}.`;
+    return createFinding(step, `${text} ${detail}`, RULES.majority, RULES.staleMessage);
+  }
+  if (votes.length >= voters.size)
+    return createFinding(step, `${text} One of these votes has reached it more than once.`, RULES.majority);
+  const refusal = responses.findLast(
+    (response) => response.purpose === 'vote response' && !votes.includes(response),
+  );
+  return createFinding(
+    step,
+    refusal === undefined ? text : `${text} n${refusal.from} has answered, but not voted for it.`,
+    RULES.majority,
+  );
+};
+
+/** A leader or candidate takes over a later term, and keeps its role. */
+export const detectKeptRole: Detector = (step) => {
+  const { node, before, state, received } = step;
+  if (
+    received === undefined ||
+    state.currentTerm <= before.currentTerm ||
+    state.role === 'follower' ||
+    (isCampaign(step) && received.sender.currentTerm !== state.currentTerm)
+  )
+    return undefined;
+  if (received.purpose === 'other') return undefined;
+  return createFinding(
+    step,
+    `n${node} learns of term ${state.currentTerm} from n${received.from}, and is a ${state.role} afterwards.`,
+    RULES.higherTerm,
+  );
+};
+
+/** A node acts on entries from a leader whose term is not its own. */
+export const detectWrongLeader: Detector = (step) => {
+  const { node, before, state, received } = step;
+  if (received?.purpose !== 'append request') return undefined;
+  const term = received.sender.currentTerm;
+  if (term === state.currentTerm && term >= before.currentTerm) return undefined;
+  const isChanged = formatLog(before) !== formatLog(state) || before.commitIndex !== state.commitIndex;
+  if (!isChanged && readField(step.sent[0], 'success') !== true) return undefined;
+  const text = `n${node} is in term ${before.currentTerm}, and accepts a request that n${received.from} sent as the leader of term ${term}`;
+  return term < before.currentTerm
+    ? createFinding(step, `${text}.`, RULES.appendTerm)
+    : createFinding(step, `${text}, but stays in its term.`, RULES.higherTerm);
+};
+
+/** A follower deletes entries that its leader has, or ends with a log that is partly the leader's and partly not. */
+export const detectWrongMerge: Detector = (step) => {
+  const { node, before, state, received } = step;
+  if (received?.purpose !== 'append request') return undefined;
+  const { from, sender } = received;
+  const keptCount = countCommonEntries(before.log, state.log);
+  const agreedCount = countCommonEntries(sender.log, state.log);
+  const change = `n${node} changes its log from ${formatLog(before)} to ${formatLog(state)}`;
+  const deleted = before.log[keptCount];
+  if (
+    deleted !== undefined &&
+    (isSameEntry(deleted, sender.log[keptCount]) || deleted.term === sender.currentTerm)
+  ) {
+    return createFinding(
+      step,
+      `${change}. It deletes ${formatEntry(deleted)}, although nothing in the request of n${from} conflicts with that entry.`,
+      RULES.conflict,
+    );
+  }
+  const previous = readField(received, 'prevLogIndex');
+  const isAccepted = keptCount < state.log.length || readField(step.sent[0], 'success') === true;
+  // If the learner counts from 0, this overlooks a mismatch at the last entry, but it never reports a false one.
+  if (
+    isAccepted &&
+    typeof previous === 'number' &&
+    previous <= sender.log.length &&
+    previous > countCommonEntries(sender.log, before.log)
+  ) {
+    const text = `n${node} accepts a request with prevLogIndex ${previous}, although its log ${formatLog(before)} does not match the log ${formatLog(sender)} of n${from} there.`;
+    return createFinding(step, text, RULES.consistency);
+  }
+  if (keptCount === state.log.length || agreedCount === state.log.length) return undefined;
+  const text = `${change}, but the log of its leader n${from} is ${formatLog(sender)}.`;
+  if (agreedCount > keptCount && isSameEntry(state.log[agreedCount], before.log[agreedCount])) {
+    return createFinding(
+      step,
+      `${text} Entries that followed the replaced one are still there.`,
+      RULES.conflict,
+    );
+  }
+  if (agreedCount >= keptCount) return createFinding(step, text, RULES.append, RULES.replicate);
+  return createFinding(
+    step,
+    text,
+    ...(previous === undefined ? [RULES.consistency] : []),
+    RULES.conflict,
+    RULES.append,
+  );
+};
+
+/** A leader appends a command with another term than its own, or changes its log in another way. */
+export const detectWrongCommand: Detector = (step) => {
+  const { node, input, before, state } = step;
+  if (input.kind !== 'command') return undefined;
+  const isAppended = countCommonEntries(before.log, state.log) === before.log.length;
+  if (isAppended && state.log.slice(before.log.length).every(({ term }) => term === state.currentTerm))
+    return undefined;
+  return createFinding(
+    step,
+    `n${node} leads term ${state.currentTerm}, and a command changes its log from ${formatLog(before)} to ${formatLog(state)}.`,
+    RULES.command,
+  );
+};
+
+/** A leader believes that a peer has entries which the peer has not confirmed. */
+export const detectWrongMatchIndex: Detector = (step, trace) => {
+  const { node, before, state, received } = step;
+  if (state.role !== 'leader') return undefined;
+  for (const peer of trace.world.node(node).peers) {
+    const [old, index] = [before.matchIndex?.[peer] ?? 0, state.matchIndex?.[peer] ?? 0];
+    if (index > 0 && isVictory(step)) {
+      const since = index === old ? ' That value is left from an earlier term in which it led.' : '';
+      return createFinding(
+        step,
+        `n${node} begins to lead term ${state.currentTerm} with matchIndex ${index} for n${peer}, before n${peer} has confirmed anything in this term.${since}`,
+        RULES.leaderState,
+      );
+    }
+    if (index <= old) continue;
+    const raise = `n${node} raises its matchIndex for n${peer} to ${index}`;
+    if (received?.from !== peer)
+      return createFinding(step, `${raise} without a response from n${peer}.`, RULES.replicate);
+    const agreedCount = countCommonEntries(state.log, received.sender.log);
+    if (index <= agreedCount) continue;
+    const text = `${raise} on a response that n${peer} sent when its log ${formatLog(received.sender)} matched ${formatLog(state)} only up to index ${agreedCount}.`;
+    const claimed = readField(received, 'matchIndex');
+    if (typeof claimed !== 'number' || claimed <= agreedCount)
+      return createFinding(step, text, RULES.replicate);
+    return createFinding(
+      received.origin,
+      `n${peer} responds with matchIndex ${claimed}, but its log ${formatLog(received.sender)} matches the log ${formatLog(state)} of n${node} only up to index ${agreedCount}.`,
+      RULES.consistency,
+      RULES.replicate,
+    );
+  }
+  return undefined;
+};
+
+/** A leader acts on the response to a request of an earlier term. */
+export const detectStaleResponse: Detector = (step) => {
+  const { node, before, state, received } = step;
+  if (received?.purpose !== 'append response' || state.role !== 'leader') return undefined;
+  const term = received.origin.received?.sender.currentTerm ?? state.currentTerm;
+  const isChanged =
+    state.commitIndex > before.commitIndex ||
+    (state.matchIndex?.[received.from] ?? 0) > (before.matchIndex?.[received.from] ?? 0);
+  if (term >= state.currentTerm || !isChanged) return undefined;
+  return createFinding(
+    step,
+    `n${node} leads term ${state.currentTerm}, and counts the response of n${received.from} to a request of term ${term}.`,
+    RULES.staleMessage,
+    RULES.replicate,
+  );
+};
+
+/** A node commits an entry that is not known to be safe. */
+export const detectWrongCommit: Detector = (step, trace) => {
+  const { node, before, state, received } = step;
+  const index = state.commitIndex;
+  if (index <= before.commitIndex || step.input.kind === 'restart') return undefined;
+  const raise = `n${node} raises its commitIndex to ${index}`;
+  if (state.role !== 'leader') {
+    if (received?.purpose !== 'append request') return undefined;
+    const { from, sender } = received;
+    if (index > sender.commitIndex)
+      return createFinding(
+        step,
+        `${raise}, but that of its leader n${from} was ${sender.commitIndex}.`,
+        RULES.followerCommit,
+      );
+    const agreedCount = countCommonEntries(sender.log, state.log);
+    if (index <= agreedCount) return undefined;
+    return createFinding(
+      step,
+      `${raise}, but its log ${formatLog(state)} matches the log ${formatLog(sender)} of n${from} only up to index ${agreedCount}.`,
+      RULES.followerCommit,
+    );
+  }
+  if (index > state.log.length)
+    return createFinding(step, `${raise}, beyond the end of its log.`, RULES.leaderCommit);
+  const entry = at(state.log, index - 1);
+  const having = [...listEarlierSteps(trace, step), step].filter((each) =>
+    isSameEntry(each.state.log[index - 1], entry),
+  );
+  const holders = new Set(having.map((each) => each.node));
+  if (holders.size < trace.world.majority) {
+    const text = `n${node} commits ${formatEntry(entry)}, which has reached only ${holders.size} of ${trace.world.nodes.length} nodes (${formatNodes(holders)}).`;
+    return createFinding(
+      step,
+      text,
+      RULES.leaderCommit,
+      ...(state.matchIndex === undefined ? [RULES.replicate, RULES.leaderState] : []),
+    );
+  }
+  if (entry.term === state.currentTerm) return undefined;
+  return createFinding(
+    step,
+    `n${node} leads term ${state.currentTerm}, and commits up to ${formatEntry(entry)}, which is an entry of term ${entry.term}.`,
+    RULES.earlierEntries,
+  );
+};

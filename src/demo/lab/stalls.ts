@@ -1,0 +1,357 @@
+/** Finds out why a cluster makes no progress in the calm, from what its nodes did there and from the timers that they set. */
+import { RULES } from './figure2.ts';
+import { LATENCY_MS } from './liveness.ts';
+import { measureTimeouts } from './probe.ts';
+import { countCommonEntries } from './safety.ts';
+import {
+  type Detector,
+  type Finding,
+  type Trace,
+  type TracedStep,
+  createFinding,
+  detect,
+  formatLog,
+  formatNodes,
+  isCampaign,
+  isUpToDate,
+  isVictory,
+  listEarlierSteps,
+  readField,
+} from './trace.ts';
+import type { WorldNode } from './world.ts';
+
+const listCalmSteps = ({ steps }: Trace): TracedStep[] => steps.filter(({ atMs }) => atMs !== undefined);
+const countMsBetween = (first: TracedStep, second: TracedStep): number =>
+  Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
+
+/** A node gets a request for its vote that it should grant, and does not. */
+const detectRefusedVote: Detector = (step) => {
+  const { node, before, state, received } = step;
+  if (received?.purpose !== 'vote request') return undefined;
+  const { from, sender } = received;
+  const term = sender.currentTerm;
+  if (state.currentTerm > term || !isUpToDate(sender, before)) return undefined;
+  if (state.currentTerm < term) {
+    return createFinding(
+      step,
+      `n${node} gets a request of term ${term} from n${from}, and stays in term ${state.currentTerm}.`,
+      RULES.higherTerm,
+    );
+  }
+  if (state.votedFor === from) {
+    if (step.sent.length === 0)
+      return createFinding(step, `n${node} votes for n${from}, but sends no response.`, RULES.respond);
+    if (readField(step.sent[0], 'voteGranted') !== false) return undefined;
+    return createFinding(
+      step,
+      `n${node} has votedFor n${from}, but its response to n${from} refuses the vote.`,
+      RULES.vote,
+    );
+  }
+  if (state.votedFor === null) {
+    if (readField(step.sent[0], 'voteGranted') === true) return undefined;
+    const comparison = isUpToDate(before, sender) ? 'as up-to-date as' : 'more up-to-date than';
+    const text = `n${node} has not voted in term ${term}, and refuses its vote to n${from}, whose log ${formatLog(sender)} is ${comparison} its own ${formatLog(before)}.`;
+    return createFinding(step, text, RULES.upToDate);
+  }
+  if (before.currentTerm === term || before.votedFor !== state.votedFor) return undefined;
+  const text = `n${node} enters term ${term} with votedFor n${state.votedFor}, a vote of an earlier term, and refuses n${from}.`;
+  return createFinding(step, text, RULES.votedFor);
+};
+
+/** A candidate asks nobody, or does not start a new term. */
+const detectEmptyCampaign: Detector = (step) => {
+  const { node, input, before, state, sent } = step;
+  if (input.kind !== 'timer' || state.role !== 'candidate') return undefined;
+  if (isCampaign(step) && sent.length === 0)
+    return createFinding(step, `n${node} becomes a candidate, and sends no message.`, RULES.campaign);
+  if (state.currentTerm > 0 || before.role !== 'follower' || state.votedFor !== node) return undefined;
+  return createFinding(step, `n${node} starts an election, and stays in term 0.`, RULES.campaign);
+};
+
+/** A candidate has received the votes of a majority, and never leads that term. */
+function findUncountedVotes(trace: Trace): Finding | undefined {
+  const calm = listCalmSteps(trace);
+  const wonTerms = new Set(calm.filter(isVictory).map(({ state }) => state.currentTerm));
+  const votersByCampaign = new Map<string, Set<number>>();
+  for (const step of calm) {
+    const { node, state, received } = step;
+    const term = state.currentTerm;
+    if (state.role !== 'candidate' || wonTerms.has(term) || received?.purpose !== 'vote response') continue;
+    if (received.sender.currentTerm !== term || received.sender.votedFor !== node) continue;
+    const voters = (votersByCampaign.get(`${node} ${term}`) ?? new Set([node])).add(received.from);
+    votersByCampaign.set(`${node} ${term}`, voters);
+    if (voters.size < trace.world.majority) continue;
+    const text = `n${node} has the votes of ${voters.size} of ${trace.world.nodes.length} nodes in term ${term} (${formatNodes(voters)}), and stays a candidate.`;
+    return createFinding(step, text, RULES.majority);
+  }
+  return undefined;
+}
+
+/** A node has no timer, so it cannot start an election. The mistake is at the step that left it without one. */
+function findMissingTimer(trace: Trace, nodes: readonly WorldNode[]): Finding | undefined {
+  const node = nodes.find(({ timers, state }) => timers.size === 0 && state.role !== 'leader');
+  if (node === undefined) return undefined;
+  const own = trace.steps.filter((step) => step.node === node.id);
+  const last = own.findLast(
+    (step) =>
+      step.input.kind === 'timer' ||
+      step.input.kind === 'restart' ||
+      step.effects.some(({ kind }) => kind === 'clearTimer'),
+  );
+  const stepDown = own.findLast(({ before, state }) => before.role === 'leader' && state.role !== 'leader');
+  const text = `n${node.id} is a ${node.state.role} without a running timer, so it never starts an election.`;
+  if (last?.input.kind === 'restart')
+    return createFinding(last, `${text} Its constructor set none.`, RULES.electionTimer);
+  if (stepDown !== undefined && !own.slice(own.indexOf(stepDown)).some(isCampaign)) {
+    return createFinding(
+      stepDown,
+      `${text} It has had no election timer since it stopped being the leader.`,
+      RULES.electionTimer,
+    );
+  }
+  return createFinding(
+    last,
+    `${text} Its last timer ended in this step, and a timer fires only once.`,
+    node.state.role === 'candidate' ? RULES.campaign : RULES.electionTimer,
+  );
+}
+
+/** The election timeouts leave no candidate the time to win. */
+function findBadTimeouts(trace: Trace): Finding | undefined {
+  const timeouts = measureTimeouts(trace.world.program);
+  const campaigns = listCalmSteps(trace).filter(isCampaign);
+  const last = campaigns.at(-1);
+  const own = campaigns.filter(({ node }) => node === last?.node);
+  const gaps = own.slice(1).map((step, i) => countMsBetween(own[i] ?? step, step));
+  if (timeouts === undefined || gaps.length < 3) return undefined;
+  const [shortestMs, longestMs] = [
+    gaps.reduce((a, b) => Math.min(a, b)),
+    gaps.reduce((a, b) => Math.max(a, b)),
+  ];
+  if (longestMs <= 2 * LATENCY_MS) {
+    return createFinding(
+      own[1],
+      `n${last?.node} starts a new election after ${longestMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`,
+      RULES.heartbeat,
+      RULES.electionTimer,
+    );
+  }
+  const rival = campaigns.at(-2);
+  if (
+    longestMs - shortestMs > LATENCY_MS ||
+    rival === undefined ||
+    rival.state.currentTerm !== last?.state.currentTerm
+  )
+    return undefined;
+  const text = `${formatNodes([rival.node, last.node])} start their elections at the same moment, every ${longestMs} ms, and each votes for itself.`;
+  return createFinding(own[0], text, RULES.splitVote);
+}
+
+/** The node with the best log could win, but does not campaign. */
+function findIdleNode(trace: Trace, running: readonly WorldNode[]): Finding | undefined {
+  const calm = listCalmSteps(trace);
+  const best = running.find((node) => running.every((peer) => isUpToDate(node.state, peer.state)));
+  const own = calm.slice(calm.length >> 1).filter(({ node }) => node === best?.id);
+  if (
+    best === undefined ||
+    best.state.role === 'leader' ||
+    own.some(({ input, sent }) => input.kind === 'timer' && sent.length > 0)
+  )
+    return undefined;
+  const refusal = calm.find(
+    ({ node, state, received }) =>
+      node === best.id && received?.purpose === 'vote request' && state.votedFor !== received.from,
+  );
+  if (
+    refusal !== undefined &&
+    (refusal.effects.some(({ kind }) => kind === 'setTimer') || calm.some(isCampaign))
+  ) {
+    const isRestarted = refusal.effects.some(({ kind }) => kind === 'setTimer');
+    const text = `n${best.id} could win with its log, but starts no election${isRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ' while it refuses the others its vote'}.`;
+    return createFinding(refusal, text, RULES.electionTimer);
+  }
+  const timeout = calm.find(({ node, input }) => node === best.id && input.kind === 'timer');
+  const text =
+    timeout === undefined
+      ? `No timer of n${best.id} fires in all that time.`
+      : `The timers of n${best.id} fire, but it starts no election.`;
+  return createFinding(timeout, text, RULES.electionTimer, RULES.campaign);
+}
+
+/** A node starts an election although a leader of its term is running. */
+const detectNeedlessElection: Detector = (step, trace) => {
+  const { node, input, before, state } = step;
+  const isDeposed =
+    before.role === 'leader' && state.role !== 'leader' && state.currentTerm === before.currentTerm;
+  if (isDeposed || (before.role === 'leader' && isCampaign(step))) {
+    return createFinding(
+      step,
+      `n${node} leads term ${before.currentTerm}, and becomes a ${state.role} although it has heard of no later term.`,
+      input.kind === 'timer' ? RULES.electionTimer : RULES.higherTerm,
+    );
+  }
+  if (input.kind !== 'timer' || state.role !== 'candidate' || step.sent.length === 0) return undefined;
+  const earlier = listEarlierSteps(trace, step).filter(({ atMs }) => atMs !== undefined);
+  const victory = earlier.findLast(
+    (each) => isVictory(each) && each.state.currentTerm === before.currentTerm,
+  );
+  if (victory === undefined || countMsBetween(victory, step) <= 2 * LATENCY_MS) return undefined;
+  const leader = victory.node;
+  const heard = earlier.findLast(
+    (each) =>
+      each.node === node &&
+      each.received?.purpose === 'append request' &&
+      each.received.sender.currentTerm === before.currentTerm,
+  );
+  if (heard === undefined) {
+    const text = `n${leader} becomes the leader, and sends n${node} no heartbeat in the ${countMsBetween(victory, step)} ms until n${node} starts an election.`;
+    return createFinding(victory, text, RULES.heartbeat);
+  }
+  const silenceMs = countMsBetween(heard, step);
+  const isReset = heard.effects.some((effect) => effect.kind === 'setTimer' && effect.name === input.name);
+  if (!isReset && silenceMs < 0.75 * (measureTimeouts(trace.world.program)?.shortestMs ?? 0)) {
+    const text = `n${node} hears from its leader n${leader}, and starts an election only ${silenceMs} ms later. This step did not postpone its timeout.`;
+    return createFinding(heard, text, RULES.electionTimer);
+  }
+  const text = `After this step, n${leader} sends n${node} nothing for ${silenceMs} ms, and n${node} starts an election.`;
+  return createFinding(heard.received?.origin, text, RULES.heartbeat);
+};
+
+/** A candidate hears from the leader of its term, and goes on. */
+const detectStubbornCandidate: Detector = (step) => {
+  const { node, state, received } = step;
+  if (
+    received?.purpose !== 'append request' ||
+    state.role !== 'candidate' ||
+    received.sender.currentTerm !== state.currentTerm
+  )
+    return undefined;
+  return createFinding(
+    step,
+    `n${node} hears from n${received.from}, the leader of its own term, and stays a candidate.`,
+    RULES.concede,
+  );
+};
+
+/** Explains why the leaders of the calm lost their office. */
+export function explainLostLeader(trace: Trace): Finding | undefined {
+  return detect(trace, [detectNeedlessElection, detectStubbornCandidate], listCalmSteps(trace));
+}
+
+/** Explains why the running nodes have no leader. */
+export function explainNoLeader(trace: Trace, running: readonly WorldNode[]): Finding | undefined {
+  return (
+    findUncountedVotes(trace) ??
+    detect(trace, [detectRefusedVote, detectEmptyCampaign], listCalmSteps(trace)) ??
+    findMissingTimer(trace, running) ??
+    explainLostLeader(trace) ??
+    findBadTimeouts(trace) ??
+    findIdleNode(trace, running)
+  );
+}
+
+/** Explains why the last command has not reached the log of a node, or has not been applied by it. */
+export function explainLostCommand(trace: Trace, node: WorldNode): Finding | undefined {
+  const start = trace.steps.findLast(({ input }) => input.kind === 'command');
+  if (start?.input.kind !== 'command') return undefined;
+  const { command } = start.input;
+  const leader = trace.world.node(start.node);
+  if (leader.state.currentTerm !== start.state.currentTerm) return explainLostLeader(trace);
+  const index = leader.state.log.findIndex((entry) => entry.command === command) + 1;
+  if (index === 0)
+    return createFinding(
+      start,
+      `n${leader.id} gets ${command} from a client, and its log stays ${formatLog(leader.state)}.`,
+      RULES.command,
+    );
+  const later = trace.steps.slice(trace.steps.indexOf(start));
+  const requests = later.filter(
+    (step) => step.node === node.id && step.received?.purpose === 'append request',
+  );
+  const agreedCount = countCommonEntries(leader.state.log, node.state.log);
+  if (agreedCount < index) return explainLag(leader, node, requests);
+  if (leader.state.commitIndex < index) {
+    const responses = later.filter(
+      (step) => step.node === leader.id && step.received?.purpose === 'append response',
+    );
+    const last = responses.findLast((step) => step.received?.sender.log[index - 1] !== undefined);
+    if (last === undefined)
+      return createFinding(
+        start,
+        `All running nodes store ${command}, but none responds to n${leader.id}.`,
+        RULES.respond,
+      );
+    const peer = last.received?.from ?? 0;
+    const matchIndex = leader.state.matchIndex?.[peer];
+    const text = `All running nodes store ${command} at index ${index} and respond, but the commitIndex of their leader n${leader.id} stays ${leader.state.commitIndex}.`;
+    if (matchIndex === undefined || matchIndex >= index) return createFinding(last, text, RULES.leaderCommit);
+    return createFinding(last, `${text} Its matchIndex for n${peer} is ${matchIndex}.`, RULES.replicate);
+  }
+  if (node.state.commitIndex < index) {
+    const text = `n${node.id} stores ${command} and hears from n${leader.id}, whose commitIndex is ${leader.state.commitIndex}, but its own stays ${node.state.commitIndex}.`;
+    return createFinding(requests.at(-1), text, RULES.followerCommit);
+  }
+  const commit = later.find((step) => step.node === node.id && step.state.commitIndex >= index);
+  const text = `n${node.id} has commitIndex ${node.state.commitIndex}, but has applied ${node.appliedCount} commands since it started.`;
+  return createFinding(commit, text, RULES.apply);
+}
+
+/** Explains why the requests of a leader do not bring the log of a follower up to date. */
+function explainLag(leader: WorldNode, node: WorldNode, requests: readonly TracedStep[]): Finding {
+  const agreedCount = countCommonEntries(leader.state.log, node.state.log);
+  const logs = `The log ${formatLog(node.state)} of n${node.id} matches the log ${formatLog(leader.state)} of n${leader.id} up to index ${agreedCount}.`;
+  const missing = JSON.stringify(
+    leader.state.log.slice(agreedCount).find(({ command }) => command !== null)?.command,
+  );
+  const offers = requests.filter(({ received }) => {
+    const previous = readField(received, 'prevLogIndex');
+    return (
+      received?.json.includes(missing) === true && (typeof previous !== 'number' || previous <= agreedCount)
+    );
+  });
+  const offer = offers[0];
+  if (
+    (offer !== undefined && offer.received?.id !== undefined && offers.at(-1) === requests.at(-1)) ||
+    (offer !== undefined && readField(offer.sent[0], 'success') === true)
+  ) {
+    const rules =
+      readField(offer.sent[0], 'success') === false
+        ? [RULES.consistency, RULES.replicate]
+        : [RULES.conflict, RULES.append];
+    return createFinding(
+      offer,
+      `${logs} n${node.id} gets the entries that follow, and does not store them.`,
+      ...rules,
+    );
+  }
+  const last = requests.at(-1)?.received;
+  const previous = readField(last, 'prevLogIndex');
+  const isAhead = typeof previous === 'number' && previous > agreedCount;
+  const detail = isAhead
+    ? `still sends it prevLogIndex ${previous}, and never goes back far enough`
+    : 'does not send it the entry that follows';
+  return createFinding(last?.origin, `${logs} n${leader.id} ${detail}.`, RULES.replicate);
+}
+
+/** Explains a storm by the exchange that keeps it going. */
+export function explainStorm({ steps }: Trace): Finding | undefined {
+  const step = steps.findLast(
+    ({ sent, received }) => sent.length > 0 && received?.purpose.endsWith('request') !== true,
+  );
+  if (step === undefined) return undefined;
+  if (step.received === undefined)
+    return createFinding(
+      step,
+      `n${step.node} sends messages whenever this timer fires, and it fires very often.`,
+      RULES.heartbeat,
+    );
+  const text = `n${step.node} answers each response of n${step.received.from} with a new request at once, so the exchange never pauses.`;
+  if (readField(step.received, 'success') !== false) return createFinding(step, text, RULES.replicate);
+  return createFinding(
+    step,
+    `${text} n${step.received.from} keeps refusing these requests.`,
+    RULES.replicate,
+    RULES.consistency,
+  );
+}

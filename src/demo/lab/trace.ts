@@ -1,0 +1,136 @@
+/**
+ * A failing run, prepared for finding its cause. The purpose of a message is inferred from the step that sent it, so the names and
+ * fields that a learner has chosen do not matter.
+ */
+import type { NodeState } from './protocol.ts';
+import { formatEntry } from './safety.ts';
+import type { Message, Step, World } from './world.ts';
+
+/** What a message is for. `other` covers all that Figure 2 does not have, such as a pre-vote. */
+export type Purpose = 'vote request' | 'vote response' | 'append request' | 'append response' | 'other';
+
+/** A message, with the step that sent it. */
+export interface TracedMessage extends Message {
+  readonly purpose: Purpose;
+  readonly origin: TracedStep;
+  /** The state of its sender at the end of that step. */
+  readonly sender: NodeState;
+}
+
+/** A step, with the message that it delivered. */
+export interface TracedStep extends Step {
+  /** Its position in `World.steps`, which is undefined for the first start of a node. */
+  readonly position: number | undefined;
+  readonly received: TracedMessage | undefined;
+}
+
+/** A run. Its steps begin with the first start of each node. */
+export interface Trace {
+  readonly world: World;
+  readonly steps: readonly TracedStep[];
+  readonly messages: readonly TracedMessage[];
+}
+
+/** What was observed at the step where a node went wrong, and the rules that apply there. It never says what to write instead. */
+export interface Finding {
+  readonly text: string;
+  readonly step: TracedStep | undefined;
+  readonly reread: readonly string[];
+}
+
+/** Looks at one step for one kind of mistake. */
+export type Detector = (step: TracedStep, trace: Trace) => Finding | undefined;
+
+export function createFinding(step: TracedStep | undefined, text: string, ...reread: string[]): Finding {
+  return { step, text, reread };
+}
+
+/** Returns the first finding of the first detector that has one. */
+export function detect(
+  trace: Trace,
+  detectors: readonly Detector[],
+  steps = trace.steps,
+): Finding | undefined {
+  for (const detector of detectors) {
+    for (const step of steps) {
+      const finding = detector(step, trace);
+      if (finding !== undefined) return finding;
+    }
+  }
+  return undefined;
+}
+
+/** Tells whether the node started an election in this step. */
+export function isCampaign({ input, before, state }: Step): boolean {
+  return (
+    input.kind !== 'restart' &&
+    state.role === 'candidate' &&
+    state.currentTerm > before.currentTerm &&
+    (input.kind === 'timer' || state.votedFor !== null)
+  );
+}
+
+/** Tells whether the node became the leader in this step. */
+export function isVictory({ before, state }: Step): boolean {
+  return state.role === 'leader' && before.role !== 'leader';
+}
+
+function inferPurpose(step: TracedStep, { to }: Message): Purpose {
+  const { received } = step;
+  if (received?.from === to && received.purpose === 'vote request') return 'vote response';
+  if (received?.from === to && received.purpose === 'append request') return 'append response';
+  if (isCampaign(step)) return 'vote request';
+  const isAnswer = received?.purpose === 'other' && !isVictory(step);
+  return step.state.role === 'leader' && !isAnswer ? 'append request' : 'other';
+}
+
+/** Links each step of a run to the message that it delivered, and each message to the step that sent it. */
+export function createTrace(world: World): Trace {
+  const messages: TracedMessage[] = [];
+  const steps = [...world.starts, ...world.steps].map((step, count) => {
+    const position = count < world.starts.length ? undefined : count - world.starts.length;
+    const traced = {
+      ...step,
+      position,
+      received: step.input.kind === 'message' ? messages[step.input.id] : undefined,
+    };
+    for (const message of step.sent) {
+      messages[message.id] = {
+        ...message,
+        purpose: inferPurpose(traced, message),
+        origin: traced,
+        sender: step.state,
+      };
+    }
+    return traced;
+  });
+  return { world, steps, messages };
+}
+
+/** Returns the steps that came before a step. */
+export function listEarlierSteps({ steps }: Trace, step: TracedStep): readonly TracedStep[] {
+  return steps.slice(0, steps.indexOf(step));
+}
+
+/** Returns a field of a message that has the name it has in Figure 2. It may sharpen a hint, but must never decide a verdict. */
+export function readField(message: Message | undefined, name: string): number | boolean | undefined {
+  const body: unknown = JSON.parse(message?.json ?? 'null');
+  const value: unknown = typeof body === 'object' && body !== null ? Reflect.get(body, name) : undefined;
+  return typeof value === 'number' || typeof value === 'boolean' ? value : undefined;
+}
+
+/** Tells whether the first log is at least as up-to-date as the second (§5.4.1). */
+export function isUpToDate({ log: first }: NodeState, { log: second }: NodeState): boolean {
+  return ((first.at(-1)?.term ?? 0) - (second.at(-1)?.term ?? 0) || first.length - second.length) >= 0;
+}
+
+/** Writes a log, or the end of a long one, such as `[a¹ b²]`. */
+export function formatLog({ log }: NodeState): string {
+  return `[${log.length > 8 ? '… ' : ''}${log.slice(-8).map(formatEntry).join(' ')}]`;
+}
+
+/** Writes the ids of nodes, such as `n1 and n3`. */
+export function formatNodes(ids: Iterable<number>): string {
+  const names = [...ids].toSorted((a, b) => a - b).map((id) => `n${id}`);
+  return names.join(', ').replace(/, (?=\w+$)/, ' and ');
+}
