@@ -2,6 +2,7 @@
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { Adversary } from './adversary.ts';
+import { diagnose } from './diagnose.ts';
 import { findNotes } from './notes.ts';
 import { PersistenceChecker } from './persistence.ts';
 import type { Failure, LabResult, Program, Stage } from './protocol.ts';
@@ -96,7 +97,7 @@ function describeFailure({ world, violation, calm }: FailedRun): Failure {
         remainingMs: Math.max(0, Math.round(dueMs - (nowMs ?? clockMs))),
       })),
     })),
-    reread: [],
+    ...diagnose(world, violation),
   };
 }
 
@@ -128,7 +129,9 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };
       }
-      return { seed, passed, notes: findNotes(program), outcome: { kind: 'failed', failure } };
+      // A departure is only known to be harmless once the elections of stage 1 have held.
+      const notes = passed.length > 0 ? findNotes(program) : [];
+      return { seed, passed, notes, outcome: { kind: 'failed', failure } };
     }
     passed.push({ stage, runs, faults: stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS });
   }
