@@ -11,7 +11,7 @@ import { describe, expect, test } from 'vitest';
 const ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
   sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts sim/mutants sim/fuzz sim/script
-  demo/lessons demo/tui demo/web cli`
+  demo/lessons demo/tui demo/lab demo/web cli`
   .trim()
   .split(/\s+/);
 
