@@ -14,6 +14,7 @@ export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const FOLDERS = [
   'demo/tui',
   'demo/lessons',
+  'demo/lab',
   'cluster',
   'client',
   'node',
