@@ -13,7 +13,7 @@ const WIDE =
   '\\u31a0-\\u31bf\\u31f0-\\u31ff\\u3400-\\u4dbf\\u4e00-\\u9fff\\ua000-\\ua48c\\uac00-\\ud7a3\\uf900-\\ufaff\\uff01-\\uff60\\uffe0-\\uffe6\\u{20000}-\\u{2fffd}';
 /** These are one cell wide: all other letters and digits, punctuation, arrows, operators, and the signs that `sanitize` makes. */
 const NARROW =
-  '\\p{L}\\p{Nd}\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u20a0-\\u20bf' +
+  '\\p{L}\\p{Nd}\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u2070\\u2074-\\u2079\\u20a0-\\u20bf' +
   '\\u2100-\\u218b\\u2190-\\u2319\\u2400-\\u2426\\u2500-\\u25fc\\u27e8\\u27e9\\uff61-\\uff9d';
 /** Terminals disagree on the width of emoji, parts of Hangul syllables and historic scripts. */
 const DISPUTED = new RegExp(
