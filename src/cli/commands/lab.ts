@@ -108,7 +108,10 @@ async function checkAtEverySave(check: Check, stop: AbortSignal): Promise<void> 
     if (result !== undefined) {
       await watcher.add(result.files, startedAtMs);
       out.line('');
-      out.line(`Save ${check.path} to check it again. Press Ctrl-C to stop.`);
+      // A long report scrolls its first line off the screen.
+      out.line(
+        `${result.passed.length} of 4 stages held. Save ${check.path} to check it again. Press Ctrl-C to stop.`,
+      );
     }
     await saved;
   }

@@ -5,9 +5,9 @@ import type { Failure, NodeState, SentMessage, StoryStep } from './protocol.ts';
 
 /** A story of at most this many steps is told in full. */
 const FULL_STORY_STEPS_MAX = 12;
-/** An excerpt of the fault-free end has this many of its first steps, and as many of those that change a state. */
+/** An excerpt has this many steps in which something happens, and as many that change a state. */
 const EXCERPT_STEPS = 5;
-const PRINTED_LINES_MAX = 5;
+const PRINTED_LINES_MAX = 8;
 const LANE_COLUMNS = 4;
 const LABEL_COLUMNS = 7;
 
@@ -35,8 +35,10 @@ class Diagram {
   draw(): readonly Line[] {
     const { start, steps, end } = this.#failure;
     const names = end.map(({ node }) => `n${node}`.padEnd(LANE_COLUMNS)).join('');
-    this.#lines.push({ text: `${'step'.padStart(LABEL_COLUMNS)}  ${names.trimEnd()}` });
-    for (const { node, printed } of start.filter((each) => each.printed.length > 0)) {
+    const printing = start.filter(({ printed }) => printed.length > 0);
+    if (steps.length + printing.length > 0)
+      this.#lines.push({ text: `${'step'.padStart(LABEL_COLUMNS)}  ${names}`, style: 'heading' });
+    for (const { node, printed } of printing) {
       this.#addRow('', this.#drawLanes(node), 'starts');
       this.#addPrinted(printed);
     }
@@ -100,27 +102,40 @@ class Diagram {
     const down = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
     const lost = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
     this.#addRemark(`${lost}, the network works and a clock runs.${down}`);
-    const timed = steps.map((step, position) => ({ ...step, position })).slice(first);
-    const changing = timed.filter(
-      ({ node, state, position }, i) =>
-        i < 500 && listChanges(this.#findStateBefore(node, position), state).length > 0,
-    );
-    const command = timed.findIndex(({ input }) => input.kind === 'command');
-    const excerpt = [
-      ...timed.slice(0, timed.length > FULL_STORY_STEPS_MAX ? EXCERPT_STEPS : undefined),
-      ...(command === -1 ? changing.slice(0, EXCERPT_STEPS) : timed.slice(command, command + EXCERPT_STEPS)),
-      ...timed.filter(({ position }) => position === cause?.step),
-      ...(error === undefined ? [] : timed.slice(-2)),
-    ];
-    const shown = new Set(excerpt.map(({ position }) => position));
+    const command = steps.findIndex(({ input }, position) => position >= first && input.kind === 'command');
+    const shown = new Set([
+      first,
+      ...this.#selectExcerpt(first),
+      ...this.#selectExcerpt(Math.max(first, command)),
+    ]);
+    if (cause?.step !== undefined && cause.step >= first) shown.add(cause.step);
+    if (error !== undefined) shown.add(steps.length - 1);
     let next = first;
+    let isComplete = true;
     for (const position of [...[...shown].toSorted((a, b) => a - b), steps.length]) {
-      if (position > next)
-        this.#addRow('⋮', this.#drawLanes(), counted(position - next, 'more step'), 'faint');
+      const gap = position - next;
+      if (gap === 1) this.#addStep(next);
+      if (gap > 1) this.#addRow('⋮', this.#drawLanes(), counted(gap, 'more step'), 'faint');
+      isComplete &&= gap <= 1;
       this.#addStep(position);
       next = position + 1;
     }
-    if (shown.size < timed.length) this.#addRemark(this.#summarize(timed));
+    if (!isComplete) this.#addRemark(this.#summarize(steps.slice(first)));
+  }
+
+  /** Selects some steps from `first` on. It passes over timers that only count ticks. */
+  #selectExcerpt(first: number): readonly number[] {
+    const selected: number[] = [];
+    const states = new Map(this.#failure.end.map(({ node }) => [node, this.#findStateBefore(node, first)]));
+    let changeCount = 0;
+    for (const [offset, { node, input, state, sent }] of this.#failure.steps.slice(first).entries()) {
+      const isChange = listChanges(states.get(node), state).length > 0;
+      const isIdle = input.kind === 'timer' && sent.length === 0;
+      states.set(node, state);
+      if (isChange || (!isIdle && selected.length < EXCERPT_STEPS)) selected.push(first + offset);
+      if (isChange && ++changeCount === EXCERPT_STEPS) break;
+    }
+    return selected;
   }
 
   #summarize(steps: readonly StoryStep[]): string {
@@ -131,7 +146,9 @@ class Diagram {
       counts.set(name, (counts.get(name) ?? 0) + 1);
     }
     const frequent = [...counts].toSorted((a, b) => b[1] - a[1]).slice(0, 6);
-    const list = frequent.map(([name, count]) => `${count.toLocaleString('en')} × ${name}`).join(', ');
+    const list = frequent
+      .map(([name, count]) => `${count.toLocaleString('en')}\u00a0×\u00a0${name}`)
+      .join(', ');
     return `In ${((steps.at(-1)?.atMs ?? 0) / 1000).toFixed(1)} s of virtual time: ${list}.`;
   }
 

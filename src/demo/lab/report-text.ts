@@ -26,13 +26,28 @@ export function wrapLine(
 ): readonly Line[] {
   const room = width - Math.max(margin.length, hanging.length);
   const lines: string[] = [];
-  for (const raw of clip(text, PARAGRAPH_CHARACTERS_MAX).split(/[ \n]/)) {
-    const word = clip(makePrintable(raw.replaceAll('\u00a0', ' ')), room);
+  for (const word of clip(text, PARAGRAPH_CHARACTERS_MAX).split(/[ \n]/)) {
+    const printable = makePrintable(word.replaceAll('\u00a0', ' '));
     const last = lines.at(-1);
-    if (last !== undefined && measure(`${last} ${word}`) <= room) lines[lines.length - 1] = `${last} ${word}`;
-    else lines.push(word);
+    if (last !== undefined && measure(`${last} ${printable}`) <= room)
+      lines[lines.length - 1] = `${last} ${printable}`;
+    else lines.push(...splitWord(printable, room));
   }
   return lines.map((each, i) => ({ margin: i === 0 ? margin : hanging, text: each.trimEnd(), style }));
+}
+
+/** A word that is longer than a line, such as a printed JSON text, continues on the next. */
+function splitWord(word: string, room: number): readonly string[] {
+  const pieces: string[] = [];
+  let piece = '';
+  for (const character of word) {
+    if (measure(piece + character) > room) {
+      pieces.push(piece);
+      piece = '';
+    }
+    piece += character;
+  }
+  return [...pieces, piece];
 }
 
 /** Writes a log as `[a¹ b²]`. The middle of a long one is left out. */

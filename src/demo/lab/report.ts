@@ -58,7 +58,10 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
       break;
     case 'error': {
       const title: Line = { text: `✗ ${ERROR_TITLES[outcome.error.kind]}.`, style: 'failed' };
-      lines.push(title, BLANK, ...wrap(describeError(outcome.error)));
+      // A convention that is broken at a known line does not depend on the fields.
+      const { error } = outcome;
+      const isStatic = error.kind === 'convention' && error.location !== undefined;
+      lines.push(title, BLANK, ...wrap(describeError(isStatic ? { ...error, fields: {} } : error)));
       break;
     }
   }

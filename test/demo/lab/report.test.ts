@@ -1,0 +1,160 @@
+/** The text of a report: what it shows of a run, and that nothing in the learner's code can break its layout or the terminal. */
+import { expect, test } from 'vitest';
+import type { Failure, LabResult, NodeState, StoryStep } from '../../../src/demo/lab/protocol.ts';
+import { formatReport } from '../../../src/demo/lab/report.ts';
+import { measure } from '../../../src/demo/tui/text.ts';
+
+const FOLLOWER: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
+
+/** Returns the three steps in which `node` is elected by n3. */
+function createElection(node: number, term: number): readonly [StoryStep, StoryStep, StoryStep] {
+  const state = { ...FOLLOWER, currentTerm: term, votedFor: node };
+  const quiet = { sent: [], applied: [], printed: [] };
+  const send = (id: number, from: number, to: number, type: string): StoryStep['sent'] => [
+    { id, from, to, type, json: JSON.stringify({ type, term }) },
+  ];
+  const receive = (id: number): StoryStep['input'] => ({ kind: 'message', id, isRepeated: false });
+  const [request, response] = [2 * term, 2 * term + 1];
+  const timer = { kind: 'timer', name: 'election' } as const;
+  return [
+    {
+      ...quiet,
+      node,
+      input: timer,
+      state: { ...state, role: 'candidate' },
+      sent: send(request, node, 3, 'Ask'),
+    },
+    { ...quiet, node: 3, input: receive(request), state, sent: send(response, 3, node, 'Grant') },
+    { ...quiet, node, input: receive(response), state: { ...state, role: 'leader' } },
+  ];
+}
+
+function createElections(count: number): readonly StoryStep[] {
+  return Array.from({ length: count }, (_, i) => createElection(1 + (i % 2), i + 1)).flat();
+}
+
+function createResult(steps: readonly StoryStep[], more: Partial<Failure> = {}, size = 3): LabResult {
+  const ids = Array.from({ length: size }, (_, i) => i + 1);
+  const failure: Failure = {
+    stage: 2,
+    property: 'Some Property',
+    definition: 'it holds (§5)',
+    text: 'It did not hold.',
+    nodes: [1],
+    start: ids.map((node) => ({ node, state: FOLLOWER, sent: [], printed: [] })),
+    steps,
+    end: ids.map((node) => ({
+      node,
+      state: steps.findLast((step) => step.node === node)?.state ?? FOLLOWER,
+      isDown: false,
+      timers: node === 2 ? [] : [{ name: 'election', remainingMs: 150 }],
+    })),
+    reread: ['A rule'],
+    ...more,
+  };
+  const passed = [{ stage: 1, runs: 1400, faults: ['partitions'] }] as const;
+  return { seed: 1, passed, notes: [], outcome: { kind: 'failed', failure } };
+}
+
+function format(result: LabResult, width = 80): string {
+  return formatReport(result, { width, isColored: false });
+}
+
+test('a failure shows its steps with what they printed, the final state, the cause and the rule', () => {
+  const [timer, request, response] = createElection(1, 40);
+  const log = [{ term: 40, command: 'a' }];
+  const steps: readonly StoryStep[] = [
+    timer,
+    { ...request, printed: ['I vote'] },
+    response,
+    { ...response, input: { kind: 'command', command: 'a' }, state: { ...response.state, log } },
+    { ...request, input: { kind: 'message', id: 80, isRepeated: true }, sent: [] },
+  ];
+  const result = createResult(steps, { cause: { text: 'n3 votes.', node: 3, step: 1 } });
+  expect(`\n${format(result)}`).toMatchInlineSnapshot(`
+    "
+    ✓ Stage 1, election: held in 1,400 runs with partitions.
+    ✗ Stage 2, replication: It did not hold.
+      This violates "Some Property": it holds (§5).
+
+       step  n1  n2  n3
+          1  ●   │   │  timer "election" fires
+             │   │   │    → candidate, term 40, votedFor n1
+        » 2  ○───────▶  Ask term=40
+             │   │   │    console: I vote
+             │   │   │    → term 40, votedFor n1
+             │   │   │    → sends Grant term=40
+          3  ◀───────○  Grant term=40
+             │   │   │    → leader
+          4  ●   │   │  a client sends the command a
+             │   │   │    → log [a⁴⁰]
+          5  ○───────▶  again: Ask term=40 (sent in step 1)
+      Messages that are not shown have not arrived.
+
+      At the end
+          role      term  votedFor  commitIndex  log    running timers
+      n1  leader    40    n1        0            [a⁴⁰]  election in 150 ms
+      n2  follower  0     null      0            []     none
+      n3  follower  40    n1        0            []     election in 150 ms
+      In a log, a² is an entry of term 2 with the command a, and ∅ is a no-op.
+      Indexes begin at 1.
+
+      Where to look: » step 2
+      n3 votes.
+
+      Reread in Figure 2
+      · A rule
+    "
+  `);
+});
+
+test('a long story folds its elections, but not the last one, the cause, or a step that printed', () => {
+  const steps = createElections(5).map((step, i) => (i === 4 ? { ...step, printed: ['hello'] } : step));
+  const text = format(createResult(steps, { cause: { text: 'Here.', step: 7 } }));
+  expect(text.match(/\d+–\d+.*/g)).toEqual([
+    '1–3  ●   │   │  is elected in term 1 by n3',
+    '10–12  │   ●   │  is elected in term 4 by n3',
+  ]);
+  expect(text).toMatch(/console: hello.*» 8 .* 15 /s);
+});
+
+test('a long run in virtual time is an excerpt with its cause, and a summary', () => {
+  const steps = createElections(1000).map((step, i) => ({ ...step, atMs: 5 * i }));
+  const text = format(createResult(steps, { cause: { text: 'Here.', step: 2000 } }));
+  expect(text.split('\n').length).toBeLessThan(45);
+  expect(text).toMatch(
+    /1,995 more steps\n » 2001 .*999 more steps\n {2}In 15.0 s of virtual time: 1,000 × timer/s,
+  );
+});
+
+test('a pass says what was tried, and how to try more', () => {
+  const text = format({ ...createResult([]), outcome: { kind: 'passed' } });
+  expect(text).toMatch(/held in 1,400 runs with partitions.*--seed 2/s);
+  expect(text).not.toMatch(/correct/i);
+});
+
+test.each([80, 100])(
+  "the learner's texts stay within %i columns, and cannot control the terminal",
+  (width) => {
+    const evil = `\u001b[2J\r\t\u202e${'漢'.repeat(90)} 🙂\n${'x'.repeat(150)}END ${'word '.repeat(500)}`;
+    const state = { ...FOLLOWER, log: Array.from({ length: 99 }, () => ({ term: 1, command: evil })) };
+    const sent = [{ id: 1, from: 1, to: 5, type: evil, json: JSON.stringify({ [evil]: [[evil]] }) }];
+    const step = { node: 1, state, sent, applied: [evil], printed: [evil] };
+    const location = { file: evil, line: 7, source: evil };
+    const error = {
+      kind: 'exception',
+      message: evil,
+      remedy: evil,
+      location,
+      fields: { [evil]: evil },
+    } as const;
+    const steps: readonly StoryStep[] = [
+      { ...step, input: { kind: 'timer', name: evil } },
+      { ...step, node: 5, input: { kind: 'message', id: 1, isRepeated: false } },
+    ];
+    const result = createResult(steps, { error, cause: { text: evil } }, 5);
+    const lines = format({ ...result, notes: [{ text: evil, reread: evil }] }, width).split('\n');
+    expect(lines.filter((line) => measure(line) > width || /[\p{Cc}\p{Cf}]/u.test(line))).toEqual([]);
+    expect(lines.join('')).toContain('xEND');
+  },
+);
