@@ -3,6 +3,7 @@ const TOOLS = new Map<string, () => Promise<unknown>>([
   ['torture', () => import('./live/torture.ts')],
   ['mutants', () => import('./bench/mutants.ts')],
   ['corpus', () => import('./bench/corpus.ts')],
+  ['lab', () => import('./bench/lab.ts')],
   ['attack', () => import('./attack/attack.ts')],
   ['bench', () => import('./bench/bench.ts')],
   ['load', () => import('./bench/load.ts')],

@@ -1,0 +1,325 @@
+/** Typical mistakes, each as an edit of a correct solution. Many are from Jon Gjengset's "Students' Guide to Raft". */
+import type { Stage } from '../../../src/demo/lab/protocol.ts';
+import { EMPTY_HEARTBEATS, type Fixture } from './fixtures.ts';
+
+export interface Bug extends Fixture {
+  /** The lab must find the bug in this stage, or in an earlier one. */
+  readonly stage: Stage;
+}
+
+/** Bugs in elections. */
+const ELECTION_BUGS: readonly Bug[] = [
+  { name: 'votes twice', stage: 1, edits: [['&& isFree ', '']] },
+  { name: 'vote not reset in a new term', stage: 1, edits: [['this.votedFor = null;', '']] },
+  {
+    name: 'vote reset by each heartbeat',
+    stage: 1,
+    edits: [
+      [
+        "this.role = 'follower'; this.resetTimer();",
+        "this.role = 'follower'; this.resetTimer(); this.votedFor = null;",
+      ],
+    ],
+  },
+  {
+    name: 'repeated vote counted',
+    stage: 1,
+    edits: [['this.votes.add(from);', 'this.votes.add(-this.votes.size);']],
+  },
+  {
+    name: 'vote of an old term counted',
+    stage: 1,
+    edits: [["'candidate' || m.term !== this.currentTerm", "'candidate'"]],
+  },
+  {
+    name: 'votes kept from the last election',
+    stage: 1,
+    edits: [['this.votes = new Set([this.io.id]);', 'this.votes.add(this.io.id);']],
+  },
+  { name: 'majority too small', stage: 1, edits: [['count >', 'count >=']] },
+  { name: 'majority too large', stage: 1, edits: [['+ 1) / 2', '+ 1) / 2 + 1']] },
+  { name: 'fixed timeout', stage: 1, edits: [['150 + 150 * this.io.random()', '200']] },
+  {
+    name: 'heartbeat resets no timer',
+    stage: 1,
+    edits: [["this.role = 'follower'; this.resetTimer();", "this.role = 'follower';"]],
+  },
+  {
+    name: 'deposed leader has no timer',
+    stage: 1,
+    edits: [["if (this.role === 'leader') this.resetTimer();", '']],
+  },
+  {
+    name: 'candidate ignores the leader of its term',
+    stage: 1,
+    edits: [["this.role = 'follower'; this.resetTimer();", 'this.resetTimer();']],
+  },
+  {
+    name: 'no step-down on a reply',
+    stage: 1,
+    edits: [
+      ['if (m.term > this.currentTerm)', "if (m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
+    ],
+  },
+  {
+    name: 'longer log wins',
+    stage: 3,
+    edits: [
+      [
+        'm.lastLogTerm > lastTerm || (m.lastLogTerm === lastTerm && m.lastLogIndex >= this.lastIndex)',
+        'm.lastLogIndex >= this.lastIndex',
+      ],
+    ],
+  },
+  { name: 'only the last term compared', stage: 3, edits: [[' && m.lastLogIndex >= this.lastIndex', '']] },
+  {
+    name: 'current term sent as lastLogTerm',
+    stage: 3,
+    edits: [['const lastLogTerm = this.log[lastLogIndex].term;', 'const lastLogTerm = this.currentTerm;']],
+  },
+  {
+    name: 'ticking: votes twice',
+    file: 'ticking.ts',
+    stage: 1,
+    edits: [[' && (this.votedFor ?? from) === from', '']],
+  },
+  {
+    name: 'ticking: longer log wins',
+    file: 'ticking.ts',
+    stage: 3,
+    edits: [['m.top - this.termAt(this.log.length) || ', '']],
+  },
+  {
+    name: 'hurried: vote needs both a newer and a longer log',
+    file: 'hurried.ts',
+    stage: 2,
+    edits: [
+      [
+        'm.lastLogTerm > last || (m.lastLogTerm === last && m.lastLogIndex >= this.log.length - 1)',
+        'm.lastLogTerm >= last && m.lastLogIndex >= this.log.length - 1',
+      ],
+    ],
+  },
+  {
+    name: 'callbacks: vote counted after the term has changed',
+    file: 'callbacks.ts',
+    stage: 1,
+    edits: [['this.currentTerm !== term || !r.voteGranted', '!r.voteGranted']],
+  },
+];
+
+/** Bugs in replication, commitment and applying. */
+const LOG_BUGS: readonly Bug[] = [
+  {
+    name: 'old leader obeyed',
+    stage: 2,
+    edits: [['if (m.term < this.currentTerm) return this.reply(from, false, 0);', '']],
+  },
+  {
+    name: 'always truncates',
+    stage: 3,
+    edits: [['let index = m.prevLogIndex;', 'let index = m.prevLogIndex; this.log.length = index + 1;']],
+  },
+  {
+    name: 'overwrites, and keeps the rest',
+    stage: 2,
+    edits: [['this.log.splice(index, Infinity, entry)', 'this.log[index] = entry']],
+  },
+  {
+    name: 'heartbeat skips the consistency check',
+    stage: 2,
+    edits: [
+      ['if (this.log[m.prevLogIndex]?.term', 'if (m.entries.length > 0 && this.log[m.prevLogIndex]?.term'],
+    ],
+  },
+  {
+    name: 'consistency check ignores the term',
+    stage: 2,
+    edits: [['this.log[m.prevLogIndex]?.term !== m.prevLogTerm', 'm.prevLogIndex > this.lastIndex']],
+  },
+  {
+    name: 'commits beyond the last new entry',
+    stage: 3,
+    edits: [
+      ...EMPTY_HEARTBEATS,
+      ['Math.min(m.leaderCommit, index)', 'Math.min(m.leaderCommit, this.lastIndex)'],
+    ],
+  },
+  {
+    name: 'follower reports the length of its log',
+    stage: 2,
+    edits: [['this.reply(from, true, index);', 'this.reply(from, true, this.lastIndex);']],
+  },
+  {
+    name: 'stale reply accepted',
+    stage: 2,
+    edits: [["'leader' || m.term !== this.currentTerm", "'leader'"]],
+  },
+  {
+    name: 'matchIndex from the log at the reply',
+    stage: 2,
+    edits: [['Math.max(this.matchIndex[from], m.matchIndex)', 'this.lastIndex']],
+  },
+  {
+    name: 'matchIndex kept from an earlier term',
+    stage: 2,
+    edits: [['this.matchIndex[peer] = 0;', 'this.matchIndex[peer] ??= 0;']],
+  },
+  { name: 'Figure 8', stage: 3, edits: [[' && this.log[n].term === this.currentTerm', '']] },
+  {
+    name: 'applies twice',
+    stage: 3,
+    edits: [
+      [
+        'while (this.lastApplied',
+        'if (this.lastApplied > 0 && this.lastApplied < this.commitIndex) this.lastApplied--; while (this.lastApplied',
+      ],
+    ],
+  },
+  {
+    name: 'ticking: Figure 8',
+    file: 'ticking.ts',
+    stage: 3,
+    edits: [['this.termAt(n) === this.currentTerm &&', '']],
+  },
+  {
+    name: 'batching: Figure 8',
+    file: 'batching.ts',
+    stage: 3,
+    edits: [['if (this.log[median]?.term === this.currentTerm) ', '']],
+  },
+  {
+    name: 'batching: matchIndex from nextIndex',
+    file: 'batching.ts',
+    stage: 2,
+    edits: [['Math.max(peer.match, m.matchIndex)', 'peer.next - 1']],
+  },
+  {
+    name: 'batching: stale reply accepted',
+    file: 'batching.ts',
+    stage: 2,
+    edits: [['m.term < this.currentTerm', "m.term < this.currentTerm && m.type !== 'AppendEntriesReply'"]],
+  },
+  {
+    name: 'hurried: matchIndex kept from an earlier term',
+    file: 'hurried.ts',
+    stage: 2,
+    edits: [['this.matchIndex[p] = 0;', 'this.matchIndex[p] ??= 0;']],
+  },
+  {
+    name: 'reducer: applies only the last committed entry',
+    file: 'reducer.ts',
+    stage: 3,
+    edits: [
+      [
+        'log.slice(state.commitLength, next.commitLength)',
+        'log.slice(state.commitLength, next.commitLength).slice(-1)',
+      ],
+    ],
+  },
+];
+
+/** Bugs that need a crash. */
+const PERSISTENCE_BUGS: readonly Bug[] = [
+  {
+    name: 'vote not persisted',
+    stage: 4,
+    edits: [['this.votedFor = from; this.save();', 'this.votedFor = from;']],
+  },
+  { name: 'log not persisted', stage: 4, edits: [['if (m.entries.length > 0) this.save();', '']] },
+  {
+    name: 'replies, then persists',
+    stage: 4,
+    edits: [
+      ['if (m.entries.length > 0) this.save();', ''],
+      ['this.reply(from, true, index);', 'this.reply(from, true, index); this.save();'],
+    ],
+  },
+  {
+    name: 'hurried: own vote and new term not persisted',
+    file: 'hurried.ts',
+    stage: 4,
+    edits: [
+      ['new Set([this.io.id]); this.save();', 'new Set([this.io.id]);'],
+      ['this.votedFor = null; this.save();', 'this.votedFor = null;'],
+    ],
+  },
+  {
+    name: 'zero-based: leader does not persist a command',
+    file: 'zero-based.ts',
+    stage: 4,
+    edits: [['command }); this.save();', 'command });']],
+  },
+  {
+    name: 'role objects: vote not restored',
+    file: 'role-objects/raft.ts',
+    stage: 4,
+    edits: [['saved?.hardState.vote ?? null', 'null']],
+  },
+];
+
+/** Mistakes that are not about Raft. */
+const CODE_BUGS: readonly Bug[] = [
+  { name: 'endless loop', stage: 2, edits: [['n <= this.lastIndex; n++', 'n <= this.lastIndex; ']] },
+  {
+    name: 'exception',
+    stage: 2,
+    edits: [['this.log[m.prevLogIndex]?.term', 'this.log[m.prevLogIndex].term']],
+  },
+  {
+    name: 'message storm',
+    stage: 1,
+    edits: [['this.advanceCommitIndex();', 'this.advanceCommitIndex(); this.replicate(from);']],
+  },
+];
+
+export const BUGS: readonly Bug[] = [...ELECTION_BUGS, ...LOG_BUGS, ...PERSISTENCE_BUGS, ...CODE_BUGS];
+
+/** These restart the election timer where Figure 2 does not. That is safe, and live under fair timeouts, so it gets a note. */
+export const DEPARTURES: readonly Fixture[] = [
+  {
+    name: 'timer reset by every RequestVote',
+    edits: [['if (voteGranted) {', "if (this.role !== 'leader') this.resetTimer(); if (voteGranted) {"]],
+  },
+  {
+    name: 'hurried: timer reset by a refused vote',
+    file: 'hurried.ts',
+    edits: [['if (ok) {', "if (this.role !== 'leader') this.resetTimer(); if (ok) {"]],
+  },
+  {
+    name: 'callbacks: timer reset at every step-down',
+    file: 'callbacks.ts',
+    edits: [
+      [
+        "if (m.type.endsWith('Reply')) {",
+        "if (m.term > this.currentTerm) this.becomeFollower(m.term); if (m.type.endsWith('Reply')) {",
+      ],
+    ],
+  },
+];
+
+/** These are correct Raft, but break conventions of the lab. The message must point at a line that does. */
+export const UNCONVENTIONAL: readonly Fixture[] = [
+  { name: 'course: real timers', file: 'course/raft.ts' },
+  {
+    name: 'course: await',
+    file: 'course/raft.ts',
+    edits: [
+      ['this.ticker();', "io.setTimer('heartbeat', 50);"],
+      [
+        'this.deadline = Date.now() + 300 + Math.random() * 300;',
+        "this.io.setTimer('election', 300 + this.io.random() * 300);",
+      ],
+      [
+        'onTimer() {}',
+        `onTimer(name: string) {
+          if (name === 'heartbeat') {
+            this.io.setTimer('heartbeat', 50);
+            if (this.role === State.Leader) this.broadcast();
+          } else if (this.role === State.Leader) this.resetElection();
+          else this.startElection();
+        }`,
+      ],
+    ],
+  },
+];

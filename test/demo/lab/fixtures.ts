@@ -1,0 +1,69 @@
+/** Nodes as learners write them. Each is a file in `solutions/`, or such a file with a few edits. */
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+/** The solutions are not compiled, so the compiled tool reads them from the sources too. */
+const SOLUTIONS_FOLDER = fileURLToPath(
+  new URL(`${import.meta.url.endsWith('.js') ? '../' : ''}../../../test/demo/lab/solutions`, import.meta.url),
+);
+
+/** A text that occurs exactly once in a solution, and its replacement. The amount of white space does not matter. */
+export type Edit = readonly [text: string, replacement: string];
+
+export interface Fixture {
+  readonly name: string;
+  /** A path in `solutions/`. The default is `reference.ts`. */
+  readonly file?: string;
+  readonly edits?: readonly Edit[];
+}
+
+/** Applies an edit, and throws if its text is missing or ambiguous. */
+export function applyEdit(source: string, [text, replacement]: Edit): string {
+  const pattern = new RegExp(text.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&').replaceAll(/\s+/g, '\\s+'), 'g');
+  const count = source.match(pattern)?.length ?? 0;
+  if (count !== 1) throw new Error(`The text of an edit occurs ${count} times instead of once: ${text}`);
+  return source.replace(pattern, () => replacement);
+}
+
+/** Returns the text of a fixture's main file, with its edits. */
+export function readSource({ file = 'reference.ts', edits = [] }: Fixture): string {
+  return edits.reduce(applyEdit, readFileSync(join(SOLUTIONS_FOLDER, file), 'utf8'));
+}
+
+/** Writes a fixture to a temporary folder, which exists until `use` has finished. */
+export async function withFixture<T>(fixture: Fixture, use: (path: string) => T | Promise<T>): Promise<T> {
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-lab-'));
+  try {
+    const path = join(folder, fixture.file ?? 'reference.ts');
+    cpSync(SOLUTIONS_FOLDER, folder, { recursive: true });
+    writeFileSync(path, readSource(fixture));
+    return await use(path);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
+/** This is correct in itself. Some bugs are harmless as long as every message carries all missing entries. */
+export const EMPTY_HEARTBEATS: readonly Edit[] = [
+  ['replicate(peer: number) {', 'replicate(peer: number, hasEntries = false) {'],
+  ['this.log.slice(prevLogIndex + 1)', 'hasEntries ? this.log.slice(prevLogIndex + 1) : []'],
+  [
+    'this.advanceCommitIndex();',
+    'if (this.nextIndex[from] <= this.lastIndex) this.replicate(from, true); this.advanceCommitIndex();',
+  ],
+];
+
+/** Correct nodes, which must pass every stage. */
+export const SOLUTIONS: readonly Fixture[] = [
+  { name: 'reference' },
+  { name: 'empty heartbeats', edits: EMPTY_HEARTBEATS },
+  { name: 'ticking', file: 'ticking.ts' },
+  { name: 'batching', file: 'batching.ts' },
+  { name: 'hurried', file: 'hurried.ts' },
+  { name: 'zero-based', file: 'zero-based.ts' },
+  { name: 'callbacks', file: 'callbacks.ts' },
+  { name: 'role objects', file: 'role-objects/raft.ts' },
+  { name: 'reducer', file: 'reducer.ts' },
+];
