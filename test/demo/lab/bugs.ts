@@ -1,10 +1,12 @@
 /** Typical mistakes, each as an edit of a correct solution. Many are from Jon Gjengset's "Students' Guide to Raft". */
-import type { Stage } from '../../../src/demo/lab/protocol.ts';
+import type { CodeError, Stage } from '../../../src/demo/lab/protocol.ts';
 import { EMPTY_HEARTBEATS, type Fixture } from './fixtures.ts';
 
 export interface Bug extends Fixture {
   /** The lab must find the bug in this stage, or in an earlier one. */
   readonly stage: Stage;
+  /** The error that the report must show. It is absent if the code runs, and only violates a property. */
+  readonly error?: CodeError['kind'];
 }
 
 /** Bugs in elections. */
@@ -260,9 +262,9 @@ const PERSISTENCE_BUGS: readonly Bug[] = [
 
 /** Mistakes that are not about Raft. */
 const CODE_BUGS: readonly Bug[] = [
-  { name: 'endless loop', stage: 2, edits: [['n <= this.lastIndex; n++', 'n <= this.lastIndex; ']] },
+  { name: 'endless loop', error: 'limit', stage: 2, edits: [['n <= this.lastIndex; n++', 'n <= this.lastIndex; ']] },
   {
-    name: 'exception',
+    name: 'exception', error: 'exception',
     stage: 2,
     edits: [['this.log[m.prevLogIndex]?.term', 'this.log[m.prevLogIndex].term']],
   },

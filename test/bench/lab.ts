@@ -1,0 +1,108 @@
+/** `npm run tool -- lab`: whether the lab finds every bug, how fast, and whether it accuses a correct solution. */
+import { parseArgs } from 'node:util';
+import type { LabResult } from '../../src/demo/lab/protocol.ts';
+import { BUGS, DEPARTURES } from '../demo/lab/bugs.ts';
+import { type Fixture, SOLUTIONS } from '../demo/lab/fixtures.ts';
+import { createMutants } from '../demo/lab/mutants.ts';
+import { SURVIVORS } from '../demo/lab/survivors.ts';
+import { checkFixture, isFound, isNoted, summarize } from '../demo/lab/verdicts.ts';
+
+const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [options]
+
+Measures "oxide-kv lab" on the nodes in test/demo/lab. All three parts together take about a quarter of an hour.
+Exit code 1 when a line begins with WRONG.
+
+  bugs            each is found, or noted, with every seed, in a median of at most 5 s of processor time
+  solutions       each passes every run
+  mutants         each mutant of the reference solution fails, unless test/demo/lab/survivors.ts explains it
+
+  --only PATTERN  only the nodes whose names match this regular expression
+  --seeds N       seeds for each bug (default 5)
+  --runs N        runs for each solution (default 20000)
+
+Examples:
+  npm run tool -- lab
+  npm run tool -- lab bugs --only "Figure 8" --seeds 20
+`;
+
+const MEDIAN_CPU_MAX_MS = 5000;
+
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    only: { type: 'string', default: '' },
+    seeds: { type: 'string', default: '5' },
+    runs: { type: 'string', default: '20000' },
+    help: { type: 'boolean', short: 'h', default: false },
+  },
+});
+
+const isChosen = ({ name }: Fixture): boolean => new RegExp(values.only).test(name);
+const findMedian = (numbers: readonly number[]): number => numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
+
+function printRow(isRight: boolean, ...cells: readonly string[]): void {
+  process.stdout.write(`${isRight ? 'ok   ' : 'WRONG'} ${cells.join(' | ')}\n`);
+  if (!isRight) process.exitCode = 1;
+}
+
+async function measureBug(fixture: Fixture, isRight: (result: LabResult) => boolean): Promise<void> {
+  const results: LabResult[] = [];
+  const cpuTimesMs: number[] = [];
+  for (let seed = 1; seed <= Number(values.seeds); seed++) {
+    const before = process.cpuUsage();
+    results.push(await checkFixture(fixture, seed));
+    const { user, system } = process.cpuUsage(before);
+    cpuTimesMs.push((user + system) / 1000);
+  }
+  const stepCounts = results.map(({ outcome }) => (outcome.kind === 'failed' ? outcome.failure.steps.length : 0));
+  printRow(
+    results.every(isRight) && findMedian(cpuTimesMs) <= MEDIAN_CPU_MAX_MS,
+    fixture.name,
+    `${results.filter(isRight).length} of ${results.length}`,
+    `${(findMedian(cpuTimesMs) / 1000).toFixed(1)} s`,
+    `${findMedian(stepCounts)} steps`,
+    [...new Set(results.map(summarize))].join(', '),
+  );
+}
+
+async function measureBugs(): Promise<void> {
+  for (const bug of BUGS.filter(isChosen)) await measureBug(bug, (result) => isFound(bug, result));
+  for (const departure of DEPARTURES.filter(isChosen)) await measureBug(departure, isNoted);
+}
+
+async function measureSolutions(): Promise<void> {
+  for (const solution of SOLUTIONS.filter(isChosen)) {
+    let runs = 0;
+    let seed = 0;
+    let result: LabResult;
+    do {
+      result = await checkFixture(solution, ++seed);
+      for (const stage of result.passed) runs += stage.runs;
+    } while (result.outcome.kind === 'passed' && runs < Number(values.runs));
+    printRow(result.outcome.kind === 'passed', solution.name, `${runs} runs`, `seeds 1 to ${seed}`, summarize(result));
+  }
+}
+
+async function measureMutants(): Promise<void> {
+  for (const mutant of createMutants().filter(isChosen)) {
+    const result = await checkFixture(mutant, 1);
+    const verdict = SURVIVORS.find(({ mutants }) => mutants.includes(mutant.name))?.verdict;
+    // An explained mutant is a correct solution, so its failure is a false alarm, or the explanation is wrong.
+    const isRight = (result.outcome.kind === 'passed') === (verdict !== undefined);
+    printRow(isRight, mutant.name, summarize(result), verdict ?? 'must fail');
+  }
+}
+
+const PARTS = new Map([
+  ['bugs', measureBugs],
+  ['solutions', measureSolutions],
+  ['mutants', measureMutants],
+]);
+
+if (values.help) process.stdout.write(HELP);
+else if (positionals.some((name) => !PARTS.has(name))) {
+  process.stderr.write(HELP);
+  process.exitCode = 64;
+} else {
+  for (const [name, measure] of PARTS) if (positionals.length === 0 || positionals.includes(name)) await measure();
+}

@@ -1,0 +1,41 @@
+/** The lab from a file to its verdict, on a few nodes. `corpus.long.test.ts` and `npm run tool -- lab` try the others. */
+import { expect, test } from 'vitest';
+import { BUGS, DEPARTURES, UNCONVENTIONAL } from './bugs.ts';
+import { SOLUTIONS, applyEdit, readSource } from './fixtures.ts';
+import { createMutants } from './mutants.ts';
+import { SURVIVORS } from './survivors.ts';
+import { checkFixture, findCodeError, isFound, summarize } from './verdicts.ts';
+
+test('an edit must apply in exactly one place', () => {
+  expect(applyEdit('a(1);\n  b();', ['(1); b', '$&'])).toBe('a$&();');
+  expect(() => applyEdit('a b', ['c', ''])).toThrow('0 times');
+  expect(() => applyEdit('a a', ['a', ''])).toThrow('2 times');
+});
+
+test('every edit applies, and gives a node of its own', () => {
+  const fixtures = [...SOLUTIONS, ...BUGS, ...DEPARTURES, ...UNCONVENTIONAL];
+  expect(new Set(fixtures.map(readSource)).size).toBe(fixtures.length);
+});
+
+test('every explained survivor is a mutant', () => {
+  const names = new Set(createMutants().map(({ name }) => name));
+  expect(SURVIVORS.flatMap(({ mutants }) => mutants).filter((name) => !names.has(name))).toEqual([]);
+});
+
+test.for([
+  ['votes twice', 'stage 1: Election Safety'],
+  ['overwrites, and keeps the rest', 'stage 2: Log Matching'],
+])('the bug "%s" is reported as %s', async ([name, summary]) => {
+  const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
+  const result = await checkFixture(bug, 1);
+  expect(summarize(result)).toBe(summary);
+  expect(isFound(bug, result)).toBe(true);
+});
+
+test.for(UNCONVENTIONAL)('$name gets the line that breaks a convention, and a remedy', async (fixture) => {
+  expect(findCodeError(await checkFixture(fixture, 1))).toMatchObject({
+    kind: 'convention',
+    remedy: expect.any(String),
+    location: { source: expect.stringMatching(/async|await|Promise|setTimeout|Date\.now/) },
+  });
+});

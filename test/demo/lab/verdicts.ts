@@ -1,0 +1,32 @@
+/** Runs the lab on fixtures, and says whether its verdict is the right one. The tests and the measurements share these rules. */
+import type { CodeError, LabResult } from '../../../src/demo/lab/protocol.ts';
+import { runLab } from '../../../src/demo/lab/run-lab.ts';
+import type { Bug } from './bugs.ts';
+import { type Fixture, withFixture } from './fixtures.ts';
+
+/** Checks a fixture as `oxide-kv lab` does: from a file, and in a worker. */
+export function checkFixture(fixture: Fixture, seed: number): Promise<LabResult> {
+  return withFixture(fixture, (path) => runLab(path, { seed }));
+}
+
+export function findCodeError({ outcome }: LabResult): CodeError | undefined {
+  if (outcome.kind === 'passed') return undefined;
+  return outcome.kind === 'error' ? outcome.error : outcome.failure.error;
+}
+
+/** Returns one line, such as `stage 1: Election Safety`. */
+export function summarize({ outcome, notes }: LabResult): string {
+  if (outcome.kind === 'passed') return notes.length === 0 ? 'passed' : 'passed with a note';
+  if (outcome.kind === 'error') return `${outcome.error.kind}: ${outcome.error.message}`;
+  return `stage ${outcome.failure.stage}: ${outcome.failure.property}`;
+}
+
+/** A bug is found if a stage fails in time, and for the right kind of reason: an edit that does not load proves nothing. */
+export function isFound(bug: Bug, result: LabResult): boolean {
+  const isInTime = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
+  return isInTime && findCodeError(result)?.kind === bug.error;
+}
+
+export function isNoted({ outcome, notes }: LabResult): boolean {
+  return outcome.kind === 'passed' && notes.some(({ text }) => /timer/i.test(text));
+}
