@@ -38,7 +38,8 @@ const { values, positionals } = parseArgs({
 });
 
 const isChosen = ({ name }: Fixture): boolean => new RegExp(values.only).test(name);
-const findMedian = (numbers: readonly number[]): number => numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
+const findMedian = (numbers: readonly number[]): number =>
+  numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
 
 function printRow(isRight: boolean, ...cells: readonly string[]): void {
   process.stdout.write(`${isRight ? 'ok   ' : 'WRONG'} ${cells.join(' | ')}\n`);
@@ -54,7 +55,9 @@ async function measureBug(fixture: Fixture, isRight: (result: LabResult) => bool
     const { user, system } = process.cpuUsage(before);
     cpuTimesMs.push((user + system) / 1000);
   }
-  const stepCounts = results.map(({ outcome }) => (outcome.kind === 'failed' ? outcome.failure.steps.length : 0));
+  const stepCounts = results.map(({ outcome }) =>
+    outcome.kind === 'failed' ? outcome.failure.steps.length : 0,
+  );
   printRow(
     results.every(isRight) && findMedian(cpuTimesMs) <= MEDIAN_CPU_MAX_MS,
     fixture.name,
@@ -79,7 +82,13 @@ async function measureSolutions(): Promise<void> {
       result = await checkFixture(solution, ++seed);
       for (const stage of result.passed) runs += stage.runs;
     } while (result.outcome.kind === 'passed' && runs < Number(values.runs));
-    printRow(result.outcome.kind === 'passed', solution.name, `${runs} runs`, `seeds 1 to ${seed}`, summarize(result));
+    printRow(
+      result.outcome.kind === 'passed',
+      solution.name,
+      `${runs} runs`,
+      `seeds 1 to ${seed}`,
+      summarize(result),
+    );
   }
 }
 
@@ -104,5 +113,6 @@ else if (positionals.some((name) => !PARTS.has(name))) {
   process.stderr.write(HELP);
   process.exitCode = 64;
 } else {
-  for (const [name, measure] of PARTS) if (positionals.length === 0 || positionals.includes(name)) await measure();
+  for (const [name, measure] of PARTS)
+    if (positionals.length === 0 || positionals.includes(name)) await measure();
 }

@@ -262,9 +262,15 @@ const PERSISTENCE_BUGS: readonly Bug[] = [
 
 /** Mistakes that are not about Raft. */
 const CODE_BUGS: readonly Bug[] = [
-  { name: 'endless loop', error: 'limit', stage: 2, edits: [['n <= this.lastIndex; n++', 'n <= this.lastIndex; ']] },
   {
-    name: 'exception', error: 'exception',
+    name: 'endless loop',
+    error: 'limit',
+    stage: 2,
+    edits: [['n <= this.lastIndex; n++', 'n <= this.lastIndex; ']],
+  },
+  {
+    name: 'exception',
+    error: 'exception',
     stage: 2,
     edits: [['this.log[m.prevLogIndex]?.term', 'this.log[m.prevLogIndex].term']],
   },

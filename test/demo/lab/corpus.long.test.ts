@@ -29,7 +29,9 @@ const SAMPLE: ReadonlySet<string> = new Set([
 const isTried = ({ name }: Fixture): boolean => process.env['EVERYTHING'] === '1' || SAMPLE.has(name);
 
 test('the sample names only nodes that exist', () => {
-  expect([...BUGS, ...DEPARTURES, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(SAMPLE.size);
+  expect([...BUGS, ...DEPARTURES, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(
+    SAMPLE.size,
+  );
 });
 
 test.for(BUGS.filter(isTried))('the bug $name is found by stage $stage', async (bug) => {

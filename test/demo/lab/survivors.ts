@@ -7,4 +7,102 @@ export interface Explanation {
   readonly mutants: readonly string[];
 }
 
-export const SURVIVORS: readonly Explanation[] = [];
+export const SURVIVORS: readonly Explanation[] = [
+  {
+    verdict: 'equivalent',
+    reason: 'The leader does not read the matchIndex of a refusal.',
+    mutants: [
+      'onAppendEntries: if (m.term < this.currentTerm) return this.reply(from, false, «1»);',
+      'onAppendEntries: if (m.term < this.currentTerm) return this.reply(from, false, «-1»);',
+      'onAppendEntries: if (this.log[m.prevLogIndex]?.term !== m.prevLogTerm) return this.reply(from, false, «1»);',
+      'onAppendEntries: if (this.log[m.prevLogIndex]?.term !== m.prevLogTerm) return this.reply(from, false, «-1»);',
+    ],
+  },
+  {
+    verdict: 'equivalent',
+    reason: 'A heartbeat saves a state that is already saved.',
+    mutants: [
+      'onAppendEntries: if (m.entries.length «>=» 0) this.save();',
+      'onAppendEntries: if (m.entries.length > «-1») this.save();',
+    ],
+  },
+  {
+    verdict: 'equivalent',
+    reason: 'The first turn of the loop can only set commitIndex to the value that it has.',
+    mutants: ['advanceCommitIndex: for (let n = this.commitIndex + «0»; n <= this.lastIndex; n++) {'],
+  },
+  {
+    verdict: 'safe and live',
+    reason: 'Terms are only compared, so neither their start nor their step matters.',
+    mutants: ['currentTerm: currentTerm = «1»;', 'startElection: this.currentTerm += «2»;'],
+  },
+  {
+    verdict: 'safe and live',
+    reason: 'The term of the placeholder is the same on all nodes, and lower than that of any entry.',
+    mutants: ['log: log: Entry[] = [{ term: «-1», command: null }];'],
+  },
+  {
+    verdict: 'safe and live',
+    reason: 'The placeholder is applied as a no-op.',
+    mutants: ['lastApplied: lastApplied = «-1»;'],
+  },
+  {
+    verdict: 'safe and live',
+    reason: 'The next heartbeat carries the command.',
+    mutants: ['onCommand: delete this.broadcast();'],
+  },
+  {
+    verdict: 'safe and live',
+    reason: 'A repeated request is refused. If the first reply was lost, that costs one more election.',
+    mutants: ['onRequestVote: const isFree = this.votedFor === null || «false»;'],
+  },
+  {
+    verdict: 'safe and live',
+    reason:
+      "The vote is recorded and sent for the voter's own term. A candidate whose earlier log was up to date has every committed entry.",
+    mutants: ['onRequestVote: const voteGranted = «true» && isFree && isUpToDate;'],
+  },
+  {
+    verdict: 'safe and live',
+    reason: 'A voter may time out early, but the first heartbeat of the new leader restarts its timer.',
+    mutants: ['onRequestVote: delete this.resetTimer();'],
+  },
+  {
+    verdict: 'safe and live',
+    reason:
+      'Only a node that stood in this term gets its votes, and only one node gets a majority. A leader merely starts over with its followers.',
+    mutants: ['onRequestVoteReply: if («false» || m.term !== this.currentTerm || !m.voteGranted) return;'],
+  },
+  {
+    verdict: 'safe and live',
+    reason: 'Any matchIndex below 1 says that no entry is known to match.',
+    mutants: ['onRequestVoteReply: this.matchIndex[peer] = «-1»;'],
+  },
+  {
+    verdict: 'safe and live',
+    reason:
+      'A refusal counts as a success up to index 0, which is true. The leader then sends everything after matchIndex.',
+    mutants: [
+      'onAppendEntries: if (m.term < this.currentTerm) return this.reply(from, «true», 0);',
+      'onAppendEntries: if (this.log[m.prevLogIndex]?.term !== m.prevLogTerm) return this.reply(from, «true», 0);',
+      'onAppendEntriesReply: delete return this.replicate(from);',
+    ],
+  },
+  {
+    verdict: 'safe and live',
+    reason:
+      'A late message may lower commitIndex, as it may in Figure 2. lastApplied stays, so nothing is applied twice.',
+    mutants: [
+      'onAppendEntries: if (m.leaderCommit «>=» this.commitIndex) this.commitIndex = Math.min(m.leaderCommit, index);',
+    ],
+  },
+  {
+    verdict: 'safe and live',
+    reason:
+      'nextIndex is only a guess. If it is too low, the leader sends entries that the follower already has.',
+    mutants: [
+      'onAppendEntriesReply: this.nextIndex[from] = Math.max(1, this.nextIndex[from] - «2»);',
+      'onAppendEntriesReply: delete this.nextIndex[from] = this.matchIndex[from] + 1;',
+    ],
+  },
+];
