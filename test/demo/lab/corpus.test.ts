@@ -1,7 +1,8 @@
 /** The lab from a file to its verdict, on a few nodes. `corpus.long.test.ts` and `npm run tool -- lab` try the others. */
 import { expect, test } from 'vitest';
+import { runLab } from '../../../src/demo/lab/run-lab.ts';
 import { BUGS, DEPARTURES, UNCONVENTIONAL } from './bugs.ts';
-import { SOLUTIONS, applyEdit, readSource } from './fixtures.ts';
+import { SOLUTIONS, applyEdit, readSource, withFixture } from './fixtures.ts';
 import { createMutants } from './mutants.ts';
 import { SURVIVORS } from './survivors.ts';
 import { checkFixture, findCodeError, isFound, summarize } from './verdicts.ts';
@@ -27,7 +28,7 @@ test.for([
   ['overwrites, and keeps the rest', 'stage 2: Log Matching'],
 ])('the bug "%s" is reported as %s', async ([name, summary]) => {
   const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
-  const result = await checkFixture(bug, 1);
+  const result = await withFixture(bug, (path) => runLab(path, { seed: 1 }));
   expect(summarize(result)).toBe(summary);
   expect(isFound(bug, result)).toBe(true);
 });

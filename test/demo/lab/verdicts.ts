@@ -1,12 +1,13 @@
 /** Runs the lab on fixtures, and says whether its verdict is the right one. The tests and the measurements share these rules. */
+import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, LabResult } from '../../../src/demo/lab/protocol.ts';
-import { runLab } from '../../../src/demo/lab/run-lab.ts';
+import { checkProgram } from '../../../src/demo/lab/search.ts';
 import type { Bug } from './bugs.ts';
 import { type Fixture, withFixture } from './fixtures.ts';
 
-/** Checks a fixture as `oxide-kv lab` does: from a file, and in a worker. */
+/** Checks a fixture as the worker of `oxide-kv lab` does, but in this process, whose processor time can be measured. */
 export function checkFixture(fixture: Fixture, seed: number): Promise<LabResult> {
-  return withFixture(fixture, (path) => runLab(path, { seed }));
+  return withFixture(fixture, (path) => checkProgram(loadProgram(path), { seed }));
 }
 
 export function findCodeError({ outcome }: LabResult): CodeError | undefined {
