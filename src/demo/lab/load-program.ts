@@ -1,24 +1,21 @@
 /** Turns the learner's class into a {@link Program}: a function from events to effects, which reports every mistake as data. */
-import { at, defined, unreachable } from '../../lib/assert.ts';
+import { defined, unreachable } from '../../lib/assert.ts';
 import { messageOf } from '../../lib/errors.ts';
 import { isObject, valueAt } from '../../lib/validate.ts';
 import { Mistake, clip, createConventionError, formatValue } from './code-error.ts';
+import { LoopCounter } from './loops.ts';
 import type { CodeError, NodeEvent, NodeState, Program, Reaction } from './protocol.ts';
 import { Sandbox } from './sandbox.ts';
 import { type Location, Sources } from './sources.ts';
 import { type LearnerObject, StateReader } from './state-reader.ts';
 
-/** The turns that all loops together may make for one event. */
-const TURNS_MAX = 100_000;
-/** The limit once a loop was found to be endless. Shrinking repeats the failure hundreds of times. */
-const REPEATED_TURNS_MAX = 4000;
 const FIELDS_MAX = 30;
 
 /** Lets a supervisor follow code that it may have to stop from outside. */
 export interface LoadObserver {
   /** Receives the path of each file that the solution consists of, or lacks. */
   onFile(path: string): void;
-  /** Is called at every turn of a loop. */
+  /** Is called at every turn of a loop, except for the first few of an event. */
   onTurn(loop: Location): void;
 }
 
@@ -39,28 +36,23 @@ export function loadProgram(path: string, observer?: LoadObserver): Program {
 class LoadedProgram implements Program {
   readonly #sandbox = new Sandbox();
   readonly #sources: Sources;
-  readonly #observer: LoadObserver | undefined;
+  readonly #loops: LoopCounter;
   readonly #instances: (Instance | undefined)[] = [];
   #reader: StateReader | undefined;
-  #turns = 0;
-  #turnsMax = TURNS_MAX;
-  /** The turns of each loop in the second half of an event's allowance. */
-  readonly #lateTurns = new Map<Location, number>();
 
   constructor(path: string, observer: LoadObserver | undefined) {
+    this.#loops = new LoopCounter((loop) => observer?.onTurn(loop));
     const globals = {
       ...this.#sandbox.createGlobals(),
       __countTurn: (loop: number) => this.#countTurn(loop),
     };
-    this.#sources = new Sources(path, globals, (file) => observer?.onFile(file));
-    this.#observer = observer;
+    this.#sources = new Sources(path, globals, this.#loops, (file) => observer?.onFile(file));
   }
 
   handle(node: number, event: NodeEvent, dice: number, slot = node): Reaction {
     const sandbox = this.#sandbox;
     sandbox.beginEvent(dice);
-    this.#turns = 0;
-    if (this.#lateTurns.size > 0) this.#lateTurns.clear();
+    this.#loops.beginEvent();
     if (event.kind === 'start') this.#instances[slot] = undefined;
     try {
       if (event.kind === 'start') this.#instances[slot] = this.#construct(node, event.peers, event.saved);
@@ -83,7 +75,7 @@ class LoadedProgram implements Program {
       throw createConventionError(
         'The file does not export a class by default.',
         'Write: export default class Raft { … }',
-        this.#findClass(),
+        this.#sources.findClass(),
       );
     const io = this.#sandbox.createIo(id, peers);
     // Fields are initialized before parameter properties. This lets `size = this.io.peers.length + 1` work all the same.
@@ -118,31 +110,14 @@ class LoadedProgram implements Program {
       throw createConventionError(
         `The node has no method ${name}.`,
         'Give the class the methods onTimer(name), onMessage(from, message) and onCommand(command).',
-        this.#findClass(),
+        this.#sources.findClass(),
       );
     Reflect.apply(method, object, parameters);
   }
 
-  #findClass(): Location | undefined {
-    return this.#sources.findLines(/\bexport default\b/)[0] ?? this.#sources.findLines(/\bclass \w/)[0];
-  }
-
-  #countTurn(index: number): void {
-    const loop = at(this.#sources.loops, index);
-    this.#observer?.onTurn(loop);
-    this.#turns += 1;
-    if (this.#turns < this.#turnsMax / 2) return;
-    this.#lateTurns.set(loop, (this.#lateTurns.get(loop) ?? 0) + 1);
-    if (this.#turns < this.#turnsMax) return;
-    this.#turnsMax = REPEATED_TURNS_MAX;
-    // The loops around the endless one have stopped turning, and those inside it turn more often than it does.
-    const [location] = [...this.#lateTurns].reduce(
-      (best, each) => (each[1] < best[1] && each[1] > 1 ? each : best),
-      [loop, Infinity],
-    );
-    const remedy =
-      'Check that every turn brings the loop closer to its end. Nothing else happens while it runs, so it cannot wait for a reply.';
-    this.#sandbox.fail(new Mistake({ kind: 'limit', message: 'This loop does not end.', remedy, location }));
+  #countTurn(loop: number): void {
+    const mistake = this.#loops.countTurn(loop);
+    if (mistake !== undefined) this.#sandbox.fail(mistake);
   }
 
   #explain(thrown: unknown, object: LearnerObject | undefined): CodeError {

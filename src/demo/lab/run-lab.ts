@@ -67,11 +67,13 @@ export async function runLab(
   );
   const files = new Set([resolve(path)]);
   let result: LabResult | undefined;
+  let passed: LabResult['passed'] = [];
   let exceeded: CodeError | undefined;
   let slowLoop: CodeError['location'];
   let stderr = '';
   let totalSeconds = 0;
-  let eventSeconds = 0;
+  // The first pulse starts this count, so that a slow start of the worker is not blamed on the node.
+  let eventSeconds = -Infinity;
   const stop = (limit?: CodeError): void => {
     exceeded ??= limit;
     worker.kill('SIGKILL');
@@ -92,6 +94,7 @@ export async function runLab(
       case 'file':
         return void files.add(report.path);
       case 'progress':
+        passed = report.progress.passed;
         return onProgress?.(report.progress);
       case 'pulse':
         slowLoop = report.loop;
@@ -114,7 +117,7 @@ export async function runLab(
   signal?.throwIfAborted();
   const error = { ...(exceeded ?? explainExit(stderr)), ...(slowLoop && { location: slowLoop }) };
   return {
-    ...(result ?? { seed, passed: [], notes: [], outcome: { kind: 'error', error } }),
+    ...(result ?? { seed, passed, notes: [], outcome: { kind: 'error', error } }),
     files: [...files],
   };
 }

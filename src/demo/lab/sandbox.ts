@@ -11,6 +11,7 @@ import { readCommand } from './state-reader.ts';
 
 const CALLS_PER_EVENT_MAX = 500;
 const PRINTS_PER_EVENT_MAX = 20;
+const TIMER_NAME_CHARACTERS_MAX = 200;
 const JSON_CHARACTERS_MAX = 1 << 18;
 /** This many random numbers of an event lie in the same tenth of the range as the first. */
 const SIMILAR_DRAWS = 8;
@@ -124,6 +125,11 @@ export class Sandbox {
           this.#refuse(
             `io.setTimer needs a string and a number, but got ${formatValue(name)} and ${formatValue(delayMs)}.`,
             TIMER_REMEDY,
+          );
+        if (name.length > TIMER_NAME_CHARACTERS_MAX)
+          this.#refuse(
+            `A timer has the name ${formatValue(name)}.`,
+            `Use at most ${TIMER_NAME_CHARACTERS_MAX} characters.`,
           );
         this.#record({ kind: 'setTimer', name, delayMs });
       },

@@ -10,6 +10,7 @@ import { at } from '../../lib/assert.ts';
 import { messageOf } from '../../lib/errors.ts';
 import { isObject, valueAt } from '../../lib/validate.ts';
 import { Mistake, clip, createConventionError } from './code-error.ts';
+import type { LoopCounter } from './loops.ts';
 import type { CodeError } from './protocol.ts';
 
 // Only a parser can tell a loop from the same words in a string. Sucrase does not export its own, so its version is pinned.
@@ -25,7 +26,7 @@ export const ASYNC_REMEDY =
 
 const FILE_BYTES_MAX = 1 << 20;
 
-interface Token {
+export interface Token {
   /** The keyword or punctuation itself, or a class of tokens such as `name` or `string`. */
   readonly type: string;
   readonly text: string;
@@ -36,8 +37,7 @@ type ModuleFunction = (...values: unknown[]) => void;
 
 /** The files of one solution. Each is read and compiled once, when it is first imported. */
 export class Sources {
-  /** The position of every loop. The compiled code calls `__countTurn` with an index of this list at every turn. */
-  readonly loops: Location[] = [];
+  readonly #loops: LoopCounter;
   readonly #entry: string;
   readonly #globals: Readonly<Record<string, unknown>>;
   readonly #globalProperties: PropertyDescriptorMap;
@@ -50,7 +50,13 @@ export class Sources {
    * @param globals the values that replace global variables in the learner's code
    * @param onFile receives the path of each file that the solution consists of, or lacks
    */
-  constructor(entry: string, globals: Readonly<Record<string, unknown>>, onFile: (path: string) => void) {
+  constructor(
+    entry: string,
+    globals: Readonly<Record<string, unknown>>,
+    loops: LoopCounter,
+    onFile: (path: string) => void,
+  ) {
+    this.#loops = loops;
     this.#entry = resolve(entry);
     this.#globals = globals;
     this.#globalProperties = Object.getOwnPropertyDescriptors(globals);
@@ -96,6 +102,11 @@ export class Sources {
           !/^\s*(?:\/[/*]|\*)/.test(line) && pattern.test(line) ? [this.#locate(path, i + 1)] : [],
         ),
     );
+  }
+
+  /** Returns the line that most probably declares the node's class. */
+  findClass(): Location | undefined {
+    return this.findLines(/\bexport default\b/)[0] ?? this.findLines(/\bclass \w/)[0];
   }
 
   #locate(path: string, line: number): Location {
@@ -154,7 +165,7 @@ export class Sources {
           ASYNC_REMEDY,
           locateOffset(asynchronous.end),
         );
-      const counted = countLoopTurns(text, tokens, (offset) => this.loops.push(locateOffset(offset)) - 1);
+      const counted = this.#loops.instrument(text, tokens, locateOffset);
       const { code } = transform(counted, {
         transforms: ['typescript', 'imports'],
         disableESTransforms: true,
@@ -198,29 +209,7 @@ function isAsyncKeyword(tokens: readonly Token[], index: number): boolean {
   if (type === 'async') return true;
   if (type !== 'name' || (text !== 'async' && text !== 'await') || tokens[index - 1]?.text.endsWith('.'))
     return false;
-  return ['name', 'function', 'this', 'new', '(', '*'].includes(tokens[index + 1]?.type ?? '');
-}
-
-/**
- * Makes every loop call `__countTurn` at each turn, so that an endless loop ends with an error, and always at the same turn.
- * `for (…) if (__countTurn(0)); else body` works for every kind of `for` and of body, because the call returns nothing.
- *
- * @param addLoop returns the number that identifies the loop at an offset of the text
- */
-function countLoopTurns(text: string, tokens: readonly Token[], addLoop: (offset: number) => number): string {
-  let result = '';
-  let copiedUpTo = 0;
-  const insert = (offset: number, code: string): void => {
-    result += text.slice(copiedUpTo, offset) + code;
-    copiedUpTo = offset;
-  };
-  // For each open parenthesis, this stack has the token before it.
-  const openers: (Token | undefined)[] = [];
-  for (const [i, { type, end }] of tokens.entries()) {
-    if (type === '(') openers.push(tokens[i - 1]);
-    if (type === '(' && tokens[i - 1]?.type === 'while') insert(end, `__countTurn(${addLoop(end)}), `);
-    const opener = type === ')' ? openers.pop() : undefined;
-    if (opener?.type === 'for') insert(end, ` if (__countTurn(${addLoop(opener.end)})); else `);
-  }
-  return result + text.slice(copiedUpTo);
+  return ['name', 'function', 'this', 'new', 'num', 'null', '(', '[', '*'].includes(
+    tokens[index + 1]?.type ?? '',
+  );
 }

@@ -1,7 +1,7 @@
 /** Reads the state of Figure 2 from the learner's object, in whichever of the usual ways it is written. */
 import { nearest } from '../../lib/nearest.ts';
-import { isNatural, isObject } from '../../lib/validate.ts';
-import { Mistake, createConventionError, formatValue } from './code-error.ts';
+import { isNatural, isObject, valueAt } from '../../lib/validate.ts';
+import { Mistake, clip, createConventionError, formatValue } from './code-error.ts';
 import type { Entry, NodeState } from './protocol.ts';
 import type { Sources } from './sources.ts';
 
@@ -13,10 +13,10 @@ const LOG_ENTRIES_MAX = 10_000;
 
 /** Returns the text of a command, or null for a no-op entry, which may also have no command or one such as `'noop'`. */
 export function readCommand(command: unknown): string | null {
-  return typeof command !== 'string' ||
-    (command.length !== 1 && /^[\W_]*(?:no[-_ ]?o?p[\W_]*)?$/i.test(command))
-    ? null
-    : command;
+  if (typeof command !== 'string') return null;
+  // The lab's own commands are short, and take the quick way.
+  if (/^[a-z\d]{1,2}$/.test(command)) return command;
+  return /^\W*(?:no[-_ ]?o?p\W*)?$/i.test(command.replaceAll('__', '')) ? null : clip(command);
 }
 
 /** Learns from the first node how a solution numbers its log, and then reads the state of all its nodes. */
@@ -24,6 +24,7 @@ export class StateReader {
   readonly #sources: Sources;
   /** The number of entries at the start of the log that stand for no command: 1 if there is a placeholder, and otherwise 0. */
   readonly #placeholders: number;
+  readonly #placeholderTerm: unknown;
   /** What turns an index into a number of entries. It is 1 if the first entry has index 0, which commitIndex shows by starting at -1. */
   readonly #indexOffset: number;
 
@@ -35,11 +36,12 @@ export class StateReader {
       throw createConventionError(
         `The node has no field ${missing}, which the lab reads after every step.`,
         `Give the class a public field or a getter for each of ${FIELDS.join(', ')}.`,
-        sources.findLines(new RegExp(`#${missing}\\b`))[0],
+        sources.findLines(new RegExp(`#${missing}\\b`))[0] ?? sources.findClass(),
       );
     }
     const { log, commitIndex } = node;
     this.#placeholders = Array.isArray(log) ? Math.min(log.length, 1) : 0;
+    this.#placeholderTerm = Array.isArray(log) ? valueAt(log[0], 'term') : undefined;
     this.#indexOffset = commitIndex === -1 && this.#placeholders === 0 ? 1 : 0;
     this.#checkRoleSpellings();
   }
@@ -115,7 +117,7 @@ export class StateReader {
         remedy: 'Look for entries that are appended again and again.',
       });
     }
-    if (log.length < this.#placeholders)
+    if (this.#placeholders > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm))
       throw this.#reject('log', log, 'Keep the placeholder at index 0 when you truncate or restore the log.');
     // A log that starts empty may leave index 0 unused.
     const first = 0 in log ? this.#placeholders : 1;

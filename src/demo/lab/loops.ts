@@ -1,0 +1,84 @@
+/** Ends endless loops in the learner's code. Unlike a time limit, a count ends a loop at the same turn on every machine. */
+import { at } from '../../lib/assert.ts';
+import { Mistake } from './code-error.ts';
+import type { Location, Token } from './sources.ts';
+
+/** The turns that all loops together may make for one event. */
+const TURNS_MAX = 100_000;
+/** The limit for a loop that was found to be endless before, because shrinking repeats a failure hundreds of times. */
+const REPEATED_TURNS_MAX = 1000;
+/** Most events need fewer turns than this, and are not worth observing. */
+const UNOBSERVED_TURNS = 12;
+
+/** A loop, or an arrow function, which is the body of a loop if it is passed to `forEach`. */
+interface Loop {
+  readonly location: Location;
+  readonly isCallback: boolean;
+}
+
+export class LoopCounter {
+  readonly #loops: Loop[] = [];
+  readonly #onTurn: (location: Location) => void;
+  /** The turns of each loop in the second half of the event's allowance. */
+  readonly #lateTurns = new Map<Loop, number>();
+  #turns = 0;
+  #endless: Loop | undefined;
+
+  constructor(onTurn: (location: Location) => void) {
+    this.#onTurn = onTurn;
+  }
+
+  /** Returns the text of a file with a call of `__countTurn` in every loop. That call returns nothing, and adds no line. */
+  instrument(text: string, tokens: readonly Token[], locate: (offset: number) => Location): string {
+    let result = '';
+    let copiedUpTo = 0;
+    const insertAfter = ({ end }: Token, keyword: Token, template: string): void => {
+      const id = this.#loops.push({ location: locate(keyword.end), isCallback: keyword.type === '=>' }) - 1;
+      result += text.slice(copiedUpTo, end) + template.replace('COUNT', `__countTurn(${id})`);
+      copiedUpTo = end;
+    };
+    // For each open parenthesis, this stack has the token before it.
+    const openers: (Token | undefined)[] = [];
+    for (const [i, token] of tokens.entries()) {
+      const previous = tokens[i - 1];
+      if (token.type === '(') openers.push(previous);
+      const opener = token.type === ')' ? openers.pop() : undefined;
+      // These forms need not know where the body ends.
+      if (opener?.type === 'for') insertAfter(token, opener, ' if (COUNT); else ');
+      if (previous?.type === 'while' && token.type === '(') insertAfter(token, previous, 'COUNT, ');
+      if (previous?.type === '=>' && token.type === '{') insertAfter(token, previous, 'COUNT;');
+      if (token.type === '=>' && tokens[i + 1]?.type !== '{') insertAfter(token, token, ' COUNT ? 0 : ');
+    }
+    return result + text.slice(copiedUpTo);
+  }
+
+  beginEvent(): void {
+    if (this.#lateTurns.size > 0) this.#lateTurns.clear();
+    this.#turns = 0;
+  }
+
+  /** Counts a turn of a loop, and returns a mistake once the event has used up its allowance. */
+  countTurn(id: number): Mistake | undefined {
+    if (++this.#turns <= UNOBSERVED_TURNS) return undefined;
+    const loop = at(this.#loops, id);
+    this.#onTurn(loop.location);
+    if (loop === this.#endless && this.#turns >= REPEATED_TURNS_MAX) return createMistake(loop);
+    if (this.#turns < TURNS_MAX / 2) return undefined;
+    this.#lateTurns.set(loop, (this.#lateTurns.get(loop) ?? 0) + 1);
+    if (this.#turns < TURNS_MAX) return undefined;
+    // The loops around the endless one have stopped turning, and those inside it turn more often than it does.
+    const [suspect] = [...this.#lateTurns]
+      .filter(([, turns]) => turns > 1)
+      .toSorted(([a, aTurns], [b, bTurns]) => Number(a.isCallback) - Number(b.isCallback) || aTurns - bTurns);
+    this.#endless = suspect?.[0] ?? loop;
+    return createMistake(this.#endless);
+  }
+}
+
+function createMistake({ location, isCallback }: Loop): Mistake {
+  const message = isCallback
+    ? 'This function is called again and again, without end.'
+    : 'This loop does not end.';
+  const remedy = 'Check that every turn brings it closer to its end. It cannot wait for a reply or a timer.';
+  return new Mistake({ kind: 'limit', message, remedy, location });
+}

@@ -1,0 +1,32 @@
+/** Writes small nodes for the tests of loading. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { onTestFinished } from 'vitest';
+
+/** Returns a node whose `onTimer` has the given body in line 7. `top` is line 1, and `members` is line 5. */
+export function createNode(body: string, { top = '', members = '' } = {}): string {
+  return `${top}
+export default class Raft {
+  role = 'follower'; currentTerm = 0; votedFor = null; log = [{ term: 0, command: null }]; commitIndex = 0;
+  constructor(readonly io: any) { io.setTimer('election', 100); }
+  ${members}
+  onTimer() {
+    ${body}
+  }
+  onMessage() {}
+  onCommand(command: string) { this.log.push({ term: 1, command }); }
+}`;
+}
+
+/** Writes files into a folder that lasts as long as the test, and returns the path of the first. */
+export function writeFiles(source: string | Readonly<Record<string, string>>): string {
+  const files = Object.entries(typeof source === 'string' ? { 'raft.ts': source } : source);
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv lab (1)-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  for (const [name, text] of files) {
+    mkdirSync(dirname(join(folder, name)), { recursive: true });
+    writeFileSync(join(folder, name), text);
+  }
+  return join(folder, files[0]?.[0] ?? 'raft.ts');
+}

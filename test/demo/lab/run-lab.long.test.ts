@@ -1,0 +1,36 @@
+/** Code that no count can stop still gives a report. */
+import { basename } from 'node:path';
+import { expect, test } from 'vitest';
+import { runLab } from '../../../src/demo/lab/run-lab.ts';
+import { createNode, writeFiles } from './learner-files.ts';
+
+test('running out of memory or time gives a report, with the line if a loop is the cause', async () => {
+  const bodies = [
+    'for (let a = [0.5]; ; ) a = a.concat(a);',
+    'for (const a = []; ; ) a.push(new Uint8Array(1e7).fill(1));',
+    'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);',
+  ];
+  const results = await Promise.all(bodies.map((body) => runLab(writeFiles(createNode(body)), { seed: 1 })));
+  const errors = results.map(
+    ({ outcome }) => outcome.kind === 'error' && [outcome.error.kind, outcome.error.location?.line],
+  );
+  expect(errors).toEqual([
+    ['limit', 7],
+    ['limit', 7],
+    ['limit', undefined],
+  ]);
+});
+
+test('the result lists the files that were read or missed', async () => {
+  const path = writeFiles({ 'raft.ts': "import './a';", 'a.ts': "import './b.js';" });
+  const { files, outcome } = await runLab(path, { seed: 1 });
+  expect(files.map((file) => basename(file))).toEqual(['raft.ts', 'a.ts', 'b.ts']);
+  expect(outcome).toMatchObject({ error: { location: { file: 'a.ts', line: 1 } } });
+});
+
+test('a signal stops a check that has begun', async () => {
+  const controller = new AbortController();
+  const onProgress = (): void => controller.abort(new Error('saved again'));
+  const check = runLab(writeFiles(createNode('')), { seed: 1, signal: controller.signal, onProgress });
+  await expect(check).rejects.toThrow('saved again');
+});
