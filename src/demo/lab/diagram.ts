@@ -235,7 +235,7 @@ class Diagram {
 }
 
 /** Lists the fields that differ, with their new values. */
-function listChanges(before: NodeState | undefined, after: NodeState | undefined): string[] {
+export function listChanges(before: NodeState | undefined, after: NodeState | undefined): string[] {
   if (before === undefined || after === undefined) return [];
   const describe = ({ role, currentTerm, votedFor, log, commitIndex }: NodeState): readonly string[] => [
     role,

@@ -44,11 +44,15 @@ function firstItems<T>(item: is.Shape<T>): is.Shape<readonly T[]> {
   return (value, name) => is.listOf(item)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
 }
 
-const text = is.via(is.text(), (whole) => sanitize(whole.slice(0, TEXT_CHARS_MAX)));
+const text = is.via(is.text(), (whole) =>
+  whole.slice(0, TEXT_CHARS_MAX).split('\n').map(sanitize).join('\n'),
+);
 const texts = firstItems(text);
 const node = is.natural(1, NODES_MAX);
-/** A faulty node may compute any number, and JSON writes `NaN` and `Infinity` as `null`. */
-const number = is.via(nullable(is.number(-Infinity, Infinity)), (value) => value ?? Number.NaN);
+/** A faulty node may compute any number, and JSON writes `NaN` as `null`. The page cannot count beyond the safe integers. */
+const number = is.via(nullable(is.number(-Infinity, Infinity)), (value) =>
+  Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value ?? Number.NaN)),
+);
 
 const state = pick({
   role: is.oneOf('follower', 'candidate', 'leader'),

@@ -3,6 +3,7 @@ import { isObject, parseJson } from '../../lib/validate.ts';
 import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import type { LinkedFailure } from './failure-link.ts';
 import type { NodeState, SentMessage } from './protocol.ts';
+import { formatValue } from './report-text.ts';
 
 /** A run of the lab has no clock, so its frames are this far apart. The start is at 0, and the first step at `STEP_MS`. */
 export const STEP_MS = 20;
@@ -98,15 +99,9 @@ function describeMessage(message: SentMessage, senderTerm: number): Omit<Message
   const body = isObject(parsed) ? parsed : { message: json };
   const fields = Object.entries(body)
     .filter(([name]) => name !== 'type')
-    .map(([name, value]) => ({ name, value: formatValue(value) }));
+    .map(([name, value]) => ({ name, value: formatValue(value, 1) }));
   const term = typeof body['term'] === 'number' ? body['term'] : senderTerm;
   return { id, from, to, name: type, term, fields, entries: [], note: undefined, ...guessShape(type, body) };
-}
-
-function formatValue(value: unknown): string {
-  return JSON.stringify(value)
-    .replaceAll(/"(\w+)":/g, '$1: ')
-    .replaceAll(/,(?=\w+: |\{)/g, ', ');
 }
 
 function guessShape(type: string, body: Readonly<Record<string, unknown>>): Pick<Message, 'rpc' | 'kind'> {

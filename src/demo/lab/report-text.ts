@@ -80,7 +80,8 @@ function formatFields(fields: object, depth: number): string {
     .join(' ');
 }
 
-function formatValue(value: unknown, depth: number): string {
+/** Writes a field of a message. `depth` says how deep it lies in the message. */
+export function formatValue(value: unknown, depth: number): string {
   if (typeof value !== 'object' || value === null) return JSON.stringify(value);
   if (depth > 4) return '…';
   if (Array.isArray(value)) return formatList(value.map((item) => formatValue(item, depth + 1)));

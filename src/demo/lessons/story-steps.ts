@@ -25,6 +25,8 @@ export interface Step extends Moment {
   readonly entry?: LogEntry | undefined;
   /** A few plain words for the diagram. */
   readonly label: string;
+  /** The character that marks the step in the diagram. Default: its letter. */
+  readonly symbol?: string;
   /** Lesson markup. */
   readonly text: string;
   readonly deliveries?: readonly Delivery[];

@@ -1,16 +1,17 @@
 /** The text beside a run of the lab: what the lab has found, and what happens in the step that is shown. */
 import type { ReactNode } from 'react';
-import type { Message, Trace } from '../../sim/time-travel/trace.ts';
+import { listChanges } from '../lab/diagram.ts';
 import type { LinkedFailure } from '../lab/failure-link.ts';
-import { STEP_MS } from '../lab/failure-trace.ts';
-import type { CodeError, StoryStep } from '../lab/protocol.ts';
+
+import type { CodeError, SentMessage, StoryStep } from '../lab/protocol.ts';
+import { formatMessage } from '../lab/report-text.ts';
 import { formatServers } from '../lessons/story-steps.ts';
-import { findFrameIndex } from './pace.ts';
+
 import { Prose } from './prose.tsx';
 
 interface LabPanelProps {
   readonly failure: LinkedFailure;
-  readonly trace: Trace;
+
   /** The position that is shown and the last one, in steps. */
   readonly position: number;
   readonly last: number;
@@ -30,7 +31,7 @@ export function LabPanel(props: LabPanelProps): ReactNode {
       <div className="lesson-body" tabIndex={0} role="group" aria-label="Findings">
         <Finding title="What went wrong" texts={[error?.message === text ? '' : text]} />
         {error !== undefined && <ErrorDetails error={error} />}
-        <Finding title="The property" texts={[definition]} />
+        <Finding title="The property" texts={[definition.charAt(0).toUpperCase() + definition.slice(1)]} />
         <Finding title="The cause" texts={[cause?.text ?? '']}>
           {causePosition !== undefined && (
             <button onClick={() => props.onGoTo(causePosition)}>{`Go to step ${causePosition}`}</button>
@@ -80,12 +81,14 @@ function ErrorDetails({ error: { message, remedy, location, fields } }: { error:
   );
 }
 
-function StepDetails({ failure, trace, position, last }: LabPanelProps): ReactNode {
+function StepDetails({ failure, position, last }: LabPanelProps): ReactNode {
   const { start, steps, stepCount, end } = failure;
   const step = steps[position - 1];
-  const { sent = [], received = [] } = trace[findFrameIndex(trace, position * STEP_MS)] ?? {};
-  const [message] = received;
-  const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms, on a good network`;
+  const earlier = [...start, ...steps.slice(0, position - 1)];
+  const messageId = step?.input.kind === 'message' ? step.input.id : undefined;
+  const message = earlier.flatMap(({ sent }) => sent).find(({ id }) => id === messageId);
+  const changes = listChanges(earlier.findLast(({ node }) => node === step?.node)?.state, step?.state);
+  const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms`;
   const printers = position === 0 ? start : step === undefined ? [] : [step];
   const printed = printers.flatMap((each) => each.printed.map((line) => `n${each.node} prints: ${line}`));
   const timers = end.map(({ node, isDown, timers: running }) => {
@@ -105,10 +108,13 @@ function StepDetails({ failure, trace, position, last }: LabPanelProps): ReactNo
       {position === 0 && <p>The nodes have run their constructors.</p>}
       {position > steps.length && <p>{`Steps ${position} to ${stepCount} are left out.`}</p>}
       {step !== undefined && <p>{describeInput(step, message)}</p>}
-      {message !== undefined && (
-        <pre>{message.fields.map(({ name, value }) => `${name}=${value}`).join(' ')}</pre>
+      {message !== undefined && <pre>{formatMessage(message).slice(message.type.length).trim()}</pre>}
+      {changes.length > 0 && (
+        <p>
+          <Prose text={`→ ${changes.join(', ')}`} />
+        </p>
       )}
-      {step !== undefined && <p className="muted">{describeOutput(step, sent)}</p>}
+      {step !== undefined && <p className="muted">{describeOutput(step)}</p>}
       {printed.length > 0 && <pre>{printed.join('\n')}</pre>}
       {position === last && (
         <details open={step === undefined}>
@@ -120,7 +126,7 @@ function StepDetails({ failure, trace, position, last }: LabPanelProps): ReactNo
   );
 }
 
-function describeInput({ node, input }: StoryStep, message: Message | undefined): string {
+function describeInput({ node, input }: StoryStep, message: SentMessage | undefined): string {
   switch (input.kind) {
     case 'timer':
       return `The timer "${input.name}" of n${node} fires.`;
@@ -129,16 +135,16 @@ function describeInput({ node, input }: StoryStep, message: Message | undefined)
     case 'restart':
       return `n${node} crashes${input.isTorn ? ' after its last send(), before the next persist(),' : ''} and restarts.`;
     case 'message': {
-      const what = message === undefined ? 'a message' : `${message.name} from n${message.from}`;
+      const what = message === undefined ? 'a message' : `${message.type} from n${message.from}`;
       return `n${node} receives ${what}${input.isRepeated ? ' again' : ''}.`;
     }
   }
 }
 
-function describeOutput({ applied }: StoryStep, sent: readonly Message[]): string {
-  const sentences = [...new Set(sent.map(({ name }) => name))].map((name) => {
-    const receivers = sent.filter((message) => message.name === name).map(({ to }) => to);
-    return `It sends ${name} to ${formatServers(receivers)}.`;
+function describeOutput({ sent, applied }: StoryStep): string {
+  const sentences = [...new Set(sent.map(({ type }) => type))].map((type) => {
+    const receivers = sent.filter((message) => message.type === type).map(({ to }) => to);
+    return `It sends ${type} to ${formatServers(receivers)}.`;
   });
   return [...sentences, ...(applied.length > 0 ? [`It applies ${applied.join(', ')}.`] : [])].join(' ');
 }

@@ -3,7 +3,7 @@ import { type ReactNode, useEffect, useMemo, useState } from 'react';
 import type { Trace } from '../../sim/time-travel/trace.ts';
 import type { LinkedFailure } from '../lab/failure-link.ts';
 import { createTrace, findLastPosition, STEP_MS } from '../lab/failure-trace.ts';
-import { readHistory } from '../lessons/run-history.ts';
+import { findServer, readHistory } from '../lessons/run-history.ts';
 import type { Story } from '../lessons/story.ts';
 import { useKeys } from './app.tsx';
 import { Cluster } from './cluster.tsx';
@@ -18,8 +18,9 @@ import { Timeline } from './timeline.tsx';
 
 /** While the run plays, each step is shown for this much real time. */
 const PLAY_STEP_MS = 1200;
-/** The diagram shows at most this many of the latest frames and entries. */
-const DIAGRAM_FRAMES_MAX = 40;
+/** The diagram shows at most this many of the latest messages, changes of state and entries. */
+const DIAGRAM_MESSAGES_MAX = 32;
+const DIAGRAM_EVENTS_MAX = 60;
 const DIAGRAM_ENTRIES_MAX = 12;
 
 /** Opens at the end of the run, with the diagram. A position counts steps: 0 is the start, and 1 is after the first step. */
@@ -66,7 +67,7 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
         <b className="grow">A recorded run of your own node</b>
         <ThemeButton />
       </header>
-      <LabPanel {...{ failure, trace, position, last }} onGoTo={goTo} />
+      <LabPanel {...{ failure, position, last }} onGoTo={goTo} />
       {isDiagram ? (
         <main className="stage wide">
           {toggle}
@@ -132,31 +133,36 @@ function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggl
  * that the lab has named: `tellStory` would draw its own conclusions from messages whose meaning is only guessed.
  */
 function createStory(failure: LinkedFailure, trace: Trace, position: number): Story {
-  const { property, definition, cause, nodes, index } = failure;
+  const { property, definition, steps, cause, index, error } = failure;
   const history = readHistory(trace.slice(0, findFrameIndex(trace, position * STEP_MS) + 1));
-  const isEnd = history.trace.length === trace.length;
-  const startAt = Math.max(0, history.trace.length - DIAGRAM_FRAMES_MAX);
-  const mark = (markedPosition: number, label: string): Story['steps'] => {
-    const at = findFrameIndex(trace, markedPosition * STEP_MS);
-    const node = failure.steps[markedPosition - 1]?.node ?? (isEnd ? nodes[0] : undefined);
-    const server = trace[at]?.servers.find(({ id }) => id === node);
-    return server === undefined || at < startAt ? [] : [{ at, server, label, text: label }];
+  const { deliveries, events } = history;
+  const startAt = Math.max(
+    deliveries.at(-DIAGRAM_MESSAGES_MAX)?.receivedAt ?? 0,
+    events.at(-DIAGRAM_EVENTS_MAX)?.at ?? 0,
+  );
+  const mark = (marked: number, symbol: string, label: string): Story['steps'] => {
+    const at = findFrameIndex(trace, marked * STEP_MS);
+    const server = findServer(trace, at, steps[marked - 1]?.node ?? 0);
+    return server === undefined || at < startAt ? [] : [{ at, server, symbol, label, text: label }];
   };
+  const isEnd = history.trace.length === trace.length;
+  // A run that fails to make progress ends when its time is up, so its last step is not to blame.
+  const isFailingStep =
+    position === failure.stepCount && (steps.at(-1)?.atMs === undefined || error !== undefined);
   const causePosition = (cause?.step ?? Infinity) + 1;
-  const present = mark(position, namePosition(failure, position));
-  const appended = history.events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
+  const appended = events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
   const entries = new Map(appended.map((entry) => [JSON.stringify(entry), entry]));
   return {
     title: 'The run so far',
     steps: [
-      ...(causePosition < position ? mark(causePosition, `cause: step ${causePosition}`) : []),
-      ...present,
+      ...(causePosition < position ? mark(causePosition, '!', `cause: step ${causePosition}`) : []),
+      ...mark(position, isFailingStep ? '×' : '•', `step ${position}`),
     ],
     history,
     startAt,
-    deliveries: history.deliveries.filter(({ sentAt }) => sentAt >= startAt),
+    deliveries: deliveries.filter(({ sentAt }) => sentAt >= startAt),
     entries: [...entries.values()].slice(-DIAGRAM_ENTRIES_MAX),
     conflicts: isEnd && index !== undefined ? [index] : [],
-    ...(isEnd && present.length > 0 && { property: { name: property, section: '', text: definition } }),
+    ...(isFailingStep && { property: { name: property, section: '', text: definition } }),
   };
 }

@@ -165,7 +165,7 @@ export function Arrows({ place, ids, pitch, arrows }: Canvas): ReactNode {
 
 /** The letters of the steps outside the outer lanes, and the red zone after a violation. */
 export function Callouts({ story, pins, length, ids, place, isPhone }: Canvas): ReactNode {
-  return pins.map(({ mark: { serverId, end }, rail, label }, i) => {
+  return pins.map(({ mark: { serverId, end }, rail, label, symbol }, i) => {
     const isLast = i === pins.length - 1;
     const isFailure = isLast && story.property !== undefined;
     const [dotX, dotY] = place(serverId, end, rail * 14);
@@ -186,7 +186,7 @@ export function Callouts({ story, pins, length, ids, place, isPhone }: Canvas): 
         <circle cx={dotX} cy={dotY} r={4} />
         <circle cx={x} cy={y} r={11} />
         <Label at={[x, y - 0.5]} className="on-fill">
-          {STEP_LETTERS[i]}
+          {symbol ?? STEP_LETTERS[i]}
         </Label>
         {!isPhone && (
           <Label at={[x + (isLast ? -18 : 18), y]} className={`name ${isLast ? 'end' : 'start'}`}>
@@ -214,8 +214,8 @@ export function FinalLogs({
   const toTime = (index: number): number => length + 26 + (index - first + 0.5) * cellLength;
   const width = isPhone ? Math.min(60, pitch - 6) : cellLength - 8;
   const pad = isPhone ? width / 2 + 4 : 24;
-  const caption =
-    story.property === undefined ? 'logs now' : `logs at (${STEP_LETTERS[story.steps.length - 1]})`;
+  const symbol = story.steps.at(-1)?.symbol ?? STEP_LETTERS[story.steps.length - 1];
+  const caption = story.property === undefined ? 'logs now' : `logs at (${symbol})`;
   return (
     <g>
       {!isPhone && last > 0 && <Label at={place(ids[0], toTime((first + last) / 2), -60)}>{caption}</Label>}
