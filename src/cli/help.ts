@@ -43,6 +43,8 @@ export function programHelp(
     '  oxide-kv demo',
     '  # Take the tour of Raft and play the levels in a browser',
     '  oxide-kv learn',
+    '  # Write your own Raft node',
+    '  oxide-kv lab init',
     '  # Start a cluster, then write and read from another terminal',
     '  oxide-kv serve',
     '  oxide-kv set greeting hello',
