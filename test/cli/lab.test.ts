@@ -84,6 +84,11 @@ test('Ctrl-C ends a single check with 130', async () => {
   expect(lab.outSink.text).toBe('');
 });
 
+test('a Ctrl-C that reaches the worker first is not blamed on the node', async () => {
+  const path = createNode(`Function("process.kill(process.pid, 'SIGINT')")();`);
+  expect(await runHere(['lab', path])).toMatchObject({ code: 130, out: '' });
+});
+
 test('the watcher follows a path through saves by rename, and notices a save before it knew the file', async () => {
   const path = createNode('first');
   const watcher = new SaveWatcher();

@@ -117,7 +117,7 @@ async function checkAtEverySave(check: Check, stop: AbortSignal): Promise<void> 
   }
 }
 
-/** Returns undefined, and prints nothing, if `signal` aborts the check. */
+/** Returns undefined, and prints nothing, if the check is aborted or interrupted. */
 async function checkAndPrint(
   { path, seed, args, context }: Check,
   signal: AbortSignal,
@@ -150,7 +150,7 @@ async function checkAndPrint(
     return { ...result, files };
   } catch (error) {
     progress.clear();
-    if (signal.aborted) return undefined;
+    if (error instanceof Error && error.name === 'AbortError') return undefined;
     throw error;
   } finally {
     clearInterval(spinner);

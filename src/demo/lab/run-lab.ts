@@ -45,7 +45,7 @@ export interface LabOptions {
  * Checks a solution. Whatever its code does, the promise resolves with a result, and `files` has the absolute paths of the files
  * on which that result depends. The worker has ended by then.
  *
- * @throws the reason of `signal` if it is aborted
+ * @throws the reason of `signal` if it is aborted, and an `AbortError` if the worker is interrupted, as by Ctrl-C
  */
 export async function runLab(
   path: string,
@@ -115,6 +115,9 @@ export async function runLab(
     signal?.removeEventListener('abort', onAbort);
   }
   signal?.throwIfAborted();
+  // A terminal sends its signals to the worker too, which may end before the caller has noticed them.
+  if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(worker.signalCode ?? ''))
+    throw new DOMException('The check was interrupted', 'AbortError');
   const error = { ...(exceeded ?? explainExit(stderr)), ...(slowLoop && { location: slowLoop }) };
   return {
     ...(result ?? { seed, passed, notes: [], outcome: { kind: 'error', error } }),
