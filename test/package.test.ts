@@ -225,7 +225,7 @@ describe('the published package', () => {
     const check = (): object => spawnSync(process.execPath, lab, { cwd, encoding: 'utf8', timeout: 60_000 });
     expect(check()).toMatchObject({
       status: 1,
-      stdout: expect.stringMatching(/^✗ Stage 1, .*no timer/s),
+      stdout: expect.stringMatching(/^✗ Stage 1, .*without a running timer/s),
       stderr: '',
     });
     const path = join(cwd, 'raft.ts');
