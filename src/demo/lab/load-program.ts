@@ -79,12 +79,16 @@ class LoadedProgram implements Program {
       );
     const io = this.#sandbox.createIo(id, peers);
     // Fields are initialized before parameter properties. This lets `size = this.io.peers.length + 1` work all the same.
-    if (!('io' in NodeClass.prototype))
-      Object.defineProperty(NodeClass.prototype, 'io', { value: io, writable: true });
+    const prototype: object = NodeClass.prototype;
+    // A getter of the learner's is not enumerable, and stays as it is.
+    const isLent = !('io' in prototype) || Object.keys(prototype).includes('io');
+    if (isLent) Reflect.set(prototype, 'io', io);
     const object: LearnerObject = Reflect.construct(NodeClass, [
       io,
       saved === undefined ? undefined : JSON.parse(saved),
     ]);
+    // Nodes may share the prototype, so each keeps its own `io`.
+    if (isLent && !Object.hasOwn(object, 'io')) Reflect.set(object, 'io', io);
     return { object, peers, state: undefined };
   }
 

@@ -45,6 +45,8 @@ export class Sources {
   readonly #texts = new Map<string, string>();
   readonly #compiled = new Map<string, ModuleFunction>();
   readonly #resolved = new Map<string, string>();
+  #hasModuleState = false;
+  #exports: unknown;
 
   /**
    * @param globals the values that replace global variables in the learner's code
@@ -65,9 +67,11 @@ export class Sources {
 
   /**
    * Runs all modules anew and returns the exports of the first. As in a process of its own, a node therefore shares no module
-   * variable or static field with another node, and loses them all in a crash.
+   * variable or static field with another node, and loses them all in a crash. Modules without such state run only once,
+   * which nearly halves the time of a check, because V8 then sees one class instead of thousands.
    */
   evaluate(): unknown {
+    if (this.#exports !== undefined && !this.#hasModuleState) return this.#exports;
     const modules = new Map<string, { exports: unknown }>();
     const globalObject: unknown = Object.create(globalThis, this.#globalProperties);
     const load = (path: string): unknown => {
@@ -81,7 +85,8 @@ export class Sources {
       }
       return module.exports;
     };
-    return load(this.#entry);
+    this.#exports = load(this.#entry);
+    return this.#exports;
   }
 
   /** Returns the lines of the learner's code in the stack of an error, the innermost first. */
@@ -158,6 +163,7 @@ export class Sources {
       this.#locate(path, text.slice(0, offset).split('\n').length);
     try {
       const tokens = tokenize(text);
+      this.#hasModuleState ||= mayHaveModuleState(tokens);
       const asynchronous = tokens.find((_, i) => isAsyncKeyword(tokens, i));
       if (asynchronous !== undefined)
         throw createConventionError(
@@ -201,6 +207,20 @@ function tokenize(text: string): readonly Token[] {
   return parse(text, false, true, false)
     .tokens.filter((token) => !token.isType)
     .map(({ type, start, end }) => ({ type: formatTokenType(type), text: text.slice(start, end), end }));
+}
+
+/** Returns false only for a module that declares nothing but classes, functions, enums and literal constants. */
+function mayHaveModuleState(tokens: readonly Token[]): boolean {
+  let depth = 0;
+  return tokens.some(({ type, text }, i) => {
+    const isTopLevel = depth === 0;
+    if (['(', '[', '{', '${'].includes(type)) depth += 1;
+    if ([')', ']', '}'].includes(type)) depth -= 1;
+    if (['static', 'global', 'globalThis', 'var'].includes(text)) return true;
+    if (!isTopLevel) return false;
+    if (text === '=') return !/^(?:num|string) [;,]$/.test(`${tokens[i + 1]?.type} ${tokens[i + 2]?.type}`);
+    return text === 'let' || (text === '(' && tokens[i - 2]?.type !== 'function');
+  });
 }
 
 /** `async` and `await` are also valid names of fields. As keywords they come before a function or an operand. */

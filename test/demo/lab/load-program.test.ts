@@ -92,6 +92,21 @@ describe('loading', () => {
     }
   });
 
+  test.for([
+    ['++a', { top: 'let a = 0;' }],
+    ['(a = (a ?? 0) + 1)', { top: 'export let a' }],
+    ['a.push(0)', { top: 'const b = 1, a: number[] = [];' }],
+    ['a.add({}).size', { top: 'const a = new Set();' }],
+    ['++Raft.a', { members: 'static a = 0;' }],
+    ['(globalThis.a = (globalThis.a ?? 0) + 1)', {}],
+    ['a()', { top: 'const a = ((n) => () => ++n)(0);' }],
+    ['this.io.id === this.id ? 1 : 0', { top: 'const A = 1;', members: 'id = this.io.id;' }],
+  ] as const)('each node has a value of its own for %s', ([value, parts]) => {
+    const program = loadProgram(writeFiles(createNode(`console.log(${value});`, parts)));
+    for (const id of [1, 4]) program.handle(id, START, 0);
+    for (const id of [1, 4]) expect(readPrints(program.handle(id, TIMER, 0))).toEqual(['1']);
+  });
+
   test('random numbers differ from each other, and depend only on the dice', () => {
     const source = createNode(
       'for (let i = 0; i < 10; i++) console.log(Math.random() + "", this.io.random() + "");',
