@@ -93,7 +93,7 @@ export class StateReader {
       for (const [, compared, assigned] of location.source.replace(/\/\/.*/, '').matchAll(usage)) {
         const spelling = compared ?? assigned ?? '';
         const role = nearest(spelling.toLowerCase(), ROLES);
-        if (role === undefined || spelling === 'learner') continue;
+        if (role === undefined || spelling === 'learner' || /^pre/i.test(spelling)) continue;
         const expected = spellings.get(role) ?? (spelling.toLowerCase() === role ? spelling : role);
         spellings.set(role, expected);
         if (spelling !== expected)
