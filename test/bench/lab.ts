@@ -70,7 +70,8 @@ async function measureBug(fixture: Fixture, isRight: (result: LabResult) => bool
 
 async function measureBugs(): Promise<void> {
   for (const bug of BUGS.filter(isChosen)) await measureBug(bug, (result) => isFound(bug, result));
-  for (const departure of DEPARTURES.filter(isChosen)) await measureBug(departure, isNoted);
+  for (const departure of DEPARTURES.filter(isChosen))
+    await measureBug(departure, (result) => isNoted(departure, result));
 }
 
 async function measureSolutions(): Promise<void> {

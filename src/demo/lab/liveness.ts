@@ -116,11 +116,7 @@ function awaitLeader(calm: Calm, timeoutMs: number): WorldNode {
     const leader = findLeader();
     if (leader === undefined) break;
     electedCount += 1;
-    if (calm.runUntil(() => findLeader() !== leader, TIMEOUTS_TO_STAY * timeoutMs)) continue;
-    const rival = running.find(({ state }) => state.role === 'candidate');
-    if (rival === undefined) return leader;
-    const text = `n${rival.id} is still a candidate, although n${leader.id} leads its term.`;
-    throw new Violation('A leader stays', text, [rival.id, leader.id]);
+    if (!calm.runUntil(() => findLeader() !== leader, TIMEOUTS_TO_STAY * timeoutMs)) return leader;
   }
   const limit = formatSeconds(limitMs);
   if (electedCount > 1)

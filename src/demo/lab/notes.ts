@@ -94,6 +94,18 @@ function ignoresHigherTerm(program: Program, request: 'vote' | 'heartbeat' | 'an
   return response !== undefined && node.state?.currentTerm === 1;
 }
 
+/** n1 wins term 1 with the vote of n2, and its first message reaches n3, which is a candidate of the same term. */
+function staysCandidate(program: Program): boolean {
+  const { node, toSecond } = createCandidate(program);
+  node.receive(2, createResponse(program, 2, 0, toSecond));
+  if (node.state?.role !== 'leader' || !node.waitForSend()) return false;
+  const heartbeat = node.takeMessage(3);
+  const rival = new Probe(program, 3);
+  rival.waitForSend();
+  rival.receive(1, heartbeat);
+  return heartbeat !== undefined && rival.state?.role === 'candidate' && rival.state.currentTerm === 1;
+}
+
 /** Returns the notes on a program. They depend on no seed. */
 export function findNotes(program: Program): Note[] {
   const notes: Note[] = [];
@@ -113,6 +125,12 @@ export function findNotes(program: Program): Note[] {
     notes.push({
       text: 'A node does not restart its election timer when it grants a vote, so it may disturb the candidate that it has just voted for.',
       reread: RULES.electionTimer,
+    });
+  }
+  if (staysCandidate(program)) {
+    notes.push({
+      text: 'A node stays a candidate after it has heard from the leader of its term, in an election that it can no longer win.',
+      reread: RULES.concede,
     });
   }
   if (ignoresHigherTerm(program, 'vote') || ignoresHigherTerm(program, 'heartbeat')) {

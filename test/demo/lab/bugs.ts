@@ -5,7 +5,7 @@ import { EMPTY_HEARTBEATS, type Fixture } from './fixtures.ts';
 export interface Bug extends Fixture {
   /** The lab must find the bug in this stage, or in an earlier one. */
   readonly stage: Stage;
-  /** The error that the report must show. It is absent if the code runs, and only violates a property. */
+  /** The kind of error that the report must show, if the bug is not about Raft. */
   readonly error?: CodeError['kind'];
 }
 
@@ -48,20 +48,8 @@ const ELECTION_BUGS: readonly Bug[] = [
   },
   {
     name: 'deposed leader has no timer',
-    stage: 1,
+    stage: 2,
     edits: [["if (this.role === 'leader') this.resetTimer();", '']],
-  },
-  {
-    name: 'candidate ignores the leader of its term',
-    stage: 1,
-    edits: [["this.role = 'follower'; this.resetTimer();", 'this.resetTimer();']],
-  },
-  {
-    name: 'no step-down on a reply',
-    stage: 1,
-    edits: [
-      ['if (m.term > this.currentTerm)', "if (m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
-    ],
   },
   {
     name: 'longer log wins',
@@ -114,7 +102,7 @@ const ELECTION_BUGS: readonly Bug[] = [
 const LOG_BUGS: readonly Bug[] = [
   {
     name: 'old leader obeyed',
-    stage: 2,
+    stage: 3,
     edits: [['if (m.term < this.currentTerm) return this.reply(from, false, 0);', '']],
   },
   {
@@ -193,13 +181,13 @@ const LOG_BUGS: readonly Bug[] = [
   {
     name: 'batching: matchIndex from nextIndex',
     file: 'batching.ts',
-    stage: 2,
+    stage: 3,
     edits: [['Math.max(peer.match, m.matchIndex)', 'peer.next - 1']],
   },
   {
     name: 'batching: stale reply accepted',
     file: 'batching.ts',
-    stage: 2,
+    stage: 3,
     edits: [['m.term < this.currentTerm', "m.term < this.currentTerm && m.type !== 'AppendEntriesReply'"]],
   },
   {
@@ -283,19 +271,38 @@ const CODE_BUGS: readonly Bug[] = [
 
 export const BUGS: readonly Bug[] = [...ELECTION_BUGS, ...LOG_BUGS, ...PERSISTENCE_BUGS, ...CODE_BUGS];
 
-/** These restart the election timer where Figure 2 does not. That is safe, and live under fair timeouts, so it gets a note. */
-export const DEPARTURES: readonly Fixture[] = [
+export interface Departure extends Fixture {
+  readonly note: RegExp;
+}
+
+/** These depart from Figure 2, but are safe, and live under fair timeouts. They pass with a note. */
+export const DEPARTURES: readonly Departure[] = [
+  {
+    name: 'candidate ignores the leader of its term',
+    note: /stays a candidate/,
+    edits: [["this.role = 'follower'; this.resetTimer();", 'this.resetTimer();']],
+  },
+  {
+    name: 'no step-down on a reply',
+    note: /stays in its term/,
+    edits: [
+      ['if (m.term > this.currentTerm)', "if (m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
+    ],
+  },
   {
     name: 'timer reset by every RequestVote',
+    note: /refuses a vote/,
     edits: [['if (voteGranted) {', "if (this.role !== 'leader') this.resetTimer(); if (voteGranted) {"]],
   },
   {
     name: 'hurried: timer reset by a refused vote',
+    note: /refuses a vote/,
     file: 'hurried.ts',
     edits: [['if (ok) {', "if (this.role !== 'leader') this.resetTimer(); if (ok) {"]],
   },
   {
     name: 'callbacks: timer reset at every step-down',
+    note: /learns of a later term/,
     file: 'callbacks.ts',
     edits: [
       [

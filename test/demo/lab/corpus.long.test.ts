@@ -8,7 +8,6 @@ import { checkFixture, isFound, isNoted, summarize } from './verdicts.ts';
 const SAMPLE: ReadonlySet<string> = new Set([
   'repeated vote counted',
   'deposed leader has no timer',
-  'no step-down on a reply',
   'only the last term compared',
   'hurried: vote needs both a newer and a longer log',
   'always truncates',
@@ -41,7 +40,7 @@ test.for(BUGS.filter(isTried))('the bug $name is found by stage $stage', async (
 
 test.for(DEPARTURES.filter(isTried))('$name passes with a note', async (departure) => {
   const result = await checkFixture(departure, 1);
-  expect(isNoted(result), summarize(result)).toBe(true);
+  expect(isNoted(departure, result), summarize(result)).toBe(true);
 });
 
 test.for(SOLUTIONS.filter(isTried))('the solution $name passes all four stages', async (solution) => {

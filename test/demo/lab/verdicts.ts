@@ -2,7 +2,7 @@
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, LabResult } from '../../../src/demo/lab/protocol.ts';
 import { checkProgram } from '../../../src/demo/lab/search.ts';
-import type { Bug } from './bugs.ts';
+import type { Bug, Departure } from './bugs.ts';
 import { type Fixture, withFixture } from './fixtures.ts';
 
 /** Checks a fixture as the worker of `oxide-kv lab` does, but in this process, whose processor time can be measured. */
@@ -25,9 +25,14 @@ export function summarize({ outcome, notes }: LabResult): string {
 /** A bug is found if a stage fails in time, and for the right kind of reason: an edit that does not load proves nothing. */
 export function isFound(bug: Bug, result: LabResult): boolean {
   const isInTime = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
-  return isInTime && findCodeError(result)?.kind === bug.error;
+  const error = findCodeError(result)?.kind;
+  // A wrong index may lead to an exception before it violates a property.
+  return (
+    isInTime &&
+    (error === bug.error || (bug.error === undefined && error === 'exception' && result.passed.length > 0))
+  );
 }
 
-export function isNoted({ outcome, notes }: LabResult): boolean {
-  return outcome.kind === 'passed' && notes.some(({ text }) => /timer/i.test(text));
+export function isNoted({ note }: Departure, { outcome, notes }: LabResult): boolean {
+  return outcome.kind === 'passed' && notes.some(({ text }) => note.test(text));
 }
