@@ -59,6 +59,7 @@ export class Adversary {
     for (let reign = 0; reign < starvedCount + reignCount; reign++) {
       const isStarved = reign < starvedCount;
       if (random.chance(raceOdds)) this.#race();
+      if (random.chance(raceOdds / 2)) this.#contestTerm();
       const mustChange = reign <= starvedCount;
       if (mustChange || !isLeader(leader) || random.chance(0.6)) {
         const previous = leader;
@@ -187,6 +188,23 @@ export class Adversary {
     for (let left = runners.length === 2 ? 8 * nodes.length : 0; left > 0 && sent.length > firstId; left--) {
       if (random.chance(timeoutOdds)) this.#take(random.pick(runners), { kind: 'timer' });
       this.#deliver(random.pick(sent.slice(firstId)), this.#odds.restart / 2);
+    }
+  }
+
+  /** Lets two nodes stand in the same term. Each hears its old messages again, and both ask the same voters. */
+  #contestTerm(): void {
+    const { sent, nodes, majority } = this.#world;
+    const firstId = sent.length;
+    const rivals = this.#choose(nodes.filter((node) => !isLeader(node)), 2);
+    const term = 1 + Math.max(...rivals.map(({ state }) => state.currentTerm));
+    for (const rival of rivals) {
+      for (let left = 3; left > 0 && rival.state.currentTerm < term; left--) this.#take(rival, { kind: 'timer' });
+    }
+    const others = nodes.filter((node) => !rivals.includes(node));
+    if (this.#random.chance(0.3)) return this.#exchange(nodes, firstId);
+    for (const rival of rivals) {
+      this.#exchange([rival, ...this.#choose(others, majority - 1)], firstId, () => isLeader(rival));
+      if (!isLeader(rival)) this.#echo(rival);
     }
   }
 
