@@ -12,6 +12,7 @@ import type { CalmPlan, Message, Move, Step, World, WorldNode } from './world.ts
 /** Each run draws its probabilities from these, so that some moves are frequent in it and others absent (swarm testing). */
 const FREQUENCIES = [0, 0.1, 0.3, 0.6];
 const EXCHANGE_MESSAGES_MAX = 40;
+const ECHO_MESSAGES_MAX = 30;
 
 type Nodes = readonly WorldNode[];
 
@@ -70,6 +71,8 @@ export class Adversary {
       }
       this.#reign(leader, isStarved);
       this.#electNodesThatLackCommit();
+      // Among three nodes, an acknowledged entry is on a majority and hardly ever overwritten.
+      if (nodes.length > 3 && random.chance(0.5)) this.#reinstateOverwrittenLeader();
     }
   }
 
@@ -144,6 +147,24 @@ export class Adversary {
     }
   }
 
+  /**
+   * Brings back a former leader whose entries were overwritten. The acknowledgements of its earlier term now speak of other
+   * entries, so it hears them again, while its new entries reach one follower too few.
+   */
+  #reinstateOverwrittenLeader(): void {
+    const { nodes, steps, majority } = this.#world;
+    const node = nodes.find(({ id, state }) => {
+      const led = steps.findLast((step) => step.node === id && step.state.role === 'leader')?.state;
+      return led !== undefined && countCommonEntries(led.log, state.log) < led.log.length;
+    });
+    if (node === undefined) return;
+    this.#elect(node, this.#chooseVoters(node, true));
+    if (!isLeader(node)) return;
+    this.#take(node, { kind: 'command' });
+    this.#echo(node, ECHO_MESSAGES_MAX);
+    this.#replicate(node, this.#choose(this.#listPeers(node), majority - 2));
+  }
+
   /** Lets a leader reach these followers, one after the other. Mostly it is cut off at the moment when it commits. */
   #replicate(leader: WorldNode, followers: Nodes): void {
     const { sent, nodes } = this.#world;
@@ -170,10 +191,10 @@ export class Adversary {
   }
 
   /** Delivers old messages to a node, whether they have reached it before or not. */
-  #echo(node: WorldNode): void {
+  #echo(node: WorldNode, count = this.#random.pick([2, ECHO_MESSAGES_MAX])): void {
     const firstId = this.#world.sent.length;
     const old = this.#world.sent.filter(({ to }) => to === node.id);
-    for (const message of this.#choose(old, this.#random.pick([2, 30]))) this.#deliver(message);
+    for (const message of this.#choose(old, count)) this.#deliver(message);
     if (this.#random.chance(0.3)) this.#exchange([node, this.#random.pick(this.#listPeers(node))], firstId);
   }
 
@@ -195,10 +216,14 @@ export class Adversary {
   #contestTerm(): void {
     const { sent, nodes, majority } = this.#world;
     const firstId = sent.length;
-    const rivals = this.#choose(nodes.filter((node) => !isLeader(node)), 2);
+    const rivals = this.#choose(
+      nodes.filter((node) => !isLeader(node)),
+      2,
+    );
     const term = 1 + Math.max(...rivals.map(({ state }) => state.currentTerm));
     for (const rival of rivals) {
-      for (let left = 3; left > 0 && rival.state.currentTerm < term; left--) this.#take(rival, { kind: 'timer' });
+      for (let left = 3; left > 0 && rival.state.currentTerm < term; left--)
+        this.#take(rival, { kind: 'timer' });
     }
     const others = nodes.filter((node) => !rivals.includes(node));
     if (this.#random.chance(0.3)) return this.#exchange(nodes, firstId);

@@ -22,10 +22,10 @@ const NETWORK_FAULTS = ['partitions', 'lost, late and repeated messages'];
 
 /** For each stage, the sizes of its clusters and the runs on each. Small clusters come first, since their stories are short. */
 const PLAN: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
-  { stage: 1, sizes: [3, 4, 5], runCounts: [300, 30, 70] },
+  { stage: 1, sizes: [3, 4, 5], runCounts: [250, 80, 70] },
   { stage: 2, sizes: [3, 5], runCounts: [300, 100] },
-  { stage: 3, sizes: [3, 4, 5], runCounts: [600, 50, 600] },
-  { stage: 4, sizes: [3, 5], runCounts: [500, 100] },
+  { stage: 3, sizes: [3, 4, 5], runCounts: [500, 50, 450] },
+  { stage: 4, sizes: [3, 5], runCounts: [400, 80] },
 ];
 
 export interface CheckOptions {
