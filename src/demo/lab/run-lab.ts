@@ -101,6 +101,8 @@ export async function runLab(
         if (slowLoop === undefined) eventSeconds = 0;
         if (report.memoryBytes > MEMORY_BYTES_MAX) stop(OUT_OF_MEMORY);
         return;
+      case 'slowError':
+        return stop(report.error);
       case 'result':
         result = report.result;
         return stop();
@@ -118,7 +120,7 @@ export async function runLab(
   // A terminal sends its signals to the worker too, which may end before the caller has noticed them.
   if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(worker.signalCode ?? ''))
     throw new DOMException('The check was interrupted', 'AbortError');
-  const error = { ...(exceeded ?? explainExit(stderr)), ...(slowLoop && { location: slowLoop }) };
+  const error = { ...(slowLoop && { location: slowLoop }), ...(exceeded ?? explainExit(stderr)) };
   return {
     ...(result ?? { seed, passed, notes: [], outcome: { kind: 'error', error } }),
     files: [...files],

@@ -3,13 +3,15 @@ import { writeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { codeOf } from '../../lib/errors.ts';
 import { loadProgram } from './load-program.ts';
-import type { LabResult, Program } from './protocol.ts';
+import type { CodeError, LabResult, Program } from './protocol.ts';
 import { type CheckOptions, checkProgram } from './search.ts';
 import type { Location } from './sources.ts';
 
 const PULSE_INTERVAL_MS = 100;
 /** A loop that runs when its event has taken this long is probably the reason if the worker has to be stopped. */
 const SLOW_EVENT_MS = 20;
+/** Shrinking repeats an error hundreds of times. After slow errors have taken this long, the report goes without a story. */
+const SLOW_ERRORS_MS_MAX = 4000;
 
 export type Progress = Parameters<NonNullable<CheckOptions['onProgress']>>[0];
 
@@ -19,6 +21,7 @@ export type WorkerReport =
   | { readonly kind: 'progress'; readonly progress: Progress }
   /** A pulse with a loop comes from the middle of a slow event. One without says that the last event has ended. */
   | { readonly kind: 'pulse'; readonly memoryBytes: number; readonly loop: Location | undefined }
+  | { readonly kind: 'slowError'; readonly error: CodeError }
   | { readonly kind: 'result'; readonly result: LabResult };
 
 /** Checks a solution, and writes {@link WorkerReport}s. If the parent has ended, the next write fails and ends the worker too. */
@@ -26,6 +29,7 @@ export function runWorker(path: string, seed: number): void {
   let eventStartMs = 0;
   let nextPulseMs = 0;
   let isEventSlow = false;
+  let slowErrorsMs = 0;
   const sendPulse = (nowMs: number, loop: Location | undefined): void => {
     isEventSlow = loop !== undefined;
     nextPulseMs = nowMs + (isEventSlow ? SLOW_EVENT_MS : PULSE_INTERVAL_MS);
@@ -42,7 +46,12 @@ export function runWorker(path: string, seed: number): void {
     handle(node, event, dice, slot) {
       eventStartMs = performance.now();
       if (isEventSlow || eventStartMs > nextPulseMs) sendPulse(eventStartMs, undefined);
-      return loaded.handle(node, event, dice, slot);
+      const reaction = loaded.handle(node, event, dice, slot);
+      if (reaction.kind === 'error' && isEventSlow) {
+        slowErrorsMs += performance.now() - eventStartMs;
+        if (slowErrorsMs > SLOW_ERRORS_MS_MAX) report({ kind: 'slowError', error: reaction.error });
+      }
+      return reaction;
     },
   };
   const result = checkProgram(program, {
