@@ -68,6 +68,10 @@ class LoadedProgram implements Program {
     }
   }
 
+  setMuted(isMuted: boolean): void {
+    this.#sandbox.isMuted = isMuted;
+  }
+
   #construct(id: number, peers: readonly number[], saved: string | undefined): Instance {
     const exported = this.#sources.evaluate();
     const NodeClass = typeof exported === 'function' ? exported : valueAt(exported, 'default');

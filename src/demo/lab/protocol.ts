@@ -61,6 +61,8 @@ export interface Program {
    * @param slot the object that handles the event. It is the node's id, except for a copy that is rebuilt from saved state.
    */
   handle(node: number, event: NodeEvent, dice: number, slot?: number): Reaction;
+  /** Lets the program leave out `print` effects while nobody reads them. Formatting them can take most of its time. */
+  setMuted?(isMuted: boolean): void;
 }
 
 export type Stage = 1 | 2 | 3 | 4;

@@ -43,6 +43,7 @@ export class Sandbox {
   effects: Effect[] = [];
   /** The first mistake of the current event. It is kept here because the learner's code may catch what is thrown. */
   mistake: Mistake | undefined;
+  isMuted = false;
   #dice = 0;
   #draws = 0;
   #prints = 0;
@@ -162,7 +163,7 @@ export class Sandbox {
 
   #print(values: readonly unknown[]): void {
     this.#prints += 1;
-    if (this.#prints > PRINTS_PER_EVENT_MAX + 1) return;
+    if (this.isMuted || this.#prints > PRINTS_PER_EVENT_MAX + 1) return;
     const text =
       this.#prints > PRINTS_PER_EVENT_MAX
         ? '(further lines are left out)'

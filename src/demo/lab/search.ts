@@ -7,7 +7,7 @@ import { findNotes } from './notes.ts';
 import { PersistenceChecker } from './persistence.ts';
 import type { Failure, LabResult, Program, Stage } from './protocol.ts';
 import { DEFINITIONS } from './safety.ts';
-import { type FailedRun, type Setup, playRun, shrink } from './shrink.ts';
+import { type FailedRun, type Setup, playRun, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './world.ts';
 
 /** So many failing runs are shrunk, because the length of a shrunk run depends much on the run that it came from. */
@@ -110,6 +110,7 @@ function describeFailure({ world, violation, calm }: FailedRun): Failure {
 export function checkProgram(program: Program, { seed, onProgress }: CheckOptions): LabResult {
   const passed: LabResult['passed'][number][] = [];
   const persistence = new PersistenceChecker();
+  program.setMuted?.(true);
   for (const { stage, sizes, runCounts } of PLAN) {
     onProgress?.({ stage, passed: [...passed] });
     let runs = 0;
@@ -124,7 +125,7 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
         if (run?.actions.length === 0) break;
       }
       if (failed.length === 0) continue;
-      const failure = describeFailure(findShortest(failed));
+      const failure = describeFailure(replayWithPrints(findShortest(failed)));
       // A constructor that fails at its first call leaves no story to tell.
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };

@@ -72,6 +72,13 @@ function replay(setup: Setup, actions: readonly Action[], calm: CalmPlan | undef
   });
 }
 
+/** Repeats a run of a muted program, in order to record what the nodes print. */
+export function replayWithPrints(run: FailedRun): FailedRun {
+  run.setup.program.setMuted?.(false);
+  const repeated = replay(run.setup, run.actions, run.calm);
+  return repeated?.violation.property === run.violation.property ? repeated : run;
+}
+
 /** Returns a run that breaks the same property with as few actions as could be found. */
 export function shrink(run: FailedRun): FailedRun {
   let best = run;

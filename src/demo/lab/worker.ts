@@ -43,6 +43,7 @@ export function runWorker(path: string, seed: number): void {
     },
   });
   const program: Program = {
+    setMuted: (isMuted) => loaded.setMuted?.(isMuted),
     handle(node, event, dice, slot) {
       eventStartMs = performance.now();
       if (isEventSlow || eventStartMs > nextPulseMs) sendPulse(eventStartMs, undefined);

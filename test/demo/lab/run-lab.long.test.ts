@@ -21,6 +21,14 @@ test('running out of memory or time gives a report, with the line if a loop is t
   ]);
 });
 
+test('the story has what the node printed, although the search does not record it', async () => {
+  const source = createNode("console.log('term', this.currentTerm); throw new Error('no');");
+  const { outcome } = await runLab(writeFiles(source), { seed: 1 });
+  expect(outcome).toMatchObject({
+    failure: { steps: [{ printed: ['term 0'] }], error: { location: { line: 7 } } },
+  });
+});
+
 test('the result lists the files that were read or missed', async () => {
   const path = writeFiles({ 'raft.ts': "import './a';", 'a.ts': "import './b.js';" });
   const { files, outcome } = await runLab(path, { seed: 1 });
