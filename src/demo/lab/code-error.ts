@@ -3,6 +3,8 @@ import { inspect } from 'node:util';
 import { sanitize } from '../../lib/text.ts';
 import type { CodeError } from './protocol.ts';
 
+export type Location = NonNullable<CodeError['location']>;
+
 const TEXT_CHARACTERS_MAX = 300;
 
 /** Makes `inspect` write a value on one short line. */
@@ -24,11 +26,7 @@ export class Mistake extends Error {
 }
 
 /** Creates the error for a broken convention of the lab. */
-export function createConventionError(
-  message: string,
-  remedy: string,
-  location?: CodeError['location'],
-): Mistake {
+export function createConventionError(message: string, remedy: string, location?: Location): Mistake {
   return new Mistake({ kind: 'convention', message, remedy, ...(location && { location }) });
 }
 

@@ -2,11 +2,11 @@
 import { defined, unreachable } from '../../lib/assert.ts';
 import { messageOf } from '../../lib/errors.ts';
 import { isObject, valueAt } from '../../lib/validate.ts';
-import { Mistake, clip, createConventionError, formatValue } from './code-error.ts';
+import { type Location, Mistake, clip, createConventionError, formatValue } from './code-error.ts';
 import { LoopCounter } from './loops.ts';
 import type { CodeError, NodeEvent, NodeState, Program, Reaction } from './protocol.ts';
 import { Sandbox } from './sandbox.ts';
-import { type Location, Sources } from './sources.ts';
+import { Sources } from './sources.ts';
 import { type LearnerObject, StateReader } from './state-reader.ts';
 
 const FIELDS_MAX = 30;

@@ -1,7 +1,6 @@
 /** Ends endless loops in the learner's code. Unlike a time limit, a count ends a loop at the same turn on every machine. */
 import { at } from '../../lib/assert.ts';
-import { Mistake } from './code-error.ts';
-import type { Location, Token } from './sources.ts';
+import { type Location, Mistake } from './code-error.ts';
 
 /** The turns that all loops together may make for one event. */
 const TURNS_MAX = 100_000;
@@ -9,6 +8,13 @@ const TURNS_MAX = 100_000;
 const REPEATED_TURNS_MAX = 1000;
 /** Most events need fewer turns than this, and are not worth observing. */
 const UNOBSERVED_TURNS = 12;
+
+export interface Token {
+  /** The keyword or punctuation itself, or a class of tokens such as `name` or `string`. */
+  readonly type: string;
+  readonly text: string;
+  readonly end: number;
+}
 
 /** A loop, or an arrow function, which is the body of a loop if it is passed to `forEach`. */
 interface Loop {

@@ -9,29 +9,19 @@ import type * as TokenTypes from 'sucrase/dist/types/parser/tokenizer/types.js';
 import { at } from '../../lib/assert.ts';
 import { messageOf } from '../../lib/errors.ts';
 import { isObject, valueAt } from '../../lib/validate.ts';
-import { Mistake, clip, createConventionError } from './code-error.ts';
-import type { LoopCounter } from './loops.ts';
-import type { CodeError } from './protocol.ts';
+import { type Location, Mistake, clip, createConventionError } from './code-error.ts';
+import type { LoopCounter, Token } from './loops.ts';
 
 // Only a parser can tell a loop from the same words in a string. Sucrase does not export its own, so its version is pinned.
 const requirePackage = createRequire(import.meta.url);
 const { parse }: typeof Parser = requirePackage('sucrase/dist/parser/index.js');
 const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/parser/tokenizer/types.js');
 
-export type Location = NonNullable<CodeError['location']>;
-
 /** The remedy for every kind of asynchronous code. */
 export const ASYNC_REMEDY =
   'Handle each event to its end: a reply arrives as a later call of onMessage, and a delay ends with a call of onTimer.';
 
 const FILE_BYTES_MAX = 1 << 20;
-
-export interface Token {
-  /** The keyword or punctuation itself, or a class of tokens such as `name` or `string`. */
-  readonly type: string;
-  readonly text: string;
-  readonly end: number;
-}
 
 type ModuleFunction = (...values: unknown[]) => void;
 

@@ -1,5 +1,5 @@
 /** Reads the state of Figure 2 from the learner's object, in whichever of the usual ways it is written. */
-import { nearest } from '../../lib/nearest.ts';
+import { editDistance } from '../../lib/nearest.ts';
 import { isNatural, isObject, valueAt } from '../../lib/validate.ts';
 import { Mistake, clip, createConventionError, formatValue } from './code-error.ts';
 import type { Entry, NodeState } from './protocol.ts';
@@ -87,13 +87,12 @@ export class StateReader {
 
   /** A role that is spelled in two ways makes a comparison fail silently, which would look like a mistake about Raft. */
   #checkRoleSpellings(): void {
-    const usage = /\brole\s*[!=]?==?\s*['"](\w+)['"]|\brole\s*=\s*['"](\w+)['"]/g;
+    const usage = /(?<!#)\brole\s*[!=]{1,3}\s*['"](\w+)['"]/g;
     const spellings = new Map<string, string>();
     for (const location of this.#sources.findLines(/\brole\b/)) {
-      for (const [, compared, assigned] of location.source.replace(/\/\/.*/, '').matchAll(usage)) {
-        const spelling = compared ?? assigned ?? '';
-        const role = nearest(spelling.toLowerCase(), ROLES);
-        if (role === undefined || spelling === 'learner' || /^pre/i.test(spelling)) continue;
+      for (const [, spelling = ''] of location.source.replace(/\/\/.*/, '').matchAll(usage)) {
+        const role = ROLES.find((each) => editDistance(spelling.toLowerCase(), each) <= 1);
+        if (role === undefined) continue;
         const expected = spellings.get(role) ?? (spelling.toLowerCase() === role ? spelling : role);
         spellings.set(role, expected);
         if (spelling !== expected)

@@ -2,10 +2,10 @@
 import { writeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { codeOf } from '../../lib/errors.ts';
+import type { Location } from './code-error.ts';
 import { loadProgram } from './load-program.ts';
 import type { CodeError, LabResult, Program } from './protocol.ts';
 import { type CheckOptions, checkProgram } from './search.ts';
-import type { Location } from './sources.ts';
 
 const PULSE_INTERVAL_MS = 100;
 /** A loop that runs when its event has taken this long is probably the reason if the worker has to be stopped. */
