@@ -7,6 +7,8 @@ import type { Failure, NodeState, SentMessage, StoryStep } from './protocol.ts';
 const FULL_STORY_STEPS_MAX = 12;
 /** An excerpt has this many steps in which something happens, and as many that change a state. */
 const EXCERPT_STEPS = 5;
+/** So few steps between two of an excerpt are shown, because leaving them out would save no room. */
+const SHOWN_GAP_STEPS_MAX = 2;
 const PRINTED_LINES_MAX = 8;
 const LANE_COLUMNS = 4;
 const LABEL_COLUMNS = 7;
@@ -114,11 +116,12 @@ class Diagram {
     let isComplete = true;
     for (const position of [...[...shown].toSorted((a, b) => a - b), steps.length]) {
       const gap = position - next;
-      if (gap === 1) this.#addStep(next);
-      if (gap > 1) this.#addRow('⋮', this.#drawLanes(), counted(gap, 'more step'), 'faint');
-      isComplete &&= gap <= 1;
-      this.#addStep(position);
-      next = position + 1;
+      if (gap > SHOWN_GAP_STEPS_MAX) {
+        this.#addRow('⋮', this.#drawLanes(), counted(gap, 'more step'), 'faint');
+        next = position;
+        isComplete = false;
+      }
+      while (next <= position) this.#addStep(next++);
     }
     if (!isComplete) this.#addRemark(this.#summarize(steps.slice(first)));
   }
@@ -170,9 +173,11 @@ class Diagram {
     if (changes.length === 0 && sent.length === 0 && (isCause || input.kind === 'timer'))
       changes.push('no change, and nothing is sent');
     if (changes.length > 0) this.#addDetail(`→ ${changes.join(', ')}`, 'change');
-    // A response that never arrives has no row of its own, but it may be the mistake.
-    const response = isCause ? sent.find(({ to }) => to === from) : undefined;
-    if (response !== undefined) this.#addDetail(`→ sends ${formatMessage(response)}`, 'change');
+    // A message that never arrives has no row of its own, but it may be the mistake.
+    const receivers = from === undefined ? this.#failure.nodes : [from];
+    const message = isCause ? sent.find(({ to }) => receivers.includes(to)) : undefined;
+    const receiver = from === undefined ? `n${message?.to} ` : '';
+    if (message !== undefined) this.#addDetail(`→ sends ${receiver}${formatMessage(message)}`, 'change');
   }
 
   #describeInput({ input, atMs }: StoryStep, position: number): string {
