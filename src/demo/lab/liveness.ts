@@ -150,7 +150,7 @@ export function checkLiveness(world: World, plan: CalmPlan): void {
     const limitMs = TIMEOUTS_TO_REPLICATE * timeoutMs;
     if (calm.runUntil(() => !calm.running.some(isBehind), limitMs)) return;
     const { id } = isBehind(leader) ? leader : (calm.running.find(isBehind) ?? leader);
-    const text = `${formatSeconds(limitMs)} after a client sent ${command} to n${leader.id}, n${id} ${lack}.`;
+    const text = `${formatSeconds(limitMs)} after a client sent the command ${command} to n${leader.id}, n${id} ${lack}.`;
     throw new Violation(property, text, [...new Set([id, leader.id])]);
   };
   demand(

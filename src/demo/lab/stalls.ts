@@ -262,7 +262,7 @@ export function explainLostCommand(trace: Trace, node: WorldNode): Finding | und
   if (index === 0)
     return createFinding(
       start,
-      `n${leader.id} gets ${command} from a client, and its log stays ${formatLog(leader.state)}.`,
+      `n${leader.id} gets the command ${command} from a client, and its log stays ${formatLog(leader.state)}.`,
       RULES.command,
     );
   const later = trace.steps.slice(trace.steps.indexOf(start));
