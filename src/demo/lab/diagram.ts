@@ -1,4 +1,5 @@
 /** Draws the steps of a failing run as a space-time diagram in text: a column for each node, and a row for each step. */
+import { unreachable } from '../../lib/assert.ts';
 import { counted } from '../../lib/units.ts';
 import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
 import type { Failure, NodeState, SentMessage, StoryStep } from './protocol.ts';
@@ -197,6 +198,8 @@ class Diagram {
         const origin = isLate ? ` (sent\u00a0in\u00a0step\u00a0${message.position + 1})` : '';
         return `${input.isRepeated ? 'again: ' : ''}${formatMessage(message)}${origin}`;
       }
+      default:
+        return unreachable(input);
     }
   }
 
