@@ -245,19 +245,22 @@ class Diagram {
 /** Lists the fields that differ, with their new values. */
 export function listChanges(before: NodeState | undefined, after: NodeState | undefined): string[] {
   if (before === undefined || after === undefined) return [];
-  const describe = ({ role, currentTerm, votedFor, log, commitIndex }: NodeState): readonly string[] => [
-    role,
-    `term ${currentTerm}`,
-    `votedFor ${votedFor === null ? 'null' : `n${votedFor}`}`,
-    `log ${formatLog(log)}`,
-    `commitIndex ${commitIndex}`,
-  ];
-  const old = describe(before);
-  const changes = describe(after).filter((text, i) => text !== old[i]);
+  const old = describeFields(before);
+  const changes = describeFields(after).filter((text, i) => text !== old[i]);
   const matches = Object.entries(after.role === 'leader' ? (after.matchIndex ?? {}) : {})
     .filter(
       ([peer, index]) => index !== (before.role === 'leader' ? (before.matchIndex?.[Number(peer)] ?? 0) : 0),
     )
     .map(([peer, index]) => `matchIndex[n${peer}] ${index}`);
   return [...changes, ...matches];
+}
+
+function describeFields({ role, currentTerm, votedFor, log, commitIndex }: NodeState): readonly string[] {
+  return [
+    role,
+    `term ${currentTerm}`,
+    `votedFor ${votedFor === null ? 'null' : `n${votedFor}`}`,
+    `log ${formatLog(log)}`,
+    `commitIndex ${commitIndex}`,
+  ];
 }

@@ -2,9 +2,10 @@
  * Checks the learner's code in a worker, and stops it if it takes too much time or memory. The worker is a process: when a thread
  * runs out of memory in one large allocation, V8 ends the whole process.
  */
-import { spawn } from 'node:child_process';
+import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { packageFile } from '../../cluster/package-files.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -52,19 +53,7 @@ export async function runLab(
   { seed, signal, onProgress }: LabOptions,
 ): Promise<LabResult & { readonly files: readonly string[] }> {
   signal?.throwIfAborted();
-  const program = fileURLToPath(packageFile('#workers/lab'));
-  const worker = spawn(
-    process.execPath,
-    [
-      `--max-old-space-size=${HEAP_MIB_MAX}`,
-      '--max-semi-space-size=32',
-      '--stack-trace-limit=50',
-      program,
-      resolve(path),
-      String(seed),
-    ],
-    { stdio: ['ignore', 'pipe', 'pipe'] },
-  );
+  const worker = startWorker(path, seed);
   const files = new Set([resolve(path)]);
   let result: LabResult | undefined;
   let passed: LabResult['passed'] = [];
@@ -125,6 +114,22 @@ export async function runLab(
     ...(result ?? { seed, passed, notes: [], outcome: { kind: 'error', error } }),
     files: [...files],
   };
+}
+
+function startWorker(path: string, seed: number): ChildProcessByStdio<null, Readable, Readable> {
+  const program = fileURLToPath(packageFile('#workers/lab'));
+  return spawn(
+    process.execPath,
+    [
+      `--max-old-space-size=${HEAP_MIB_MAX}`,
+      '--max-semi-space-size=32',
+      '--stack-trace-limit=50',
+      program,
+      resolve(path),
+      String(seed),
+    ],
+    { stdio: ['ignore', 'pipe', 'pipe'] },
+  );
 }
 
 function explainExit(stderr: string): CodeError {

@@ -5,6 +5,7 @@ import { formatReport } from '../../../src/demo/lab/report.ts';
 import { measure } from '../../../src/demo/tui/text.ts';
 
 const FOLLOWER: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
+const receive = (id: number): StoryStep['input'] => ({ kind: 'message', id, isRepeated: false });
 
 /** Returns the three steps in which `node` is elected by n3. */
 function createElection(node: number, term: number): readonly [StoryStep, StoryStep, StoryStep] {
@@ -13,7 +14,6 @@ function createElection(node: number, term: number): readonly [StoryStep, StoryS
   const send = (id: number, from: number, to: number, type: string): StoryStep['sent'] => [
     { id, from, to, type, json: JSON.stringify({ type, term }) },
   ];
-  const receive = (id: number): StoryStep['input'] => ({ kind: 'message', id, isRepeated: false });
   const [request, response] = [2 * term, 2 * term + 1];
   const timer = { kind: 'timer', name: 'election' } as const;
   return [
