@@ -1,0 +1,114 @@
+/** Stage 4 crashes a node whenever it has sent a message that a restart would make it forget. Only a violation is a failure. */
+import { expect, test } from 'vitest';
+import { Adversary } from '../../../src/demo/lab/adversary.ts';
+import { loadProgram } from '../../../src/demo/lab/load-program.ts';
+import { PersistenceChecker } from '../../../src/demo/lab/persistence.ts';
+import { type FailedRun, playRun } from '../../../src/demo/lab/shrink.ts';
+import { World } from '../../../src/demo/lab/world.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { type Edit, withFixture } from './fixtures.ts';
+
+const FORGETS_CANDIDACY: Edit = ['new Set([this.io.id]); this.save();', 'new Set([this.io.id]);'];
+const FORGETS_STEP_DOWN: Edit = ['this.votedFor = null; this.save();', 'this.votedFor = null;'];
+const FORGETS_COMMAND: Edit = ['command }); this.save();', 'command });'];
+const SAVES_AFTER_EACH_REQUEST: Edit = [
+  'lastLogIndex, lastLogTerm });',
+  'lastLogIndex, lastLogTerm }); this.save();',
+];
+const RESTORE = 'Object.assign(this, saved);';
+
+/** Plays runs of stage 4 against the edited reference solution, until one fails. */
+function attack(
+  edits: readonly Edit[],
+  runCount: number,
+): Promise<{ run: FailedRun | undefined; note: string | undefined }> {
+  return withFixture({ name: 'edited', edits }, (path) => {
+    const program = loadProgram(path);
+    const persistence = new PersistenceChecker();
+    let run: FailedRun | undefined;
+    for (let number = 0; number < runCount && run === undefined; number++) {
+      const seed = String(number);
+      run = playRun({ program, stage: 4, size: 3, seed }, (world) => {
+        new Adversary(world, new Random(seed), persistence).attack(1 + (number % 6));
+        return undefined;
+      });
+    }
+    return { run, note: persistence.note?.text };
+  });
+}
+
+test.for<[string, readonly Edit[]]>([
+  ['its own vote', [FORGETS_CANDIDACY]],
+  ['its own vote and a later term', [FORGETS_CANDIDACY, FORGETS_STEP_DOWN]],
+  [
+    'a vote that it persists after the reply',
+    [
+      ['from; this.save();', 'from;'],
+      ['voteGranted });', 'voteGranted }); this.save();'],
+    ],
+  ],
+  ['a command that it appended as leader', [FORGETS_COMMAND]],
+  [
+    'its no-op entry',
+    [
+      [
+        "this.io.clearTimer('election');",
+        "this.io.clearTimer('election'); this.log.push({ term: this.currentTerm, command: null });",
+      ],
+    ],
+  ],
+  [
+    'entries that replaced others',
+    [
+      ['let index = m.prevLogIndex;', 'let index = m.prevLogIndex; const { length } = this.log;'],
+      ['m.entries.length > 0', 'this.log.length > length'],
+    ],
+  ],
+  [
+    'the term, which it takes from its log',
+    [[RESTORE, `${RESTORE} this.currentTerm = this.log.at(-1).term;`]],
+  ],
+  [
+    'its own vote, which it does not restore',
+    [[RESTORE, `${RESTORE} if (this.votedFor === io.id) this.votedFor = null;`]],
+  ],
+  ['everything at its second crash', [[RESTORE, `this.save(); ${RESTORE}`]]],
+])('a node that forgets %s breaks a property', async ([, edits]) => {
+  const { run } = await attack(edits, 400);
+  expect(run?.violation.property).toMatch(/Safety|Log Matching|Leader Completeness|Committed is stored/);
+  expect(run?.actions.map(({ move }) => move.kind)).toContain('restart');
+});
+
+test.for<[string, readonly Edit[], RegExp]>([
+  [
+    'a term in which it has neither voted nor stored an entry',
+    [FORGETS_STEP_DOWN],
+    /follower .* currentTerm/,
+  ],
+  // The dissertation recommends this in section 10.2.1.
+  [
+    'a command that it is still sending',
+    [['this.save(); this.broadcast();', 'this.broadcast(); this.save();']],
+    /leader .* log/,
+  ],
+])('a node that forgets %s only gets a note', async ([, edits, note]) => {
+  expect(await attack(edits, 40)).toEqual({ run: undefined, note: expect.stringMatching(note) });
+});
+
+test('a node that persists before it sends gets no note', async () => {
+  expect(await attack([], 40)).toEqual({ run: undefined, note: undefined });
+});
+
+test('a crash between two sends keeps the second message from being sent', () =>
+  withFixture({ name: 'edited', edits: [FORGETS_CANDIDACY, SAVES_AFTER_EACH_REQUEST] }, (path) => {
+    const world = new World(loadProgram(path), 3, 4);
+    world.start(new Random(1));
+    const timeout = world.take({ id: 0, node: 1, move: { kind: 'timer' }, dice: 0 }) ?? expect.unreachable();
+    expect(new PersistenceChecker().findLoss(world, timeout)).toMatchObject({
+      message: { to: 2 },
+      fields: ['currentTerm', 'votedFor'],
+    });
+    const restart = world.take({ id: 1, node: 1, move: { kind: 'restart', sendCount: 1 }, dice: 0 });
+    expect(restart).toMatchObject({ input: { isTorn: true }, state: { currentTerm: 0, votedFor: null } });
+    expect([world.sent, timeout.sent]).toMatchObject([[{ to: 2 }], [{ to: 2 }]]);
+  }));
