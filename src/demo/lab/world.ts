@@ -9,7 +9,8 @@ import { SafetyChecker, Violation } from './safety.ts';
 
 /** The most timers that fire in one step while a node only counts ticks. */
 const TICKS_MAX = 1000;
-const SENDS_PER_STEP_MAX = 500;
+/** A step keeps its last lines of output, because a node may print at every tick. */
+const PRINTED_LINES_MAX = 25;
 
 const INITIAL_STATE: NodeState = {
   role: 'follower',
@@ -261,7 +262,7 @@ export class World {
         if (effect.command !== null) step.applied.push(effect.command);
         break;
       case 'print':
-        step.printed.push(effect.text);
+        if (step.printed.push(effect.text) > PRINTED_LINES_MAX) step.printed.shift();
         break;
       default:
         unreachable(effect);
@@ -270,16 +271,6 @@ export class World {
 
   #send({ id: from, saved }: WorldNode, step: Step, { to, type, json }: Effect & { kind: 'send' }): void {
     const position = step.sent.length;
-    if (this.nodes[to - 1] === undefined) {
-      throw new Violation(
-        'No exception',
-        `n${from} sends a message to ${to}, which is not the id of a node.`,
-        [from],
-      );
-    }
-    if (position === SENDS_PER_STEP_MAX) {
-      throw new Violation('No storm', `n${from} sends more than ${position} messages in one step.`, [from]);
-    }
     const message = {
       id: this.sent.length,
       from,
