@@ -5,7 +5,7 @@ import { Adversary } from './adversary.ts';
 import { diagnose } from './diagnose.ts';
 import { findNotes } from './notes.ts';
 import { PersistenceChecker } from './persistence.ts';
-import type { Failure, LabResult, Program, Stage } from './protocol.ts';
+import type { Failure, LabResult, Program, SentMessage, Stage } from './protocol.ts';
 import { DEFINITIONS } from './safety.ts';
 import { type FailedRun, type Setup, playRun, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './world.ts';
@@ -49,19 +49,23 @@ function playNumberedRun(
   });
 }
 
-/** Shrinks runs and returns the shortest. A story of safety is preferred, because it points at the mistake more exactly. */
+/** A story of safety counts as shorter than one of liveness, because it points at the mistake more exactly. */
+function measure({ actions, calm }: FailedRun): number {
+  return actions.length + (calm !== undefined && actions.length > 0 ? 10 : 0);
+}
+
 function findShortest(runs: readonly FailedRun[]): FailedRun {
-  const measure = ({ actions, calm }: FailedRun): number =>
-    actions.length + (calm !== undefined && actions.length > 0 ? 10 : 0);
   return at(
     runs.map(shrink).toSorted((a, b) => measure(a) - measure(b)),
     0,
   );
 }
 
+function listSent({ sent }: Step): readonly SentMessage[] {
+  return sent.map(({ id, from, to, type, json }) => ({ id, from, to, type, json }));
+}
+
 function describeFailure({ world, violation, calm }: FailedRun): Failure {
-  const listSent = (step: Step): Failure['steps'][number]['sent'] =>
-    step.sent.map(({ id, from, to, type, json }) => ({ id, from, to, type, json }));
   const nowMs = world.steps.at(-1)?.atMs;
   return {
     stage: world.stage,

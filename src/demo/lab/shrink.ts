@@ -95,14 +95,13 @@ export function shrink(run: FailedRun): FailedRun {
 
   let replaysLeft = best.calm === undefined ? REPLAYS_MAX : CALM_REPLAYS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
-    replaysLeft -= 1;
-    tryRun(actions, best.calm);
+    if (replaysLeft-- > 0) tryRun(actions, best.calm);
   };
   for (let length = Infinity; best.actions.length < length;) {
     length = best.actions.length;
     // Long stretches are removed side by side, and short ones at every position.
     for (let count = length; count > 0; count = count > 6 ? Math.floor(count / 2) : count - 1) {
-      for (let start = best.actions.length - count; start >= 0 && replaysLeft > 0;) {
+      for (let start = best.actions.length - count; start >= 0;) {
         tryActions(best.actions.toSpliced(start, count));
         start = Math.min(start - (count > 6 ? count : 1), best.actions.length - count);
       }
@@ -110,7 +109,7 @@ export function shrink(run: FailedRun): FailedRun {
     if (best.actions.length < length || length > PAIRS_LENGTH_MAX) continue;
     // Two actions may only cancel each other, such as the timeouts of two rivals.
     for (let second = length - 1; second > 0; second--) {
-      for (let first = second - 1; first >= 0 && second < best.actions.length && replaysLeft > 0; first--) {
+      for (let first = second - 1; first >= 0 && second < best.actions.length; first--) {
         tryActions(best.actions.toSpliced(second, 1).toSpliced(first, 1));
       }
     }
