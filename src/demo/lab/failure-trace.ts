@@ -10,9 +10,10 @@ export const STEP_MS = 20;
 /** The picture has no room for more messages. */
 const PENDING_MAX = 40;
 
-/** Returns the position of the last frame, in steps. If steps were left out, the final state follows the last one. */
-export function findLastPosition({ steps, stepCount }: LinkedFailure): number {
-  return steps.length + Number(stepCount > steps.length);
+/** Returns the position of the last frame, in steps. The final state gets a position of its own if the last step does not show it. */
+export function findLastPosition({ steps, stepCount, end }: LinkedFailure): number {
+  const goesDownLater = steps.at(-1)?.atMs === undefined && end.some(({ isDown }) => isDown);
+  return steps.length + Number(stepCount > steps.length || goesDownLater);
 }
 
 /** Returns a frame for the start and for each step. A restart has one more before it, in which the node is down. */

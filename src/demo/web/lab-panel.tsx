@@ -106,7 +106,9 @@ function StepDetails({ failure, position, last }: LabPanelProps): ReactNode {
         <kbd aria-hidden="true">← →</kbd>
       </small>
       {position === 0 && <p>The nodes have run their constructors.</p>}
-      {position > steps.length && <p>{`Steps ${position} to ${stepCount} are left out.`}</p>}
+      {position > steps.length && stepCount > steps.length && (
+        <p>{`Steps ${position} to ${stepCount} are left out.`}</p>
+      )}
       {step !== undefined && <p>{describeInput(step, message)}</p>}
       {message !== undefined && <pre>{formatMessage(message).slice(message.type.length).trim()}</pre>}
       {changes.length > 0 && (

@@ -148,7 +148,7 @@ function createStory(failure: LinkedFailure, trace: Trace, position: number): St
   const isEnd = history.trace.length === trace.length;
   // A run that fails to make progress ends when its time is up, so its last step is not to blame.
   const isFailingStep =
-    position === failure.stepCount && (steps.at(-1)?.atMs === undefined || error !== undefined);
+    isEnd && position === steps.length && (steps.at(-1)?.atMs === undefined || error !== undefined);
   const causePosition = (cause?.step ?? Infinity) + 1;
   const appended = events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
   const entries = new Map(appended.map((entry) => [JSON.stringify(entry), entry]));
