@@ -3,11 +3,16 @@ import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { createFailureAddress } from '../../../src/demo/lab/failure-link.ts';
+import { writeFailurePage } from '../../../src/demo/lab/failure-page.ts';
+import { loadProgram } from '../../../src/demo/lab/load-program.ts';
+import { checkProgram } from '../../../src/demo/lab/search.ts';
 import { levelAddress } from '../../../src/demo/lessons/level-link.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { at, defined } from '../../../src/lib/assert.ts';
+import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { type Edit, withFixture } from '../lab/fixtures.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
@@ -66,13 +71,13 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(problems.splice(0)).toEqual([]);
   });
 
-  async function open(fragment: string, options: BrowserContextOptions = {}, script = ''): Promise<Page> {
+  async function open(target: string | URL, options: BrowserContextOptions = {}, script = ''): Promise<Page> {
     const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, ...options });
     page.on('pageerror', (error) => problems.push(String(error)));
     page.on('console', (message) => problems.push(message.text()));
     page.on('request', (request) => request.url().startsWith('file:') || problems.push(request.url()));
     await page.addInitScript(script);
-    await page.goto(`${PAGE.href}#${fragment}`);
+    await page.goto(target instanceof URL ? target.href : `${PAGE.href}#${target}`);
     await page.locator('.app[aria-busy=false]').waitFor();
     return page;
   }
@@ -168,6 +173,44 @@ describe('the page', NEEDS_CHROMIUM, () => {
       await click(page, 'Undo');
       await page.getByText(`Undone: ${move}`).waitFor();
     }
+  });
+
+  test('steps through a failure of the lab, and claims nothing about the learner’s node', async () => {
+    const edits: readonly Edit[] = [['&& isFree ', "&& !void console.log('<b>voting</b>') "]];
+    const [page, failure] = await withFixture({ name: 'votes twice', edits }, async (path) => {
+      const { outcome } = checkProgram(loadProgram(path), { seed: 1 });
+      assert(outcome.kind === 'failed', 'The node votes twice');
+      return [await open(new URL(await writeFailurePage(outcome.failure, path))), outcome.failure] as const;
+    });
+    const { steps, text, cause, reread, end } = failure;
+    await page.getByRole('heading', { name: 'Election Safety' }).waitFor();
+    for (const part of ['your own node', text, defined(cause, 'cause').text, ...reread])
+      expect(await page.textContent('.app')).toContain(part.replaceAll('`', ''));
+    await page.locator('.space-time .is-failure').waitFor();
+    await page.keyboard.press('v');
+    await expect.poll(() => page.locator('.server.is-leader').count()).toBe(2);
+
+    await page.keyboard.press('Home');
+    for (const [i, { printed, sent }] of steps.entries()) {
+      await page.keyboard.press('ArrowRight');
+      await page.getByText(`Step ${i + 1} of ${steps.length}`).waitFor();
+      expect((await page.innerText('.lab-step')).includes('<b>voting</b>')).toBe(printed.length > 0);
+      expect(await page.innerText('aside')).not.toMatch(/It (?:has|becomes|sends)|lastApplied/);
+      expect(await page.locator('.message').count()).toBeGreaterThanOrEqual(sent.length);
+    }
+    await page.keyboard.press('m');
+    await page.getByRole('region', { name: 'Selection' }).getByText('prevLogIndex').waitFor();
+    expect(await page.locator('.checks, .inspector-actions button').count()).toBe(0);
+
+    // A link may hold any numbers, and steps that refer to nothing.
+    const state = { ...at(end, 0).state, commitIndex: 1e300, currentTerm: -0.5 };
+    const odd = { ...at(steps, steps.length - 1), node: 9, state };
+    const address = await createFailureAddress({ ...failure, index: 1e300, start: [], steps: [odd] });
+    await page.goto(`${PAGE.href}#${address}`);
+    await click(page, 'Show cluster');
+    await page.getByText('n9 receives a message').waitFor();
+    await page.goto(`${PAGE.href}#${address.slice(0, -20)}`);
+    await page.getByRole('alert').getByText('incomplete').waitFor();
   });
 
   test('pauses when it is left alone, and then has no timer and no animation frame', async () => {
