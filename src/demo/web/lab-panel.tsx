@@ -1,5 +1,6 @@
 /** The text beside a run of the lab: what the lab has found, and what happens in the step that is shown. */
 import type { ReactNode } from 'react';
+import { unreachable } from '../../lib/assert.ts';
 import { listChanges } from '../lab/diagram.ts';
 import type { LinkedFailure } from '../lab/failure-link.ts';
 
@@ -140,6 +141,8 @@ function describeInput({ node, input }: StoryStep, message: SentMessage | undefi
       const what = message === undefined ? 'a message' : `${message.type} from n${message.from}`;
       return `n${node} receives ${what}${input.isRepeated ? ' again' : ''}.`;
     }
+    default:
+      return unreachable(input);
   }
 }
 
