@@ -70,15 +70,11 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
     };
     // The clock asks after every step whether it should stop.
     const runFor = stage.time.runFor.bind(stage.time);
-    vi.spyOn(stage.time, 'runFor').mockImplementation((ms, isDone, options) =>
-      runFor(
-        ms,
-        () => {
-          compare();
-          return isDone();
-        },
-        options,
-      ),
+    vi.spyOn(stage.time, 'runFor').mockImplementation((ms, isDone) =>
+      runFor(ms, () => {
+        compare();
+        return isDone();
+      }),
     );
     await playLevel(level, level.solution, stage);
     compare();
