@@ -5,9 +5,11 @@ import type { NodeState } from './protocol.ts';
 import { countCommonEntries, formatEntry, isSameEntry } from './safety.ts';
 import {
   type Detector,
+  type TracedStep,
   createFinding,
   formatLog,
   formatNodes,
+  hasEntry,
   isCampaign,
   isUpToDate,
   isVictory,
@@ -25,8 +27,9 @@ const PERSISTENT_FIELDS: readonly ((state: NodeState) => string)[] = [
 export const detectLostState: Detector = (step, trace) => {
   const { node, input, before, state } = step;
   if (input.kind !== 'restart' || step.position === undefined) return undefined;
-  if (state.role === 'leader')
+  if (state.role === 'leader') {
     return createFinding(step, `n${node} is a leader directly after its restart.`, RULES.persistent);
+  }
   const lost = PERSISTENT_FIELDS.filter((format) => format(before) !== format(state));
   const own = listEarlierSteps(trace, step).filter((earlier) => earlier.node === node);
   const change = own.findLast((earlier) =>
@@ -139,19 +142,10 @@ export const detectFalseVictory: Detector = (step, trace) => {
 /** A leader or candidate takes over a later term, and keeps its role. */
 export const detectKeptRole: Detector = (step) => {
   const { node, before, state, received } = step;
-  if (
-    received === undefined ||
-    state.currentTerm <= before.currentTerm ||
-    state.role === 'follower' ||
-    (isCampaign(step) && received.sender.currentTerm !== state.currentTerm)
-  )
-    return undefined;
-  if (received.purpose === 'other') return undefined;
-  return createFinding(
-    step,
-    `n${node} learns of term ${state.currentTerm} from n${received.from}, and is a ${state.role} afterwards.`,
-    RULES.higherTerm,
-  );
+  if (received === undefined || received.purpose === 'other') return undefined;
+  if (state.currentTerm <= before.currentTerm || state.role === 'follower') return undefined;
+  const text = `n${node} learns of term ${state.currentTerm} from n${received.from}, and is a ${state.role} afterwards.`;
+  return createFinding(step, text, RULES.higherTerm);
 };
 
 /** A node acts on entries from a leader whose term is not its own. */
@@ -198,6 +192,15 @@ export const detectWrongMerge: Detector = (step) => {
   ) {
     const text = `n${node} accepts a request with prevLogIndex ${previous}, although its log ${formatLog(before)} does not match the log ${formatLog(sender)} of n${from} there.`;
     return createFinding(step, text, RULES.consistency);
+  }
+  const [kept, offered] = [state.log[agreedCount], sender.log[agreedCount]];
+  if (isAccepted && offered !== undefined && agreedCount <= keptCount && hasEntry(received, offered)) {
+    const text = `n${node} accepts a request in which n${from} sends ${formatEntry(offered)} for index ${agreedCount + 1}, but afterwards its log is ${formatLog(state)}.`;
+    return createFinding(
+      step,
+      text,
+      kept !== undefined && agreedCount < keptCount ? RULES.conflict : RULES.append,
+    );
   }
   if (keptCount === state.log.length || agreedCount === state.log.length) return undefined;
   const text = `${change}, but the log of its leader n${from} is ${formatLog(sender)}.`;
@@ -259,28 +262,28 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
     return createFinding(
       received.origin,
       `n${peer} responds with matchIndex ${claimed}, but its log ${formatLog(received.sender)} matches the log ${formatLog(state)} of n${node} only up to index ${agreedCount}.`,
-      RULES.consistency,
-      RULES.replicate,
+      RULES.matchIndex,
     );
   }
   return undefined;
 };
 
+function isStaleResponse({ state, received }: TracedStep): boolean {
+  const request = received?.purpose === 'append response' ? received.origin.received : undefined;
+  return state.role === 'leader' && request !== undefined && request.sender.currentTerm < state.currentTerm;
+}
+
 /** A leader acts on the response to a request of an earlier term. */
 export const detectStaleResponse: Detector = (step) => {
   const { node, before, state, received } = step;
-  if (received?.purpose !== 'append response' || state.role !== 'leader') return undefined;
-  const term = received.origin.received?.sender.currentTerm ?? state.currentTerm;
-  const isChanged =
+  if (received === undefined || !isStaleResponse(step)) return undefined;
+  const { from } = received;
+  const isCounted =
     state.commitIndex > before.commitIndex ||
-    (state.matchIndex?.[received.from] ?? 0) > (before.matchIndex?.[received.from] ?? 0);
-  if (term >= state.currentTerm || !isChanged) return undefined;
-  return createFinding(
-    step,
-    `n${node} leads term ${state.currentTerm}, and counts the response of n${received.from} to a request of term ${term}.`,
-    RULES.staleMessage,
-    RULES.replicate,
-  );
+    (state.matchIndex?.[from] ?? 0) > (before.matchIndex?.[from] ?? 0);
+  if (!isCounted) return undefined;
+  const text = `n${node} leads term ${state.currentTerm}, and counts the response of n${from} to a request of an earlier term.`;
+  return createFinding(step, text, RULES.staleMessage, RULES.replicate);
 };
 
 /** A node commits an entry that is not known to be safe. */
@@ -314,7 +317,20 @@ export const detectWrongCommit: Detector = (step, trace) => {
   );
   const holders = new Set(having.map((each) => each.node));
   if (holders.size < trace.world.majority) {
+    const stale = listEarlierSteps(trace, step)
+      .concat(step)
+      .find(
+        (each) =>
+          each.node === node &&
+          each.state.currentTerm === state.currentTerm &&
+          isStaleResponse(each) &&
+          !holders.has(each.received?.from ?? node),
+      );
     const text = `n${node} commits ${formatEntry(entry)}, which has reached only ${holders.size} of ${trace.world.nodes.length} nodes (${formatNodes(holders)}).`;
+    if (stale !== undefined) {
+      const detail = `In this step it received the response of n${stale.received?.from} to a request of an earlier term.`;
+      return createFinding(stale, `${text} ${detail}`, RULES.staleMessage, RULES.replicate);
+    }
     return createFinding(
       step,
       text,

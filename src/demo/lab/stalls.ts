@@ -1,4 +1,5 @@
 /** Finds out why a cluster makes no progress in the calm, from what its nodes did there and from the timers that they set. */
+import { at } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
 import { LATENCY_MS } from './liveness.ts';
 import { measureTimeouts } from './probe.ts';
@@ -12,6 +13,7 @@ import {
   detect,
   formatLog,
   formatNodes,
+  hasEntry,
   isCampaign,
   isUpToDate,
   isVictory,
@@ -25,13 +27,15 @@ const countMsBetween = (first: TracedStep, second: TracedStep): number =>
   Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
 
 /** A node gets a request for its vote that it should grant, and does not. */
-const detectRefusedVote: Detector = (step) => {
+const detectRefusedVote: Detector = (step, trace) => {
   const { node, before, state, received } = step;
   if (received?.purpose !== 'vote request') return undefined;
   const { from, sender } = received;
   const term = sender.currentTerm;
   if (state.currentTerm > term || !isUpToDate(sender, before)) return undefined;
   if (state.currentTerm < term) {
+    // A node that has had a leader may rightly ignore candidates for a while (§6).
+    if (trace.messages.some(({ purpose }) => purpose === 'append request')) return undefined;
     return createFinding(
       step,
       `n${node} gets a request of term ${term} from n${from}, and stays in term ${state.currentTerm}.`,
@@ -119,33 +123,25 @@ function findMissingTimer(trace: Trace, nodes: readonly WorldNode[]): Finding | 
 
 /** The election timeouts leave no candidate the time to win. */
 function findBadTimeouts(trace: Trace): Finding | undefined {
-  const timeouts = measureTimeouts(trace.world.program);
-  const campaigns = listCalmSteps(trace).filter(isCampaign);
-  const last = campaigns.at(-1);
-  const own = campaigns.filter(({ node }) => node === last?.node);
-  const gaps = own.slice(1).map((step, i) => countMsBetween(own[i] ?? step, step));
-  if (timeouts === undefined || gaps.length < 3) return undefined;
-  const [shortestMs, longestMs] = [
-    gaps.reduce((a, b) => Math.min(a, b)),
-    gaps.reduce((a, b) => Math.max(a, b)),
-  ];
+  const campaigns = listCalmSteps(trace).filter(
+    ({ input, state, sent }) => input.kind === 'timer' && state.role === 'candidate' && sent.length > 0,
+  );
+  const own = campaigns.filter(({ node }) => node === campaigns.at(-1)?.node);
+  const gaps = own
+    .slice(1)
+    .map((step, i) => countMsBetween(at(own, i), step))
+    .toSorted((a, b) => a - b);
+  if (gaps.length < 3) return undefined;
+  const step = at(own, 1);
+  const longestMs = at(gaps, gaps.length - 1);
   if (longestMs <= 2 * LATENCY_MS) {
-    return createFinding(
-      own[1],
-      `n${last?.node} starts a new election after ${longestMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`,
-      RULES.heartbeat,
-      RULES.electionTimer,
-    );
+    const text = `n${step.node} starts a new election within ${longestMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`;
+    return createFinding(step, text, RULES.timing);
   }
-  const rival = campaigns.at(-2);
-  if (
-    longestMs - shortestMs > LATENCY_MS ||
-    rival === undefined ||
-    rival.state.currentTerm !== last?.state.currentTerm
-  )
-    return undefined;
-  const text = `${formatNodes([rival.node, last.node])} start their elections at the same moment, every ${longestMs} ms, and each votes for itself.`;
-  return createFinding(own[0], text, RULES.splitVote);
+  const rivals = campaigns.filter((other) => Math.abs(countMsBetween(other, step)) <= LATENCY_MS);
+  if (longestMs - at(gaps, 0) > LATENCY_MS || rivals.length < 2) return undefined;
+  const text = `${formatNodes(rivals.map(({ node }) => node))} start their elections together, every ${longestMs} ms, and split the vote each time.`;
+  return createFinding(step, text, RULES.splitVote);
 }
 
 /** The node with the best log could win, but does not campaign. */
@@ -301,28 +297,21 @@ export function explainLostCommand(trace: Trace, node: WorldNode): Finding | und
 function explainLag(leader: WorldNode, node: WorldNode, requests: readonly TracedStep[]): Finding {
   const agreedCount = countCommonEntries(leader.state.log, node.state.log);
   const logs = `The log ${formatLog(node.state)} of n${node.id} matches the log ${formatLog(leader.state)} of n${leader.id} up to index ${agreedCount}.`;
-  const missing = JSON.stringify(
-    leader.state.log.slice(agreedCount).find(({ command }) => command !== null)?.command,
-  );
   const offers = requests.filter(({ received }) => {
     const previous = readField(received, 'prevLogIndex');
     return (
-      received?.json.includes(missing) === true && (typeof previous !== 'number' || previous <= agreedCount)
+      hasEntry(received, leader.state.log[agreedCount]) &&
+      (typeof previous !== 'number' || previous <= agreedCount)
     );
   });
-  const offer = offers[0];
-  if (
-    (offer !== undefined && offer.received?.id !== undefined && offers.at(-1) === requests.at(-1)) ||
-    (offer !== undefined && readField(offer.sent[0], 'success') === true)
-  ) {
-    const rules =
-      readField(offer.sent[0], 'success') === false
-        ? [RULES.consistency, RULES.replicate]
-        : [RULES.conflict, RULES.append];
+  const offer = offers.at(-1);
+  if (offer !== undefined && offers.length > 2) {
+    const isRefused = readField(offer.sent[0], 'success') === false;
+    const text = `${logs} n${node.id} gets the entry that follows again and again, and does not store it.`;
     return createFinding(
       offer,
-      `${logs} n${node.id} gets the entries that follow, and does not store them.`,
-      ...rules,
+      text,
+      ...(isRefused ? [RULES.consistency, RULES.replicate] : [RULES.conflict, RULES.append]),
     );
   }
   const last = requests.at(-1)?.received;
@@ -334,24 +323,22 @@ function explainLag(leader: WorldNode, node: WorldNode, requests: readonly Trace
   return createFinding(last?.origin, `${logs} n${leader.id} ${detail}.`, RULES.replicate);
 }
 
-/** Explains a storm by the exchange that keeps it going. */
-export function explainStorm({ steps }: Trace): Finding | undefined {
-  const step = steps.findLast(
-    ({ sent, received }) => sent.length > 0 && received?.purpose.endsWith('request') !== true,
-  );
+/** Explains a storm by the kind of step that sends most of its requests. */
+export function explainStorm(trace: Trace): Finding | undefined {
+  const sending = listCalmSteps(trace).filter(({ sent }) => sent.length > 0);
+  const onTimer = sending.filter(({ received }) => received === undefined);
+  const onResponse = sending.filter(({ received }) => received?.purpose.endsWith('request') === false);
+  const step = (onResponse.length > onTimer.length ? onResponse : onTimer).at(-1);
   if (step === undefined) return undefined;
-  if (step.received === undefined)
-    return createFinding(
-      step,
-      `n${step.node} sends messages whenever this timer fires, and it fires very often.`,
-      RULES.heartbeat,
-    );
-  const text = `n${step.node} answers each response of n${step.received.from} with a new request at once, so the exchange never pauses.`;
-  if (readField(step.received, 'success') !== false) return createFinding(step, text, RULES.replicate);
-  return createFinding(
-    step,
-    `${text} n${step.received.from} keeps refusing these requests.`,
-    RULES.replicate,
-    RULES.consistency,
-  );
+  const { node, received } = step;
+  if (received === undefined) {
+    const text = `n${node} sends messages whenever this timer fires, and it fires very often.`;
+    return findBadTimeouts(trace) ?? createFinding(step, text, RULES.heartbeat);
+  }
+  const text = `n${node} answers each message of n${received.from} with a new one at once, so the exchange never pauses.`;
+  if (readField(received, 'success') !== false) return createFinding(step, text, RULES.replicate);
+  const request = received.origin.received;
+  const previous = readField(request, 'prevLogIndex');
+  const detail = `n${received.from} has the log ${formatLog(received.sender)}, and keeps refusing requests${previous === undefined ? '' : ` with prevLogIndex ${previous}`}.`;
+  return createFinding(step, `${text} ${detail}`, RULES.replicate, RULES.consistency);
 }

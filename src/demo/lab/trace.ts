@@ -2,7 +2,7 @@
  * A failing run, prepared for finding its cause. The purpose of a message is inferred from the step that sent it, so the names and
  * fields that a learner has chosen do not matter.
  */
-import type { NodeState } from './protocol.ts';
+import type { Entry, NodeState } from './protocol.ts';
 import { formatEntry } from './safety.ts';
 import type { Message, Step, World } from './world.ts';
 
@@ -117,6 +117,12 @@ export function readField(message: Message | undefined, name: string): number | 
   const body: unknown = JSON.parse(message?.json ?? 'null');
   const value: unknown = typeof body === 'object' && body !== null ? Reflect.get(body, name) : undefined;
   return typeof value === 'number' || typeof value === 'boolean' ? value : undefined;
+}
+
+/** Tells whether a message seems to carry an entry, because the entry's command occurs in it as a value. */
+export function hasEntry(message: Message | undefined, entry: Entry | undefined): boolean {
+  if (message === undefined || entry === undefined || entry.command === null) return false;
+  return [',', '}', ']'].some((end) => message.json.includes(JSON.stringify(entry.command) + end));
 }
 
 /** Tells whether the first log is at least as up-to-date as the second (§5.4.1). */
