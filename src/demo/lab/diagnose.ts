@@ -7,6 +7,7 @@ import {
   detectLostState,
   detectSecondVote,
   detectStaleResponse,
+  detectWrongArguments,
   detectWrongCommand,
   detectWrongCommit,
   detectWrongLeader,
@@ -46,6 +47,7 @@ const LOG_MISTAKES = [
   detectLostState,
   detectKeptRole,
   detectWrongCommand,
+  detectWrongArguments,
   detectWrongLeader,
   detectWrongMerge,
 ];
@@ -80,9 +82,12 @@ function findCause(trace: Trace, { property, nodes }: Violation): Finding | unde
         ...RULES_BY_PROPERTY[property],
       );
     case 'A leader is elected':
-      return explainNoLeader(
-        trace,
-        nodes.map((id) => world.node(id)),
+      return (
+        detect(trace, [detectWrongArguments]) ??
+        explainNoLeader(
+          trace,
+          nodes.map((id) => world.node(id)),
+        )
       );
     case 'A leader stays':
       return explainLostLeader(trace);

@@ -5,6 +5,7 @@ import type { NodeState } from './protocol.ts';
 import { countCommonEntries, formatEntry, isSameEntry } from './safety.ts';
 import {
   type Detector,
+  type Finding,
   type TracedStep,
   createFinding,
   formatLog,
@@ -88,6 +89,32 @@ export const detectSecondVote: Detector = (step, trace) => {
     `n${node} grants n${received.from} its vote, but its votedFor is not n${received.from}.`,
     RULES.vote,
     RULES.votedFor,
+  );
+};
+
+/** A request misstates the log of its sender, and so misleads a receiver that is correct. Indexes may count from 0 or from 1. */
+export const detectWrongArguments: Detector = ({ received }) => {
+  if (received === undefined) return undefined;
+  const { from, sender, purpose } = received;
+  const { log, commitIndex } = sender;
+  const check = (rule: string, name: string, isPossible: (value: number) => boolean): Finding | undefined => {
+    const value = readField(received, name);
+    if (typeof value !== 'number' || isPossible(value)) return undefined;
+    const text = `n${from} has the log ${formatLog(sender)} and commitIndex ${commitIndex}, and sends a request with ${name} ${value}.`;
+    return createFinding(received.origin, text, rule);
+  };
+  if (purpose === 'vote request') {
+    return (
+      check(RULES.voteArguments, 'lastLogTerm', (term) => Math.max(term, 0) === (log.at(-1)?.term ?? 0)) ??
+      check(RULES.voteArguments, 'lastLogIndex', (index) => index === log.length || index === log.length - 1)
+    );
+  }
+  const previous = readField(received, 'prevLogIndex');
+  if (purpose !== 'append request' || typeof previous !== 'number') return undefined;
+  const terms = [log[previous - 1], log[previous]].map((entry) => entry?.term ?? 0);
+  return (
+    check(RULES.appendArguments, 'prevLogTerm', (term) => terms.includes(Math.max(term, 0))) ??
+    check(RULES.appendArguments, 'leaderCommit', (index) => index <= commitIndex)
   );
 };
 

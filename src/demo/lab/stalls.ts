@@ -133,9 +133,9 @@ function findBadTimeouts(trace: Trace): Finding | undefined {
     .toSorted((a, b) => a - b);
   if (gaps.length < 3) return undefined;
   const step = at(own, 1);
-  const longestMs = at(gaps, gaps.length - 1);
-  if (longestMs <= 2 * LATENCY_MS) {
-    const text = `n${step.node} starts a new election within ${longestMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`;
+  const [medianMs, longestMs] = [at(gaps, gaps.length >> 1), at(gaps, gaps.length - 1)];
+  if (medianMs <= 2 * LATENCY_MS) {
+    const text = `n${step.node} starts a new election after about ${medianMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`;
     return createFinding(step, text, RULES.timing);
   }
   const rivals = campaigns.filter((other) => Math.abs(countMsBetween(other, step)) <= LATENCY_MS);

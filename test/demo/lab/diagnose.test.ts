@@ -1,0 +1,90 @@
+/** The causes of stalled elections, and the notes. `diagnose.long.test.ts` has the causes that take later stages to find. */
+import { expect, test } from 'vitest';
+import { RULES } from '../../../src/demo/lab/figure2.ts';
+import { checkLiveness } from '../../../src/demo/lab/liveness.ts';
+import { loadProgram } from '../../../src/demo/lab/load-program.ts';
+import { findNotes } from '../../../src/demo/lab/notes.ts';
+import { World } from '../../../src/demo/lab/world.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { type Edit, SOLUTIONS, withFixture } from './fixtures.ts';
+import { checkFixture } from './verdicts.ts';
+
+const TIMEOUT = '150 + 150 * this.io.random()';
+const FOLLOW = "this.role = 'follower'; this.resetTimer();";
+const RESET_ON_REFUSAL: Edit = [
+  'if (voteGranted) {',
+  "if (this.role !== 'leader') this.resetTimer(); if (voteGranted) {",
+];
+
+test.for<[string, Edit, RegExp, string]>([
+  ['no timer', ['saved); this.resetTimer();', 'saved);'], /without a running timer/, RULES.electionTimer],
+  [
+    'an equal log is refused',
+    ['m.lastLogIndex >=', 'm.lastLogIndex >'],
+    /as up-to-date as its own/,
+    RULES.upToDate,
+  ],
+  ['a vote is never reset', ['this.votedFor = null;', ''], /a vote of an earlier term/, RULES.votedFor],
+  [
+    'the majority is too large',
+    ['+ 1) / 2', '+ 1) / 2 + 2'],
+    /2 of 3 nodes .* stays a candidate/,
+    RULES.majority,
+  ],
+  ['the timeout is fixed', [TIMEOUT, '200'], /together, every 200 ms/, RULES.splitVote],
+  ['the timeout is too short', [TIMEOUT, '2 + 3 * this.io.random()'], /take 10 ms/, RULES.timing],
+  ['heartbeats end', ["this.io.setTimer('heartbeat', 50);", ''], /sends n\d nothing for/, RULES.heartbeat],
+  ['heartbeats reset no timer', [FOLLOW, "this.role = 'follower';"], /did not postpone/, RULES.electionTimer],
+])('names the cause if %s', async ([, edit, text, rule]) => {
+  expect((await checkFixture({ name: '', edits: [edit] }, 1)).outcome).toMatchObject({
+    failure: { stage: 1, cause: { text: expect.stringMatching(text) }, reread: [rule] },
+  });
+});
+
+test('waits longer for a node with slow timers', async () => {
+  await withFixture(
+    {
+      name: '',
+      edits: [
+        [TIMEOUT, '16_000 + 4000 * this.io.random()'],
+        ["'heartbeat', 50", "'heartbeat', 2000"],
+      ],
+    },
+    (path) => {
+      const world = new World(loadProgram(path), 3, 3);
+      world.start(new Random(1));
+      checkLiveness(world, { seed: 1, down: [] });
+      expect(world.nodes.map(({ appliedCount }) => appliedCount)).toEqual([1, 1, 1]);
+    },
+  );
+});
+
+test.for<[RegExp, string, Edit]>([
+  [/when it refuses a vote/, 'reference.ts', RESET_ON_REFUSAL],
+  [
+    /learns of a later term/,
+    'reference.ts',
+    ["if (this.role === 'leader') this.resetTimer();", 'this.resetTimer();'],
+  ],
+  [/when it grants a vote/, 'reference.ts', ['from; this.save(); this.resetTimer();', 'from; this.save();']],
+  [
+    /response from a later term/,
+    'reference.ts',
+    ['(m.term > this.currentTerm)', "(m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
+  ],
+  [
+    /when it grants a vote/,
+    'zero-based.ts',
+    ['this.votedFor = from; this.elapsed = 0;', 'this.votedFor = from;'],
+  ],
+])('notes %s in %s', async ([text, file, edit]) => {
+  const notes = await withFixture({ name: '', file, edits: [edit] }, (path) => findNotes(loadProgram(path)));
+  expect(notes.map((note) => note.text)).toEqual([expect.stringMatching(text)]);
+});
+
+test.for(SOLUTIONS.filter(({ name }) => ['reference', 'ticking', 'batching', 'zero-based'].includes(name)))(
+  'has no note on the solution $name',
+  async (solution) => {
+    expect(await withFixture(solution, (path) => findNotes(loadProgram(path)))).toEqual([]);
+  },
+);
