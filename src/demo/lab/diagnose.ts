@@ -90,7 +90,7 @@ function findCause(trace: Trace, { property, nodes }: Violation): Finding | unde
         )
       );
     case 'A leader stays':
-      return explainLostLeader(trace);
+      return detect(trace, [detectWrongArguments]) ?? explainLostLeader(trace);
     case 'Commands arrive':
     case 'Commands are applied':
       return detect(trace, MATCH_MISTAKES) ?? explainLostCommand(trace, world.node(at(nodes, 0)));

@@ -92,7 +92,7 @@ export const detectSecondVote: Detector = (step, trace) => {
   );
 };
 
-/** A request misstates the log of its sender, and so misleads a receiver that is correct. Indexes may count from 0 or from 1. */
+/** A request misstates the log or the role of its sender, and so misleads a receiver that is correct. Indexes may count from 0 or from 1. */
 export const detectWrongArguments: Detector = ({ received }) => {
   if (received === undefined) return undefined;
   const { from, sender, purpose } = received;
@@ -110,7 +110,15 @@ export const detectWrongArguments: Detector = ({ received }) => {
     );
   }
   const previous = readField(received, 'prevLogIndex');
-  if (purpose !== 'append request' || typeof previous !== 'number') return undefined;
+  if (typeof previous !== 'number') return undefined;
+  if (sender.role !== 'leader' && received.origin.input.kind === 'timer') {
+    return createFinding(
+      received.origin,
+      `n${from} is a ${sender.role}, and sends AppendEntries in term ${sender.currentTerm}.`,
+      RULES.heartbeat,
+    );
+  }
+  if (purpose !== 'append request') return undefined;
   const terms = [log[previous - 1], log[previous]].map((entry) => entry?.term ?? 0);
   return (
     check(RULES.appendArguments, 'prevLogTerm', (term) => terms.includes(Math.max(term, 0))) ??

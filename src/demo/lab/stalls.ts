@@ -26,6 +26,11 @@ const listCalmSteps = ({ steps }: Trace): TracedStep[] => steps.filter(({ atMs }
 const countMsBetween = (first: TracedStep, second: TracedStep): number =>
   Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
 
+/** Tells whether a timeout made a node turn to its peers. With pre-vote, the node is not yet a candidate then. */
+function isBid({ input, state, sent }: TracedStep): boolean {
+  return input.kind === 'timer' && state.role !== 'leader' && sent.length > 1;
+}
+
 /** A node gets a request for its vote that it should grant, and does not. */
 const detectRefusedVote: Detector = (step, trace) => {
   const { node, before, state, received } = step;
@@ -123,9 +128,7 @@ function findMissingTimer(trace: Trace, nodes: readonly WorldNode[]): Finding | 
 
 /** The election timeouts leave no candidate the time to win. */
 function findBadTimeouts(trace: Trace): Finding | undefined {
-  const campaigns = listCalmSteps(trace).filter(
-    ({ input, state, sent }) => input.kind === 'timer' && state.role === 'candidate' && sent.length > 0,
-  );
+  const campaigns = listCalmSteps(trace).filter(isBid);
   const own = campaigns.filter(({ node }) => node === campaigns.at(-1)?.node);
   const gaps = own
     .slice(1)
@@ -149,12 +152,7 @@ function findIdleNode(trace: Trace, running: readonly WorldNode[]): Finding | un
   const calm = listCalmSteps(trace);
   const best = running.find((node) => running.every((peer) => isUpToDate(node.state, peer.state)));
   const own = calm.slice(calm.length >> 1).filter(({ node }) => node === best?.id);
-  if (
-    best === undefined ||
-    best.state.role === 'leader' ||
-    own.some(({ input, sent }) => input.kind === 'timer' && sent.length > 0)
-  )
-    return undefined;
+  if (best === undefined || best.state.role === 'leader' || own.some(isBid)) return undefined;
   const refusal = calm.find(
     ({ node, state, received }) =>
       node === best.id && received?.purpose === 'vote request' && state.votedFor !== received.from,
@@ -175,6 +173,27 @@ function findIdleNode(trace: Trace, running: readonly WorldNode[]): Finding | un
   return createFinding(timeout, text, RULES.electionTimer, RULES.campaign);
 }
 
+/** Describes the first attempt at an election, if nothing more exact is known. */
+function findFruitlessBid(trace: Trace): Finding | undefined {
+  const calm = listCalmSteps(trace);
+  const bid = calm.find(isBid);
+  if (bid === undefined) return undefined;
+  const answers = calm.filter(
+    ({ node, received }) => node === bid.node && received?.origin.received?.origin === bid,
+  );
+  const last = answers.at(-1);
+  const outcome =
+    last === undefined
+      ? 'None of them responds'
+      : `After ${answers.length} responses it is a ${last.state.role} in term ${last.state.currentTerm}`;
+  const text = `n${bid.node} times out and turns to its peers. ${outcome}, and later attempts fail too.`;
+  return createFinding(
+    bid,
+    text,
+    ...(last === undefined ? [RULES.respond, RULES.vote] : [RULES.vote, RULES.majority]),
+  );
+}
+
 /** A node starts an election although a leader of its term is running. */
 const detectNeedlessElection: Detector = (step, trace) => {
   const { node, input, before, state } = step;
@@ -187,7 +206,7 @@ const detectNeedlessElection: Detector = (step, trace) => {
       input.kind === 'timer' ? RULES.electionTimer : RULES.higherTerm,
     );
   }
-  if (input.kind !== 'timer' || state.role !== 'candidate' || step.sent.length === 0) return undefined;
+  if (input.kind !== 'timer' || !isBid(step)) return undefined;
   const earlier = listEarlierSteps(trace, step).filter(({ atMs }) => atMs !== undefined);
   const victory = earlier.findLast(
     (each) => isVictory(each) && each.state.currentTerm === before.currentTerm,
@@ -243,7 +262,8 @@ export function explainNoLeader(trace: Trace, running: readonly WorldNode[]): Fi
     findMissingTimer(trace, running) ??
     explainLostLeader(trace) ??
     findBadTimeouts(trace) ??
-    findIdleNode(trace, running)
+    findIdleNode(trace, running) ??
+    findFruitlessBid(trace)
   );
 }
 

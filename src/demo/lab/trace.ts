@@ -41,6 +41,7 @@ export interface Finding {
 /** Looks at one step for one kind of mistake. */
 export type Detector = (step: TracedStep, trace: Trace) => Finding | undefined;
 
+/** Creates a finding. Without a step, it concerns the run as a whole. */
 export function createFinding(step: TracedStep | undefined, text: string, ...reread: string[]): Finding {
   return { step, text, reread };
 }

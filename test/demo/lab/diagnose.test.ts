@@ -1,13 +1,14 @@
 /** The causes of stalled elections, and the notes. `diagnose.long.test.ts` has the causes that take later stages to find. */
 import { expect, test } from 'vitest';
+import { diagnose } from '../../../src/demo/lab/diagnose.ts';
 import { RULES } from '../../../src/demo/lab/figure2.ts';
 import { checkLiveness } from '../../../src/demo/lab/liveness.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { findNotes } from '../../../src/demo/lab/notes.ts';
+import { Violation } from '../../../src/demo/lab/safety.ts';
 import { World } from '../../../src/demo/lab/world.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Edit, SOLUTIONS, withFixture } from './fixtures.ts';
-import { checkFixture } from './verdicts.ts';
 
 const TIMEOUT = '150 + 150 * this.io.random()';
 const FOLLOW = "this.role = 'follower'; this.resetTimer();";
@@ -15,6 +16,12 @@ const RESET_ON_REFUSAL: Edit = [
   'if (voteGranted) {',
   "if (this.role !== 'leader') this.resetTimer(); if (voteGranted) {",
 ];
+
+function createWorld(path: string): World {
+  const world = new World(loadProgram(path), 3, 3);
+  world.start(new Random(1));
+  return world;
+}
 
 test.for<[string, Edit, RegExp, string]>([
   ['no timer', ['saved); this.resetTimer();', 'saved);'], /without a running timer/, RULES.electionTimer],
@@ -36,9 +43,19 @@ test.for<[string, Edit, RegExp, string]>([
   ['heartbeats end', ["this.io.setTimer('heartbeat', 50);", ''], /sends n\d nothing for/, RULES.heartbeat],
   ['heartbeats reset no timer', [FOLLOW, "this.role = 'follower';"], /did not postpone/, RULES.electionTimer],
 ])('names the cause if %s', async ([, edit, text, rule]) => {
-  expect((await checkFixture({ name: '', edits: [edit] }, 1)).outcome).toMatchObject({
-    failure: { stage: 1, cause: { text: expect.stringMatching(text) }, reread: [rule] },
+  const diagnosis = await withFixture({ name: '', edits: [edit] }, (path) => {
+    const world = createWorld(path);
+    // The calm begins with a split vote, so that every node has voted and a second election is needed.
+    for (const { id } of world.nodes) world.take({ id, node: id, move: { kind: 'timer' }, dice: id / 4 });
+    try {
+      checkLiveness(world, { seed: 1, down: [] });
+    } catch (error) {
+      if (error instanceof Violation) return diagnose(world, error);
+      throw error;
+    }
+    return undefined;
   });
+  expect(diagnosis).toMatchObject({ cause: { text: expect.stringMatching(text) }, reread: [rule] });
 });
 
 test('waits longer for a node with slow timers', async () => {
@@ -51,8 +68,7 @@ test('waits longer for a node with slow timers', async () => {
       ],
     },
     (path) => {
-      const world = new World(loadProgram(path), 3, 3);
-      world.start(new Random(1));
+      const world = createWorld(path);
       checkLiveness(world, { seed: 1, down: [] });
       expect(world.nodes.map(({ appliedCount }) => appliedCount)).toEqual([1, 1, 1]);
     },
