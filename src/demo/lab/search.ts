@@ -134,8 +134,10 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };
       }
-      // A departure is only known to be harmless once the elections of stage 1 have held.
-      const notes = passed.length > 0 ? findNotes(program) : [];
+      // A departure is only known to be harmless once the elections of stage 1 have held, and if the failure is not about its rule.
+      const notes = (passed.length > 0 ? findNotes(program) : []).filter(
+        ({ reread }) => !failure.reread.includes(reread),
+      );
       return { seed, passed, notes, outcome: { kind: 'failed', failure } };
     }
     passed.push({ stage, runs, faults: stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS });
