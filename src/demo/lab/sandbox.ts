@@ -83,8 +83,11 @@ export class Sandbox {
       globals[name] = new Proxy(Object, {
         apply: () => refuse(name),
         construct: () => refuse(name),
-        // People guard their debug output with an environment variable.
-        get: (_, key) => (name === 'process' && key === 'env' ? {} : refuse(`${name}.${String(key)}`)),
+        get(_, key) {
+          // People guard their debug output with an environment variable, and test for dates when they copy values.
+          if (name === 'process' && key === 'env') return {};
+          return key === Symbol.hasInstance ? () => false : refuse(`${name}.${String(key)}`);
+        },
       });
     }
     return globals;

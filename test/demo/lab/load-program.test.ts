@@ -49,6 +49,7 @@ describe('loading', () => {
     ['enums', 'const enum Term { Six = 6, Seven }', 'Term.Seven'],
     ['a shebang and a byte order mark', '\ufeff#!/usr/bin/env node', '7'],
     ['variables named like globals', 'const process = 3, Date = 4;', 'process + Date'],
+    ['tests for dates', '', '({}) instanceof Date ? 0 : 7'],
     ['debug switches', 'const isDebug = process.env.DEBUG;', 'isDebug ? 0 : 7'],
     [
       'keywords in texts and fields',
