@@ -363,7 +363,7 @@ export const detectWrongCommit: Detector = (step, trace) => {
       );
     const text = `n${node} commits ${formatEntry(entry)}, which has reached only ${holders.size} of ${trace.world.nodes.length} nodes (${formatNodes(holders)}).`;
     if (stale !== undefined) {
-      const detail = `In this step it received the response of n${stale.received?.from} to a request of an earlier term.`;
+      const detail = `Before that, in this step, it received the response of n${stale.received?.from} to a request of an earlier term.`;
       return createFinding(stale, `${text} ${detail}`, RULES.staleMessage, RULES.replicate);
     }
     return createFinding(
