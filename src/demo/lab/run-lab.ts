@@ -13,9 +13,9 @@ import { clip } from './code-error.ts';
 import type { CodeError, LabResult } from './protocol.ts';
 import type { Progress, WorkerReport } from './worker.ts';
 
-const HEAP_MIB_MAX = 512;
-/** The limit of all memory of the worker. Buffers are not on the heap. */
-const MEMORY_BYTES_MAX = 1 << 30;
+const HEAP_MIB_MAX = 256;
+/** The limit of all memory of the worker, buffers included. A growing array reaches it before the longest array that V8 allows. */
+const MEMORY_BYTES_MAX = 512 << 20;
 const EVENT_SECONDS_MAX = 5;
 const TOTAL_SECONDS_MAX = 300;
 const STDERR_CHARACTERS_MAX = 10_000;
