@@ -126,9 +126,13 @@ describe('readLevel()', () => {
   });
 });
 
+/** Returns the sections and figures that a text cites. */
+function findSections(text = ''): readonly string[] {
+  return text.match(/(?:thesis )?§[\d.]*\d|Figure \d+/g) ?? [];
+}
+
 test('the handout lists every level with its number, its sections of the paper, a question and an answer', () => {
   const handout = readFileSync(new URL('../../../src/demo/lessons/HANDOUT.md', import.meta.url), 'utf8');
-  const findSections = (text = '') => text.match(/(?:thesis )?§[\d.]*\d|Figure \d+/g);
   const items = handout.replaceAll(/\n +/g, ' ').match(/^\d+\. .*/gm) ?? [];
   const listed = items.map((item) => {
     const [, heading, source] = /^(\d+\. \*\*.+?\*\*) \((.+?)\)\. _.+?\?_ \S/.exec(item) ?? [];
