@@ -105,4 +105,26 @@ export const SURVIVORS: readonly Explanation[] = [
       'onAppendEntriesReply: delete this.nextIndex[from] = this.matchIndex[from] + 1;',
     ],
   },
+  {
+    verdict: 'safe and live',
+    reason: 'The placeholder is the same on all nodes. An entry of term 1 is more up-to-date by its index.',
+    mutants: ['log: log: Entry[] = [{ term: «1», command: null }];'],
+  },
+  {
+    verdict: 'safe and live',
+    reason: 'Any commitIndex below 1 says that nothing is committed.',
+    mutants: ['commitIndex: commitIndex = «-1»;'],
+  },
+  {
+    verdict: 'safe and live',
+    reason:
+      'The term is saved with the first vote or entry. Until then the node has promised nothing that a commitment rests on. It gets a note.',
+    mutants: ['stepDown: delete this.save();'],
+  },
+  {
+    verdict: 'safe and live',
+    reason:
+      'The candidate follows the leader in all but name, and cannot win the term any more. It gets a note.',
+    mutants: ["onAppendEntries: delete this.role = 'follower';"],
+  },
 ];
