@@ -1,5 +1,6 @@
 /** Detectors for the steps at which a node breaks a rule that safety depends on. The violation often shows much later, and elsewhere. */
 import { at } from '../../lib/assert.ts';
+import { clip } from './code-error.ts';
 import { RULES } from './figure2.ts';
 import type { NodeState } from './protocol.ts';
 import { countCommonEntries, formatEntry, isSameEntry } from './safety.ts';
@@ -40,14 +41,15 @@ export const detectLostState: Detector = (step, trace) => {
     return undefined;
   const [had, has] = [before, state].map((each) => lost.map((format) => format(each)).join(', '));
   const kinds = change.effects.map(({ kind }) => kind);
-  let detail = 'What it persisted in this step, or what its constructor made of that, lacks the change.';
+  const write = own.findLast(({ effects }) => effects.some(({ kind }) => kind === 'persist'));
+  const saved = clip(write?.effects.findLast((effect) => effect.kind === 'persist')?.json ?? '');
+  const text = `n${node} sent messages with ${had} in memory, but restarted with ${has}.`;
+  if (write?.input.kind === 'restart' && own.indexOf(write) > own.indexOf(change))
+    return createFinding(write, `${text} In this step its constructor persisted ${saved}.`, RULES.persistent);
+  let detail = `Its constructor got what it had last persisted: ${saved}.`;
   if (!kinds.includes('persist')) detail = 'It did not call persist() in this step.';
   else if (input.isTorn) detail = 'The crash came between its send() and a later persist().';
-  return createFinding(
-    change,
-    `n${node} sent messages with ${had} in memory, but restarted with ${has}. ${detail}`,
-    RULES.persistent,
-  );
+  return createFinding(change, `${text} ${detail}`, RULES.persistent);
 };
 
 /** A node changes its vote within a term, or does not record it. */
@@ -259,8 +261,26 @@ export const detectWrongMerge: Detector = (step) => {
 /** A leader appends a command with another term than its own, or changes its log in another way. */
 export const detectWrongCommand: Detector = (step) => {
   const { node, input, before, state } = step;
-  if (input.kind !== 'command') return undefined;
   const isAppended = countCommonEntries(before.log, state.log) === before.log.length;
+  if (
+    !isAppended &&
+    before.role === 'leader' &&
+    state.role === 'leader' &&
+    input.kind !== 'command' &&
+    step.received?.purpose !== 'append request'
+  ) {
+    const text = `The log of n${node} goes from ${formatLog(before)} to ${formatLog(state)}, although no other leader asks for that. Look for a call that changes the array where it should only read it.`;
+    return createFinding(step, text, RULES.replicate);
+  }
+  if (input.kind !== 'command') return undefined;
+  const entry = { term: state.currentTerm, command: input.command };
+  if (
+    step.sent.some((message) => hasEntry(message, entry)) &&
+    !state.log.some(({ command }) => command === input.command)
+  ) {
+    const text = `n${node} sends ${input.command} to its peers, but afterwards its own log is ${formatLog(state)}.`;
+    return createFinding(step, text, RULES.command, RULES.replicate);
+  }
   if (isAppended && state.log.slice(before.log.length).every(({ term }) => term === state.currentTerm))
     return undefined;
   return createFinding(

@@ -28,7 +28,8 @@ const OUT_OF_MEMORY: CodeError = {
 const STUCK: CodeError = {
   kind: 'limit',
   message: `The node has not finished one event after ${EVENT_SECONDS_MAX} seconds.`,
-  remedy: 'Look for a loop or a recursion that does not end.',
+  remedy:
+    'Look for a loop or a recursion that does not end. If there is none, the machine may be overloaded.',
 };
 const TOO_SLOW: CodeError = {
   kind: 'limit',

@@ -230,7 +230,14 @@ const detectNeedlessElection: Detector = (step, trace) => {
     return createFinding(heard, text, RULES.electionTimer);
   }
   const text = `After this step, n${leader} sends n${node} nothing for ${silenceMs} ms, and n${node} starts an election.`;
-  return createFinding(heard.received?.origin, text, RULES.heartbeat);
+  const idle = earlier
+    .slice(earlier.indexOf(heard))
+    .find((each) => each.node === leader && each.input.kind === 'timer' && each.sent.length === 0);
+  const detail =
+    idle?.input.kind === 'timer'
+      ? ` Meanwhile the timer "${idle.input.name}" of n${leader} fires, and sends nothing.`
+      : '';
+  return createFinding(heard.received?.origin, text + detail, RULES.heartbeat);
 };
 
 /** A candidate hears from the leader of its term, and goes on. */
@@ -310,7 +317,8 @@ export function explainLostCommand(trace: Trace, node: WorldNode): Finding | und
   }
   const commit = later.find((step) => step.node === node.id && step.state.commitIndex >= index);
   const text = `n${node.id} has commitIndex ${node.state.commitIndex}, but has applied ${node.appliedCount} commands since it started.`;
-  return createFinding(commit, text, RULES.apply);
+  const hasNull = commit?.effects.some((effect) => effect.kind === 'apply' && effect.command === null);
+  return createFinding(commit, hasNull ? `${text} In this step it calls io.apply(null).` : text, RULES.apply);
 }
 
 /** Explains why the requests of a leader do not bring the log of a follower up to date. */

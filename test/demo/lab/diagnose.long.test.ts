@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { RULES } from '../../../src/demo/lab/figure2.ts';
 import { BUGS } from './bugs.ts';
+import type { Edit } from './fixtures.ts';
 import { checkFixture } from './verdicts.ts';
 
 test.for([
@@ -18,4 +19,31 @@ test.for([
   const { cause, steps, reread } = outcome.kind === 'failed' ? outcome.failure : expect.unreachable();
   expect(reread).toEqual([rule]);
   expect(steps[cause?.step ?? -1]).toMatchObject({ node: cause?.node, input: { kind }, state: { role } });
+});
+
+test.for<[string, Edit, RegExp]>([
+  [
+    'a leader splices its log',
+    ['log.slice(prevLogIndex + 1)', 'log.splice(prevLogIndex + 1)'],
+    /afterwards its own log is/,
+  ],
+  ['the placeholder is applied', ['++this.lastApplied', 'this.lastApplied++'], /io\.apply\(null\)/],
+  [
+    'the heartbeat timer does nothing',
+    ["'heartbeat') this.broadcast();", "'heartbeat') return;"],
+    /"heartbeat" of n\d fires, and sends nothing/,
+  ],
+  [
+    'the vote is not restored',
+    ['Object.assign(this, saved);', 'Object.assign(this, saved, { votedFor: null });'],
+    /constructor got .*"votedFor":\d/,
+  ],
+  [
+    'the constructor persists first',
+    ['Object.assign(this, saved);', 'this.save(); Object.assign(this, saved);'],
+    /its constructor persisted/,
+  ],
+])('says what it saw if %s', async ([name, edit, text]) => {
+  const { outcome } = await checkFixture({ name, edits: [edit] }, 1);
+  expect(outcome).toMatchObject({ failure: { cause: { text: expect.stringMatching(text) } } });
 });
