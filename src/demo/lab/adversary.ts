@@ -86,6 +86,24 @@ export class Adversary {
     return { seed: this.#random.uint32(), down };
   }
 
+  /**
+   * Plans a calm in which only two nodes run, if one has the later last term and the other the longer log. They elect a leader
+   * only if they compare logs as in §5.4.1, and other calms rarely leave such a pair alone.
+   */
+  planCalmOfUnlikeLogs(): CalmPlan | undefined {
+    const { nodes, majority, stage } = this.#world;
+    if (majority > 2 || stage !== 2) return undefined;
+    for (const newer of nodes) {
+      const longer = nodes.find(
+        (node) => compareLogs(newer, node) > 0 && node.state.log.length > newer.state.log.length,
+      );
+      if (longer === undefined) continue;
+      const down = nodes.filter((node) => node !== newer && node !== longer).map(({ id }) => id);
+      return { seed: this.#random.uint32(), down };
+    }
+    return undefined;
+  }
+
   #reign(leader: WorldNode, isStarved: boolean): void {
     const random = this.#random;
     const { nodes, stage, majority } = this.#world;

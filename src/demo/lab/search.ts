@@ -45,7 +45,7 @@ function playNumberedRun(
     if (number === 0) return { seed: random.uint32(), down: [] };
     const adversary = new Adversary(world, random, persistence);
     adversary.attack(1 + (number % REIGNS_MAX));
-    return number % CALM_INTERVAL === 0 ? adversary.planCalm() : undefined;
+    return number % CALM_INTERVAL === 0 ? adversary.planCalm() : adversary.planCalmOfUnlikeLogs();
   });
 }
 
