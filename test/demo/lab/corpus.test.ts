@@ -25,7 +25,7 @@ test('every explained survivor is a mutant', () => {
 
 test.for([
   ['votes twice', 'stage 1: Election Safety'],
-  ['overwrites, and keeps the rest', 'stage 2: Log Matching'],
+  ['fixed timeout', 'stage 1: A leader is elected'],
 ])('the bug "%s" is reported as %s', async ([name, summary]) => {
   const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
   const result = await withFixture(bug, (path) => runLab(path, { seed: 1 }));
