@@ -17,6 +17,8 @@ const HEAP_MIB_MAX = 256;
 /** The limit of all memory of the worker, buffers included. A growing array reaches it before the longest array that V8 allows. */
 const MEMORY_BYTES_MAX = 512 << 20;
 const EVENT_SECONDS_MAX = 5;
+/** The first event also pays for starting the worker and compiling the code, which takes long on a busy machine. */
+const START_SECONDS_MAX = 25;
 const TOTAL_SECONDS_MAX = 300;
 const STDERR_CHARACTERS_MAX = 10_000;
 
@@ -62,8 +64,7 @@ export async function runLab(
   let slowLoop: CodeError['location'];
   let stderr = '';
   let totalSeconds = 0;
-  // The first pulse starts this count, so that a slow start of the worker is not blamed on the node.
-  let eventSeconds = -Infinity;
+  let eventSeconds = -START_SECONDS_MAX;
   const stop = (limit?: CodeError): void => {
     exceeded ??= limit;
     worker.kill('SIGKILL');

@@ -45,8 +45,9 @@ export function runWorker(path: string, seed: number): void {
   const program: Program = {
     setMuted: (isMuted) => loaded.setMuted?.(isMuted),
     handle(node, event, dice, slot) {
+      const isFirst = eventStartMs === 0;
       eventStartMs = performance.now();
-      if (isEventSlow || eventStartMs > nextPulseMs) sendPulse(eventStartMs, undefined);
+      if (!isFirst && (isEventSlow || eventStartMs > nextPulseMs)) sendPulse(eventStartMs, undefined);
       const reaction = loaded.handle(node, event, dice, slot);
       if (reaction.kind === 'error' && isEventSlow) {
         slowErrorsMs += performance.now() - eventStartMs;
