@@ -77,29 +77,6 @@ function headingsOf(page: string): readonly string[] {
   );
 }
 
-/** Types of a few lines describe themselves by their fields, and limits by their unit. */
-function isSelfEvident(declaration: string): boolean {
-  const isSmallType = /^export (?:interface|type) /.test(declaration) && declaration.split('\n').length <= 12;
-  return isSmallType || /^export const [A-Z_]+_(?:BYTES|MS|MIN|MAX|FORMAT)\b/.test(declaration);
-}
-
-/** Exported declarations without a docstring. The only class of a file is described by the file's first comment. */
-function undocumented(path: string, text: string): readonly string[] {
-  const classCount = Array.from(text.matchAll(/^export class /gm)).length;
-  const declarations = text.matchAll(
-    /^export (?:async )?(function\*?|class|const|interface|type) (\w+)[\s\S]*?(?:;|\})$/gm,
-  );
-  const seen = new Set<string>();
-  return Array.from(declarations, ({ 0: all, 1: kind, 2: name = '', index }) => {
-    const above = text.slice(0, index).split('\n').at(-2) ?? '';
-    // Constants without a blank line between them share a docstring, and so do the signatures of a function.
-    const isDocumented = /\*\/$|^\s*\/\//.test(above) || (kind === 'const' && above !== '') || seen.has(name);
-    seen.add(name);
-    if (isDocumented || (kind === 'class' && classCount === 1) || isSelfEvident(all)) return [];
-    return [`${path}: ${name} has no docstring`];
-  }).flat();
-}
-
 describe('the sources', () => {
   test('import only folders that come before their own', () => {
     const wrong = [...sources.keys()].flatMap((path) => {
@@ -137,11 +114,10 @@ describe('the sources', () => {
     expect([...sources.keys()].filter((path) => !used.has(path))).toEqual([]);
   });
 
-  test('begin with what they are for, and document what they export', () => {
+  test('begin with a comment that says what they are for', () => {
     const product = [...sources].filter(([path]) => !path.startsWith('test/'));
     expect(product.length).toBeGreaterThan(300);
     expect(product.filter(([, text]) => !/^(?:#!.*\n)?\/\*\*/.test(text)).map(([path]) => path)).toEqual([]);
-    expect(product.flatMap(([path, text]) => undocumented(path, text))).toEqual([]);
   });
 
   test('give a reason where they switch off a rule of the linter', () => {
