@@ -1,4 +1,4 @@
-/** The public API for programs that only connect to a store elsewhere: without threads, without a screen. */
+/** The public API for programs that only connect to a remote store. It loads neither worker threads nor the terminal UI. */
 export type {
   Change,
   ClusterClient,

@@ -1,4 +1,4 @@
-/** The public API: a cluster in this process, and a client for one elsewhere. */
+/** The public API: a cluster that runs in this process, and a client for a remote one. */
 export { Cluster } from './cluster/cluster.ts';
 export type {
   AddNodeOptions,

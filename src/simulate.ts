@@ -1,4 +1,4 @@
-/** The public API of tests: users' own code, and a cluster, in virtual time. */
+/** The public API for tests: runs the user's own code and a cluster in virtual time. */
 export type {
   FaultControls,
   ProcessContext,

@@ -1,8 +1,8 @@
-/** Calls that end with the `AbortSignal` of their caller. */
+/** Lets a caller's `AbortSignal` cancel a promise or an iteration. */
 import { unlessExpected } from '../lib/errors.ts';
 import { isAbortSignal, valueAt } from '../lib/validate.ts';
 
-/** The calls that a signal ends. They share one listener: Node.js reports more than ten on a signal as a leak. */
+/** The pending calls of one signal. They share a listener, because Node.js reports more than ten listeners as a leak. */
 class Ended {
   readonly #signal: AbortSignal;
   readonly #calls: Set<() => void> = new Set();
@@ -27,7 +27,7 @@ class Ended {
 
 const ENDED_BY: WeakMap<AbortSignal, Ended> = new WeakMap();
 
-/** The result of `run`. Rejects with the reason of `signal` as soon as that is aborted. */
+/** Returns the result of `run`, but rejects with the reason of `signal` as soon as the signal is aborted. */
 export function unlessAborted<T>(signal: AbortSignal | undefined, run: () => Promise<T>): Promise<T> {
   if (signal === undefined) return run();
   const ended = ENDED_BY.get(signal) ?? new Ended(signal);
@@ -45,13 +45,13 @@ export function unlessAborted<T>(signal: AbortSignal | undefined, run: () => Pro
 /** Yields `items` until `options.signal`, if given, is aborted. Then the iteration throws the signal's reason. */
 export function untilAborted<T>(options: object, items: AsyncIterableIterator<T>): AsyncIterableIterator<T> {
   const signal = valueAt(options, 'signal');
-  // The function that makes the items refuses any other value.
+  // The function that created the iterator rejects a `signal` option of any other type.
   if (!isAbortSignal(signal)) return items;
   const next = async (): Promise<IteratorResult<T, unknown>> => {
     try {
       return await unlessAborted(signal, () => items.next());
     } catch (error) {
-      // It may wait for a store that is unreachable.
+      // Ending the iterator is not awaited, because it may wait for a store that is unreachable.
       items.return?.().catch(unlessExpected);
       throw error;
     }

@@ -1,4 +1,4 @@
-/** Keys and values that users pass in, checked and copied at the call: the caller may change its buffers afterwards. */
+/** Validates the keys and values that users pass in. They are copied at once, because the caller may change its buffers later. */
 import { isBytes, latin1, latin1OfText, textOf } from '../lib/bytes.ts';
 import { OxideError, messageOf } from '../lib/errors.ts';
 import { type OptionShapes, checkOptions } from '../lib/options.ts';
@@ -8,19 +8,19 @@ import { LEASE_TTL_SECONDS_MAX, type Put, casOf, leaseFor, putOf } from '../kv/o
 
 const SET_RULES: OptionShapes<SetOptions> = { ttlMs: number(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
-/** The lease of a key that is written with these options; 0 for none. */
+/** Returns the lease id for a key that is written with these options, or 0 if the key does not expire. */
 function leaseOf(options: SetOptions, call: string): bigint {
   const { ttlMs } = checkOptions(call, options, SET_RULES);
   return ttlMs === undefined ? 0n : leaseFor(ttlMs);
 }
 
-/** What `set()` writes. @throws OxideError `bad_request` */
+/** Builds the operation for `set()`. @throws OxideError `bad_request` */
 export function putFrom(key: Data, value: Data, options?: SetOptions): Put {
   const lease = options === undefined ? 0n : leaseOf(options, 'set()');
   return putOf(latin1Of(key, 'key'), latin1Of(value, 'value'), lease);
 }
 
-/** What `cas()` writes. @throws OxideError `bad_request` */
+/** Builds the operation for `cas()`. @throws OxideError `bad_request` */
 export function casFrom(
   key: Data,
   expected: Data | null | undefined,
@@ -33,7 +33,7 @@ export function casFrom(
   return casOf(name, isAbsent ? undefined : latin1Of(expected, 'expected value'), wanted, lease);
 }
 
-/** A value as text. @throws OxideError `bad_request` if it is not UTF-8 */
+/** Decodes a value as text. @throws OxideError `bad_request` if the value is not valid UTF-8 */
 export function textOfValue(value: Uint8Array): string {
   const text = textOf(value);
   if (text !== undefined) return text;
@@ -41,11 +41,12 @@ export function textOfValue(value: Uint8Array): string {
 }
 
 /**
- * A key or a value as the store holds it: one character a byte.
+ * Converts a key or value to the store's representation, a string with one character per byte.
  *
- * @param data what JavaScript passed, which may be anything
- * @param what for the error, as "key"
- * @throws OxideError `bad_request` that says what to pass instead: after a silent conversion, reads would return another type
+ * @param data the caller's argument, which may be anything in JavaScript
+ * @param what the name of the argument in error messages, such as "key"
+ * @throws OxideError `bad_request`, with advice on what to pass instead. Other types are not converted silently, because reads
+ * would then return a different type than was written
  */
 export function latin1Of(data: unknown, what: string): string {
   let problem: string;
@@ -54,7 +55,7 @@ export function latin1Of(data: unknown, what: string): string {
     if (isBytes(data)) return latin1(data);
     problem = described(data);
   } catch (error) {
-    // A proxy, a getter that throws, memory that was transferred.
+    // Reading can fail for a proxy, for a getter that throws, or for a buffer that was transferred.
     throw new OxideError('bad_request', `The ${what} cannot be read: ${messageOf(error)}`, { cause: error });
   }
   throw new OxideError('bad_request', `The ${what} is ${problem}`);
@@ -77,7 +78,7 @@ function described(data: unknown): string {
 const AS_JSON = 'write JSON.stringify(it), and it comes back as text';
 const ENTRIES_AS_JSON = 'write JSON.stringify([...it]), and it comes back as text';
 
-/** What to write instead of an object. JSON loses what most others hold. */
+/** Advice on how to convert each type of object. JSON is not suggested for other types, because it would lose their contents. */
 const REMEDIES: ReadonlyMap<string, string> = new Map([
   ['Object', AS_JSON],
   ['Array', AS_JSON],

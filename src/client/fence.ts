@@ -6,7 +6,7 @@ import { OxideError } from '../lib/errors.ts';
 import type { Compare, Operation, TxnStep } from '../kv/operation.ts';
 import type { Dispatcher } from './dispatcher.ts';
 
-/** What a client of keys needs of its dispatcher. */
+/** The part of the dispatcher that is needed to read and write keys. */
 export type Requests = Pick<Dispatcher, 'ask' | 'write' | 'abandon' | 'isClosed'>;
 
 /** Wraps `requests`: if the compare `held` fails, a write has no effect and throws the error that `lose` returns. */

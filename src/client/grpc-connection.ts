@@ -1,4 +1,4 @@
-/** One connection to a node of this store, with one gRPC call for all requests and watches: see net/client-stream.ts. */
+/** One connection to a node of this store. A single gRPC stream carries all requests and watches (see net/client-stream.ts). */
 import { textOf } from '../lib/bytes.ts';
 import { OxideError, codeOf, isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from '../net/http2/frames.ts';
@@ -19,7 +19,7 @@ import type { Attempt, LinkWatch } from './link.ts';
 import { type ConnectionOptions, ForeignError, type NodeConnection } from './node-connection.ts';
 import { NodeTalk } from './multiplexer.ts';
 
-/** `UNIMPLEMENTED` */
+/** The gRPC status code `UNIMPLEMENTED`. */
 const UNKNOWN_METHOD = 12;
 const FOREIGN = 'another program listens there, which';
 const ETCD_PERHAPS = `${FOREIGN} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
@@ -33,10 +33,10 @@ export class TalkConnection implements NodeConnection {
     this.#talk.receive(decodeNodeItems(message)),
   );
   #call: Http2Stream | undefined;
-  /** The node's answer to every request. */
+  /** Set if the node has rejected the whole stream. Every request gets this error as its response. */
   #refusal: ErrorReply | undefined;
   #failure: Error | undefined;
-  /** The last event of watches, if the connection did not fail. */
+  /** The error that ends the watches, if the caller of `close` gave one. */
   #why: ErrorReply | undefined;
 
   constructor(options: ConnectionOptions) {
@@ -99,7 +99,7 @@ export class TalkConnection implements NodeConnection {
     else this.#socket.relax();
   }
 
-  /** The fields with which the answer begins, or ends. */
+  /** Handles the headers or trailers of the response. */
   #hearHead(fields: readonly HeaderField[]): void {
     const end = endIn(fields);
     const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
@@ -111,7 +111,9 @@ export class TalkConnection implements NodeConnection {
     else this.#socket.close(new Error(`the node has ended the call: ${end.message}`));
   }
 
-  /** A node with too many clients answers a line of JSON, whatever the protocol. @returns undefined for any other text */
+  /**
+   * Parses the line of JSON that a node with too many clients sends, whatever the protocol. Returns undefined for any other text.
+   */
   #hearLine(said: Uint8Array): Error | undefined {
     const reply = parseJson(textOf(said));
     const { code, message } = isObject(reply) ? reply : {};

@@ -1,6 +1,6 @@
 /**
- * A connection to a server that should speak gRPC: dials it, recognizes another protocol by its first bytes, and times out
- * when the server does not answer. The first failure closes the connection for good.
+ * A connection to a server that is expected to speak gRPC. It recognizes other protocols by their first bytes, and times out when
+ * the server does not respond. The first failure closes the connection for good.
  */
 import type { Socket } from 'node:net';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
@@ -11,24 +11,24 @@ import { Http2Connection } from '../net/http2/connection.ts';
 import { dial } from '../net/tls.ts';
 import { type ConnectionOptions, ForeignError, SilenceError } from './node-connection.ts';
 
-/** The port for other nodes hangs up like this. */
+/** A node's peer port closes a client's connection without sending anything. */
 const SILENT = 'it hung up without an answer: is it the port for clients, and does it want TLS (ca)?';
-/** So does a node that rejects the client's certificate: it checks that after the client regards the handshake as done. */
+/** A node that rejects the client's certificate also just closes, after the client already regards the handshake as complete. */
 const UNACCEPTED = 'it hung up without an answer: does it accept the certificate of this client?';
-/** A server begins with a frame of this type, and the type stands at this place. */
+/** An HTTP/2 server begins with a SETTINGS frame. These are the type of that frame and the offset of the type field. */
 const SETTINGS = 4;
 const TYPE_AT = 3;
 const TLS_ALERT = 0x15;
-/** The first bytes of another program are read up to this length, or the end of a line. */
+/** The output of a server that speaks another protocol is read up to this length, or to the end of its first line. */
 const BEGINNING_BYTES_MAX = 1_024;
 const LINE_END = 0x0a;
 
 export interface GrpcSocketListener {
-  /** The connection is established, and calls can begin. */
+  /** Called when the connection is established and calls can begin. */
   ready(http2: Http2Connection): void;
-  /** The other end speaks something else. @param said its first line @returns what is wrong, if it was understood */
+  /** Called with the server's first line if it speaks another protocol. Returns a specific error if the line is understood. */
   foreign(said: Uint8Array): Error | undefined;
-  /** Called once, with the reason. */
+  /** Called once, when the connection closes. */
   closed(reason: Error): void;
 }
 
@@ -38,7 +38,7 @@ export class GrpcSocket {
   readonly #silence: string;
   readonly #listener: GrpcSocketListener;
   #isReady = false;
-  /** The bytes received until the other end is known to speak HTTP/2; undefined from then on. */
+  /** The bytes received so far, or undefined once the server is known to speak HTTP/2. */
   #beginning: Buffer | undefined = Buffer.alloc(0);
   #watchdog: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -66,23 +66,23 @@ export class GrpcSocket {
     this.#expect('no connection');
   }
 
-  /** An answer is due: starts the time limit for it, unless that runs already. */
+  /** Starts the response timeout, unless it is already running. */
   expect(): void {
     if (this.#watchdog === undefined) this.#expect('no answer');
   }
 
-  /** An answer has come, and another is due: the time limit starts again. */
+  /** Restarts the timeout, because a response has arrived and more are expected. */
   heard(): void {
     this.#watchdog?.refresh();
   }
 
-  /** No answer is due: there is no time limit. */
+  /** Stops the timeout, because no response is expected. */
   relax(): void {
     clearTimeout(this.#watchdog);
     this.#watchdog = undefined;
   }
 
-  /** Closes the connection because the other end has closed it, or its call. */
+  /** Closes the connection after the server has closed the socket or the stream. */
   hungUp(): void {
     const said = this.#beginning;
     if (said !== undefined && said.length > 0) this.#closeForeign(said);
@@ -119,7 +119,7 @@ export class GrpcSocket {
     const ms = this.#silenceMs;
     const watchdog = setTimeout(() => {
       const { bytesRead } = this.#socket;
-      // After a stall of this process the answer may have arrived: Node.js runs timers before it reads input.
+      // If this process was stalled, the response may have arrived already, because Node.js runs timers before it reads input.
       setImmediate(() => {
         if (this.#watchdog !== watchdog) return;
         if (this.#socket.bytesRead > bytesRead) this.#expect(what);

@@ -4,20 +4,22 @@
  */
 import type { Clock } from './clock.ts';
 
-/** A transaction that takes longer is no longer waited for. It may itself wait for one that is queued behind it. */
+/**
+ * The queue stops waiting for a transaction after this time, because it may itself be waiting for one that is queued behind it.
+ */
 const TURN_MS_MAX = 1000;
 
 export class Turns {
-  /** The end of the last turn at each key. */
+  /** For each key, a promise that resolves when the last transaction in its queue has ended. */
   readonly #ends: Map<string, Promise<void>> = new Map();
 
-  /** Waits until all earlier turns at these keys have ended. @returns a function that ends this turn */
+  /** Waits until all earlier transactions on these keys have ended. @returns a function that lets the next ones proceed */
   async take(keys: readonly string[], clock: Clock): Promise<() => void> {
     const earlier = keys.flatMap((key) => this.#ends.get(key) ?? []);
     let resolve: (() => void) | undefined;
     const ended = new Promise<void>((done) => (resolve = done));
     const end = (): void => resolve?.();
-    // In one step for all keys, so that no two wait for each other.
+    // The transaction joins the queues of all its keys in one step, so that two transactions never wait for each other.
     for (const key of keys) this.#ends.set(key, ended);
     await Promise.all(earlier);
     const stop = clock.every(TURN_MS_MAX, end, false);

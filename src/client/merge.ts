@@ -1,4 +1,4 @@
-/** Asynchronous iterators: merges several into one, and cancels one that is waiting. */
+/** Helpers that merge asynchronous iterators, and cancel an iterator that is waiting. */
 import { at } from '../lib/assert.ts';
 import { rethrow } from './rethrow.ts';
 
@@ -26,14 +26,17 @@ export function asTheyCome<T>(
   begun: Promise<readonly AsyncIterator<T>[]>,
   isWanted: (item: T) => boolean,
 ): AsyncIterableIterator<T> {
-  // The iteration throws it.
+  // A failure is not lost here, because the iteration throws it.
   begun.catch(() => undefined);
   return endedBy(together(begun, isWanted), async () => {
     await Promise.all((await begun).map(async (source) => source.return?.()));
   });
 }
 
-/** The same items, but `end` is called when the iteration ends: a generator cannot react to that while it waits for the next one. */
+/**
+ * Wraps a generator so that `end` is called as soon as the consumer stops. The generator itself cannot react to that while it
+ * waits for its next item.
+ */
 export function endedBy<T>(
   items: AsyncGenerator<T, void>,
   end: () => Promise<void> | void,

@@ -1,6 +1,6 @@
 /**
- * The client's end of the protocol with one node, over any transport: numbers the watches, tracks unanswered requests, and dispatches
- * replies and events. server/native/handler.ts is the other end.
+ * The client's end of the stream to one node, over any transport. It assigns ids to watches, tracks requests in flight, and
+ * dispatches responses and events. The other end is in server/native/handler.ts.
  */
 import { InFlight } from '../lib/in-flight.ts';
 import type { ClientItem, NodeItem } from '../net/client-messages.ts';
@@ -11,25 +11,25 @@ export class NodeTalk {
   readonly #post: (items: readonly ClientItem[]) => void;
   readonly #ended: (id: number, ending: Ending) => void;
   #isOpen = false;
-  /** Items to send next. */
+  /** The items that are queued for sending. */
   #items: ClientItem[] = [];
   #isDue = false;
-  /** Sent, without an answer. */
+  /** The requests that were sent and have no response yet. */
   readonly #sent: InFlight<Request> = new InFlight();
-  /** The listeners of watches, by number. */
+  /** The listeners of the watches, by watch id. */
   readonly #watches: Map<number, (event: WatchEvent) => void> = new Map();
   #nextWatch = 1;
 
   /**
-   * @param post sends items. They wait for {@link open}
-   * @param ended called once for each request that was not forgotten
+   * @param post sends items. It is not called before {@link open}
+   * @param ended is called once for each request that was not forgotten
    */
   constructor(post: (items: readonly ClientItem[]) => void, ended: (id: number, ending: Ending) => void) {
     this.#post = post;
     this.#ended = ended;
   }
 
-  /** Requests that were sent and have no answer. */
+  /** The number of requests in flight. */
   get sentCount(): number {
     return this.#sent.size;
   }
@@ -38,7 +38,7 @@ export class NodeTalk {
     return this.#watches.size;
   }
 
-  /** Items can be sent from now on. */
+  /** Starts sending, beginning with the queued items. */
   open(): void {
     this.#isOpen = true;
     this.#flush();
@@ -50,12 +50,12 @@ export class NodeTalk {
     this.#flush();
   }
 
-  /** Whether a request waits or was sent. */
+  /** Returns whether a request is queued or in flight. */
   has(id: number): boolean {
     return this.#sent.has(id) || this.#items.some((item) => item.kind === 'request' && item.id === id);
   }
 
-  /** Gives up a request. @returns whether it was sent */
+  /** Abandons a request. @returns whether it was sent */
   forget(id: number): boolean {
     if (this.#sent.delete(id)) return true;
     if (this.#items.length > 0)
@@ -78,7 +78,6 @@ export class NodeTalk {
     };
   }
 
-  /** Takes the items that the node has sent. */
   receive(items: readonly NodeItem<Answer>[]): void {
     for (const item of items) {
       if (item.kind === 'event') this.#dispatch(item.id, item.event);
@@ -92,7 +91,9 @@ export class NodeTalk {
     onEvent?.(event);
   }
 
-  /** Ends requests that were sent: no answer will come. @param which default: all */
+  /**
+   * Ends the requests in flight, because no response will arrive. If `which` is given, only the requests that match are ended.
+   */
   lose(ending: Ending, which?: (request: Request) => boolean): void {
     for (const [id, request] of this.#sent) {
       if (which?.(request) === false) continue;
@@ -119,7 +120,7 @@ export class NodeTalk {
     }
   }
 
-  /** Batches the items about watches of one moment: thousands of watches may move to another node at once. */
+  /** Batches the watch items of one tick, because thousands of watches may move to another node at once. */
   #sendSoon(item: ClientItem): void {
     this.#items.push(item);
     if (this.#isDue) return;

@@ -1,24 +1,24 @@
-/** The interface between a remote link and each of its connections, whatever their protocol. */
+/** The interface between the remote transport and each of its connections, whatever their protocol. */
 import type { Address } from '../net/address.ts';
 import type { ErrorReply, WatchEvent, WatchRequest } from '../net/protocol.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { Attempt, Ending, LinkWatch } from './link.ts';
 
-/** Connects at once, and closes for good with the first failure. Never retries. */
+/** A connection starts connecting when it is created, and closes for good at the first failure. It never retries. */
 export interface NodeConnection {
   readonly watchCount: number;
   send(attempts: readonly Attempt[]): void;
-  /** Whether a request has no answer yet. */
+  /** Returns whether a request is queued or in flight. */
   has(id: number): boolean;
-  /** Gives up a request. @returns whether it was sent */
+  /** Abandons a request. @returns whether it was sent */
   forget(id: number): boolean;
   /** See `Link.watch`. */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch;
-  /** Ends all requests: those that were sent are `lost`, the others `unsent`. Idempotent. @param why the error for watches */
+  /** Ends the requests in flight as `lost`, the queued ones as `unsent`, and the watches with `why`. It is idempotent. */
   close(reason: Error, why?: ErrorReply): void;
 }
 
-/** The cluster that a client has connected to first: it accepts no other. */
+/** The cluster that a client first connected to. The client accepts no other. */
 export interface ExpectedCluster {
   readonly cluster: string;
   /** The error message for a node of another cluster. */
@@ -27,11 +27,11 @@ export interface ExpectedCluster {
 
 export interface ConnectionOptions {
   readonly address: Address;
-  /** Undefined: accept a node of any cluster. */
+  /** If this is undefined, a node of any cluster is accepted. */
   readonly expected: ExpectedCluster | undefined;
   /** See `dial`. */
   readonly certificates: Certificates | undefined;
-  /** Timeout for connecting, and for the gap between two answers while requests are pending. */
+  /** The timeout for connecting, and for the gap between two responses while requests are pending. */
   readonly silenceMs: number;
   /** Called once for each request that was not forgotten. */
   readonly ended: (id: number, ending: Ending) => void;
@@ -39,11 +39,10 @@ export interface ConnectionOptions {
   readonly closed: (reason: Error) => void;
 }
 
-/** Opens a connection. */
 export type OpenConnection = (options: ConnectionOptions) => NodeConnection;
 
-/** Another program listens at this address, or a version that this client does not understand: waiting does not help. */
+/** The server at this address is another program, or a version that this client does not understand. Waiting does not help. */
 export class ForeignError extends Error {}
 
-/** The node did not answer in time. */
+/** The node did not respond in time. */
 export class SilenceError extends Error {}

@@ -1,6 +1,7 @@
 /**
- * The link to nodes in other processes, over a connection to each: tries endpoints in turn, follows hints to the leader, and
- * asks for the members now and then, so that it finds the cluster even when all endpoints it was given have been replaced.
+ * The transport to nodes in other processes, with one connection per node. It tries endpoints in turn and follows hints to the
+ * leader. It also refreshes the member list periodically, so that it still finds the cluster when all initial endpoints have been
+ * replaced.
  */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { at, defined } from '../lib/assert.ts';
@@ -14,30 +15,30 @@ import { ForeignError, type NodeConnection, type OpenConnection, SilenceError } 
 import { type StatusDocument, clusterIn, differentClustersText, membersIn } from './status-document.ts';
 import { TalkConnection } from './grpc-connection.ts';
 
-/** Hints followed without backoff: nodes may point at each other until there is a leader. */
+/** The number of leader hints that are followed without backoff. Nodes may point at each other until there is a leader. */
 const HOPS_MAX = 3;
 /**
- * How long a node may be silent before another is tried, unless all requests end earlier. It doubles while all nodes are silent,
- * since they may be overloaded.
+ * How long a node may be silent before another is tried, unless the request timeout is shorter. The time doubles while all nodes
+ * are silent, since they may be overloaded.
  */
 const SILENCE_MS_MIN = 2000;
 const SILENCE_MS_MAX = 8000;
 const CONNECTIONS_MAX = 16;
-/** Requests in flight: as many as a server takes from one connection. The others wait in the client. */
+/** The limit on requests in flight matches what a server accepts from one connection. Other requests wait in the client. */
 const SENT_MAX = 256;
-/** Between two attempts to reach a store that is not up yet. */
+/** The delay between two attempts to reach a store that is not up yet. */
 const OPEN_PAUSE_MS = 100;
-/** How long to wait for the other endpoints once one has answered: a machine that is off never does. */
+/** How long to wait for the other endpoints once one has responded. A machine that is switched off never responds. */
 const OTHERS_MS = 100;
-/** Between two requests for the members; it doubles each time, and starts over after a failure. */
+/** The interval between refreshes of the member list doubles each time, and is reset after a failure. */
 const LEARN_MS_MIN = 500;
 const LEARN_MS_MAX = 8000;
-/** The id of the link's own `Status` requests. Those of clients count from 1. */
+/** The id of the transport's own `Status` requests. The dispatcher's ids start at 1. */
 const LEARN_ID = 0;
 
 const CLOSED = failed('closed', 'The client was closed');
 
-/** The first answer of a given endpoint, or why it cannot be used. */
+/** The first response from an initial endpoint, or the reason why the endpoint cannot be used. */
 type Probe =
   | { readonly endpoint: string; readonly status: StatusDocument }
   | { readonly endpoint: string; readonly failure: Error };
@@ -46,11 +47,11 @@ export class RemoteLink implements Link {
   hasLeader = true;
   readonly inFlightMax: number = SENT_MAX;
   readonly #given: readonly string[];
-  /** The last known members, then the other endpoints that were given. */
+  /** The last known members, followed by the remaining initial endpoints. */
   #endpoints: readonly string[];
   readonly #connections = new Map<string, NodeConnection>();
   #listener: LinkListener | undefined;
-  /** Where the next request goes. */
+  /** The endpoint that gets the next request. */
   #target: string;
   #hops = 0;
   readonly #timeoutMs: number;
@@ -62,13 +63,13 @@ export class RemoteLink implements Link {
   #isClosed = false;
   /** The name of the cluster, and the endpoint that reported it first. This client connects to no other cluster. */
   #cluster: { readonly endpoint: string; readonly name: string } | undefined;
-  /** Called with the result of each probe, while this link opens. */
+  /** While {@link open} is probing, this is called with the result of each probe. */
   #probed: ((endpoint: string, ending: Ending) => void) | undefined;
 
   /**
-   * @param endpoints `host:port` each, at least one
+   * @param endpoints at least one `host:port`
    * @param timeoutMs the timeout of requests
-   * @param certificates for TLS
+   * @param certificates enables TLS
    * @param open connects to a node
    */
   constructor(
@@ -86,10 +87,10 @@ export class RemoteLink implements Link {
   }
 
   /**
-   * Connects to the first endpoint whose node knows the leader, trying for `waitMs` (0: each endpoint once). A node that has just
-   * started knows the other members only once it knows the leader. After `waitMs` any node will do. No effect on an open link.
+   * Connects to the first endpoint whose node knows the leader, because a node that has just started learns the members only from
+   * the leader. After `waitMs`, any node is accepted; with 0, each endpoint is tried once. A second call has no effect.
    *
-   * @throws OxideError `unavailable` when no node answers, `other_cluster` when two nodes belong to different clusters
+   * @throws OxideError `unavailable` when no node responds, `other_cluster` when two nodes belong to different clusters
    */
   async open(waitMs: number): Promise<void> {
     if (this.#learnTimer !== undefined) return;
@@ -99,7 +100,7 @@ export class RemoteLink implements Link {
       const failures = probes.flatMap((each) => ('failure' in each ? [each.failure] : []));
       const mismatch = failures.find((failure) => codeOf(failure) === 'other_cluster');
       if (mismatch !== undefined) throw mismatch;
-      // Waiting for other programs or certificates would not help.
+      // Waiting does not help if every endpoint is another program or fails the TLS handshake.
       const isHopeless = failures.filter(isLasting).length === this.#given.length;
       const isOver = isHopeless || WORLD_CLOCK.nowMs() + OPEN_PAUSE_MS > untilMs;
       const found = probes.find(knowsLeader) ?? (isOver ? probes.find(isNode) : undefined);
@@ -118,13 +119,16 @@ export class RemoteLink implements Link {
   #settleAt(endpoint: string, hasLeader: boolean): void {
     this.#target = endpoint;
     this.hasLeader = hasLeader;
-    // They were opened before the cluster was known: later ones begin with its name.
+    // The other connections were opened before the cluster was known. New ones send the cluster's name in their handshake.
     for (const [other, connection] of this.#connections)
       if (other !== endpoint) connection.close(new Error('another node was chosen'));
     this.#learnIn(LEARN_MS_MIN);
   }
 
-  /** Probes all given endpoints at once; the results are in their order. Silent ones are left out once another knows the leader. */
+  /**
+   * Probes all initial endpoints at once, and returns the results in their order. Once one node knows the leader, silent
+   * endpoints are left out.
+   */
   #probeAll(): Promise<readonly Probe[]> {
     return new Promise((resolve) => {
       const probes = new Map<string, Probe>();
@@ -144,7 +148,7 @@ export class RemoteLink implements Link {
     });
   }
 
-  /** An open port may belong to another program: only a node answers `Status`. */
+  /** Interprets the result of a probe. An open port may belong to another program, but only a node responds to `Status`. */
   #probeOf(endpoint: string, ending: Ending): Probe {
     if (ending.kind !== 'answered') return { endpoint, failure: ending.cause };
     const { answer } = ending;
@@ -158,7 +162,7 @@ export class RemoteLink implements Link {
       : { endpoint, failure: new OxideError('other_cluster', this.#mismatch(endpoint)) };
   }
 
-  /** The error message if an endpoint is not of this client's cluster. */
+  /** Returns the error message for an endpoint that does not belong to this client's cluster. */
   #mismatch(endpoint: string): string {
     const first = this.#cluster?.endpoint ?? endpoint;
     return first === endpoint
@@ -175,7 +179,7 @@ export class RemoteLink implements Link {
   }
 
   forget(id: number): boolean {
-    // It is in one of them at most.
+    // At most one connection has the request.
     return [...this.#connections.values()].some((connection) => connection.forget(id));
   }
 
@@ -198,13 +202,13 @@ export class RemoteLink implements Link {
     });
   }
 
-  /** Requests the members from the current target, again and again, and probes the nodes that serve watches. */
+  /** Schedules the periodic refresh of the member list, which also probes the nodes that serve watches. */
   #learnIn(ms: number): void {
     clearTimeout(this.#learnTimer);
     if (this.#isClosed) return;
     this.#learnMs = ms;
     this.#learnTimer = setTimeout(() => {
-      // A watch may be silent for long: only the answer to another request shows that its node is alive.
+      // A watch may be silent for a long time, so only the response to another request shows that its node is alive.
       for (const [endpoint, { watchCount }] of Array.from(this.#connections))
         if (watchCount > 0 && endpoint !== this.#target) this.#askStatus(endpoint);
       this.#askStatus(this.#target);
@@ -214,11 +218,11 @@ export class RemoteLink implements Link {
 
   #askStatus(endpoint: string): void {
     const connection = this.#connection(endpoint);
-    // Not while the last one is unanswered: both have the same id.
+    // All status requests have the same id, so only one may be in flight.
     if (!connection.has(LEARN_ID)) connection.send([{ id: LEARN_ID, request: { kind: 'status' } }]);
   }
 
-  /** Takes the members out of a status. @param endpoint from which it came */
+  /** Updates the leader and the members from the status that `endpoint` has sent. */
   #learn(endpoint: string, answer: Answer): void {
     if (answer.kind !== 'document') return;
     const { document } = answer;
@@ -247,7 +251,10 @@ export class RemoteLink implements Link {
     if (isNews) this.#listener?.retryNow();
   }
 
-  /** Chooses another target after `endpoint` failed. @returns whether the new target is the leader by a hint, to be tried at once */
+  /**
+   * Chooses another target after `endpoint` has failed. Returns true if the new target comes from a leader hint and should be
+   * tried at once.
+   */
   #turnAway(endpoint: string, ending: Ending): boolean {
     if (this.#target !== endpoint) return false;
     if (this.#learnMs > LEARN_MS_MIN) this.#learnIn(LEARN_MS_MIN);
@@ -265,7 +272,7 @@ export class RemoteLink implements Link {
   #connection(endpoint: string): NodeConnection {
     const open = this.#connections.get(endpoint);
     if (open !== undefined) return open;
-    // While it opens, each of those given has one.
+    // The limit does not apply during the initial probes, when every initial endpoint needs a connection.
     if (this.#probed === undefined && this.#connections.size >= CONNECTIONS_MAX) this.#closeOldest();
     const connection = this.#open({
       address: defined(addressOf(endpoint), 'checked endpoint'),
@@ -282,7 +289,7 @@ export class RemoteLink implements Link {
     return connection;
   }
 
-  /** Closes the oldest connection, of those without watches if there is one. */
+  /** Closes the oldest connection, preferring one without watches. */
   #closeOldest(): void {
     const others = Array.from(this.#connections).filter(([endpoint]) => endpoint !== this.#target);
     const [, oldest] = others.find(([, { watchCount }]) => watchCount === 0) ?? others[0] ?? [];
@@ -298,7 +305,7 @@ function knowsLeader(probe: Probe): boolean {
   return 'status' in probe && probe.status['leader'] !== null;
 }
 
-/** Whether waiting does not help: another program listens there, or it wants other certificates. */
+/** Returns whether waiting would not help, because the server is another program or requires other certificates. */
 function isLasting(failure: Error): boolean {
   return failure instanceof ForeignError || failure instanceof TlsError;
 }

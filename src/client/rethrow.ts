@@ -1,12 +1,13 @@
-/** Gives errors a stack that names the line of the program that waits for them. */
+/** Gives errors a stack trace that includes the line of the user's code that awaits the result. */
 import { OxideError } from '../lib/errors.ts';
 
 /** The client's own frames come first in a stack. Those of a sharded transaction exceed V8's default limit of ten. */
 const OWN_FRAMES_MAX = 20;
 
 /**
- * Rejects with `error`, and gives it the stack of the code that awaits the result. An error that was made in an event of a socket or a
- * timer has no line of the program. An {@link OxideError} is copied, because several callers may wait for the same one.
+ * Rejects with `error`, and gives it the stack of the code that awaits the result. Without that, an error that was created in a
+ * socket or timer callback shows no user code. An {@link OxideError} is copied, because several callers may be waiting for the
+ * same one.
  */
 export function rethrow(error: unknown): Promise<never> {
   if (!(error instanceof OxideError)) return Promise.reject(error);
@@ -15,9 +16,9 @@ export function rethrow(error: unknown): Promise<never> {
   );
 }
 
-/** Like {@link rethrow}, for an error that has only one caller. It stays the same object. */
+/** Works like {@link rethrow} for an error that has only one caller, and so does not copy it. */
 export async function throwToCaller(failure: unknown): Promise<never> {
-  // V8 finds the caller once its promise follows this one, which takes two turns.
+  // V8 finds the caller only after the caller's promise is chained to this one, which takes two microtasks.
   await Promise.resolve();
   await Promise.resolve();
   const { stackTraceLimit } = Error;

@@ -1,4 +1,4 @@
-/** Scans: all keys with a prefix at one revision, read page by page while writes go on. */
+/** A scan reads all keys with a prefix at one revision. It fetches them page by page, while writes continue. */
 import { fromLatin1, ownBytes, ownLatin1 } from '../lib/bytes.ts';
 import { keysWith } from '../lib/key-range.ts';
 import { type OptionShapes, checkOptions } from '../lib/options.ts';
@@ -16,14 +16,14 @@ import type { Data, Row, Scan, ScanOptions } from './api.ts';
 import { latin1Of } from './data.ts';
 
 export interface StorePage {
-  /** The same for all pages of a scan. */
+  /** All pages of a scan have the same revision. */
   readonly revision: number;
   readonly rows: readonly KeyValue[];
 }
 
 /** The part of a scan that reads one cluster. */
 export interface StoreScan {
-  /** The cluster, for queries about the leases of the keys. */
+  /** Lets the caller query the same cluster for the leases of the keys. */
   readonly store: { readonly query: Ask };
   readonly pages: AsyncGenerator<StorePage, void>;
 }
@@ -31,9 +31,9 @@ export interface StoreScan {
 type Ask = (query: Query) => Promise<QueryResult>;
 
 /**
- * Reads keys at the newest revision, which the first page fixes. Yields at least one page.
+ * Reads a range at the revision that is current when the first page is read. Yields at least one page.
  *
- * @param limit rows in all
+ * @param limit the maximum number of keys in all pages together
  * @throws OxideError `unavailable` when the store has compacted that revision meanwhile
  */
 export async function* readPages(
@@ -61,7 +61,6 @@ export async function* readPages(
   }
 }
 
-/** The rows of pages, one by one. */
 export async function* rowsOf(pages: AsyncIterable<StorePage>): AsyncGenerator<KeyValue, void> {
   for await (const { rows } of pages) yield* rows;
 }
@@ -71,7 +70,9 @@ const SCAN_RULES: OptionShapes<ScanOptions> = {
   after: (value) => fromLatin1(latin1Of(value, 'key to begin after')),
 };
 
-/** Checks and copies the arguments of a scan now. @returns a function that returns them later, or throws the error */
+/**
+ * Validates and copies the arguments of a scan now. Returns a function that later returns them, or throws the validation error.
+ */
 export function scanned(
   prefix: Data,
   options: ScanOptions,
@@ -88,12 +89,12 @@ export function scanned(
   }
 }
 
-/** A row as users get it, with memory of its own. */
+/** Converts a key-value to its public type. The buffers of the result share no memory with others. */
 export function rowOf(row: KeyValue): Row {
   return { key: ownLatin1(row.key), value: ownBytes(row.value), ...factsOf(row) };
 }
 
-/** Reads only when it is awaited or iterated. */
+/** A lazy scan, which reads nothing until it is awaited or iterated. */
 export class PagedScan implements Scan {
   readonly [Symbol.toStringTag] = 'Scan';
   readonly #pages: () => AsyncGenerator<StorePage, void>;

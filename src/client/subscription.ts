@@ -1,6 +1,6 @@
 /**
- * The changes of a range for one reader. When its watch ends, because a node stops or loses leadership or a connection breaks, a
- * new watch resumes after the last changes that were read. So no change is missed or repeated.
+ * Delivers the changes in a key range to one reader. When the underlying watch ends, because a node stops or loses leadership or
+ * a connection breaks, a new watch resumes after the last changes that were read. So no change is missed or repeated.
  */
 import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
@@ -9,24 +9,24 @@ import { refusal } from '../net/rejection.ts';
 import { type Clock, pause } from './clock.ts';
 import type { Link, LinkWatch } from './link.ts';
 
-/** Before the next attempt after a failure. */
+/** The delay before the next attempt after a failure. */
 export const PAUSE_MS = 100;
-/** Of a timer that only keeps the process alive. */
+/** The interval of a timer whose only purpose is to keep the process alive. */
 const HOLD_MS = 2 ** 30;
 
 export interface SubscriptionOptions {
   readonly link: Pick<Link, 'watch'>;
   readonly clock: Clock;
-  /** Whether it keeps the process alive. */
+  /** Whether the subscription keeps the process alive. */
   readonly holdsProcess: boolean;
 }
 
 export class Subscription {
   readonly #options: SubscriptionOptions;
-  /** With the place after the last changes that were returned. */
+  /** The request that resumes the watch after the last changes that were returned. */
   #request: WatchRequest;
   #watch: LinkWatch | undefined;
-  /** Events of the watch that {@link next} has not taken. */
+  /** The events that {@link next} has not consumed yet. */
   readonly #events: WatchEvent[] = [];
   #onEvent: () => void = () => {};
   readonly #release: () => void;
@@ -39,7 +39,7 @@ export class Subscription {
   }
 
   /**
-   * The next changes, which may be none. The call acknowledges the previous batch.
+   * Returns the next batch of changes, which may be empty. The call acknowledges the previous batch.
    *
    * @returns undefined after {@link end}
    * @throws OxideError `unavailable` when the next changes were compacted, or the store was replaced; `closed` when the client is
@@ -60,7 +60,7 @@ export class Subscription {
         const error = new OxideError(event.code, event.message);
         if (!mayPass(error)) throw error;
         this.#watch = undefined;
-        // At once after a watch that worked: while it waits, the store may compact the next changes.
+        // A watch that had started is reopened without delay, because the store might compact the next changes meanwhile.
         if (!hasBegun) await pause(this.#options.clock, PAUSE_MS);
       }
       hasBegun = event?.kind === 'begun';
@@ -68,7 +68,7 @@ export class Subscription {
     return undefined;
   }
 
-  /** Ends it, also while a call of {@link next} is pending. Idempotent. */
+  /** Ends the subscription, even while a call of {@link next} is pending. It is idempotent. */
   end(): void {
     this.#isOver = true;
     this.#release();
@@ -76,7 +76,7 @@ export class Subscription {
     this.#onEvent();
   }
 
-  /** @returns undefined when it is over */
+  /** @returns undefined when the subscription has ended */
   async #nextEvent(): Promise<WatchEvent | undefined> {
     this.#watch ??= this.#options.link.watch(this.#request, (event) => {
       this.#events.push(event);
@@ -87,7 +87,7 @@ export class Subscription {
   }
 }
 
-/** Whether to try again after this failure: a store that is unreachable may come back. */
+/** Returns whether a failure may be temporary, as when the store is unreachable. */
 export function mayPass(error: unknown): boolean {
   return error instanceof OxideError && !['bad_request', 'too_large', 'closed'].includes(error.code);
 }

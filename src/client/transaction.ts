@@ -39,13 +39,13 @@ export interface TransactionHost {
   readonly operate: (operation: Operation) => Promise<OperationResult>;
 }
 
-/** What an attempt at a transaction has read and wants to write, by key, in latin-1. */
+/** The read set and write set of one attempt at a transaction. Keys are Latin-1 strings. */
 export interface Footprint {
-  /** The revision that last wrote each key that was read; 0 for an absent key. */
+  /** The revision at which each key that was read was last modified, or 0 for an absent key. */
   readonly reads: ReadonlyMap<string, number>;
   /** The revision at which each prefix was first scanned. */
   readonly prefixes: ReadonlyMap<string, number>;
-  /** Undefined deletes the key. */
+  /** The buffered writes. An undefined value stands for a deletion. */
   readonly writes: ReadonlyMap<string, Put | undefined>;
 }
 
@@ -74,7 +74,7 @@ const WHOLE_NUMBER = /^-?\d+$/;
 const INTEGER: Shape<number> = (value, name) =>
   Number.isSafeInteger(value) ? Number(value) : misfit(value, name, 'a whole number');
 
-/** All reads see the revision of the first. */
+/** Creates a view in which all reads see the same revision as the first read. */
 export function snapshotOf(host: TransactionHost): View {
   let revision = 0;
   let first: Promise<RangeResult> | undefined;
@@ -90,7 +90,7 @@ export function snapshotOf(host: TransactionHost): View {
       return first !== undefined;
     },
     read: (range) => {
-      // Reads that begin together wait for the first, which fixes their revision.
+      // Concurrent reads wait for the first one, which fixes their revision.
       const result = first?.then(() => ask(range)) ?? ask(range);
       first ??= result;
       return result;
@@ -98,7 +98,7 @@ export function snapshotOf(host: TransactionHost): View {
     commit: async ({ reads, prefixes, writes }) => {
       if (writes.size === 0) return revision;
       const compares: Compare[] = Array.from(reads, ([key, at]) => isAt(key, at));
-      // Keys that were there are compared above; this finds new ones.
+      // The compares above cover the keys that existed. These detect keys that were created since.
       for (const [prefix, at] of prefixes) compares.push(isOlder(keysWith(prefix), at));
       const success = Array.from(writes, ([key, put]) => put ?? deletionOf(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
@@ -113,18 +113,18 @@ export function snapshotOf(host: TransactionHost): View {
   };
 }
 
-/** The answer to a read. It records whether it was awaited: if not, the program has mistaken the promise for the value. */
+/** The promise of a read. It records whether it was awaited, to detect a program that mistakes the promise for the value. */
 class Answer<T> extends Promise<T> {
   /** The key or prefix, as it was passed. */
   data: Data = '';
   isAwaited = false;
 
-  /** What `then()` returns is an ordinary promise. */
+  /** Makes `then()` return an ordinary promise. */
   static override get [Symbol.species](): PromiseConstructor {
     return Promise;
   }
 
-  /** `await` calls it, too. */
+  /** `await` calls this method too. */
   // oxlint-disable-next-line no-thenable -- it is a promise
   override then<A = T, B = never>(
     resolved?: ((value: T) => A | PromiseLike<A>) | null,
@@ -140,22 +140,22 @@ export class Attempt implements Transaction {
   readonly #view: View;
   readonly #turns: Turns;
   readonly #answers: Answer<unknown>[] = [];
-  /** Reads under way. */
+  /** The reads that are in progress. */
   readonly #pending: Set<KeyRange> = new Set();
   readonly #reads: Map<string, number> = new Map();
   readonly #prefixes: Map<string, number> = new Map();
   readonly #writes: Map<string, Put | undefined> = new Map();
-  /** Ranges that its client has written outside of it since its view is fixed. */
+  /** The ranges that the client has written outside this transaction since its view was fixed. */
   readonly #missed: KeyRange[] = [];
   #isOver = false;
 
-  /** @param turns the client's `Turns`, which also identify that client */
+  /** @param turns the client's per-key queues, which also identify that client */
   constructor(view: View, turns: Turns) {
     this.#view = view;
     this.#turns = turns;
   }
 
-  /** What it has read and written. */
+  /** All keys and prefixes that the attempt has read or written. */
   get keys(): readonly string[] {
     return [...new Set([...this.#reads.keys(), ...this.#prefixes.keys(), ...this.#writes.keys()])];
   }
@@ -164,7 +164,9 @@ export class Attempt implements Transaction {
     return this.#writes.size > 0;
   }
 
-  /** Rejects further calls, which would be lost. @returns the key of a read that the function did not await, for the error */
+  /**
+   * Ends the attempt, so that later calls throw instead of being lost. Returns the key of a read that was not awaited, if any.
+   */
   end(): string | undefined {
     this.#isOver = true;
     const forgotten = this.#answers.filter(({ isAwaited }) => !isAwaited);
@@ -176,9 +178,9 @@ export class Attempt implements Transaction {
   }
 
   /**
-   * Its client is about to write to `range` outside of this transaction.
+   * Must be called before the client writes to `range` outside this transaction.
    *
-   * @throws OxideError `bad_request` if the transaction has read a key there: every retry would conflict with itself
+   * @throws OxideError `bad_request` if the transaction has read a key in the range, since every retry would conflict with itself
    */
   demandApart(turns: Turns, range: KeyRange): void {
     if (this.#isOver || turns !== this.#turns) return;
@@ -187,7 +189,7 @@ export class Attempt implements Transaction {
     if (this.#view.isFixed) this.#missed.push(range);
   }
 
-  /** The arguments of a call, as long as there may be calls. */
+  /** Validates a key or prefix, and checks that the attempt has not ended. */
   #taken(data: Data, what: 'key' | 'prefix'): string {
     if (this.#isOver)
       throw new OxideError('bad_request', 'The transaction has ended: its function must await all its calls');
@@ -196,7 +198,7 @@ export class Attempt implements Transaction {
     return start;
   }
 
-  /** Checks the arguments of a read, and remembers its answer. */
+  /** Validates the arguments of a read, and tracks its promise. */
   #answer<T>(
     call: string,
     [what, data]: readonly ['key' | 'prefix', Data],
@@ -235,7 +237,7 @@ export class Attempt implements Transaction {
     return row && ownBytes(row.value);
   }
 
-  /** The revision that last wrote a key; 0 if it is absent. */
+  /** Reads the revision at which a key was last modified, which is 0 for an absent key. */
   async revisionOf(key: string): Promise<number> {
     return (await this.#row(key))?.modRevision ?? 0;
   }
@@ -276,7 +278,7 @@ export class Attempt implements Transaction {
     this.#writes.set(put.key, put);
   }
 
-  /** Adds to a number, which keeps its time to live. @returns the sum */
+  /** Adds `by` to the integer in a key, and returns the sum. The key keeps its time to live. */
   async add(key: string, by: number): Promise<number> {
     const value = await this.#valueOf(key);
     const text = value && textOfValue(value);
@@ -306,7 +308,7 @@ export class Attempt implements Transaction {
     this.#writes.set(name, undefined);
   }
 
-  /** See {@link View.commit}. @param isFailed its function has failed: it writes nothing */
+  /** See {@link View.commit}. If the transaction's function has failed, the writes are dropped and only the reads are checked. */
   commit(isFailed: boolean): Promise<number> {
     if (isFailed) this.#writes.clear();
     for (const [key, put] of this.#writes) demandApart(this.#turns, put ?? deletionOf(key));
@@ -335,13 +337,15 @@ export class Attempt implements Transaction {
   }
 }
 
-/** The transactions whose functions led to the present call, of those that have had a conflict: all others are spared the cost. */
+/**
+ * The transactions from whose functions the running code was started. Only retries are tracked, to spare first attempts the cost.
+ */
 const AROUND = new AsyncLocalStorage<readonly Attempt[]>();
 
 /**
- * To be called before a client writes without a transaction, or commits another one.
+ * Must be called before a client writes without a transaction, or commits another transaction.
  *
- * @param turns of the client
+ * @param turns the client's per-key queues, which identify the client
  * @throws OxideError `bad_request` if the write comes from a transaction's function, and conflicts with that transaction
  */
 export function demandApart(turns: Turns, write: Put | DeleteRange): void {
@@ -358,7 +362,7 @@ function demandDisjoint(read: KeyRange, written: KeyRange): void {
   throw new OxideError('bad_request', message);
 }
 
-/** Checks the arguments of `increment()` at the call. @returns the transaction function that increments the key */
+/** Validates the arguments of `increment()`, and returns the transaction function that increments the key. */
 export function adding(
   key: Data,
   by: number,
@@ -373,7 +377,7 @@ export function adding(
 export interface TransactOptions {
   readonly clock: Clock;
   readonly turns: Turns;
-  /** Default 100. */
+  /** The default is 100. */
   readonly attemptsMax?: number;
 }
 
@@ -387,7 +391,7 @@ export interface Committed<T> {
 /**
  * Runs a transaction until it commits.
  *
- * @param view for each attempt, counted from 1
+ * @param view creates the view for each attempt. Attempts are counted from 1
  * @throws OxideError `overloaded` when every attempt had a conflict
  */
 export async function transact<T>(
@@ -401,7 +405,7 @@ export async function transact<T>(
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
       const transaction = new Attempt(view(attempt), turns);
       const around = AROUND.getStore() ?? [];
-      // The conflict may come from the function itself.
+      // Retries are tracked, because the function itself may have caused the conflict by writing through the client.
       const start = () =>
         attempt === 1 ? run(transaction) : AROUND.run([...around, transaction], () => run(transaction));
       try {
@@ -410,7 +414,7 @@ export async function transact<T>(
         if (!(error instanceof Conflict)) throw error;
       }
       if (endTurn === undefined) endTurn = await turns.take(transaction.keys, clock);
-      // Another client is in the way. Random, so that the two do not meet again.
+      // The conflict is with another client. A random delay keeps the two from colliding again.
       else await pause(clock, Math.ceil(Math.random() * Math.min(PAUSE_MS_MAX, 2 ** attempt)));
     }
   } finally {
@@ -431,7 +435,7 @@ async function attemptAt<T>(transaction: Attempt, run: () => T | Promise<T>): Pr
       'bad_request',
       `The transaction ended without awaiting its read of ${forgotten}: its function must await all its calls`,
     );
-  // A failure counts only if everything that led to it was there at one moment.
+  // An error is passed on only if the reads that led to it form a consistent snapshot. Otherwise the transaction is retried.
   const revision = await transaction.commit(isFailed);
   if (isFailed) throw outcome.reason;
   return { value: outcome.value, revision };

@@ -1,4 +1,4 @@
-/** Signals of callers, which may end much at once and live for long. */
+/** Tests the abort signals of callers. One signal may be long-lived, and may cancel many calls at once. */
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import { unlessAborted } from '../../src/client/abort.ts';
@@ -8,7 +8,7 @@ fakeTimers();
 
 const never = (): Promise<never> => new Promise(() => {});
 
-test('one listener serves all that a signal ends, and goes with the last of them', async () => {
+test('all calls on a signal share one listener, which is removed when the last call ends', async () => {
   const { signal } = new AbortController();
   const ends: (() => void)[] = [];
   const work = (): Promise<void> => new Promise((resolve) => void ends.push(resolve));
@@ -19,7 +19,7 @@ test('one listener serves all that a signal ends, and goes with the last of them
   expect(getEventListeners(signal, 'abort')).toEqual([]);
 });
 
-test('a signal ends all that it was given to', async () => {
+test('a signal aborts every call that it was passed to', async () => {
   const controller = new AbortController();
   const all = Promise.allSettled([1, 2, 3].map(() => unlessAborted(controller.signal, never)));
   controller.abort('enough');
@@ -27,7 +27,7 @@ test('a signal ends all that it was given to', async () => {
   await expect(unlessAborted(controller.signal, never)).rejects.toBe('enough');
 });
 
-test('a signal ends a watch that waits for a store which is away', async () => {
+test('a signal aborts a watch that is waiting for an unreachable store', async () => {
   const { client } = start();
   const controller = new AbortController();
   const next = new Outcome(client.watch('k', { signal: controller.signal })[Symbol.asyncIterator]().next());

@@ -1,10 +1,10 @@
-/** What requests of one client cost each other. */
+/** Tests that the requests of one client do not slow each other down. */
 import { expect, onTestFinished, test } from 'vitest';
 import { Dispatcher } from '../../src/client/dispatcher.ts';
 import { PortLink } from '../../src/client/port-link.ts';
 import { NEWEST_REVISION } from '../../src/kv/operation.ts';
 
-test('whoever gives up its requests looks at no others, so that thousands of watches may end at once', async () => {
+test("abandoning an owner's requests does not visit other requests, so thousands of watches can end at once", async () => {
   const OWNERS = 100;
   const dispatcher = new Dispatcher(new PortLink());
   onTestFinished(() => dispatcher.close());

@@ -1,11 +1,11 @@
-/** Turns of transactions, with time under the control of the test. */
+/** Tests the per-key queues of transactions, with fake timers. */
 import { expect, test } from 'vitest';
 import { Turns } from '../../src/client/key-queue.ts';
 import { FAKED, Outcome, fakeTimers, pass } from './support.ts';
 
 fakeTimers();
 
-/** Takes a turn. @returns whether it has begun, and its end */
+/** Joins the queues of some keys. The result shows whether the wait is over, and lets the test leave the queues. */
 function take(
   turns: Turns,
   ...keys: readonly string[]
@@ -15,7 +15,7 @@ function take(
   return turn;
 }
 
-test('turns at the same keys follow each other in the order of the calls, others do not wait', async () => {
+test('transactions on the same keys run in call order, and those on other keys do not wait', async () => {
   const turns = new Turns();
   const [first, second, third, other] = [
     take(turns, 'a', 'b'),
@@ -34,7 +34,7 @@ test('turns at the same keys follow each other in the order of the calls, others
   expect(begun()).toEqual([true, true, true, true]);
 });
 
-test('a turn that takes too long is no longer waited for', async () => {
+test('the queue stops waiting for a transaction that takes too long', async () => {
   const turns = new Turns();
   const slow = take(turns, 'a');
   await pass();

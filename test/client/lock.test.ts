@@ -1,4 +1,4 @@
-/** What a lock makes of the clock, and of answers that come late or never. The store is played by the test. */
+/** Tests how a lock handles pauses, and responses that come late or never, against a fake store. */
 import { expect, test } from 'vitest';
 import { PortLink } from '../../src/client/port-link.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
@@ -10,10 +10,10 @@ fakeTimers();
 
 const TTL_MS = 9000;
 
-/** A client that asks for the lock "job". */
+/** A client that requests the lock "job". */
 class Holder {
   readonly port = new FakePort();
-  /** How long its process stood still, timers included. */
+  /** How long the client's process was paused, including its timers. */
   stoodMs = 0;
   signal: AbortSignal | undefined;
   token = 0;
@@ -34,14 +34,14 @@ class Holder {
     return holder;
   }
 
-  /** What it asked last. */
+  /** The last transaction that the client sent. */
   get txn(): Txn {
     const { request } = this.port.last;
     if (request.kind === 'operation' && request.operation.kind === 'txn') return request.operation;
     throw new Error(`It asked for ${request.kind}`);
   }
 
-  /** Tells it that it has the lock, or what is there instead. */
+  /** Responds that the client has acquired the lock, or with the key-values that were found instead. */
   async answer(revision: number, found?: readonly KeyValue[]): Promise<void> {
     const rows = found ?? [];
     const range = { kind: 'range', revision, rows, more: false, count: rows.length } as const;
@@ -52,7 +52,7 @@ class Holder {
   }
 }
 
-test('the signal of a lock tells the truth in the first moment after a pause', async () => {
+test('the signal of an expired lock reads as aborted immediately after a pause', async () => {
   const holder = await Holder.begun();
   await holder.answer(5);
   expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
@@ -61,7 +61,7 @@ test('the signal of a lock tells the truth in the first moment after a pause', a
   expect(holder.signal?.aborted).toBe(true);
 });
 
-test('a lock is renewed after a third of its time, and its holder told after two', async () => {
+test('a lock is renewed after a third of its TTL, and its signal is aborted after two thirds', async () => {
   const holder = await Holder.begun();
   await holder.answer(5);
   let toldMs = Infinity;
@@ -77,7 +77,7 @@ test('a lock is renewed after a third of its time, and its holder told after two
   expect(toldMs - renewedMs).toBeLessThan(TTL_MS * 0.8);
 });
 
-test('a lock that was had too late is renewed before it is used', async () => {
+test('a lock whose response came too late is renewed before it is used', async () => {
   const holder = await Holder.begun();
   await pass(TTL_MS);
   await holder.answer(5);
@@ -87,7 +87,7 @@ test('a lock that was had too late is renewed before it is used', async () => {
   expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
 });
 
-test('a lock that an attempt without an answer has taken is recognized', async () => {
+test('recognizes a lock that was acquired by an attempt whose response was lost', async () => {
   const holder = await Holder.begun();
   const [put] = holder.txn.success;
   const value = put?.kind === 'put' ? fromLatin1(put.value) : new Uint8Array();
@@ -98,14 +98,14 @@ test('a lock that an attempt without an answer has taken is recognized', async (
   const row = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
   await holder.answer(8, [row]);
   expect(holder.txn.compares).toEqual([isHeldWith('job', 5)]);
-  // Its time was just over.
+  // The lock has expired just before the renewal.
   await holder.answer(9, []);
   expect(holder.txn.compares).toEqual([isHeldWith('job', 0)]);
   await holder.answer(10);
   expect(holder.token).toBe(10);
 });
 
-test('a lock that another holds is waited for without a request', async () => {
+test('waits for a lock that another client holds without polling', async () => {
   const holder = await Holder.begun();
   const { port } = holder;
   const value = utf8('another');

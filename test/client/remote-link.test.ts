@@ -1,4 +1,4 @@
-/** What the link to nodes in other processes does by itself. */
+/** Tests how the remote transport discovers members and stays with one cluster. */
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -10,13 +10,13 @@ import { at, closeAll, closeLater, deadEndpoint, openServer } from './servers.ts
 
 afterEach(closeAll);
 
-test('close() stops the search for members, though a node has not answered yet who they are', async () => {
+test('close() stops refreshing the members, even while a status request is in flight', async () => {
   const set = vi.spyOn(timers, 'setTimeout');
   const clear = vi.spyOn(timers, 'clearTimeout');
   syncBuiltinESMExports();
   try {
     const node = new FakeService();
-    // The second time it does not answer.
+    // The node does not respond to the second request.
     node.deliver = (send) => (node.requests.length > 1 ? undefined : send());
     const kv = await connect([at(await openServer(node))]);
     while (node.requests.length < 2) await new Promise(setImmediate);
@@ -28,7 +28,7 @@ test('close() stops the search for members, though a node has not answered yet w
   }
 });
 
-/** A node of a cluster, whose clients know no other. */
+/** Creates a fake node of a cluster. Its status names no other node that a client could connect to. */
 function nodeOf(cluster: string, status: Partial<NodeStatus> = {}): FakeService {
   const node = new FakeService();
   node.facts.cluster = cluster;
@@ -36,7 +36,7 @@ function nodeOf(cluster: string, status: Partial<NodeStatus> = {}): FakeService 
   return node;
 }
 
-/** Opens a server there, where nobody listens. */
+/** Starts a server at an endpoint that is currently unused. */
 async function openAt(endpoint: string, service: FakeService): Promise<NodeServer> {
   const port = Number(endpoint.split(':')[1]);
   const server = await NodeServer.listen({ host: '127.0.0.1', port, service, forward: false });
@@ -45,10 +45,10 @@ async function openAt(endpoint: string, service: FakeService): Promise<NodeServe
 }
 
 describe('a client of one cluster', () => {
-  test('is refused endpoints of two, whichever leads', async () => {
+  test('rejects the endpoints of two clusters, whichever node is a leader', async () => {
     const [blue, green] = [nodeOf('blue', { leader: undefined }), nodeOf('green')];
     const endpoints = [at(await openServer(blue)), at(await openServer(green))];
-    // The second node answers last.
+    // The second node responds last.
     let release: (() => void) | undefined;
     green.deliver = (send) => (release = send);
     blue.deliver = (send) => {
@@ -61,7 +61,7 @@ describe('a client of one cluster', () => {
     });
   });
 
-  test('writes nothing to another when its own is gone, and goes on when it is back', async () => {
+  test('writes nothing to another cluster while its own is down, and continues when it is back', async () => {
     const [blue, green] = [nodeOf('blue'), nodeOf('green')];
     const [server, later] = [await openServer(blue), await deadEndpoint()];
     const kv = await connect([at(server), later], { timeoutMs: 1_000 });
@@ -77,7 +77,7 @@ describe('a client of one cluster', () => {
     expect([blue.writes, green.requests]).toEqual([2, []]);
   });
 
-  test('notices that another cluster has the address of its own, and watches nothing there', async () => {
+  test('notices that another cluster has taken over its address, and opens no watch there', async () => {
     const [blue, green] = [nodeOf('blue'), nodeOf('green')];
     const server = await openServer(blue);
     const kv = await connect(at(server), { timeoutMs: 1_000 });

@@ -1,4 +1,4 @@
-/** Watches over TCP, where a node that says nothing may be gone. */
+/** Tests watches over TCP, where a silent node may be dead. */
 import { expect, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
@@ -6,7 +6,7 @@ import { FakeService } from '../server/fake-service.ts';
 
 const VALUE = Buffer.from('v');
 
-/** A node whose watches hear one change, after the revision from which they begin. */
+/** Creates a node that sends each watch one change, right after the watch's start revision. */
 function withOneChange(): FakeService {
   const service = new FakeService();
   service.tell = ({ after = 0 }, count) => {
@@ -17,7 +17,7 @@ function withOneChange(): FakeService {
   return service;
 }
 
-test.each(['falls silent', 'stops'])('a watch goes on at another node when its own %s', async (what) => {
+test.each(['falls silent', 'stops'])('a watch resumes at another node when its own node %s', async (what) => {
   const services = [withOneChange(), withOneChange()] as const;
   const [first, second] = await Promise.all(
     services.map((service) =>

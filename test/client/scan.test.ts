@@ -1,4 +1,4 @@
-/** A scan is complete however many rows there are, and asks for no more than it needs. */
+/** Tests that a scan returns all keys, however many there are, and requests no more than it needs. */
 import { expect, test } from 'vitest';
 import { PagedScan, readPages } from '../../src/client/scan.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
@@ -7,7 +7,7 @@ import type { PageQuery, Query, QueryResult } from '../../src/kv/operation.ts';
 
 const FIELDS = { createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: new Uint8Array(1) };
 
-/** A store with ten keys that gives two of them a page, and every page as of revision 9. */
+/** A store with ten keys, which returns two per page and reports revision 9 for every page. */
 class TwoAPage {
   readonly asked: PageQuery[] = [];
 
@@ -24,7 +24,7 @@ class TwoAPage {
   }
 }
 
-test('goes on behind each page, at the revision of the first', async () => {
+test('continues after each page, at the revision of the first page', async () => {
   const store = new TwoAPage();
   const keys: string[] = [];
   for await (const { key } of store.scan()) keys.push(latin1(key));
@@ -35,13 +35,13 @@ test('goes on behind each page, at the revision of the first', async () => {
   ]);
 });
 
-test.each([1, 2, 3, 5])('ends with row %i when told to', async (limit) => {
+test.each([1, 2, 3, 5])('stops at a limit of %i', async (limit) => {
   const store = new TwoAPage();
   expect(await store.scan(limit)).toHaveLength(limit);
   expect(store.asked).toHaveLength(Math.ceil(limit / 2));
 });
 
-test('begins after a key, there or not, and within the prefix', async () => {
+test('starts after a key, whether or not that key exists, and stays within the prefix', async () => {
   const store = new TwoAPage();
   for (const [after, first] of [
     ['k3', 'k4'],
@@ -54,13 +54,13 @@ test('begins after a key, there or not, and within the prefix', async () => {
   }
 });
 
-test('reads no further than somebody looks', async () => {
+test('fetches no more pages than the iteration consumes', async () => {
   const store = new TwoAPage();
   for await (const { key } of store.scan()) if (latin1(key) === 'k2') break;
   expect(store.asked).toHaveLength(2);
 });
 
-test('asks for nothing before it is awaited, and once however often it is', async () => {
+test('sends nothing until it is awaited, and reads once however often it is awaited', async () => {
   const store = new TwoAPage();
   const scan = store.scan(2);
   await Promise.resolve();
@@ -70,7 +70,7 @@ test('asks for nothing before it is awaited, and once however often it is', asyn
   expect(store.asked).toHaveLength(1);
 });
 
-test('fails with the reason when the history of its revision is gone', async () => {
+test('fails with the reason when its revision has been compacted', async () => {
   const refused = { kind: 'refused', reason: 'compacted', revision: 9, compactedRevision: 5 } as const;
   const scan = new PagedScan(() => readPages(async () => refused, keysWith('k')));
   await expect(scan).rejects.toMatchObject({

@@ -1,4 +1,4 @@
-/** Servers and other servers for the tests of the remote client. */
+/** Real and misbehaving servers for the tests of the remote client. */
 import { type AddressInfo, type Socket, createServer } from 'node:net';
 import type { NodeService } from '../../src/net/protocol.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
@@ -11,7 +11,7 @@ interface Closable {
 
 let open: Closable[] = [];
 
-/** Closes something with {@link closeAll}. */
+/** Registers a resource for {@link closeAll} to close. */
 export function closeLater(opened: Closable): void {
   open.push(opened);
 }
@@ -22,13 +22,13 @@ export async function closeAll(): Promise<void> {
   open = [];
 }
 
-/** A node that nobody watches. */
+/** A node that serves requests but no watches. */
 export type Unary = Pick<NodeService, 'submit'>;
 
 /** A node that hangs. */
 export const SILENT: Unary = { submit: () => undefined };
 
-/** A server to a node that the test plays. */
+/** Starts a real server in front of a fake node. */
 export async function openServer(
   behind: Unary | NodeService,
   limits: Partial<ServerLimits> = {},
@@ -40,10 +40,10 @@ export async function openServer(
   return opened;
 }
 
-/** Its endpoint. */
+/** Returns the endpoint of a server. */
 export const at = (target: { readonly port: number }): string => `127.0.0.1:${target.port}`;
 
-/** A server that hands every connection to `serve`. */
+/** Starts a TCP server that hands every connection to `serve`. */
 export async function openRaw(
   serve: (socket: Socket) => void,
 ): Promise<{ readonly port: number; readonly cut: () => void }> {
@@ -67,7 +67,7 @@ export async function openRaw(
   return { port: (server.address() as AddressInfo).port, cut };
 }
 
-/** A port that nobody listens at. */
+/** Returns an endpoint at which nothing is listening. */
 export async function deadEndpoint(): Promise<string> {
   const service = new FakeService();
   const gone = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: false });

@@ -1,4 +1,4 @@
-/** The calls on one connection to an etcd member. Adds the user's auth token, and renews it when it has expired. */
+/** Makes the gRPC calls on one connection to an etcd member. Adds the user's auth token, and renews it when it has expired. */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { OxideError } from '../../lib/errors.ts';
 import type { HeaderField } from '../../net/http2/frames.ts';
@@ -9,18 +9,17 @@ import { LIMITS } from '../../net/protocol.ts';
 import { type Call, MEMBERS, STATUS, TOKEN_PATH, tokenFor } from './codec.ts';
 import { needsToken } from './failures.ts';
 
-/** While calls are unanswered, the member is probed this often. */
+/** While calls are pending, the member is probed at this interval. */
 const PROBE_MS = 500;
-/** Concurrent calls: over TLS an etcd accepts 250 on a connection. */
+/** The limit on concurrent calls. Over TLS, etcd accepts 250 per connection. */
 const CALLS_MAX = 200;
-/** More than a page, and than the reads of a transaction may bring. */
+/** This limit exceeds both the size of a page and what the reads of a transaction may return. */
 const ANSWER_BYTES_MAX = 2 * LIMITS.resultBytesMax;
-/** With this field, a member that has no leader rejects calls and ends watches at once, instead of letting them wait. */
+/** With this header, a member without a leader rejects calls and ends watches at once, instead of letting them wait. */
 const WANTS_LEADER: HeaderField = { name: 'hasleader', value: 'true' };
 
-/** The call that streams a backup. */
 export const SNAPSHOT_PATH = '/etcdserverpb.Maintenance/Snapshot';
-/** Calls that a member answers without a leader. */
+/** The calls that a member can serve without a leader. */
 const LOCAL: ReadonlySet<string> = new Set([MEMBERS.path, STATUS.path, SNAPSHOT_PATH]);
 
 /** Credentials for an etcd with authentication enabled. */
@@ -29,13 +28,13 @@ export interface Login {
   readonly password: string;
 }
 
-/** How a call ended: see `CallEnd`. */
+/** The result of a call. See `CallEnd` for the cases. */
 export type CallResult<T> =
   | { readonly kind: 'answered'; readonly answer: T }
   | Failure
   | { readonly kind: 'unsent' | 'lost' };
 
-/** Notices a dead member: knows whether an answer is due, and closes the connection if none comes. */
+/** Detects a dead member by closing the connection when an expected response does not arrive. */
 export interface Watchdog {
   expect(): void;
   heard(): void;
@@ -46,13 +45,13 @@ export class EtcdCalls {
   readonly #http2: Http2Connection;
   readonly #login: Login | undefined;
   readonly #watchdog: Watchdog;
-  /** The heads of calls with the present token, by path. */
+  /** Caches the encoded request headers for the current token, by path. */
   #heads: Map<string, Uint8Array> = new Map();
   #token = '';
   #renewal: Promise<CallResult<string>> | undefined;
-  /** Without an answer. */
+  /** The number of calls in flight. */
   #count = 0;
-  /** Calls that wait until another has ended. */
+  /** The calls that are waiting because `CALLS_MAX` is reached. */
   readonly #queue: (() => void)[] = [];
   #isClosed = false;
   #probe: NodeJS.Timeout | undefined;
@@ -63,7 +62,7 @@ export class EtcdCalls {
     this.#watchdog = watchdog;
   }
 
-  /** The auth token; empty without a user. It is replaced when it has expired. */
+  /** The auth token, which is replaced when it has expired. It is empty if there is no user. */
   get token(): string {
     return this.#token;
   }
@@ -73,11 +72,10 @@ export class EtcdCalls {
     return this.#http2.request(this.#headOf(path), listener);
   }
 
-  /** The header fields of a call. */
   #headOf(path: string): Uint8Array {
     let head = this.#heads.get(path);
     if (head === undefined) {
-      // An etcd refuses an expired token even where another one is requested.
+      // etcd rejects an expired token even on the call that requests a new one.
       const hasToken = this.#token !== '' && path !== TOKEN_PATH;
       const token = hasToken ? [{ name: 'token', value: this.#token }] : [];
       head = encodeRequestHeaders(path, LOCAL.has(path) ? token : [WANTS_LEADER, ...token]);
@@ -86,7 +84,7 @@ export class EtcdCalls {
     return head;
   }
 
-  /** Makes a call. It is repeated once if it had no effect because the token has expired. */
+  /** Makes a unary call, and retries it once if it was rejected because the token has expired. */
   async ask<T>(request: Call<T>): Promise<CallResult<T>> {
     const token = this.#token;
     const outcome = await this.#askOnce(request);
@@ -98,13 +96,13 @@ export class EtcdCalls {
     return await this.#askOnce(request);
   }
 
-  /** Gets a token, if there is a user. */
+  /** Fetches a new token if there is a user. Concurrent callers share one request. */
   renew(): Promise<CallResult<string>> {
     this.#renewal ??= this.#authenticate().finally(() => (this.#renewal = undefined));
     return this.#renewal;
   }
 
-  /** The connection is closed. */
+  /** Must be called when the connection has closed. */
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#probe);
@@ -135,12 +133,12 @@ export class EtcdCalls {
       return { kind: 'answered', answer: request.read(end.message) };
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      // It may have been carried out.
+      // The response is malformed, but the call may have taken effect.
       return { kind: 'lost' };
     }
   }
 
-  /** While a leader is elected, other calls may take seconds. A living member answers this one at once. */
+  /** Schedules a status call. A live member responds to it at once, whereas other calls may take seconds during an election. */
   #probeLater(): NodeJS.Timeout {
     return setTimeout(() => {
       this.#probe = this.#count === 0 ? undefined : this.#probeLater();

@@ -1,6 +1,6 @@
 /**
- * Translates requests into etcd calls, and etcd's responses into a node's answers: the inverse of server/etcd/operations.ts. All
- * reads and writes of keys are sent as transactions, so that one encoding covers them.
+ * Translates requests into etcd calls, and etcd's responses into this store's responses. It is the inverse of
+ * server/etcd/operations.ts. All reads and writes of keys are sent as transactions, so that one encoding covers them.
  */
 import { decodeCommand } from '../../kv/command-codec.ts';
 import {
@@ -50,29 +50,25 @@ const leaseGrant = method('Lease/LeaseGrant', m.LeaseGrantRequest, m.LeaseGrantR
 const leaseRevoke = method('Lease/LeaseRevoke', m.LeaseRequest, m.HeaderOnly);
 const timeToLive = method('Lease/LeaseTimeToLive', m.LeaseTimeToLiveRequest, m.LeaseTimeToLiveResponse);
 const leases = method('Lease/LeaseLeases', m.Empty, m.LeaseLeasesResponse);
-/** The path of {@link tokenFor}. */
 export const TOKEN_PATH = '/etcdserverpb.Auth/Authenticate';
 const authenticate = method('Auth/Authenticate', m.AuthenticateRequest, m.AuthenticateResponse);
 
-/** The members of the cluster. */
 export const MEMBERS: Call<TypeOf<typeof m.MembersResponse>> = method(
   'Cluster/MemberList',
   m.Empty,
   m.MembersResponse,
 )({}, (answer) => answer);
-/** The state of the node that answers. */
 export const STATUS: Call<TypeOf<typeof m.StatusResponse>> = method(
   'Maintenance/Status',
   m.Empty,
   m.StatusResponse,
 )({}, (answer) => answer);
 
-/** Asks for the token of a user. */
 export function tokenFor(name: string, password: string): Call<string> {
   return authenticate({ name, password }, ({ token }) => token);
 }
 
-/** The operation of a write. @throws OxideError for session commands, which etcd lacks */
+/** Decodes the operation of a write. @throws OxideError for session commands, which etcd lacks */
 export function operationOf({ command }: WriteRequest): Operation {
   const decoded = decodeCommand(command);
   if (decoded.kind === 'operation') return decoded.operation;
@@ -87,7 +83,7 @@ function readWith(result: QueryResult): Answer {
   return { kind: 'read', index: 0, result };
 }
 
-/** The call for an operation. @throws OxideError `bad_request` for a query that an etcd does not support */
+/** Builds the call for an operation. @throws OxideError `bad_request` if the operation cannot be sent to etcd */
 export function writeCall(operation: Operation): Call<Answer> {
   switch (operation.kind) {
     case 'put':
@@ -114,11 +110,11 @@ export function writeCall(operation: Operation): Call<Answer> {
 }
 
 /**
- * The call for a query. A query for the current revision reads no key, since the user may lack permission for it. The answer may
- * then come from a member that lags a little, so that a watch reports some changes from just before it began.
+ * Builds the call for a query. A query for the current revision reads no key, since the user may lack permission for it. The
+ * response may then come from a member that lags a little, so that a watch reports some changes from just before it began.
  *
- * @param rowsMax the row limit of a page: etcd has no byte limit for it
- * @throws OxideError as {@link writeCall}
+ * @param rowsMax limits the keys in a page, since etcd cannot limit a page by bytes
+ * @throws OxideError `bad_request` if the query cannot be sent to etcd
  */
 export function readCall({ query }: ReadRequest, rowsMax = Infinity): Call<Answer> {
   switch (query.kind) {
@@ -172,7 +168,7 @@ function txnCall(request: Txn, read: (result: TxnResult) => Answer): Call<Answer
   return txn(requestOf(request), (answer) => read(resultOf(request, answer, revisionOf(answer.header))));
 }
 
-/** The result of the one step. */
+/** Returns the result of a transaction's only write. */
 function writtenBy({ responses: [only] }: TxnResult): OperationResult {
   return only === undefined || only.kind === 'range' ? malformed() : only;
 }
@@ -185,7 +181,7 @@ function revisionOf(header: TypeOf<typeof m.Header> | undefined): number {
   return header?.revision ?? 0;
 }
 
-/** A range in etcd's form. etcd has no empty key: it rejects a request for that key, and open ranges start at `\0`. */
+/** Encodes a range for etcd. etcd does not allow the empty key, so a range that is open at its start begins at `\0`. */
 export function rangeIn(range: KeyRange): { readonly key: string; readonly range_end: string } {
   const { start, end = '\0' } = range;
   if (singleKeyOf(range) !== undefined) return { key: start, range_end: '' };
@@ -259,7 +255,6 @@ function compareOf(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
   }
 }
 
-/** A row of an answer. */
 export function rowOf(row: TypeOf<typeof m.KeyValue>): KeyValue {
   return {
     key: row.key,
@@ -271,7 +266,7 @@ export function rowOf(row: TypeOf<typeof m.KeyValue>): KeyValue {
   };
 }
 
-/** @param revision that of the whole: within a transaction not every answer has one */
+/** @param revision the revision of the whole transaction, because nested responses do not always carry one */
 function resultOf(of: Txn, { succeeded, responses }: m.TxnResponseOf, revision: number): TxnResult {
   const steps = succeeded ? of.success : of.failure;
   if (responses.length !== steps.length) malformed();
@@ -293,7 +288,7 @@ function stepResult(step: TxnStep, answer: m.ResponseOpOf, revision: number): Tx
     return { kind: 'deleteRange', revision, deleted: deleted.deleted, previous: deleted.prev_kvs.map(rowOf) };
   if (inner === undefined) return malformed();
   if (step.kind === 'txn') return resultOf(step, inner, revision);
-  // A put with a condition.
+  // A conditional put was sent as a nested transaction.
   const [only] = inner.responses;
   if (inner.succeeded && only !== undefined) return stepResult(step, only, revision);
   return { kind: 'put', revision, previous: undefined, isUnmet: true };

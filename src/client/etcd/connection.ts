@@ -1,4 +1,4 @@
-/** One connection to a member of an etcd, with a call for each request. Never retries. */
+/** One connection to an etcd member, which makes a gRPC call for each request. It never retries. */
 import { OxideError } from '../../lib/errors.ts';
 import { InFlight } from '../../lib/in-flight.ts';
 import { CODES } from '../../net/etcd-errors.ts';
@@ -25,16 +25,16 @@ export class EtcdConnection implements NodeConnection {
   readonly #socket: GrpcSocket;
   readonly #watches: EtcdWatches;
   #calls: EtcdCalls | undefined;
-  /** From when the member has identified itself. */
+  /** Undefined until the member has identified itself. */
   #requests: EtcdRequests | undefined;
-  /** Until then. */
+  /** The attempts that were made before the member identified itself. */
   #waiting: Attempt[] = [];
-  /** Sent and unanswered. */
+  /** The requests that were sent and have no response yet. */
   readonly #sent: InFlight<true> = new InFlight();
   #failure: Error | undefined;
   #why: ErrorReply = GONE;
 
-  /** @param login undefined for an etcd without users, and where a certificate names the user */
+  /** @param login undefined if etcd has authentication disabled, or if a client certificate names the user */
   constructor(options: ConnectionOptions, login?: Login) {
     this.#options = options;
     this.#watches = new EtcdWatches(() => (this.#requests ? this.#calls : undefined));
@@ -80,7 +80,7 @@ export class EtcdConnection implements NodeConnection {
     this.#socket.close(reason);
   }
 
-  /** An etcd answers no request before it has its first leader. */
+  /** Adds a hint to a timeout during the handshake, because etcd responds to nothing before it has elected its first leader. */
   #inWords(reason: Error): Error {
     if (!(reason instanceof SilenceError) || this.#requests !== undefined) return reason;
     return new SilenceError(`${reason.message}: does a majority of the etcd's members run?`);
@@ -97,7 +97,7 @@ export class EtcdConnection implements NodeConnection {
     this.#watches.end(this.#why);
   }
 
-  /** No other request is sent before the member has proved its cluster and accepted this user. */
+  /** Authenticates, and checks that the member belongs to the expected cluster. No other request is sent before that. */
   async #begin(calls: EtcdCalls): Promise<void> {
     const token = await calls.renew();
     if (token.kind === 'failed' && isRejected(token))
@@ -125,7 +125,7 @@ export class EtcdConnection implements NodeConnection {
     }
   }
 
-  /** Ends a request, unless it was given up. */
+  /** Reports the outcome of a request, unless the request was abandoned. */
   #end(id: number, ending: Ending): void {
     if (this.#sent.delete(id)) this.#options.ended(id, ending);
   }

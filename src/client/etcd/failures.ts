@@ -1,4 +1,4 @@
-/** Maps etcd's errors to a refusal of the store, or to one of our error codes with a remedy. */
+/** Maps etcd's errors to the state machine's rejection reasons, or to this package's error codes with a remedy. */
 import type { RefusalReason } from '../../kv/operation.ts';
 import type { ErrorCode } from '../../lib/errors.ts';
 import { CODES, REFUSALS } from '../../net/etcd-errors.ts';
@@ -13,11 +13,11 @@ const REASONS: ReadonlyMap<string, RefusalReason> = new Map(
 
 interface Meaning {
   readonly code: ErrorCode;
-  /** In place of etcd's words: what to do about it. */
+  /** Replaces etcd's message with one that says what to do. */
   readonly remedy?: string;
 }
 
-/** The errors that say more than their code of gRPC. After all of them the call certainly had no effect. */
+/** The errors whose message says more than their gRPC code. After each of them, the call certainly had no effect. */
 const MEANINGS: ReadonlyMap<string, Meaning> = new Map([
   [
     'no leader',
@@ -52,7 +52,7 @@ const MEANINGS: ReadonlyMap<string, Meaning> = new Map([
   ],
 ]);
 
-/** Codes of gRPC after which a call certainly had no effect, and never will. */
+/** The gRPC codes that mean that a call had no effect, and that a retry would fail too. */
 const FINAL: ReadonlySet<number> = new Set(
   [
     CODES.invalidArgument,
@@ -64,7 +64,7 @@ const FINAL: ReadonlySet<number> = new Set(
   ].map(({ grpc }) => grpc),
 );
 
-/** Why a call has failed. @param isRead it had no effect in any case, so that it may be repeated */
+/** Translates the error of a call. @param isRead whether the call has no side effects, so that it can always be retried */
 export function failureOf({ code, text }: Failure, isRead: boolean): RefusalReason | ErrorReply {
   const reason = REASONS.get(text);
   if (reason !== undefined) return reason;

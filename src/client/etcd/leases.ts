@@ -12,7 +12,9 @@ import {
   ttlMsIn,
 } from '../../kv/operation.ts';
 
-/** The upper half of the ids that are chosen here. No other lease is revoked, since its program may still need it. */
+/**
+ * The upper 32 bits of the lease ids that this client chooses. Other leases are never revoked, since their owners may need them.
+ */
 const OWN = 0x4f78_4b56n;
 
 function newId(): bigint {
@@ -20,13 +22,13 @@ function newId(): bigint {
   return (OWN << 32n) | BigInt(random);
 }
 
-/** The leases to grant before a write, and the write with their ids. */
+/** A write, together with the leases that must be granted before it is sent. */
 export interface Leased<O> {
   readonly grants: readonly LeaseGrant[];
   readonly operation: O;
 }
 
-/** Gives each key with a time to live a lease. etcd's TTLs are whole seconds. */
+/** Assigns a new lease to each key that has a time to live. The time is rounded up, because etcd's TTLs are whole seconds. */
 export function withLeases<O extends Operation | TxnStep>(operation: O): Leased<O> {
   if (operation.kind === 'txn') {
     const [success, failure] = [operation.success.map(withLeases), operation.failure.map(withLeases)];
@@ -43,11 +45,11 @@ export function withLeases<O extends Operation | TxnStep>(operation: O): Leased<
   if (ttlMs === undefined) return { grants: [], operation };
   const id = newId();
   const grant = { kind: 'leaseGrant', id, ttlSeconds: Math.ceil(ttlMs / 1000) } as const;
-  // The row before tells the lease that the key had.
+  // The previous key-value shows which lease the key had, so that this lease can be revoked.
   return { grants: [grant], operation: { ...operation, lease: id, prevKv: true } };
 }
 
-/** The leases that a write leaves unused: those granted for branches that did not run, and the keys' previous leases. */
+/** Lists the leases that a write leaves unused: those granted for branches that did not run, and the keys' previous leases. */
 export function leasesLeft(
   { grants, operation }: Leased<Operation>,
   result: OperationResult,

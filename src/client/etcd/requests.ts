@@ -1,4 +1,4 @@
-/** Carries out the requests of a client at a member of an etcd. */
+/** Executes a client's requests on an etcd member. */
 import { PAGE_BYTES_MAX } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -11,10 +11,11 @@ import { documentOf } from './status.ts';
 import type { Answer, Ending } from '../link.ts';
 import type { StatusDocument } from '../status-document.ts';
 
-/** Rows of a page. An etcd does not limit their bytes, so there are fewer of them where values are large. */
+/**
+ * The largest page, in keys. etcd does not limit the bytes of a page, so the client asks for fewer keys when values are large.
+ */
 const PAGE_ROWS_MAX = 1024;
 
-/** Asks a member for its status. */
 export async function statusBy(calls: EtcdCalls): Promise<CallResult<StatusDocument>> {
   const [members, status] = await Promise.all([calls.ask(MEMBERS), calls.ask(STATUS)]);
   if (members.kind !== 'answered') return members;
@@ -30,7 +31,7 @@ export class EtcdRequests {
     this.#calls = calls;
   }
 
-  /** @throws OxideError for a request that is not for an etcd */
+  /** @throws OxideError `bad_request` if the request cannot be sent to etcd */
   async answerTo(request: Request): Promise<Ending> {
     switch (request.kind) {
       case 'query':
@@ -86,7 +87,7 @@ export class EtcdRequests {
     const leased = withLeases(operationOf(request));
     const grants = await Promise.all(leased.grants.map((grant) => this.#calls.ask(writeCall(grant))));
     const missing = grants.find(({ kind }) => kind !== 'answered');
-    // Nothing was written yet.
+    // Nothing has been written yet, so the failure is as harmless as that of a read.
     if (missing?.kind === 'failed') return endingOf(missing, 'read');
     if (missing !== undefined) return { kind: 'unsent', cause: new Error('the etcd has granted no lease') };
     const ending = endingOf(await this.#calls.ask(writeCall(leased.operation)), 'done');
@@ -101,7 +102,7 @@ function answered(answer: Answer): Ending {
   return { kind: 'answered', answer };
 }
 
-/** How a request ends. @param kind `read`: it has no effect, so that it may be repeated whatever has happened */
+/** Converts the result of a call to the outcome of an attempt. A `read` has no side effects, so it can always be retried. */
 function endingOf(outcome: CallResult<Answer>, kind: 'read' | 'done'): Ending {
   if (outcome.kind === 'answered') return answered(outcome.answer);
   if (outcome.kind !== 'failed') return { kind: outcome.kind, cause: new Error('the etcd has not answered') };

@@ -3,7 +3,7 @@ import type { TypeOf } from '../../lib/codec/schema.ts';
 import type { MembersResponse, StatusResponse } from '../../net/etcd-messages.ts';
 import type { StatusDocument } from '../status-document.ts';
 
-/** Members are numbered in the order in which `etcdctl member list` shows them: their ids have more digits than a number can hold. */
+/** Members get small ids in the order of `etcdctl member list`, because etcd's 64-bit ids do not fit into a JavaScript number. */
 export function documentOf(
   { members }: TypeOf<typeof MembersResponse>,
   status: TypeOf<typeof StatusResponse>,
@@ -30,7 +30,7 @@ export function documentOf(
   };
 }
 
-/** The first of these URLs, without `http://`. */
+/** Returns the first URL without its scheme. */
 function hostIn([url = '']: readonly string[]): string {
   return url.replace(/^https?:\/\//, '');
 }

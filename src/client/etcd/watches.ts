@@ -1,6 +1,7 @@
 /**
- * All watches on one etcd member, in one stream. A slow listener delays no other: its changes are buffered here, up to a limit.
- * Then its watch is cancelled at the member, and opened again once the listener has drained the buffer.
+ * Multiplexes all watches on one etcd member over a single stream. A slow listener does not delay the others, because its changes
+ * are buffered here. When the buffer is full, the watch is cancelled at the member, and reopened once the listener has drained
+ * the buffer.
  */
 import { type Change, type HistoryPosition, NEWEST_REVISION } from '../../kv/operation.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -18,9 +19,9 @@ import type { LinkWatch } from '../link.ts';
 
 const PATH = '/etcdserverpb.Watch/Watch';
 const DENIED = 'permission denied';
-/** Changes buffered for one listener. */
+/** The size of the buffer for one listener. */
 const WAITING_BYTES_MAX = 1_048_576;
-/** Parts of long answers have 1.5 MB and one change, unless the limits of the etcd were raised. */
+/** A fragment of a long response holds 1.5 MB plus one change, unless etcd's limits were raised. */
 const ANSWER_BYTES_MAX: number = 4 * LIMITS.resultBytesMax;
 
 type Position = Required<HistoryPosition>;
@@ -29,15 +30,18 @@ type Response = TypeOf<typeof m.WatchResponse>;
 class OpenWatch {
   readonly request: WatchRequest;
   readonly onEvent: (event: WatchEvent) => void;
-  /** Its number in the call; 0 while it is not open at the member. */
+  /** The watch id on the stream, or 0 while the watch is not open at the member. */
   id = 0;
-  /** After the last change received; undefined until the member has reported the start. */
+  /** The position after the last change received. It is undefined until the member has reported the start revision. */
   position: Position | undefined;
-  /** How far the member has got with the present opening, which begins at a whole revision: before {@link position}, it repeats itself. */
+  /**
+   * How far the member has sent since the watch was last opened. A watch can only be opened at the start of a revision, so the
+   * changes up to {@link position} are duplicates.
+   */
   sent: Position = { after: 0, skip: 0 };
   /** Whether the listener has received `begun`. */
   hasBegun = false;
-  /** Whether the listener has changes, and has not requested more. */
+  /** Whether the listener has received changes and has not asked for more yet. */
   isBusy = false;
   /** Whether {@link position} has moved since the last event for the listener. */
   hasNews = false;
@@ -59,11 +63,11 @@ export class EtcdWatches {
   readonly #byId: Map<number, OpenWatch> = new Map();
   readonly #calls: () => WatchCalls | undefined;
   #stream: Http2Stream | undefined;
-  /** With which its call has begun. */
+  /** The auth token with which the stream was opened. */
   #token = '';
   #nextId = 1;
 
-  /** @param calls returns the calls of the connection; undefined until it is established */
+  /** @param calls returns the calls of the connection, or undefined until the connection is established */
   constructor(calls: () => WatchCalls | undefined) {
     this.#calls = calls;
   }
@@ -88,12 +92,12 @@ export class EtcdWatches {
     };
   }
 
-  /** Opens the watches that wait for the connection. */
+  /** Opens the watches that were added before the connection was established. */
   begin(): void {
     for (const watch of this.#watches) this.#open(watch);
   }
 
-  /** Ends all watches. Their listeners get the buffered changes from the next member. */
+  /** Ends all watches. Buffered changes are dropped, since the listeners get them again from the next member. */
   end(why: ErrorReply): void {
     const stream = this.#stream;
     this.#stream = undefined;
@@ -104,7 +108,7 @@ export class EtcdWatches {
     for (const { onEvent } of watches) onEvent(why);
   }
 
-  /** The call for all watches, which begins with the first. */
+  /** Returns the stream that all watches share, and opens it on first use. */
   #openStream(): Http2Stream | undefined {
     if (this.#stream !== undefined) return this.#stream;
     const calls = this.#calls();
@@ -180,7 +184,10 @@ export class EtcdWatches {
     watch.onEvent({ kind: 'begun', revision });
   }
 
-  /** The member checks a new watch with the token of the call, which may have expired. Any request finds out, and renews it. */
+  /**
+   * Handles a "permission denied" error. The member checks a new watch against the stream's token, which may merely have expired.
+   * Any unary call detects that, and renews the token.
+   */
   async #denied(watch: OpenWatch, end: WatchEvent): Promise<void> {
     const calls = this.#calls();
     await calls?.ask(readCall({ kind: 'query', query: NEWEST_REVISION }));
@@ -197,7 +204,8 @@ export class EtcdWatches {
       watch.changes.push(previous === undefined ? rowOf(kv) : { ...rowOf(kv), previous: rowOf(previous) });
       watch.bytes += kv.key.length + kv.value.length + (previous?.value.length ?? 0);
     }
-    // A part may end in the middle of a revision. Without changes the revision says how far the store is, and with some it does not.
+    // A fragment may end in the middle of a revision. The revision in the header shows the progress of the watch only if the
+    // response has no events.
     const { after } = watch.sent;
     if (!fragment) watch.sent = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
     if (isBefore(watch.position, watch.sent)) watch.position = watch.sent;
@@ -220,7 +228,7 @@ export class EtcdWatches {
   }
 }
 
-/** The position after one more change. */
+/** Returns the position after one more change. */
 function next({ after, skip }: Position, revision: number): Position {
   return revision === after + 1 ? { after, skip: skip + 1 } : { after: revision - 1, skip: 1 };
 }
@@ -230,7 +238,7 @@ function isBefore(one: Position | undefined, other: Position): boolean {
   return one.skip < other.skip;
 }
 
-/** Why the etcd has ended a watch. */
+/** Converts etcd's reason for cancelling a watch to an event. */
 function endOf(
   { compact_revision: compactedRevision, cancel_reason: text }: Response,
   revision: number,

@@ -38,22 +38,22 @@ import type { Footprint } from '../transaction.ts';
 /** Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators. */
 export interface TransactionId {
   readonly coordinator: string;
-  /** Counted from 1. A number is never reused. */
+  /** Numbers start at 1, and are never reused. */
   readonly number: number;
-  /** The shard with the coordinator's record. */
+  /** The shard that stores the coordinator's record. */
   readonly home: number;
 }
 
-/** The first line of a lock. Behind it stands the new value. */
+/** The schema of the first line of a lock. The new value follows that line. */
 const LOCK_LINE = objectOf({
   coordinator: text(),
   number: natural(1),
   home: natural(),
-  /** `update`: a put that leaves the key the time that it has. */
+  /** An `update` is a put that keeps the key's remaining time to live. */
   does: oneOf('read', 'put', 'update', 'delete'),
-  /** Of the key when it was read; absent if it was not. */
+  /** The key's revision when the transaction read it. It is absent if the key was not read. */
   revision: optional(natural()),
-  /** The time to live has a key of its own. */
+  /** Whether the new value has a time to live, whose lease is held by a separate key. */
   isTimed: optional(flag),
 });
 
@@ -64,23 +64,23 @@ export interface Lock extends ReturnType<typeof LOCK_LINE> {
   readonly lockedAt: number;
 }
 
-/** The key range that holds the locks on the keys in a range. */
+/** Returns the key range that holds the locks on the keys in a range. */
 export function locksIn({ start, end }: KeyRange): KeyRange {
   return { start: LOCK + start, end: end === undefined ? prefixEnd(LOCK) : LOCK + end };
 }
 
-/** The condition that nothing in a range is locked. */
+/** Builds the condition that no key in a range is locked. */
 export function isFree(range: KeyRange): Compare {
   return isEmpty(locksIn(range));
 }
 
-/** The put that holds the future lease of a key; none if the key will not expire. */
+/** Builds the put that holds the future lease of a key. The list is empty if the key will not expire. */
 export function timeFor(key: string, { writes }: Footprint): readonly Put[] {
   const lease = writes.get(key)?.lease ?? 0n;
   return lease === 0n ? [] : [putOf(TIME + key, '', lease)];
 }
 
-/** Locks a key for a transaction. */
+/** Builds the put that locks a key for a transaction. */
 export function lockFor(id: TransactionId, key: string, { reads, writes }: Footprint): Put {
   const { coordinator, number, home } = id;
   const put = writes.get(key);
@@ -90,23 +90,22 @@ export function lockFor(id: TransactionId, key: string, { reads, writes }: Footp
   return putOf(LOCK + key, `${line}\n${put?.value ?? ''}`);
 }
 
-/** Reads a lock. */
 export function lockIn(shard: number, key: string, value: string, lockedAt: number): Lock {
   const end = value.indexOf('\n');
   const line = ifValid(LOCK_LINE, parseJson(value.slice(0, Math.max(0, end)))) ?? foreign({ key });
   return { ...line, shard, key: key.slice(LOCK.length), value: value.slice(end + 1), lockedAt };
 }
 
-/** The locks among these rows. */
+/** Parses the locks among these key-values, and ignores all other keys. */
 export function locksOf(shard: number, rows: readonly KeyValue[]): readonly Lock[] {
   const locks = rows.filter(({ key }) => key.startsWith(LOCK));
   return locks.map(({ key, value, modRevision }) => lockIn(shard, key, latin1(value), modRevision));
 }
 
 /**
- * Releases a lock, unless it is gone.
+ * Builds the transaction that releases a lock, unless the lock is already gone.
  *
- * @param times undefined rolls the write back; to apply it, pass the rows of {@link timeFor} that have not expired
+ * @param times undefined to roll the write back. To apply the write, pass the keys from {@link timeFor} that have not expired
  */
 export function endOf(lock: Lock, times: readonly KeyValue[] | undefined): Txn {
   const time = lock.isTimed === true ? [deletionOf(TIME + lock.key)] : [];
@@ -125,12 +124,12 @@ function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
       if (!isTimed) return [putOf(key, value, 0n)];
       const time = times.find((row) => row.key === TIME + key);
       if (time === undefined) return [deletionOf(key)];
-      // It may expire before this arrives.
+      // The lease may expire before this transaction arrives.
       const inTime = txnOf([isAt(time.key, time.modRevision)], [putOf(key, value, time.lease)]);
       return [{ ...inTime, failure: [deletionOf(key)] }];
     }
     case 'update':
-      // If the time of the key is over, so is that of its new value.
+      // If the key has expired meanwhile, its new value has expired too.
       return [txnOf([isAt(key, revision)], [{ ...putOf(key, value), ignoreLease: true }])];
     default:
       return unreachable(does);

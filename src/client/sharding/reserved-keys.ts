@@ -5,18 +5,18 @@
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LIMITS } from '../../net/protocol.ts';
 
-/** Prefix of the key with the shard number of a cluster: shard-ids.ts. */
+/** The prefix of the key that holds a cluster's shard number (see shard-ids.ts). */
 export const MARK = '\0shard\0';
-/** Prefix of the key of a lock: key-locks.ts. */
+/** The prefix of a lock (see key-locks.ts). */
 export const LOCK = '\0lock\0';
-/** Prefix of the key that holds the future lease of a locked key: key-locks.ts. */
+/** The prefix of the key that holds the future lease of a locked key (see key-locks.ts). */
 export const TIME = '\0time\0';
-/** Prefix of the record of a coordinator: two-phase.ts. */
+/** The prefix of a coordinator's record (see two-phase.ts). */
 export const RECORD = '\0coordinator\0';
 
-/** The lock of a key is a key, too. */
+/** A key must leave space for the lock prefix, because its lock is a key too. */
 const KEY_BYTES_MAX = LIMITS.keyBytesMax - LOCK.length;
-/** What {@link fitsShards} demands, in words. */
+/** Describes the rules of {@link fitsShards} for error messages. */
 export const SHARDS_TAKE = `over shards a key is not empty, does not begin with \\0, and has at most ${KEY_BYTES_MAX} bytes`;
 
 /** Whether users may use this key in a sharded store. */
@@ -24,12 +24,11 @@ export function fitsShards(key: string): boolean {
   return key !== '' && !key.startsWith('\0') && key.length <= KEY_BYTES_MAX;
 }
 
-/** Whether a key is one of those above. */
 export function isOwn(key: string): boolean {
   return [MARK, LOCK, TIME, RECORD].some((prefix) => key.startsWith(prefix));
 }
 
-/** A range without the reserved keys of a sharded store. */
+/** Narrows a range so that it excludes the reserved keys. */
 export function forUsers({ start, end }: KeyRange): KeyRange {
   return { start: start === '' ? '\x01' : start, end };
 }

@@ -19,23 +19,24 @@ import type { Attempt, TransactionHost } from '../transaction.ts';
 import { TwoPhaseCommit, rowsOf } from './two-phase.ts';
 
 export interface ShardHost extends TransactionHost {
-  /** Connects, unless it is connected. */
+  /** Connects to the cluster, unless the client is already connected. */
   readonly open?: () => Promise<void>;
 }
 
 interface Mark {
   readonly number: number;
-  /** The numbers of all shards; empty until they agree. */
+  /** The numbers of all shards. The text is empty until the clusters have agreed on them. */
   readonly all: string;
 }
 
 const LOOK = rowsIn(keysWith(MARK));
 
 /**
- * Maps shard numbers, in ascending order, to these clusters; an unreachable cluster maps to its error. Marks new clusters.
+ * Maps shard numbers, in ascending order, to these clusters. An unreachable cluster is represented by its error. New clusters are
+ * marked as shards.
  *
- * @throws OxideError `bad_request` unless the clusters belong together; the error of an unreachable cluster if the marks of the
- * others do not account for it
+ * @throws OxideError `bad_request` unless the clusters belong together, or the error of an unreachable cluster if the marks of
+ * the others do not account for it
  */
 export async function shardsAmong<T extends ShardHost>(
   clusters: readonly T[],
@@ -56,7 +57,7 @@ export async function shardsAmong<T extends ShardHost>(
     await protocol.transact((tx) => agree(tx, numbers, order.join(' ')));
     return shards;
   } catch (error) {
-    // A client that died with the same wrong list may have left locks, which no client with the right list could end.
+    // A client that died with the same wrong list may have left locks, which no client with the right list could resolve.
     await protocol.sweep().catch(unlessExpected);
     throw error;
   } finally {
@@ -64,7 +65,10 @@ export async function shardsAmong<T extends ShardHost>(
   }
 }
 
-/** The shards as the clusters that answer remember them. @throws the first failure if that does not fit: the reason needs all clusters */
+/**
+ * Maps the shards from the marks of the reachable clusters. If the marks do not match the list, this throws the first failure,
+ * because the mismatch cannot be diagnosed without all clusters.
+ */
 function knownAmong<T>(
   clusters: readonly T[],
   marks: readonly (Mark | undefined)[],
@@ -91,7 +95,7 @@ async function agree(tx: Attempt, numbers: readonly number[], all: string): Prom
     );
 }
 
-/** The shard numbers that a cluster remembers, none if it is new; or why it does not answer. */
+/** Reads a cluster's mark. Returns undefined for a new cluster, and the error for an unreachable one. */
 async function markOf(cluster: ShardHost): Promise<Mark | OxideError | undefined> {
   try {
     await cluster.open?.();
@@ -102,7 +106,7 @@ async function markOf(cluster: ShardHost): Promise<Mark | OxideError | undefined
   }
 }
 
-/** Gives a cluster without keys its number. @param i its place among those given */
+/** Assigns a shard number to an empty cluster. @param i the cluster's index in the user's list, for error messages */
 async function newNumber(cluster: ShardHost, i: number): Promise<number> {
   const mark = putOf(`${MARK}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
   const txn = { ...txnOf([isEmpty(keysWith(''))], [mark, LOOK]), failure: [LOOK] };

@@ -1,4 +1,4 @@
-/** One client for several clusters, called shards: each key is on one shard, and transactions may span shards (two-phase.ts). */
+/** A client for several clusters, called shards. Each key is on one shard, and transactions may span shards (two-phase.ts). */
 import type {
   Change,
   ClusterClient,
@@ -53,7 +53,7 @@ export function sharded(clients: readonly ClusterClient[]): ClusterClient {
   return new ShardedClient(stores);
 }
 
-/** The same clients, with their type checked. @throws OxideError `bad_request` for any other */
+/** Narrows the type of the clients. @throws OxideError `bad_request` for a client that this package did not create */
 export function storesOf(clients: readonly ClusterClient[]): readonly StoreClient[] {
   return clients.map((client) =>
     client instanceof StoreClient
@@ -62,14 +62,14 @@ export function storesOf(clients: readonly ClusterClient[]): readonly StoreClien
   );
 }
 
-/** The clusters, and the protocol between them. */
+/** The clients of all shards, and the two-phase commit protocol that spans them. */
 class Shards {
   readonly clients: readonly StoreClient[];
   readonly clock: Clock;
   readonly protocol: TwoPhaseCommit;
-  /** By their numbers, in that order. Empty until they are open. One that has answered is its client. */
+  /** The shards in order of their numbers; empty before `open`. A shard that has not responded yet has a placeholder. */
   readonly #hosts: Map<number, TransactionHost> = new Map();
-  /** Shared by all calls that wait for it. */
+  /** The discovery of the shards that is in progress. All concurrent calls share it. */
   #look: Promise<ReadonlyMap<number, StoreClient | OxideError>> | undefined;
   /** The number of watches that wait for their next change. */
   #waitingWatches = 0;
@@ -90,7 +90,7 @@ class Shards {
     this.protocol = new TwoPhaseCommit(this.#hosts, { shardOf, clock: this.clock });
   }
 
-  /** Checks that they belong together, before the first request. @param range its shards must have answered */
+  /** Checks before the first request that the clusters belong together. The shards that hold `range` must be reachable. */
   async open(range?: KeyRange): Promise<this> {
     if (this.#hosts.size === 0) await this.#lookAtAll();
     for (const shard of range === undefined ? [] : this.shardsOf(range))
@@ -111,7 +111,10 @@ class Shards {
     return this.#look.catch(rethrow);
   }
 
-  /** Stands for a shard that does not answer. Another cluster may come up in its place, so all are looked at again. */
+  /**
+   * Creates the placeholder for an unreachable shard. Another cluster may come up at its address, so each use checks all clusters
+   * again.
+   */
   #awaited(shard: number): TransactionHost {
     return {
       query: async (query) => (await this.#reach(shard)).query(query),
@@ -119,7 +122,7 @@ class Shards {
     };
   }
 
-  /** @throws OxideError why the shard does not answer */
+  /** @throws OxideError if the shard is unreachable */
   async #reach(shard: number): Promise<StoreClient> {
     const found = defined((await this.#lookAtAll()).get(shard), 'shard');
     return found instanceof StoreClient ? found : rethrow(found);
@@ -153,14 +156,14 @@ class Shards {
     this.#settling.delete(shard);
   }
 
-  /** The client of a shard that has answered. */
+  /** Returns the client of a shard, which must have responded before. */
   storeOf(shard: number): StoreClient {
     const host = this.#hosts.get(shard);
     assert(host instanceof StoreClient, 'The shard has answered');
     return host;
   }
 
-  /** The shards that may have keys of a range. @throws OxideError `bad_request` for keys of the protocol */
+  /** Lists the shards that may hold keys of a range. @throws OxideError `bad_request` for reserved keys */
   shardsOf(range: KeyRange): readonly number[] {
     const { start, end } = range;
     const key = singleKeyOf(range);
@@ -173,7 +176,7 @@ class Shards {
   }
 }
 
-/** A lock that is held. */
+/** The held lock on which the writes of a fenced client depend. */
 interface Fence {
   readonly key: string;
   readonly token: number;
@@ -190,7 +193,7 @@ class ShardedKeys implements FencedClient {
     this.#fence = fence;
   }
 
-  /* Arguments are checked and copied at the call: an attempt must not see what the caller has done with its buffers meanwhile. */
+  /* Arguments are validated and copied at the call, so that a retry does not see later changes to the caller's buffers. */
 
   async set(key: Data, value: Data, options?: SetOptions): Promise<number> {
     const put = putFrom(keyFrom(key), value, options);
@@ -293,7 +296,10 @@ class ShardedKeys implements FencedClient {
     });
   }
 
-  /** See {@link StoreClient.scans}: one for each shard. First applies committed transactions that still lock these keys. */
+  /**
+   * Starts one scan per shard (see {@link StoreClient.scans}), after applying the committed transactions that still lock these
+   * keys.
+   */
   async scans(given: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
     const range = forUsers(given);
     const shards = await this.#shards.open(range);
@@ -325,7 +331,7 @@ class ShardedKeys implements FencedClient {
   }
 }
 
-/** Made by {@link sharded}. */
+/** The client that {@link sharded} returns. */
 export class ShardedClient extends ShardedKeys implements ClusterClient {
   readonly #shards: Shards;
   readonly #locks: Locks;
@@ -349,7 +355,7 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
     this.#endSweeps = clock.every(SWEEP_MS, () => void this.sweep().catch(unlessExpected), false);
   }
 
-  /** Finds out now whether the clusters belong together. @throws OxideError `bad_request` if they do not */
+  /** Checks now that the clusters belong together. @throws OxideError `bad_request` if they do not */
   async open(): Promise<void> {
     await this.#shards.open();
   }
@@ -366,7 +372,7 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
   async close(): Promise<void> {
     this.#endSweeps();
     await this.#locks.close();
-    // Other clients end the remaining locks.
+    // If this times out, other clients resolve the remaining locks.
     await settledIn(CLOSE_MS_MAX, this.#shards.protocol.close());
     await Promise.all(this.#shards.clients.map((client) => client.close()));
   }
@@ -376,7 +382,7 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
   }
 }
 
-/** A copy of a key that fits. @throws OxideError `bad_request` */
+/** Validates and copies a key. @throws OxideError `bad_request` if a sharded store does not allow the key */
 function keyFrom(data: Data): Uint8Array {
   const key = latin1Of(data, 'key');
   return fitsShards(key) ? fromLatin1(key) : refuseKey();

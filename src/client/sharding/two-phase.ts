@@ -69,17 +69,17 @@ import { Turns } from '../key-queue.ts';
 /** How long an undecided transaction may block another, which then aborts it. */
 const PATIENCE_MS = 3000;
 const PAUSE_MS_MAX = 64;
-/** Keys of a transaction on one shard: each takes two compares, and a store takes 128 at a time. */
+/** The limit on a transaction's keys per shard. Each key needs two compares, and a store accepts 128 in one transaction. */
 const KEYS_MAX = 60;
 
 export interface TwoPhaseOptions extends Omit<TransactOptions, 'turns'> {
-  /** The shard that has all keys of a range. */
+  /** Returns the shard that holds all keys of a range. */
   readonly shardOf: (range: KeyRange) => number;
-  /** Returns a coordinator name that was never used before, on any machine. Default: random ones. */
+  /** Returns a coordinator name that was never used before, on any machine. By default, names are random. */
   readonly newName?: () => string;
 }
 
-/** A coordinator by its last transaction. `revision`: at which its record was written last. */
+/** A coordinator, with the id of its last transaction and the revision at which its record was last written. */
 interface Coordinator extends TransactionId {
   readonly revision: number;
 }
@@ -88,18 +88,21 @@ interface Coordinator extends TransactionId {
 interface ShardPart {
   readonly shard: number;
   readonly ranges: readonly KeyRange[];
-  /** They hold if nothing that was read has changed. */
+  /** These conditions hold if nothing that the transaction read has changed. */
   readonly compares: readonly Compare[];
   readonly writes: readonly TxnStep[];
 }
 
-/** `forgotten`: the record has moved on, or was deleted. That happens only after all its committed locks were applied, so any other is void. */
+/**
+ * `forgotten` means that the record was deleted or describes a later transaction. That happens only after all committed locks
+ * were applied, so any remaining lock must be rolled back.
+ */
 type CommitState = 'undecided' | 'committed' | 'aborted' | 'forgotten';
 
-/** A shard did nothing: something that was read has changed, or something is locked. */
+/** A shard rejected a write, because a key that was read has changed or a key is locked. */
 class Refused extends Conflict {
   readonly shard: number;
-  /** The locks. */
+  /** The locks that were in the way. */
   readonly rows: readonly KeyValue[];
 
   constructor(shard: number, rows: readonly KeyValue[]) {
@@ -113,20 +116,20 @@ export class TwoPhaseCommit {
   readonly #shards: ReadonlyMap<number, TransactionHost>;
   readonly #options: TwoPhaseOptions;
   readonly #turns: Turns = new Turns();
-  /** Coordinators without a transaction. */
+  /** The coordinators that are not running a transaction. */
   readonly #idle: Coordinator[] = [];
-  /** Work that continues after the answers. */
+  /** The third phases that are still running after their callers got a response. */
   readonly #finishing: Set<Promise<void>> = new Set();
-  /** The records at the last sweep, with their revisions. */
+  /** The revision of each coordinator record at the last sweep. */
   #swept: ReadonlyMap<string, number> = new Map();
 
-  /** @param shards by their numbers, which are the same for all clients, for ever */
+  /** @param shards the shards by number. The numbers are the same for all clients, and never change */
   constructor(shards: ReadonlyMap<number, TransactionHost>, options: TwoPhaseOptions) {
     this.#shards = shards;
     this.#options = options;
   }
 
-  /** See {@link transact}. The revision is that of the shard with the first key that is written. */
+  /** Runs {@link transact} across the shards. The returned revision belongs to the shard of the first key that is written. */
   transact<T>(run: (transaction: Attempt) => T | Promise<T>): Promise<Committed<T>> {
     return transact((attempt) => this.#view(attempt), run, { ...this.#options, turns: this.#turns });
   }
@@ -140,7 +143,7 @@ export class TwoPhaseCommit {
         try {
           return await this.#commit(footprint, attempt);
         } catch (error) {
-          // It holds no locks any more, so there is no deadlock.
+          // The transaction holds no locks any more, so waiting cannot deadlock.
           if (error instanceof Refused) await this.#makeWay(error);
           throw error;
         }
@@ -176,12 +179,14 @@ export class TwoPhaseCommit {
     const id = { ...last, number: last.number + 1 };
     const locks = await this.#prepare(parts.slice(0, -1), id, footprint, attempt);
     const revision = await this.#decide(home, id, locks);
-    // On another shard it may be right before the write.
+    // If the first key is not on the home shard, the revision of its lock is returned, which comes before its write.
     const [first] = footprint.writes.keys();
     return locks.find(({ key }) => key === first)?.lockedAt ?? revision;
   }
 
-  /** The first phase: locks the keys of these parts. @throws the first refusal, once the other locks are undone */
+  /**
+   * The first phase locks the keys of these parts. If a shard rejects, the other locks are rolled back and its error is thrown.
+   */
   async #prepare(
     parts: readonly ShardPart[],
     id: Coordinator,
@@ -195,12 +200,13 @@ export class TwoPhaseCommit {
       const { revision } = await this.#write({ ...part, writes: [...writes, ...times] });
       locks.push(...writes.map(({ key, value }) => lockIn(part.shard, key, value, revision)));
     };
-    // At first all at once; after a conflict in order, so that one of two conflicting transactions wins.
+    // The first attempt locks all shards in parallel. Retries lock them in order, so that one of two conflicting transactions
+    // wins.
     for (const group of attempt === 1 ? [parts] : parts.map((part) => [part])) {
       const votes = await Promise.allSettled(group.map(lock));
       const no = votes.find((vote) => vote.status === 'rejected');
       if (no === undefined) continue;
-      // The number is used up: a lock that arrives late must not be taken for one of the next transaction.
+      // The transaction number is used up, so that a lock that arrives late is not mistaken for one of the next transaction.
       this.#idle.push(id);
       await this.#undo(locks);
       withoutEffect(no.reason);
@@ -208,7 +214,7 @@ export class TwoPhaseCommit {
     return locks;
   }
 
-  /** The second phase: writes the decision, and with it everything on the home shard. @returns its revision */
+  /** The second phase writes the decision together with all writes on the home shard, and returns their revision. */
   async #decide(home: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
     const record = RECORD + id.coordinator;
     const compares = [isAt(record, id.revision), ...home.compares];
@@ -231,11 +237,14 @@ export class TwoPhaseCommit {
     }
   }
 
-  /** The third phase, after the answer. If it fails, the clients that meet the locks do it, and a sweep deletes the record. */
+  /**
+   * The third phase applies the locks in the background. If it fails, the clients that find the locks apply them, and a sweep
+   * deletes the record.
+   */
   #finish(locks: readonly Lock[], next?: Coordinator): void {
     const finish = async (): Promise<void> => {
       await this.#end(locks, true);
-      // The record goes on only when no lock needs it any more.
+      // The coordinator is reused only when no lock depends on its record any more.
       if (next !== undefined) this.#idle.push(next);
     };
     const done = finish()
@@ -244,12 +253,12 @@ export class TwoPhaseCommit {
     this.#finishing.add(done);
   }
 
-  /** If this fails, the clients that meet the locks do it. */
+  /** Rolls locks back. If that fails, the clients that find the locks roll them back. */
   async #undo(locks: readonly Lock[]): Promise<void> {
     await this.#end(locks, false).catch(unlessExpected);
   }
 
-  /** Carries locks out or undoes them, in one step on each shard. Those that are gone stay gone. */
+  /** Applies or rolls back locks, with one transaction per shard. Locks that are already gone are skipped. */
   async #end(locks: readonly Lock[], isCommitted: boolean): Promise<void> {
     const end = async (shard: number): Promise<void> => {
       const own = locks.filter((lock) => lock.shard === shard);
@@ -262,7 +271,9 @@ export class TwoPhaseCommit {
     await Promise.all(Array.from(new Set(locks.map(({ shard }) => shard)), end));
   }
 
-  /** Reads ranges of one shard at one moment. Never waits: while a transaction is undecided, the old values are valid. */
+  /**
+   * Reads ranges of one shard at one revision. It never waits, because the old values are valid while a transaction is undecided.
+   */
   async #look(shard: number, ranges: readonly KeyRange[]): Promise<Rows> {
     for (;;) {
       const { revision, rows: found } = await this.#read(shard, [...ranges, ...ranges.map(locksIn)]);
@@ -273,12 +284,16 @@ export class TwoPhaseCommit {
         const isExpired = lock.revision !== undefined && lock.revision !== revisionIn(rows, lock.key);
         return (lock.does !== 'read' || isExpired) && this.#endIfDecided(lock, isExpired);
       });
-      // Transactions that are undecided now were undecided then.
+      // A transaction that is undecided now was also undecided at the time of the read.
       if (!(await Promise.all(ended)).includes(true)) return { revision, rows };
     }
   }
 
-  /** Whether all that was read was there at one moment; false if only locks can tell. @throws Conflict if it was not */
+  /**
+   * Checks that the reads form a consistent snapshot. Returns false if that can only be ensured by locking the keys.
+   *
+   * @throws Conflict if a key has changed since it was read
+   */
   async #wasAtOnce(parts: readonly ShardPart[], { reads }: Footprint, attempt: number): Promise<boolean> {
     if (reads.size === 1) return true;
     const look = async ({ shard, ranges }: ShardPart): Promise<void> => {
@@ -287,7 +302,8 @@ export class TwoPhaseCommit {
       const isSame = keys.every((key) => (reads.get(key) ?? 0) === revisionIn(rows, key));
       if (!isSame) throw new Conflict();
     };
-    // A key with the same revision did not change in between. An absent key may have come and gone: those are read together.
+    // A key with the same revision did not change in between. An absent key may have been created and deleted again, so all
+    // absent keys must be read together.
     const [first, second] = parts.filter(({ ranges }) => ranges.some(({ start }) => reads.get(start) === 0));
     if (second !== undefined || attempt > 3) return false;
     if (first !== undefined) await look(first);
@@ -295,12 +311,12 @@ export class TwoPhaseCommit {
     return true;
   }
 
-  /** Waits until these locks are gone. */
+  /** Waits until the locks that caused a rejection are gone. */
   async #makeWay({ shard, rows }: Pick<Refused, 'shard' | 'rows'>): Promise<void> {
     await Promise.all(locksOf(shard, rows).map((lock) => this.#endInTime(lock)));
   }
 
-  /** Ends a lock once its transaction is decided. Aborts a transaction that stays undecided for too long. */
+  /** Resolves a lock once its transaction is decided, and aborts a transaction that stays undecided for too long. */
   async #endInTime(lock: Lock): Promise<void> {
     const { clock } = this.#options;
     const untilMs = clock.nowMs() + PATIENCE_MS;
@@ -311,7 +327,11 @@ export class TwoPhaseCommit {
     }
   }
 
-  /** Ends a lock if its transaction is decided. @param isImpatient aborts it if it is not. @returns whether the lock is gone */
+  /**
+   * Resolves a lock if its transaction is decided, and returns whether the lock is gone.
+   *
+   * @param isImpatient whether to abort an undecided transaction
+   */
   async #endIfDecided(lock: Lock, isImpatient: boolean): Promise<boolean> {
     try {
       const outcome = await this.#outcomeOf(lock, isImpatient);
@@ -322,7 +342,7 @@ export class TwoPhaseCommit {
     }
   }
 
-  /** The state of a transaction by its record. @param isImpatient aborts it if it is undecided */
+  /** Reads the state of a transaction from its record. @param isImpatient whether to abort an undecided transaction */
   async #outcomeOf(id: TransactionId, isImpatient: boolean): Promise<CommitState> {
     for (;;) {
       const [record] = (await this.#read(id.home, [keyOnly(RECORD + id.coordinator)])).rows;
@@ -337,7 +357,11 @@ export class TwoPhaseCommit {
     }
   }
 
-  /** The same for a transaction of this client whose decision got no answer. @throws OxideError `unknown` if it cannot be told */
+  /**
+   * Finds out whether this client's transaction has committed, after the response to its decision was lost.
+   *
+   * @throws OxideError `unknown` if the outcome cannot be determined
+   */
   async #isCommitted(id: TransactionId): Promise<boolean> {
     const [answer] = await Promise.allSettled([this.#outcomeOf(id, true)]);
     const outcome = answer.status === 'fulfilled' ? answer.value : 'undecided';
@@ -346,7 +370,7 @@ export class TwoPhaseCommit {
     throw new OxideError('unknown', message);
   }
 
-  /** A coordinator without a transaction. Its record is there before the first lock that names it. */
+  /** Takes an idle coordinator or creates a new one. Its record exists before the first lock that refers to it. */
   async #coordinatorAt(home: number): Promise<Coordinator> {
     const idle = this.#idle.findIndex((each) => each.home === home);
     if (idle >= 0) return at(this.#idle.splice(idle, 1), 0);
@@ -356,7 +380,10 @@ export class TwoPhaseCommit {
     return { coordinator, number: 0, home, revision };
   }
 
-  /** In the order in which all clients lock the shards and decide on the last, so that one of two conflicting transactions wins. */
+  /**
+   * Splits a transaction by shard. All clients lock the shards in the same order and decide on the last, so that one of two
+   * conflicting transactions wins.
+   */
   #partsOf({ reads, prefixes, writes }: Footprint): readonly ShardPart[] {
     const parts = new Map<number, { ranges: KeyRange[]; compares: Compare[]; writes: TxnStep[] }>();
     const partWith = (range: KeyRange) => {
@@ -389,8 +416,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Ends the locks of dead clients, and deletes the records that are unused since the last sweep. Any client may do it, every few
-   * minutes. A coordinator that is paused for two sweeps has lost its record, and so it cannot commit.
+   * Resolves the locks of dead clients, and deletes the records that were not used since the last sweep. Any client may do this
+   * every few minutes. A coordinator that is paused for two sweeps loses its record, and so it cannot commit.
    */
   async sweep(): Promise<void> {
     const all = async (prefix: string) => {
@@ -412,7 +439,7 @@ export class TwoPhaseCommit {
     await Promise.all(unused.map(({ shard, key, modRevision }) => this.#forget(shard, key, modRevision)));
   }
 
-  /** Waits for the work that continues after the answers, and deletes the records. */
+  /** Waits for the third phases that are still running, and deletes this client's records. */
   async close(): Promise<void> {
     await Promise.all(this.#finishing);
     const idle = this.#idle.splice(0);
@@ -424,7 +451,12 @@ export class TwoPhaseCommit {
     return this.#operate(home, txnOf([isAt(key, revision)], [deletionOf(key)]));
   }
 
-  /** @param also what to read if it is refused, beside the locks. @throws Refused if something has changed or is locked */
+  /**
+   * Writes one shard's part of a transaction.
+   *
+   * @param also the ranges to read besides the locks if the write is rejected
+   * @throws Refused if a key has changed or is locked
+   */
   async #write(part: ShardPart, also: readonly KeyRange[] = []): Promise<TxnResult> {
     const { shard, ranges, writes: success } = part;
     const compares = [...ranges.map(isFree), ...part.compares];
@@ -452,7 +484,7 @@ export class TwoPhaseCommit {
   }
 }
 
-/** All rows that a transaction has read. */
+/** Collects all key-values that a transaction has read. */
 export function rowsOf({ responses }: TxnResult): readonly KeyValue[] {
   return responses.flatMap((each) => (each.kind === 'range' ? each.rows : []));
 }
@@ -463,7 +495,7 @@ function revisionIn(rows: readonly KeyValue[], key: string): number {
   return rows.find((row) => row.key === key)?.modRevision ?? 0;
 }
 
-/** Throws the error of something that cannot have committed a transaction. */
+/** Rethrows the error of a request that cannot have committed the transaction, so `unknown` becomes `unavailable`. */
 function withoutEffect(error: unknown): never {
   const isUnknown = error instanceof OxideError && error.code === 'unknown';
   throw isUnknown ? new OxideError('unavailable', error.message, { cause: error }) : error;

@@ -1,4 +1,4 @@
-/** A member of an etcd that the test plays: what it was asked, and what it answers. */
+/** A fake etcd member, which records its requests and lets the test choose the responses. */
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import type { ProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
@@ -21,7 +21,7 @@ const MESSAGES: Readonly<Record<string, readonly [AnyMessage, AnyMessage]>> = {
 const HEAD = encodeFields([{ name: ':status', value: '200' }]);
 const IDENTITY = { header: { cluster_id: 7n, member_id: 1n, revision: 1 }, leader: 1n };
 
-/** A call that may be answered more than once. */
+/** A received call, which may get more than one response. */
 interface Asked {
   readonly method: string;
   readonly request: unknown;
@@ -30,19 +30,22 @@ interface Asked {
 }
 
 export class FakeEtcd {
-  /** All requests but those for its status, in their order. */
+  /** All requests except status requests, in order of arrival. */
   readonly asked: Asked[] = [];
-  /** Answers all methods but those of its status. Undefined: never, or by {@link Asked.send}. Throws an EtcdError to refuse a call. */
+  /**
+   * Responds to all methods except the status methods. It may return undefined to respond later with {@link Asked.send} or never,
+   * and may throw an EtcdError to reject the call.
+   */
   answer: (asked: Asked) => object | undefined;
   endpoint = '';
-  /** Ends all connections. */
+  /** Closes all connections. */
   cut: () => void = () => undefined;
 
   private constructor(answer: FakeEtcd['answer']) {
     this.answer = answer;
   }
 
-  /** Opens it until the end of the test. */
+  /** Starts a fake member that runs until the end of the test. */
   static async open(answer: FakeEtcd['answer']): Promise<FakeEtcd> {
     const etcd = new FakeEtcd(answer);
     const server = await openRaw((socket) => {

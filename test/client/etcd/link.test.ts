@@ -1,4 +1,7 @@
-/** What the client does at an etcd that errs, falls silent, or answers in parts. `test/support/links.ts` runs the other tests there. */
+/**
+ * Tests the client against an etcd that returns errors, falls silent, or fragments its responses. `test/support/links.ts` runs
+ * the other client tests against etcd.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
@@ -37,13 +40,13 @@ const NO_LEADER = 'etcdserver: no leader';
 const DENIED = 'rpc error: code = PermissionDenied desc = etcdserver: permission denied';
 const written = { header: { revision: 6 }, succeeded: true, responses: [{ response_put: {} }] };
 
-describe('a user of an etcd', () => {
+describe('authentication with etcd', () => {
   const login = { user: 'ann', password: 'secret' };
 
-  test('gets another token when the first has expired, and the call is repeated', async () => {
+  test('renews an expired token and retries the call', async () => {
     let tokens = 0;
     const etcd = await FakeEtcd.open(({ method, token }) => {
-      // An expired token is refused by every method.
+      // Every method rejects an expired token.
       if (token !== undefined && token !== 't2')
         throw new EtcdError('unauthenticated', 'etcdserver: invalid auth token');
       return method === 'Auth/Authenticate' ? { token: `t${(tokens += 1)}` } : written;
@@ -54,7 +57,7 @@ describe('a user of an etcd', () => {
     expect(etcd.asked[0]?.request).toEqual({ name: 'ann', password: 'secret' });
   });
 
-  test('gets another token for a watch, and is told of one that it has no right to', async () => {
+  test('renews the token for a watch, and reports a watch that the user has no permission for', async () => {
     let [tokens, valid] = [0, 't1'];
     const etcd = await FakeEtcd.open(({ method, request, token, send }) => {
       if (method === 'Auth/Authenticate') return { token: `t${(tokens += 1)}` };
@@ -83,7 +86,7 @@ describe('a user of an etcd', () => {
     await Promise.all([first.return?.(), second.return?.()]);
   });
 
-  test('is told at once that the password is wrong', async () => {
+  test('reports a wrong password at once', async () => {
     const etcd = await FakeEtcd.open(() => {
       throw new EtcdError(
         'invalidArgument',
@@ -96,7 +99,7 @@ describe('a user of an etcd', () => {
     });
   });
 
-  test('is wanted by an etcd that has some, and by no node of this store', async () => {
+  test('is required by an etcd that has users, and is rejected for a node of this store', async () => {
     const etcd = await FakeEtcd.open(() => {
       throw new EtcdError('invalidArgument', 'etcdserver: user name is empty');
     });
@@ -108,7 +111,7 @@ describe('a user of an etcd', () => {
   });
 });
 
-test('commands take its address and a user', async () => {
+test('commands accept an etcd address and a user', async () => {
   const etcd = await FakeEtcd.open(({ method, token }) =>
     method === 'Auth/Authenticate' ? { token: 'first' } : found(row('a', token ?? 'nobody')),
   );
@@ -126,7 +129,7 @@ test('commands take its address and a user', async () => {
 });
 
 describe('a write to an etcd', () => {
-  test('ends as unknown if its answer is lost, and is not repeated; a read is', async () => {
+  test('ends as unknown without a retry if its response is lost, whereas a read is retried', async () => {
     const etcd = await FakeEtcd.open(() => {
       if (etcd.asked.length > 1) return found(row('a', '1'));
       setImmediate(etcd.cut);
@@ -142,7 +145,7 @@ describe('a write to an etcd', () => {
     ['unavailable', NO_LEADER],
     ['unknown', 'raft proposal dropped'],
     ['resourceExhausted', 'etcdserver: too many requests'],
-  ] as const)('is repeated after an error that says it had no effect: %s, %s', async (code, text) => {
+  ] as const)('is retried after an error that says it had no effect: %s, %s', async (code, text) => {
     const etcd = await FakeEtcd.open(() => {
       if (etcd.asked.length === 1) throw new EtcdError(code, text);
       return written;
@@ -155,7 +158,7 @@ describe('a write to an etcd', () => {
     ['resourceExhausted', 'etcdserver: mvcc: database space exceeded', 'storage_full'],
     ['permissionDenied', 'etcdserver: permission denied', 'bad_request'],
     ['invalidArgument', 'etcdserver: request is too large', 'too_large'],
-  ] as const)('is not repeated after %s, %s', async (code, text, expected) => {
+  ] as const)('is not retried after %s, %s', async (code, text, expected) => {
     const etcd = await FakeEtcd.open(() => {
       throw new EtcdError(code, text);
     });
@@ -164,7 +167,7 @@ describe('a write to an etcd', () => {
   });
 });
 
-test('An etcd without a leader, which gives no token, is no other program', async () => {
+test('an etcd that issues no token because it has no leader is not mistaken for another program', async () => {
   const etcd = await FakeEtcd.open(() => {
     throw new EtcdError('unavailable', NO_LEADER);
   });
@@ -175,7 +178,7 @@ test('An etcd without a leader, which gives no token, is no other program', asyn
   );
 });
 
-test('A scan asks for fewer rows at a time where an answer would be too long', async () => {
+test('a scan asks for fewer keys per page when a response would be too large', async () => {
   const limits: unknown[] = [];
   const etcd = await FakeEtcd.open(({ request }) => {
     const steps = valueAt(request, 'success');
@@ -188,12 +191,12 @@ test('A scan asks for fewer rows at a time where an answer would be too long', a
   expect(limits).toEqual([1024, 128, 16]);
 });
 
-/** The revisions at which watches have begun. */
+/** Lists the start revisions of the watches that were created. */
 const beginnings = (etcd: FakeEtcd): readonly unknown[] =>
   etcd.asked.flatMap(({ request }) => valueAt(request, 'create_request', 'start_revision') ?? []);
 
-describe('a watch at an etcd', () => {
-  test('goes on after the last change that was read, though it came in parts, and the store is far ahead', async () => {
+describe('a watch on etcd', () => {
+  test('resumes after the last change that was read, even within a fragmented response and far behind the store', async () => {
     const etcd = await FakeEtcd.open(({ request, send }) => {
       const watch_id = valueAt(request, 'create_request', 'watch_id');
       if (watch_id === undefined) return undefined;
@@ -216,7 +219,7 @@ describe('a watch at an etcd', () => {
     expect(beginnings(etcd)).toEqual([5, 6]);
   });
 
-  test('ends there while its reader is slow, and begins again after what waits for it', async () => {
+  test('is cancelled at the member while its reader is slow, and resumes after the buffered changes', async () => {
     const long = 'x'.repeat(600_000);
     const etcd = await FakeEtcd.open(({ request, send }) => {
       const watch_id = valueAt(request, 'create_request', 'watch_id');
@@ -237,7 +240,7 @@ describe('a watch at an etcd', () => {
     await changes.return?.();
   });
 
-  test('says that what it missed was compacted', async () => {
+  test('reports that the changes it missed were compacted', async () => {
     const etcd = await FakeEtcd.open(({ request }) => ({
       watch_id: valueAt(request, 'create_request', 'watch_id'),
       canceled: true,
@@ -252,7 +255,7 @@ describe('a watch at an etcd', () => {
   });
 });
 
-test('A client of this store that finds an etcd says how to talk to it', async () => {
+test('a native client that reaches an etcd explains how to connect to it', async () => {
   const etcd = await FakeEtcd.open(() => undefined);
   const place = etcd.endpoint.replace('etcd://', '');
   await expect(connect(place)).rejects.toThrow(

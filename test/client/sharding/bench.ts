@@ -1,4 +1,4 @@
-/** Shards and their clients in one thread, in a time of their own: only requests and pauses take any. */
+/** Runs shards and their clients in one thread and in virtual time, in which only requests and pauses take time. */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Clock } from '../../../src/client/clock.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
@@ -10,7 +10,7 @@ export class Bench {
   readonly #requestMs: () => number;
   readonly #late: { readonly dueMs: number; readonly run: () => void }[] = [];
   #nowMs = 0;
-  /** Entries of all logs. */
+  /** The total number of log entries on all shards. */
   entries = 0;
 
   readonly clock: Clock = {
@@ -22,13 +22,13 @@ export class Bench {
     },
   };
 
-  /** @param requestMs how long the next request takes */
+  /** @param requestMs returns how long the next request takes */
   constructor(shards: number, requestMs: () => number) {
     this.#shards = Array.from({ length: shards }, () => new ModelShard());
     this.#requestMs = requestMs;
   }
 
-  /** The shards as a client sees them. @param writes after so many it dies */
+  /** Returns the shards as one client sees them. @param writes the number of writes after which the client dies */
   seenBy(writes = Infinity): readonly TransactionHost[] {
     let left = writes;
     return this.#shards.map((shard) => {
@@ -52,7 +52,7 @@ export class Bench {
     });
   }
 
-  /** Lets time pass until nothing is left to do. @returns how long the work took; Infinity if it has not ended */
+  /** Advances time until nothing is left to do. Returns how long `work` took, or Infinity if it never ended. */
   async run(work: () => Promise<unknown>): Promise<number> {
     const beganMs = this.#nowMs;
     let tookMs = Infinity;

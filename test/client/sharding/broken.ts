@@ -1,4 +1,4 @@
-/** The protocol with one of its rules left out: what it does then, and the line of the build that is replaced. */
+/** Mutants of the two-phase commit protocol. Each breaks one rule by replacing a line of the built code. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ export interface BrokenRule {
   readonly does: string;
   readonly line: string;
   readonly instead: string;
-  /** The small world in which it shows; chance finds the others. */
+  /** The small model that exposes the mutant. If this is empty, a random search finds it. */
   readonly world: string;
 }
 
@@ -99,7 +99,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   ),
 ];
 
-/** @throws when the line is not there exactly once */
+/** Loads a mutant of the protocol. @throws unless the line to replace occurs exactly once */
 export async function protocolWithout({ line, instead }: BrokenRule): Promise<typeof TwoPhaseCommit> {
   const folder = new URL('../../../dist/src/client/sharding/', import.meta.url);
   const source = readFileSync(new URL('two-phase.js', folder), 'utf8');

@@ -1,4 +1,4 @@
-/** More clients that come at once: see marks.test.ts. */
+/** Runs marks.test.ts with more rounds of concurrent clients. */
 import { tryMore } from '../../support/often.ts';
 
 tryMore();

@@ -1,4 +1,6 @@
-/** New clusters become shards of one store, whoever dies in the middle or has a wrong list: see src/client/sharding/shard-ids.ts. */
+/**
+ * Tests that new clusters become shards of one store, even if clients die or have wrong lists (src/client/sharding/shard-ids.ts).
+ */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { shardsAmong } from '../../../src/client/sharding/shard-ids.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
@@ -7,7 +9,7 @@ import { OxideError, unlessExpected } from '../../../src/lib/errors.ts';
 import { often } from '../../support/often.ts';
 import { Bench } from './bench.ts';
 
-/** What clients take for the shards, out of three clusters. */
+/** The lists of shards that clients use, as indexes into three clusters. */
 const LISTS: readonly (readonly number[])[] = [
   [0, 1],
   [1, 0],
@@ -33,7 +35,7 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-/** @returns whether these clusters are shards of one store; never if the client dies */
+/** Resolves with whether these clusters are shards of one store. It never resolves if the client dies. */
 async function use(
   bench: Bench,
   clusters: readonly TransactionHost[],
@@ -53,7 +55,7 @@ async function use(
 
 const nameOf = (list: readonly number[]): string => list.toSorted((a, b) => a - b).join();
 
-test('wherever a client dies, the next one makes them shards', async () => {
+test('at whichever step a client dies, the next client finishes marking the shards', async () => {
   const outcomes: boolean[] = [];
   for (let writes = 0; writes < 12; writes++) {
     const bench = new Bench(3, () => 5);
@@ -69,7 +71,7 @@ function away(): Promise<never> {
   return Promise.reject(new OxideError('unavailable', 'It is down'));
 }
 
-test('while one is away, the others know its number, or nobody does', async () => {
+test('while one cluster is unreachable, either the others know its shard number or the call fails', async () => {
   const known: boolean[] = [];
   for (let writes = 0; writes < 12; writes++)
     for (const missing of [0, 1, 2]) {
@@ -95,7 +97,7 @@ test('while one is away, the others know its number, or nobody does', async () =
   expect(new Set(known)).toEqual(new Set([false, true]));
 });
 
-test('clients that come at once agree, and those with wrong lists leave no cluster that nobody can use', async () => {
+test('concurrent clients agree on the shards, and wrong lists leave no cluster unusable', async () => {
   for (let seed = 1; seed <= often(450); seed++) {
     state = seed;
     const bench = new Bench(4, () => 1 + below(20));

@@ -1,4 +1,6 @@
-/** A shard as one Map: what a replicated cluster promises, without its replicas. Each transaction is one step. */
+/**
+ * Models a shard as one Map, which behaves like a replicated cluster without the replicas. Each transaction is one atomic step.
+ */
 import type {
   Compare,
   DeleteRange,
@@ -14,7 +16,7 @@ import { unreachable } from '../../../src/lib/assert.ts';
 import { fromLatin1, latin1 } from '../../../src/lib/bytes.ts';
 import { contains, type KeyRange, singleKeyOf } from '../../../src/lib/key-range.ts';
 
-/** A transaction whose branches are chosen: its compares see the state before it. */
+/** A transaction whose branches have been chosen. All its compares see the state from before the transaction. */
 interface Path {
   readonly kind: 'path';
   readonly succeeded: boolean;
@@ -34,7 +36,7 @@ export class ModelShard {
     return result;
   }
 
-  /** What a lease does when its time is over. */
+  /** Deletes a key as the expiry of its lease would. */
   expire(key: string): void {
     if (this.rows.delete(key)) this.revision += 1;
   }

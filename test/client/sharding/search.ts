@@ -1,15 +1,15 @@
-/** Looks for a run of the model in which the protocol does something wrong: by chance, or in every run of a small world. */
+/** Searches for a run of the model in which the protocol goes wrong, either at random or exhaustively in a small scenario. */
 import { at } from '../../../src/lib/assert.ts';
 import { hash } from './told.ts';
 import { type Act, type Move, Problem, World, type WorldOptions } from './world.ts';
 
-/** @returns a number below `below` */
+/** Returns a number from 0 to `below - 1`. */
 type Choose = (below: number) => number;
 type Writes = Exclude<Act, 'sweep'>['writes'];
 
 export interface Found {
   readonly runs: number;
-  /** What went wrong, with its world; undefined when nothing did. */
+  /** The failure, or undefined if there was none. */
   readonly error?: unknown;
   readonly world?: World;
   readonly seed?: number;
@@ -37,7 +37,7 @@ const ONE_OF_TWO: readonly Act[] = (
   ] as const
 ).map(([key, value]) => act([], [key, value]));
 
-/** Small worlds in which the known mistakes of such protocols show. */
+/** Small scenarios that expose the known mistakes of such protocols. */
 export const SMALL_WORLDS: ReadonlyMap<string, SmallWorld> = new Map<string, SmallWorld>([
   [
     'both move money',
@@ -83,8 +83,8 @@ export const SMALL_WORLDS: ReadonlyMap<string, SmallWorld> = new Map<string, Sma
 ]);
 
 /**
- * These have so many runs that two-phase.long.test.ts has them: of `endless` ones only those in which few clients are
- * interrupted.
+ * These scenarios have so many runs that only two-phase.long.test.ts searches them. For the `endless` ones, it limits how often
+ * clients are interrupted.
  */
 export const LARGE_WORLDS: ReadonlyMap<string, 'seconds' | 'endless'> = new Map([
   ['both move money', 'seconds'],
@@ -94,7 +94,6 @@ export const LARGE_WORLDS: ReadonlyMap<string, 'seconds' | 'endless'> = new Map(
   ['swept meanwhile', 'endless'],
 ]);
 
-/** The run of one seed. */
 export async function runSeed(seed: number, options: WorldOptions = {}): Promise<Found> {
   const choose = chanceOf(seed);
   const world = new World(sleepy(choose), {
@@ -115,7 +114,7 @@ export async function runSeed(seed: number, options: WorldOptions = {}): Promise
   }
 }
 
-/** Runs seeds one after the other until one shows something wrong, `count` have run, or time is over. */
+/** Runs consecutive seeds until one fails, `count` seeds have run, or the time is up. */
 export async function searchByChance(
   { first = 1, count = Infinity, untilMs = Infinity }: { first?: number; count?: number; untilMs?: number },
   options?: WorldOptions,
@@ -129,7 +128,7 @@ export async function searchByChance(
   return { runs };
 }
 
-/** What went wrong, step by step; empty if nothing did. */
+/** Describes a failure step by step. The text is empty if there was no failure. */
 export function explained({ error, world, seed }: Found): string {
   if (error === undefined) return '';
   if (!(error instanceof Error)) throw error;
@@ -141,10 +140,11 @@ export function explained({ error, world, seed }: Found): string {
 const SEEN_BEFORE = new Error('Seen before');
 
 /**
- * Every run of a small world: goes back to the last choice that has another way, and leaves out states that it has seen.
+ * Explores every run of a small scenario by backtracking, and skips states that it has seen before.
  *
- * @param switchesMax how often another client may take over while one could go on. Most faults need few (Musuvathi and Qadeer, 2007)
- * @returns `isWhole` false when time was over before
+ * @param switchesMax how often a client that could continue may be preempted. Most bugs need few preemptions (Musuvathi and
+ * Qadeer, 2007)
+ * @returns a result in which `isWhole` is false if the search ended early
  */
 export async function searchAll(
   { clients, before, ...more }: SmallWorld,
@@ -185,7 +185,7 @@ export async function searchAll(
   }
 }
 
-/** Every run of a world in which c1 does some steps, then c2, and then c1 again, which dies; c2 goes on alone. */
+/** Explores the runs in which c1 takes some steps, then c2, and then c1 again until it dies. After that, c2 continues alone. */
 export async function searchDeaths({ clients }: SmallWorld, options: WorldOptions = {}): Promise<Found> {
   let runs = 0;
   for (let first = 0; first < 12; first++)
@@ -219,7 +219,7 @@ function chanceOf(seed: number): Choose {
   };
 }
 
-/** Mostly one client goes on while the others sleep, for long; another takes over now and then. */
+/** Creates a scheduler that mostly lets one client run for a long time while the others wait, and only occasionally switches. */
 function sleepy(choose: Choose): (moves: readonly Move[]) => Move {
   const ranks = new Map<unknown, number>();
   const rankOf = (client: unknown): number => {
@@ -239,7 +239,9 @@ function sleepy(choose: Choose): (moves: readonly Move[]) => Move {
   };
 }
 
-/** Two or three clients with one or two transactions each, over two or three keys, and perhaps somebody who sweeps. */
+/**
+ * Generates two or three clients with one or two transactions each, over two or three keys, and sometimes a client that sweeps.
+ */
 function programs(choose: Choose): readonly (readonly Act[])[] {
   const keys = ['a', 'b', 'c'].slice(0, 2 + choose(2));
   const some = (): readonly string[] => keys.filter(() => choose(3) > 0);

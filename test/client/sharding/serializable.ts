@@ -1,19 +1,19 @@
 /**
- * Whether a history is strictly serializable: is there an order of its transactions, in which none comes before one that had ended
- * when it began, and in which each reads what the last before it wrote? It may leave out those whose outcome is not known.
+ * Checks that a history is strictly serializable. There must be an order of its transactions that respects real time, and in
+ * which each transaction reads the latest earlier write. Transactions with an unknown outcome may be left out.
  */
 
-/** A transaction as its client saw it. Values are texts; undefined: absent, or deleted. */
+/** A transaction as its client saw it. Values are strings, and undefined stands for an absent or deleted key. */
 export interface Seen {
   readonly name: string;
-  /** Steps of the world: the first request, and the answer; Infinity without one. */
+  /** The model's step numbers at the first request and at the response, or Infinity if there was none. */
   begun: number;
   ended: number;
   reads: readonly (readonly [key: string, value: string | undefined])[];
   writes: readonly (readonly [key: string, value: string | undefined])[];
-  /** Whether it has happened. */
+  /** Whether the transaction is known to have committed. */
   isCertain: boolean;
-  /** The end of a lease ends the value that it was for, unless that was overwritten. */
+  /** The expiry of a lease deletes the value that it was attached to, unless that value was overwritten. */
   readonly expires?: readonly [key: string, value: string | undefined];
 }
 

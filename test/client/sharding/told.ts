@@ -1,8 +1,8 @@
-/** What happened in a world, in words, and hashes of it. */
+/** Formats and hashes the events of the model. */
 import type { KeyValue, Txn, TxnResult } from '../../../src/kv/operation.ts';
 import { latin1 } from '../../../src/lib/bytes.ts';
 
-/** JSON in which the zeros of keys are dots. */
+/** Formats a value as JSON, with dots for the zero bytes in keys. */
 export function told(value: unknown): string {
   const text = JSON.stringify(value, (_, of: unknown) => {
     if (typeof of === 'bigint') return String(of);
@@ -24,20 +24,20 @@ export function toldTxn({ compares, success }: Txn): string {
 
 const NAMES = new WeakMap<KeyValue, string>();
 
-/** Tells a row from all others, also in other runs. */
+/** Returns a string that identifies a key-value, also across runs. */
 export function nameOf(row: KeyValue): string {
   const name = NAMES.get(row) ?? `${row.key}@${row.modRevision}=${latin1(row.value)}`;
   NAMES.set(row, name);
   return name;
 }
 
-/** Tells an answer from all others. */
+/** Returns a string that identifies a response. */
 export function nameOfAnswer({ succeeded, revision, responses }: TxnResult): string {
   const found = responses.map((of) => (of.kind === 'range' ? of.rows.map(nameOf).join() : of.kind));
   return `${succeeded}${revision}:${found.join('|')}`;
 }
 
-/** 53 bits. */
+/** Computes a 53-bit hash. */
 export function hash(seed: number, text: string): number {
   let a = 0xdeadbeef ^ seed;
   let b = 0x41c6ce57 ^ (seed / 0x200000);

@@ -1,4 +1,4 @@
-/** More worlds for two-phase commit, and each of its rules left out once: the model has to notice. */
+/** Checks two-phase commit in more scenarios, and checks that the model detects every mutant of the protocol. */
 import { describe, expect, test } from 'vitest';
 import { BROKEN_RULES, protocolWithout } from './broken.ts';
 import { LARGE_WORLDS, SMALL_WORLDS, explained, searchAll, searchByChance, searchDeaths } from './search.ts';
@@ -6,7 +6,7 @@ import { Problem } from './world.ts';
 
 describe('two-phase commit is strictly serializable', () => {
   test.each([...SMALL_WORLDS])(
-    'in every run of a small world with a lost answer or a death, where one client at most is interrupted: %s',
+    'in every run of a small scenario with a lost response or a dead client, and at most one preemption: %s',
     { timeout: 300_000 },
     async (_, world) => {
       const found = await searchAll(world, { attemptsMax: 2, faults: 1 }, { switchesMax: 1 });
@@ -16,7 +16,7 @@ describe('two-phase commit is strictly serializable', () => {
   );
 
   test.each([...SMALL_WORLDS].filter(([name]) => LARGE_WORLDS.get(name) !== 'endless'))(
-    'in every run of a small world: %s',
+    'in every run of a small scenario: %s',
     { timeout: 300_000 },
     async (_, world) => {
       const found = await searchAll(world, { attemptsMax: 2 });
@@ -25,13 +25,13 @@ describe('two-phase commit is strictly serializable', () => {
     },
   );
 
-  test('in all that chance finds in five seconds', { timeout: 120_000 }, async () => {
+  test('in five seconds of random runs', { timeout: 120_000 }, async () => {
     const first = Math.floor(Math.random() * 2 ** 31);
     expect(explained(await searchByChance({ first, untilMs: performance.now() + 5000 }))).toBe('');
   });
 });
 
-describe('the model notices a protocol that', () => {
+describe('the model detects a protocol that', () => {
   test.each(BROKEN_RULES.map((rule) => [rule.does, rule] as const))(
     '%s',
     { timeout: 300_000 },

@@ -1,6 +1,6 @@
 /**
- * A few clients and shards in one thread, where every step is chosen: whose request takes effect next, whose answer is lost, who
- * dies, what arrives late, which key expires. The clients run the code of src/client/sharding/two-phase.ts as it is.
+ * A model of a few clients and shards in one thread. The test chooses every step: whose request takes effect next, whose response
+ * is lost, who dies, what arrives late, and which key expires. The clients run the real code of src/client/sharding/two-phase.ts.
  */
 import type { Clock } from '../../../src/client/clock.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
@@ -12,11 +12,13 @@ import { ModelShard } from './model-shard.ts';
 import { type Seen, isSerializable } from './serializable.ts';
 import { hash, nameOf, nameOfAnswer, told, toldTxn } from './told.ts';
 
-/** Those on even places are on the first of two shards. */
+/** With two shards, the keys at even indexes are on the first. */
 export const KEYS = ['a', 'b', 'c', 'd'];
 const STEPS_MAX = 2000;
 
-/** What a client does: a transaction, or a sweep. The value undefined deletes a key; `ttl…` may expire. */
+/**
+ * A client runs either a transaction or a sweep. Writing undefined deletes a key, and values that start with `ttl` may expire.
+ */
 export type Act =
   | {
       readonly reads: readonly string[];
@@ -32,7 +34,10 @@ interface Client {
   isOver: boolean;
   ms: number;
   coordinators: number;
-  /** A sum of hashes of all that it has heard: it does the same again after the same, in whatever order answers came together. */
+  /**
+   * The sum of the hashes of all responses that the client has received. It identifies the client's state, whatever the order in
+   * which concurrent responses arrived.
+   */
   heard: number;
   current: Seen | undefined;
   bug: unknown;
@@ -51,7 +56,7 @@ type Waiting =
 type Sent = Extract<Waiting, { readonly kind: 'read' | 'write' }>;
 type Late = Pick<Sent, 'shard' | 'txn'>;
 
-/** Something that could happen next. `isLate`: the request is still on its way when its client gives up. */
+/** Something that could happen next. `isLate` means that the request is still in transit when its client gives up. */
 export type Move =
   | { readonly kind: 'goes on'; readonly of: Waiting }
   | { readonly kind: 'hears nothing' | 'dies'; readonly of: Sent; readonly isLate: boolean }
@@ -60,21 +65,24 @@ export type Move =
 
 export interface WorldOptions {
   readonly shards?: number;
-  /** Lost answers and deaths, at most. */
+  /** The maximum number of lost responses and client deaths. */
   readonly faults?: number;
   readonly expiries?: number;
-  /** Attempts of a transaction. If it is given, patience ends at the first look, and not at the third. */
+  /**
+   * Limits the attempts of a transaction. If it is set, a client aborts an undecided transaction at its first check instead of
+   * its third.
+   */
   readonly attemptsMax?: number;
   /** The protocol under test. */
   readonly Protocol?: typeof TwoPhaseCommit;
-  /** Is told each state before the next move is picked. */
+  /** Called with each state before the next move is picked. */
   readonly visit?: (state: () => number) => void;
 }
 
 export class World {
   readonly shards: readonly ModelShard[];
   readonly history: Seen[] = [];
-  /** What has happened, in words. */
+  /** Describes what has happened, one line per step. */
   readonly trace: (() => string)[] = [];
   readonly #options: WorldOptions;
   readonly #pick: (moves: readonly Move[]) => Move;
@@ -85,7 +93,7 @@ export class World {
   #expiries: number;
   #step = 0;
 
-  /** @param pick chooses one of the possible moves: all that happens depends on it */
+  /** @param pick chooses one of the possible moves, and so determines the whole run */
   constructor(pick: (moves: readonly Move[]) => Move, options: WorldOptions = {}) {
     const { shards = 2, faults = 0, expiries = 0 } = options;
     this.#pick = pick;
@@ -96,9 +104,10 @@ export class World {
   }
 
   /**
-   * Runs a program for each client. @param before a program that has ended when they begin
+   * Runs a program for each client.
    *
-   * @throws Problem when what they saw has no order
+   * @param before a program that runs to its end before the clients start
+   * @throws Problem if the history is not strictly serializable
    */
   async run(programs: readonly (readonly Act[])[], before: readonly Act[] = []): Promise<void> {
     await this.#calmly('before', before);
@@ -112,7 +121,7 @@ export class World {
     if (!isSerializable(this.history)) throw new Problem('Not strictly serializable');
   }
 
-  /** After three sweeps, of which the first may have to abort somebody, nothing is left but the data. */
+  /** Checks that only user data is left after three sweeps. The first sweep may have to abort a transaction. */
   async checkGarbage(): Promise<void> {
     await this.#calmly('sweep', ['sweep', 'sweep', 'sweep']);
     for (const { rows } of this.shards)
@@ -218,7 +227,7 @@ export class World {
     }
   }
 
-  /** Everything that could happen now. */
+  /** Lists everything that could happen next. */
   #moves(): readonly Move[] {
     const moves: Move[] = this.#waiting.map((of) => ({ kind: 'goes on', of }));
     if (this.#faults > 0)
@@ -271,7 +280,7 @@ export class World {
       client.heard = (client.heard + (hash(0, what()) % 2 ** 52)) % 2 ** 52;
   }
 
-  /** What it has sent may still arrive. */
+  /** Kills a client. The writes that it has sent may still arrive. */
   #bury(client: Client): void {
     client.isOver = true;
     for (const other of this.#waiting)
@@ -286,7 +295,7 @@ export class World {
     return result;
   }
 
-  /** It counts when somebody sees it: now, or a little later. */
+  /** Expires a key. In the history, the expiry may take effect at any time from now until a client observes it. */
   #expire(key: string): void {
     const shard = at(this.shards, this.#shardOf(key));
     this.#expiries -= 1;
@@ -306,7 +315,7 @@ export class World {
     this.trace.push(() => `${key} expires`);
   }
 
-  /** Somebody new reads everything. */
+  /** Lets a new client read all keys. */
   #audit(when: string): Promise<void> {
     return this.#calmly(when, [{ reads: KEYS, writes: [] }]);
   }
@@ -316,7 +325,10 @@ export class World {
     await this.#steps((moves) => at(moves, 0));
   }
 
-  /** Two runs in the same state go on in the same ways: a client is what it has heard, and of the past only the order counts. */
+  /**
+   * Hashes the state, so that two runs with the same hash continue in the same ways. A client's state is determined by the
+   * responses that it has received, and only the order of past transactions matters.
+   */
   #state(): number {
     const order = this.history.flatMap(({ name, ended }) =>
       this.history.flatMap((other) =>
