@@ -1,26 +1,26 @@
-/** Reports what a simulation has not tried. The verdict that it had too little time is the only one that depends on the machine. */
+/** Reports what a simulation has not covered. Running out of time is the only result that depends on the speed of the machine. */
 import { OxideError } from '../../lib/errors.ts';
 
-/** How far a simulation came. */
+/** How far a simulation got before its time ran out. */
 interface Progress {
   readonly spentMs: number;
   readonly tried: number;
-  /** Undefined if no run has ended. */
+  /** The number of fault injection points, or undefined if no run has ended. */
   readonly places: number | undefined;
-  /** Whether it was still loading a module. */
+  /** Whether the simulation was still loading a module. */
   readonly isLoading: boolean;
   /** The events of the last run. */
   readonly lines: readonly string[];
 }
 
-/** The first runs, which show the places. */
+/** The number of initial runs, which discover the fault injection points. */
 const BEGINNING = 3;
-/** Some reserve, since the machine has other work, too. */
+/** The safety margin of the suggested timeout, since the machine has other work too. */
 const AMPLE = 1.5;
-/** How much more time to advise if not even one run has ended. */
+/** The factor by which to suggest raising the timeout if not even one run has ended. */
 const MORE = 4;
 
-/** The error says what was not tried, how much time the simulation needs, and how to set the timeout. */
+/** Creates the error that says what was not covered, how much time the simulation needs, and how to set the timeout. */
 export function untried({ spentMs, tried, places, isLoading, lines }: Progress): OxideError {
   const factor = places === undefined ? MORE : (AMPLE * (places + BEGINNING)) / (tried + BEGINNING);
   const seconds = 5 * Math.ceil((factor * spentMs) / 5000);
@@ -37,7 +37,7 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) it may take up to that long. R
   return new OxideError('untried', `${why}\n\n${log}${advice}\n`);
 }
 
-/** The warning that a test has passed without waiting for these processes. */
+/** Returns the warning for a test that has passed without waiting for these processes. */
 export function describeAbandoned(names: readonly string[]): string {
   return `A simulation passes, but its test ends before ${names.join(' and ')} could finish anything, so that code was not tested. Wait for a process with "await spawn(…).done", or let a server run with "await sleep(…)"`;
 }

@@ -1,4 +1,4 @@
-/** The events of a run, as its processes see them: requests of processes with their answers, their output, and the faults. */
+/** Records the events of a run as its processes see them: their requests and responses, their output, and the faults. */
 import { describeCommand } from '../../kv/describe.ts';
 import type { Operation, OperationResult, Query, QueryResult, TxnStep } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -10,7 +10,7 @@ import { operationIn, writeOf } from '../../net/request-kinds.ts';
 import { RunHash } from '../engine/run-hash.ts';
 import { Numbering } from './ids.ts';
 
-/** An event of a process. `step`: its code continued, after a timer or with an answer. */
+/** An event of a process. A `step` means that its code resumed after a timer or a response. */
 export type ProcessEvent =
   | {
       readonly kind: 'step';
@@ -19,20 +19,18 @@ export type ProcessEvent =
     }
   | { readonly kind: 'text'; readonly text: string };
 
-/** An event, with its time in the run. */
 export interface LoggedEvent {
   readonly atMs: number;
   readonly who: string;
   readonly what: ProcessEvent;
 }
 
-/** Then the older half is dropped. */
+/** When the log reaches this size, its older half is dropped. */
 const ENTRIES_MAX = 50_000;
 const VALUE_CHARS_MAX = 60;
-/** Stands for a step without an answer. */
+/** The label of a step that was caused by a timer instead of a response. */
 export const TIMER = 'a timer';
 
-/** The log of a run. */
 export class EventLog {
   #entries: LoggedEvent[] = [];
   readonly #hash: RunHash = new RunHash();
@@ -50,7 +48,7 @@ export class EventLog {
     this.#entries.push({ atMs, who, what });
   }
 
-  /** Only on demand, since it takes a tenth of the time of a run. */
+  /** Hashes the new entries. This is done on demand, since it takes a tenth of the time of a run. */
   #addToHashes(): void {
     for (const { atMs, who, what } of this.#entries.slice(this.#hashed)) {
       this.#hash.number(atMs);
@@ -62,32 +60,32 @@ export class EventLog {
     this.#hashed = this.#entries.length;
   }
 
-  /** Oldest first. */
+  /** The entries, oldest first. */
   get entries(): readonly LoggedEvent[] {
     return this.#entries;
   }
 
-  /** Equal for equal runs, even if their random ids differ. */
+  /** A hash that is the same for identical runs, even if their random ids differ. */
   get hash(): string {
     this.#addToHashes();
     return this.#hash.hex();
   }
 
-  /** Equal for runs with the same events at the same times, even if values differ. */
+  /** A hash that is the same for runs with the same kinds of events at the same times, even if values differ. */
   get shape(): string {
     this.#addToHashes();
     return this.#shape.hex();
   }
 
   /**
-   * The place of each step of a process: the request that was answered, and the one before. Loops pass the same places repeatedly, which
-   * then have equal texts.
+   * Labels each step of a process with its fault injection point, which consists of the completed request and the one before. The
+   * iterations of a loop therefore get the same labels.
    */
   placesOf(name: string): readonly string[] {
     let before = '';
     return this.#entries.flatMap(({ who, what }) => {
       if (who !== name || what.kind !== 'step') return [];
-      // Without random ids: a loop that draws a new one each time passes the same place.
+      // Random ids are removed, so that a loop that generates a new id each time keeps the same label.
       const text = what.request === undefined ? TIMER : new Numbering().of(requestText(what.request));
       const now = text.replaceAll(/\d+/g, '#');
       const place = `${before} → ${now}`;
@@ -96,7 +94,7 @@ export class EventLog {
     });
   }
 
-  /** The first event that differs in another run. */
+  /** Describes the first event that differs between this run and another. */
   differenceTo(other: EventLog): string {
     const [ids, otherIds] = [new Numbering(), new Numbering()];
     const isOther = (entry: LoggedEvent, at: number): boolean =>
@@ -107,13 +105,13 @@ export class EventLog {
   }
 }
 
-/** An event with all its data, to compare. */
+/** Serializes an event with all its data, for comparison. */
 function contentOf(what: ProcessEvent): string {
   if (what.kind === 'text') return what.text;
   const { request, reply } = what;
   const sent = request && (operationIn(request)?.operation ?? request);
   return JSON.stringify([sent, reply], function (this: object, key, value: unknown) {
-    // Not `value`: a Buffer comes as a list of numbers.
+    // `value` cannot be used here, because `toJSON` has already turned a Buffer into a list of numbers.
     const original: unknown = Reflect.get(this, key);
     return isBytes(original) ? latin1(original) : typeof original === 'bigint' ? String(original) : value;
   });
@@ -127,7 +125,7 @@ function signOf(entry: LoggedEvent | undefined): string {
   return `"${atMs.toFixed(3)} ${who} ${text}"`;
 }
 
-/** An event as one line. Empty for timers, and for requests that clients send by themselves. */
+/** Formats an event as one line. The line is empty for timers, and for the internal requests of clients. */
 export function textOf(what: ProcessEvent): string {
   if (what.kind === 'text') return what.text;
   const { request, reply } = what;
@@ -143,17 +141,17 @@ export function textOf(what: ProcessEvent): string {
   return sent.startsWith('locks ') ? '' : `${sent} → refused: something else is there`;
 }
 
-/** Whether the condition of an operation did not hold. */
+/** Returns whether the condition of an operation did not hold. */
 function isRefused(result: OperationResult): boolean {
   return result.kind === 'txn' ? !result.succeeded : result.kind === 'put' && result.isUnmet === true;
 }
 
-/** Whether it only reads when a key was written, as `WATCH` of Redis does. */
+/** Returns whether a query only reads a key's revision, like Redis's `WATCH`. */
 function isLook(query: Query): boolean {
   return query.kind === 'range' && query.keysOnly;
 }
 
-/** A request in the words of the client's methods; empty for one that clients send by themselves. */
+/** Describes a request in terms of the client's methods. The text is empty for the client's internal requests. */
 function requestText(request: Request): string {
   if (request.kind === 'query') return queryText(request.query);
   const operation = operationIn(request)?.operation;
@@ -205,7 +203,6 @@ function stepText(step: TxnStep): string {
   return step.kind === 'range' ? queryText(step) : operationText(step);
 }
 
-/** The result of a read. */
 function foundIn(result: QueryResult): string {
   if (result.kind === 'row') return result.row === undefined ? 'nothing' : valueText(result.row.value);
   if (result.kind !== 'range' && result.kind !== 'page') return result.kind;
@@ -219,7 +216,7 @@ function valueText(value: Uint8Array): string {
   return text.length > VALUE_CHARS_MAX ? `${text.slice(0, VALUE_CHARS_MAX)}…` : text;
 }
 
-/** A key or a value, shortened. */
+/** Formats a key or value, and truncates it if it is long. */
 function shown(data: string): string {
   return valueText(fromLatin1(data));
 }

@@ -8,15 +8,15 @@ import { isOfUser } from './real-resources.ts';
 import type { RunResult } from './run.ts';
 
 interface Repetition {
-  /** Runs it again, with only the named faults. `isLogged`: see `RunChoice`. */
+  /** Repeats the run with only the named faults. See `RunChoice` for `isLogged`. */
   readonly again: (only?: ReadonlySet<string>, isLogged?: boolean) => Promise<RunResult>;
-  /** See `RealResources`. */
+  /** The lines that opened real resources (see `RealResources`). */
   readonly places: ReadonlySet<string>;
-  /** Whether it has one fault, and is known to pass without it. */
+  /** Whether the run has a single fault, and is known to pass without it. */
   readonly isSimple: boolean;
 }
 
-/** @returns the error of the run, with its events */
+/** Returns the error of a failed run, extended with the events that led to it. */
 export async function explained(
   seed: number,
   failed: RunResult,
@@ -55,7 +55,7 @@ Watch the store:       npx oxide-kv replay ${save(`seed-${seed}-${failed.log.has
 async function minimizeFaults(failed: RunResult, again: Repetition['again']): Promise<ReadonlySet<string>> {
   let needed = failed.faults;
   for (let size = needed.length; size > 0; size = Math.min(Math.floor(size / 2), needed.length)) {
-    // The last faults go first, because most of them began after the damage was done.
+    // The last faults are removed first, because most of them began after the damage was done.
     for (let end = needed.length; end > 0; end -= size) {
       const fewer = [...needed.slice(0, Math.max(0, end - size)), ...needed.slice(end)];
       const tried = await again(new Set(fewer));
@@ -65,7 +65,7 @@ async function minimizeFaults(failed: RunResult, again: Repetition['again']): Pr
   return new Set(needed);
 }
 
-/** Identifies an error by the line that threw it: its message may have other numbers in another run. */
+/** Identifies an error by the line that threw it, because its message may contain other numbers in another run. */
 function originOf(error: unknown): string {
   const lines = types.isNativeError(error) ? (error.stack ?? '').split('\n') : [];
   return lines.find(isOfUser) ?? messageOf(error);
@@ -74,23 +74,22 @@ function originOf(error: unknown): string {
 const CHANGING =
   'Either something outside of the test changes from run to run, such as a counter or random numbers that a library caches, or code saved a reference to a function such as randomUUID before the simulation began';
 
-/** The warning that values differ between two runs, although all events are the same. */
+/** Returns the warning that values differ between two runs, although their events are the same. */
 export function changing(one: RunResult, other: RunResult): string {
   return `Values change from run to run of a simulation: ${one.log.differenceTo(other.log)}. ${CHANGING}`;
 }
 
-/** The error that two runs of a seed differ, with possible reasons. */
+/** Returns the error message for two runs of a seed that differ, with possible reasons. */
 export function unlike(seed: number, one: RunResult, other: RunResult, places: ReadonlySet<string>): string {
   const why = places.size === 0 ? `${CHANGING}.` : `It uses something real:\n${listed(places)}`;
   return `Seed ${seed} cannot be repeated: one run has ${one.log.differenceTo(other.log)}.\n${why}\n`;
 }
 
-/** Lists places, one per line. */
 export function listed(places: ReadonlySet<string>): string {
   return [...places].map((place) => `  ${place}`).join('\n');
 }
 
-/** Writes a file to a folder that is not under version control. @returns its path */
+/** Writes a file to a folder that is not under version control, and returns its path. */
 function save(name: string, text: string): string {
   const folder = existsSync('node_modules') ? join('node_modules', '.cache') : tmpdir();
   const path = join(folder, 'oxide-kv', name);
@@ -99,7 +98,7 @@ function save(name: string, text: string): string {
   return path;
 }
 
-/** Adds text to an error. It stays the same object, so that a test runner still shows its line and the difference. */
+/** Appends text to an error's message. The error is changed in place, so that a test runner still shows its line and its diff. */
 function extended(error: unknown, text: string): unknown {
   if (!types.isNativeError(error)) return new Error(`${messageOf(error)}\n\n${text}`, { cause: error });
   const { message, stack = '' } = error;

@@ -1,4 +1,4 @@
-/** Replacements for functions of Node.js that simulated code calls: clocks, random numbers and output. */
+/** Fakes for the Node.js functions that simulated code calls: clocks, random numbers and output. */
 import { format } from 'node:util';
 import type { Random } from '../../lib/random.ts';
 import { valueAt } from '../../lib/validate.ts';
@@ -6,26 +6,26 @@ import type { Ids } from './ids.ts';
 
 /** The environment of a simulated process. */
 export interface ProcessEnvironment {
-  /** For decisions: the same numbers in each run of a seed. */
+  /** Generates the numbers that programs base decisions on. They are the same in every run of a seed. */
   readonly random: Random;
-  /** For ids, which never repeat. */
+  /** Generates random ids, which differ from run to run. */
   readonly ids: Ids;
   readonly pid: number;
-  /** Monotonic. */
+  /** Reads the monotonic clock. */
   nowMs(): number;
-  /** The wall clock, which may be wrong. */
+  /** Reads the wall clock, which may be skewed. */
   wallMs(): number;
   /** Calls back after `ms`, once or repeatedly. @returns a function that stops the timer */
   timer(ms: number, run: () => void, repeats: boolean): () => void;
-  /** Takes a line of output. */
+  /** Records a line of output. */
   print(text: string): void;
-  /** Takes an uncaught error. */
+  /** Reports an uncaught error. */
   fail(error: unknown): void;
-  /** Ends it, as `process.exit()` does. */
+  /** Ends the process, as `process.exit()` does. */
   exit(code: number): never;
 }
 
-/** Replaces a function of Node.js in a simulated process. `real`: that function, as a method of `self`. */
+/** Replaces a Node.js function in a simulated process. `real` is the original function, bound to the receiver `self`. */
 export type StandIn = (
   env: ProcessEnvironment,
   args: readonly unknown[],
@@ -34,13 +34,13 @@ export type StandIn = (
 ) => unknown;
 export type StandIns = Readonly<Record<string, StandIn>>;
 
-/** One or two random elements count as numbers for a decision, more as an id. */
+/** A request for one or two random elements is taken to be for a decision, and a longer one for an id. */
 const ID_LENGTH_MIN = 3;
 const ID_BYTES_MIN = 4;
 /** A random number from a range this large counts as an id, too. */
 const ID_RANGE_MIN = 2 ** 32;
 
-/** @param into an ArrayBuffer, or any view of one; `offset` and `size` count its elements */
+/** Fills an ArrayBuffer or a view of one with random bytes. `offset` and `size` count elements, not bytes. */
 function fill(env: ProcessEnvironment, into: unknown, offset: unknown = 0, size?: unknown): unknown {
   const isView = ArrayBuffer.isView(into);
   if (!isView && !(into instanceof ArrayBuffer))
@@ -83,7 +83,7 @@ function randomInt(env: ProcessEnvironment, args: readonly unknown[]): unknown {
 
 const randomBytes: StandIn = (env, args) => toCallback(env, args, fill(env, Buffer.alloc(Number(args[0]))));
 
-/** Random numbers of `node:crypto` and of the global `crypto`. */
+/** Fakes for the random number functions of `node:crypto` and of the global `crypto`. */
 export const CHANCE: StandIns = {
   randomUUID: randomUuid,
   getRandomValues: (env, [into]) => fill(env, into),
@@ -98,14 +98,13 @@ function placeIn([into, ...place]: readonly unknown[]): [unknown, ...unknown[]] 
   return [into, ...place.filter((each) => typeof each === 'number')];
 }
 
-/** `process.hrtime()`. */
 export function hrtime(env: ProcessEnvironment, [since]: readonly unknown[]): readonly [number, number] {
   const [seconds = 0, rest = 0] = Array.isArray(since) ? since.map(Number) : [];
   const ns = Math.round(env.nowMs() * 1e6) - seconds * 1e9 - rest;
   return [Math.floor(ns / 1e9), ((ns % 1e9) + 1e9) % 1e9];
 }
 
-/** `process.uptime()` and `os.uptime()`. */
+/** Fakes both `process.uptime()` and `os.uptime()`. */
 export function uptime(env: ProcessEnvironment): number {
   return env.nowMs() / 1000;
 }
@@ -127,7 +126,7 @@ const partOf =
   (...of) =>
     call(inZone(...of), method);
 
-/** `Temporal.Now` of newer versions. */
+/** Fakes for `Temporal.Now`, which only newer versions of Node.js have. */
 export const TEMPORAL_NOW: StandIns = {
   instant,
   zonedDateTimeISO: inZone,
@@ -137,5 +136,5 @@ export const TEMPORAL_NOW: StandIns = {
 };
 
 const print: StandIn = (env, args) => env.print(format(...args));
-/** Output becomes part of the log of events. */
+/** Console output becomes part of the event log. */
 export const CONSOLE: StandIns = { log: print, info: print, debug: print, warn: print, error: print };

@@ -1,7 +1,8 @@
 /**
- * The faults of a run. A fault of a process begins at one of its steps, not at a time: so it hits the gap between a read and its write as
- * often as a long sleep. Each fault ends by itself, and has a random stream of its own, so that leaving one out does not change the others.
- * At most one node has a fault at a time, so that correct code can always continue.
+ * Injects the faults of a run. A process fault begins at one of the process's steps rather than at a point in time, so it hits
+ * the gap between a read and a write as often as it hits a long sleep. Each fault ends by itself and has its own random stream,
+ * so leaving one out does not change the others. At most one node has a fault at a time, so that correct code can always make
+ * progress.
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -11,11 +12,11 @@ import { type EventLog, TIMER } from './event-log.ts';
 import type { SimulatedStore } from './simulated-store.ts';
 import type { Target } from './target.ts';
 
-/** By the method that begins a fault: its text, the method that ends it, and its longest duration. */
+/** Maps the method that starts a fault to the fault's description, the method that ends it, and its longest duration. */
 const FAULTS = {
   freeze: { text: 'is paused', end: 'thaw', msMax: 40_000 },
   crash: { text: 'is killed, and down', end: 'restart', msMax: 10_000 },
-  // Shorter than the timeout of a client, with time for an election.
+  // An isolation is shorter than a client's timeout, and leaves time for an election.
   isolate: { text: 'is cut off', end: 'rejoin', msMax: 5000 },
   skew: { text: 'has a wrong clock', end: 'adjust', msMax: 40_000 },
 } as const;
@@ -25,41 +26,41 @@ const ALL_FAULTS = ['freeze', 'crash', 'isolate', 'skew'] as const;
 /** A fault of one process, just before one of its steps. */
 export interface SingleFault {
   readonly process: string;
-  /** From 1, before its first restart. */
+  /** Steps are counted from 1, and only until the process first restarts. */
   readonly step: number;
   readonly fault: Fault;
   readonly ms: number;
 }
 
-/** `ms` outlasts the longest lock that the process holds at that step. */
+/** A fault that outlasts the longest lock that the process holds at that step. */
 export interface LongFault extends SingleFault {
   /** Fallbacks for a test that ends before the fault does, longest first: one duration per shorter lock, and one for no lock. */
   readonly shorterMs: readonly number[];
 }
 
-/** The faults of a run: none, one, or those of its seed. `only`: leaves out all but the named ones. */
+/** A run has no faults, one fault, or random faults from its seed. If `only` is set, just the named faults are injected. */
 export type FaultPlan =
   | { readonly kind: 'none' }
   | { readonly kind: 'single'; readonly single: SingleFault }
   | { readonly kind: 'seed'; readonly seed: number; readonly only: ReadonlySet<string> | undefined };
 
-/** Whether nodes of the store get faults too: they do in about half of the runs with several faults. */
+/** Returns whether the store's nodes get faults too, which they do in about half of the runs with random faults. */
 export function harmsNodes(plan: FaultPlan): boolean {
   return plan.kind === 'seed' && new Random(`${plan.seed}/faults/nodes`).chance(0.5);
 }
 
 const MS_MIN = 5;
-/** Most steps of a process until a fault. Their number is drawn on a logarithmic scale. */
+/** The maximum number of steps before a process's next fault. The actual number is chosen on a logarithmic scale. */
 const STEPS_MAX = 150;
 const NODE_GAP_MS = 4000;
 const NODE_MS_MAX = 4000;
-/** Between two faults of nodes, to catch up. */
+/** The minimum time between two node faults, which lets the node catch up. */
 const NODE_REST_MS = 1000;
 
-/** The next fault of a process, in its present life. */
+/** The next fault of a process, which is valid until the process restarts. */
 interface PlannedFault {
   readonly life: number;
-  /** Counts the faults in a life, from 1. */
+  /** Counts the faults since the process last started, from 1. */
   readonly nth: number;
   readonly atStep: number;
   readonly random: Random;
@@ -71,17 +72,20 @@ interface Reporting {
 }
 
 export class Faults {
-  /** Names of the injected faults. */
+  /** The names of the faults that were injected. */
   readonly done: string[] = [];
   readonly #plan: FaultPlan;
   readonly #store: SimulatedStore;
   readonly #reporting: Reporting;
-  /** The kinds of this run. Few kinds find bugs that others would hide (Groce et al., "Swarm testing", 2012). */
+  /**
+   * The kinds of faults in this run. A small subset finds bugs that other faults would hide (Groce et al., "Swarm testing",
+   * 2012).
+   */
   readonly #kinds: readonly Fault[];
   readonly #planned: Map<SupervisedProcess, PlannedFault> = new Map();
   readonly #ends: Set<() => void> = new Set();
   #isOver = false;
-  /** Their total duration. The test may hang for so much longer. */
+  /** The total duration of the injected faults. The test may wait this much longer before it counts as hanging. */
   totalMs = 0;
 
   constructor(plan: FaultPlan, store: SimulatedStore, reporting: Reporting) {
@@ -119,7 +123,7 @@ export class Faults {
       this.#inject(supervised, fault, ms, `${name}${life}.${nth}`);
   }
 
-  /** Whether a fault has not ended yet. */
+  /** Whether some fault is still active. */
   get isOn(): boolean {
     return this.#ends.size > 0;
   }
@@ -174,14 +178,14 @@ export class Faults {
   }
 }
 
-/** By how much they outlast the locks that a process holds. Locks of other services may be this short. */
+/** The time by which a fault outlasts the locks that its process holds. Locks in other services may be this short. */
 const SINGLE_MS_MIN = 2000;
 
 /**
- * All single faults of a program, in a fixed order: each of its processes is paused, killed or loses an answer, once at each place where it
- * waits, until its locks have expired.
+ * Lists all single faults of a program, in a fixed order. At each point where a process waits, it is paused once, killed once,
+ * and loses a response once. The faults last until the locks of the process have expired.
  *
- * @param log of a run without faults
+ * @param log the events of a run without faults
  */
 export function singleFaults(
   log: EventLog,
@@ -191,7 +195,7 @@ export function singleFaults(
     processes.flatMap(({ name, restarts }) => {
       if (fault === 'crash' && !restarts) return [];
       const places = log.placesOf(name);
-      // Only a step with an answer can lose one.
+      // A step that was caused by a timer has no response to lose.
       const chosen = [...new Set(places)].filter((place) => fault !== 'isolate' || !place.endsWith(TIMER));
       const steps = chosen.map((place) => places.indexOf(place) + 1);
       return durationsAt(log, name, steps).map((all, i) => {
@@ -203,7 +207,7 @@ export function singleFaults(
   );
 }
 
-/** For each of these steps of a process, the durations of a fault that outlasts its locks, longest first. */
+/** For each of these steps of a process, computes the fault durations that outlast its locks, longest first. */
 function durationsAt(log: EventLog, name: string, steps: readonly number[]): readonly (readonly number[])[] {
   const holder: Holder = { name };
   const locks = new Locks();

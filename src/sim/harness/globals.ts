@@ -23,7 +23,7 @@ import {
 import { PERFORMANCE } from './timeline.ts';
 import { PROMISES, SCHEDULER, TIMERS, abortAfter, timerOf } from './timers.ts';
 
-/** The environment of the code that runs now; undefined for code that is not simulated. */
+/** The environment of the running code, or undefined if that code is not simulated. */
 export const CALLER: AsyncLocalStorage<ProcessEnvironment> = new AsyncLocalStorage<ProcessEnvironment>();
 
 const UNCAUGHT: ReadonlySet<unknown> = new Set(['unhandledRejection', 'uncaughtException']);
@@ -35,7 +35,7 @@ interface Replaced {
   readonly was: PropertyDescriptor | undefined;
 }
 
-/** Present replacements, oldest first. `users`: the simulations that need them. */
+/** The replacements that are installed, oldest first. `users` counts the simulations that need them. */
 const replaced: Replaced[] = [];
 const standIns: WeakSet<object> = new WeakSet();
 let users = 0;
@@ -55,21 +55,21 @@ function putValue(owner: object, name: string, value: object): void {
 function replace(owner: object, name: string, simulated: StandIn): void {
   const real: unknown = Reflect.get(owner, name);
   if (typeof real !== 'function' || standIns.has(real)) return;
-  // Node.js makes it call another function that is replaced.
+  // A property that cannot be replaced is skipped. Node.js implements it by calling another function, which is replaced.
   if (Object.getOwnPropertyDescriptor(owner, name)?.configurable === false) return;
   const standIn = function (this: unknown, ...args: unknown[]): unknown {
     const env = CALLER.getStore();
     const goOn = (...given: readonly unknown[]): unknown => Reflect.apply(real, this, given);
     return env === undefined ? goOn(...args) : simulated(env, args, goOn, this);
   };
-  // With its properties: `promisify` needs them.
+  // The properties of the function are copied, because `promisify` needs them.
   Object.defineProperties(standIn, Object.getOwnPropertyDescriptors(real));
   standIns.add(standIn);
   putValue(owner, name, standIn);
 }
 
 function replaceAll(owner: unknown, by: StandIns): void {
-  // Not every realm has all of them.
+  // Not every realm has all of these objects.
   if (typeof owner !== 'object' && typeof owner !== 'function') return;
   for (const [name, simulated] of Object.entries(by)) replace(owner ?? {}, name, simulated);
 }
@@ -85,7 +85,7 @@ function replaceClearing(owner: object): void {
   }
 }
 
-/** The arguments of `Date`. For a simulated caller without any, its own time. */
+/** Returns the arguments for the real `Date`. A simulated caller that passes none gets the time of its own wall clock. */
 function dated(args: readonly unknown[]): readonly unknown[] {
   const env = args.length === 0 ? CALLER.getStore() : undefined;
   return env === undefined ? args : [env.wallMs()];
@@ -123,7 +123,7 @@ function replaceProperty(
   put(owner, name, { get: standIn });
 }
 
-/** Formats the present time by default. */
+/** Makes `Intl.DateTimeFormat` use the simulated time when it is given no date. */
 function replaceFormats({ prototype }: typeof Intl.DateTimeFormat): void {
   replaceAll(prototype, { formatToParts: (env, [date], real) => real(date ?? env.wallMs()) });
   replaceProperty(prototype, 'format', (env, real) => {
@@ -178,7 +178,7 @@ function replaceEverything(realm: object): void {
   replaceProperty(process, 'pid', ({ pid }) => pid);
   const warnings = new Set<string>();
   replaceAll(process, {
-    // Every run would repeat the warnings of the one before.
+    // Each warning is emitted once, because every run would repeat the warnings of the one before.
     emitWarning: (_, args, real) => {
       const text = messageOf(args[0]);
       // Node.js prints a warning with the console, which would be the simulated one.
@@ -189,20 +189,20 @@ function replaceEverything(realm: object): void {
     uptime,
     exit: (env, [code]) => env.exit(Number(code ?? process.exitCode ?? 0)),
     abort: (env) => env.exit(134),
-    // Handlers would outlive the simulation, and no signal ever comes.
+    // Listeners are ignored, because they would outlive the simulation, and a simulated process gets no signals.
     ...Object.fromEntries(LISTENING.map((name) => [name, () => process])),
   });
   replaceAll(process.hrtime, { bigint: (env) => BigInt(Math.round(env.nowMs() * 1e6)) });
   replace(process, 'emit', (env, args, real) => {
     const [event, error, promise] = args;
     if (!UNCAUGHT.has(event)) return real(...args);
-    // Promise libraries only warn, where promises of Node.js end the process.
+    // Promise libraries only warn about an unhandled rejection, whereas a native promise ends the process.
     if (event === 'unhandledRejection' && !types.isPromise(promise))
       env.print(`Unhandled: ${messageOf(error)}`);
     else env.fail(error);
     return true;
   });
-  // For modules that have imported a function by its name.
+  // This updates the named imports of modules that are already loaded.
   syncBuiltinESMExports();
 }
 

@@ -4,14 +4,15 @@ import { Random } from '../../lib/random.ts';
 /** A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed. */
 export type Mark = Uint8Array;
 
-/** For runs that may repeat the ids of others. */
+/** The mask for runs that may repeat the ids of other runs. */
 const NO_MARK: Mark = new Uint8Array(16);
-/** Starts at random: earlier programs may have left files named by their ids. */
+/** The run counter starts at a random value, because earlier programs may have left files that are named after their ids. */
 let run = Math.floor(Math.random() * 4096 ** 4);
 
 /**
- * The mark of a new run: its number in digits of twelve bits, the last digit first, each in the lower half of four bytes. So short ids, and
- * beginnings of long ones, are unique, too; and the upper half, from the seed, decides how ids sort.
+ * Creates the mask for a new run. The run's number is split into 12-bit digits, least significant first, and each digit goes into
+ * the low half of a 4-byte word. This makes short ids and prefixes of long ids unique too, while the high half, which comes from
+ * the seed, decides how ids sort.
  */
 export function newMark(): Mark {
   run = (run + 1) % 4096 ** 4;
@@ -20,7 +21,9 @@ export function newMark(): Mark {
   return new Uint8Array(mark.buffer);
 }
 
-/** Draws the ids of a process. They have a random stream of their own: a library that draws some in advance changes no other number. */
+/**
+ * Generates the ids of a process from a separate random stream, so that a library that pre-generates ids changes no other number.
+ */
 export class Ids {
   readonly #random: Random;
   readonly #mark: Mark;
@@ -40,7 +43,7 @@ export class Ids {
 const WORD = /([\w+/-]{10,99}={1,2}|(?<=[/\\](?:tmp|[Tt]emp|T)[/\\]+)[\w.-]+)|[\w-]{8,}/g;
 /** Typical ids of nanoid and base64url. */
 const MIXED = /^(?=.*[a-z])(?=.*[A-Z]).{20}/;
-/** Also a UUID, or its beginning. A time in milliseconds has 13 digits, and is none. */
+/** Matches hexadecimal ids, UUIDs and their prefixes. A time in milliseconds does not match, because it has 13 digits. */
 const HEX = /(?<![\da-f])(?:[\da-f]{2}){4,}(?![\da-f])(?:-(?:[\da-f]{2}){2,})*/gi;
 
 /** Replaces each random id by a number, in order of appearance. Texts that differ only in their ids become equal. */

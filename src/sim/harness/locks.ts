@@ -1,6 +1,6 @@
 /**
- * The locks of a run: keys with a time to live that a process created because they were absent. Faults use them to outlast the
- * locks that a process holds.
+ * Tracks the locks in a run, so that a fault can outlast the locks that its process holds. A key counts as a lock if it has a
+ * time to live, and a process created it on the condition that it was absent.
  */
 import {
   type Compare,
@@ -15,7 +15,7 @@ import { contains, singleKeyOf } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { operationIn } from '../../net/request-kinds.ts';
 
-/** A process in one of its lives. */
+/** A process, from one start to its end. A restarted process is a different holder. */
 export interface Holder {
   readonly name: string;
 }
@@ -23,30 +23,30 @@ export interface Holder {
 interface Lock {
   readonly holder: Holder;
   readonly ttlMs: number;
-  /** The store ends it at this time or a little later. */
+  /** The store deletes the key at this time or a little later. */
   readonly untilMs: number;
 }
 
-/** The process that sent a request, and when the store answered. */
+/** The process that sent a request, and the time at which the store responded. */
 interface Caller {
   readonly holder: Holder;
   readonly atMs: number;
 }
 
-/** A key that lives longer is no lock, but a record, for example of served requests. */
+/** A key that lives longer than this is taken to be data, such as a record of served requests, and not a lock. */
 const LOCK_MS_MAX = 3_600_000;
 
 export class Locks {
   readonly #held: Map<string, Lock> = new Map();
 
-  /** To be called with each answer of the store, even if the process never gets it. */
+  /** Must be called with each response of the store, even if the process never receives it. */
   answered(caller: Caller, request: Request, reply: Reply): void {
     if (reply.kind !== 'done') return;
     const operation = operationIn(request)?.operation;
     if (operation !== undefined) this.#follow(operation, reply.result, caller);
   }
 
-  /** The times to live of the locks that a process holds, longest first. */
+  /** Lists the TTLs of the locks that a process holds, longest first. */
   ttlsOf(name: string, atMs: number): readonly number[] {
     const own = [...this.#held.values()].filter(
       ({ holder, ttlMs, untilMs }) => holder.name === name && ttlMs <= LOCK_MS_MAX && untilMs > atMs,
@@ -83,7 +83,7 @@ export class Locks {
     this.#held.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
   }
 
-  /** Its holder renews it, or sets its time to live afterwards. */
+  /** Handles a write to an existing lock. Its holder may renew it, or set its time to live after creating it. */
   #rewrite({ key, lease, ignoreLease }: Put, { holder, atMs }: Caller): void {
     const lock = this.#held.get(key);
     if (lock === undefined || ignoreLease) return;
@@ -93,7 +93,7 @@ export class Locks {
   }
 }
 
-/** The key that a condition requires to be absent. */
+/** Returns the key that a condition requires to be absent, or an empty list. */
 function absentKey(compare: Compare): readonly string[] {
   const { kind, range, result, operand } = compare;
   const key = singleKeyOf(range);

@@ -1,14 +1,14 @@
 /** Detects whether modules are being loaded. Neither promises nor hooks of Node.js show that. */
 import { valueAt } from '../../lib/validate.ts';
 
-/** Resources of the module loader: files, or the thread of custom loaders. */
+/** The resources that the module loader uses: files, or the thread of a custom loader. */
 const OF_LOADERS = /^(?:FSReq|MessagePort)/;
 
 function openCount(): number {
   return process.getActiveResourcesInfo().filter((name) => OF_LOADERS.test(name)).length;
 }
 
-/** To be created while nothing is loading. */
+/** An instance must be created while no module is loading. */
 export class Modules {
   readonly #openBefore: number = openCount();
 

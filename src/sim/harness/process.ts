@@ -13,35 +13,35 @@ import type { SimulatedStore } from './simulated-store.ts';
 /** Every run begins at this time on wall clocks. */
 const EPOCH_MS = Date.UTC(2026, 0, 1);
 const CLOCK_OFF_MS_MAX = 5000;
-/** Code that reads a clock so often in a row polls it: from then on, each reading takes a little time. */
+/** Code that reads a clock this many times in a row is busy-waiting. From then on, each reading advances its clocks a little. */
 const READINGS_MAX = 2000;
 const READING_MS = 0.01;
 
-/** As on Linux. */
+/** This is the limit on Linux. */
 const PID_MAX = 4_194_304;
 
-/** Gets the events of a process. */
+/** Receives the events of a process. */
 export interface Observer {
-  /** The store has answered. The process gets the answer now, later or never. */
+  /** Called when the store has responded. The process may receive the response now, later or never. */
   answered(request: Request, reply: Reply): void;
   /** Called before each step, so that a fault can come first. */
   stepping(): void;
   happened(what: ProcessEvent): void;
-  /** It has an uncaught error. */
+  /** Called when the process has an uncaught error. */
   failed(error: unknown): void;
-  /** It has called `process.exit()`. */
+  /** Called when the process has called `process.exit()`. */
   exited(code: number): void;
 }
 
-/** The time between a start of a process and its end. */
+/** Identifies one start of a process. */
 interface Life {
-  /** From 1. */
+  /** Counts the starts of the process, from 1. */
   readonly life: number;
-  /** The mark of the run, for random ids. */
+  /** The run's mask for random ids. */
   readonly mark?: Mark | undefined;
 }
 
-/** One life of a process. */
+/** A simulated process from one start to its end. A restart creates a new instance. */
 export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   readonly name: string;
   readonly random: Random;
@@ -49,24 +49,27 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   readonly pid: number;
   readonly store: SimulatedStore;
   readonly #observer: Observer;
-  /** By how much its wall clock is ahead. */
+  /** The time by which the wall clock is ahead. */
   #wallOffMs = 0;
   #isDead = false;
   isConnected = true;
-  /** It has started, and has neither used its client nor set a timer yet: perhaps it loads modules. */
+  /** Whether the process may be loading modules: it has started, but has neither used its client nor set a timer yet. */
   isLoading = false;
-  /** How often its own code has resumed, after a timer or an answer. */
+  /** How often the user's code has resumed after a timer or a response. */
   steps = 0;
   lastStepMs = 0;
-  /** Whether it has waited for more than responses: a timer of its own code has fired, or a watch has had an event. */
+  /** Whether the process has waited for anything but responses, that is, for one of its own timers or for a watch event. */
   hasWaited = false;
-  /** Timers of its own code, as opposed to those of its clients. */
+  /** The number of active timers of the user's code. The timers of clients are not counted. */
   timerCount = 0;
   #isFrozen = false;
-  /** How often it has read a clock, or set a timer without a delay, since it last waited. `#aheadMs`: by how much that has advanced its clocks. */
+  /**
+   * How often the process has read a clock, or set a timer without a delay, since it last waited. `#aheadMs` is the time by which
+   * such busy-waiting has advanced its clocks.
+   */
   #readCount = 0;
   #aheadMs = 0;
-  /** Calls that came while it was frozen. */
+  /** The callbacks that became due while the process was frozen. */
   #late: { readonly run: () => void; readonly isTimer: boolean }[] = [];
 
   constructor(name: string, { life, mark }: Life, store: SimulatedStore, observer: Observer) {
@@ -80,7 +83,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     this.lastStepMs = store.time.nowMs();
   }
 
-  /** Starts its own code. */
+  /** Starts the user's code. */
   start(run: () => unknown): void {
     const begin = async (): Promise<void> => {
       try {
@@ -105,7 +108,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     return this.#isFrozen || this.#isDead;
   }
 
-  /** Ends it: no promise continues, and no `finally` runs. */
+  /** Kills the process. None of its promises continue, and no `finally` block runs. */
   kill(): void {
     this.#isDead = true;
   }
@@ -128,7 +131,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     };
   }
 
-  /** For timers of clients. */
+  /** This method and `every` implement the `Clock` of the process's clients. Their timers do not count as steps. */
   soon(run: () => void): void {
     this.#timer(0, run, false, false);
   }
@@ -147,7 +150,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
 
   exit(code: number): never {
     if (!this.isDead) this.#observer.exited(code);
-    // Stops the code after the call. The process is dead, so the error has no effect.
+    // Throwing stops the code after the call. The process is dead, so the error has no other effect.
     throw new Error(`The process has ended with code ${code}`);
   }
 
@@ -165,7 +168,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     );
   }
 
-  /** Pauses it, but not its clocks. */
+  /** Pauses the process, but not its clocks. */
   freeze(): void {
     this.#isFrozen = true;
   }
@@ -180,7 +183,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
       this.store.alarm(0, () => this.#resume(run, { isStep: false, isTimer }));
   }
 
-  /** Disconnects it from the store. */
+  /** Disconnects the process from the store. */
   isolate(): void {
     this.isConnected = false;
   }
@@ -191,7 +194,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     for (const { clients } of this.store.clusters) clients.reconnect(this);
   }
 
-  /** Makes its wall clock jump. */
+  /** Makes the wall clock jump. */
   skew(): void {
     this.#wallOffMs = this.random.int(-CLOCK_OFF_MS_MAX, CLOCK_OFF_MS_MAX);
   }
@@ -232,7 +235,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     return stop;
   }
 
-  /** Runs its code, now or when it is thawed. */
+  /** Runs a callback of the process now, or defers it until the process is thawed. */
   #resume(
     run: () => void,
     { isStep, isTimer }: { readonly isStep: boolean; readonly isTimer: boolean },
@@ -242,7 +245,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
       this.steps += 1;
       this.lastStepMs = this.nowMs();
       this.#observer.stepping();
-      // The fault may have broken its connections: then the answer is lost.
+      // A fault at this step may have disconnected the process, in which case the response is lost.
       if (!isTimer && !this.isConnected) return;
     }
     if (this.#isFrozen) this.#late.push({ run, isTimer });

@@ -8,7 +8,10 @@ import { Modules } from './modules.ts';
 
 /** Resources that stay within the process. */
 const INNER = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;
-/** Work that ends by itself, with the same result each time. Native addons, such as bcrypt, call theirs a `…Worker`. */
+/**
+ * Work that ends by itself, with the same result each time. Native addons such as bcrypt give their work a name that ends in
+ * `Worker`.
+ */
 const WORK = /REQ|JOB|^FILEHANDLE|^Immediate|Worker$/;
 /** Resources that may compute for a long time before they respond. */
 const SLOW = /^(?:FSREQ|PROCESS|WORKER)|Worker$/;
@@ -20,7 +23,7 @@ const NAMES: readonly (readonly [type: RegExp, what: string])[] = [
   [/^Timeout/, 'a real timer from a function that was saved before the simulation began'],
 ];
 const PLACES_MAX = 5;
-/** Stack frames that are searched for a line of the user. */
+/** The number of stack frames that are searched for a line of user code. */
 const FRAMES_MAX = 30;
 /** How long, in real time, virtual time waits for a resource that may never respond, and for one that is {@link SLOW}. */
 const WAIT_MS_MAX = 1000;
@@ -34,26 +37,26 @@ interface Resource {
 
 /** The state of simulated code. */
 interface Code {
-  /** It waits neither for time nor for an answer. */
+  /** Whether the code is waiting for neither a timer nor a response. */
   readonly isIdle: boolean;
-  /** A process has started, and has not done anything yet. Perhaps it loads a module, which cannot be detected. */
+  /** Whether a process has started and has not done anything yet. It may be loading a module, which cannot be detected. */
   readonly isLoading: boolean;
-  /** The run is over. */
+  /** Whether the run has been aborted. */
   readonly isStopped: boolean;
 }
 
-/** Tracks them until it is closed. That makes simulated code slow. */
+/** Tracks the real resources that simulated code opens, until `close()` is called. Tracking makes simulated code slow. */
 export class RealResources {
   readonly modules: Modules = new Modules();
-  /** The first lines that opened a resource, in words. */
+  /** Describes the first few resources, and the lines that opened them. */
   readonly places: Set<string> = new Set();
-  /** Whether there was any resource. */
+  /** Whether simulated code has used any real resource. */
   hasSeen = false;
-  /** Whether it has waited in vain for a process to load. */
+  /** Whether a wait for a process to load has timed out before. */
   #isInVain = false;
-  /** Work in progress, and open resources. */
+  /** The work in progress and the open resources, by async id. */
   readonly #open: Map<number, Resource> = new Map();
-  /** By resource: the line of the user's code that opened it. */
+  /** The line of user code that opened each resource, by async id. */
   readonly #lines: Map<number, string> = new Map();
   readonly #hook: ReturnType<typeof createHook> = createHook({
     init: (id, type, _, resource) => {
@@ -85,7 +88,10 @@ export class RealResources {
     this.#hook.enable();
   }
 
-  /** Whether virtual time has to wait: for work, and for open resources if simulated code waits for nothing else. */
+  /**
+   * Returns whether virtual time has to wait. It always waits for work, and for open resources only if the code is otherwise
+   * idle.
+   */
   isAwaited(code: Code): boolean {
     return this.#getPatienceMs(code) > 0;
   }
@@ -114,7 +120,7 @@ export class RealResources {
     return ms;
   }
 
-  /** Forgets all places. @returns whether there was any resource */
+  /** Forgets what was seen so far, and returns whether any resource was used. */
   startOver(): boolean {
     const { hasSeen } = this;
     this.hasSeen = false;
@@ -137,7 +143,9 @@ export class RealResources {
   }
 }
 
-/** How long virtual time waits for a resource, in real time. 0 means that it does not wait in the present state of the code. */
+/**
+ * Returns how long virtual time may wait for a resource, in real time, or 0 if it does not wait in the current state of the code.
+ */
 function getPatienceMs({ type, handle }: Resource, code: Code): number {
   const resource = handle.deref();
   if (resource === undefined) return 0;
@@ -148,7 +156,10 @@ function getPatienceMs({ type, handle }: Resource, code: Code): number {
   return SLOW.test(type) ? SLOW_WAIT_MS_MAX : WAIT_MS_MAX;
 }
 
-/** Whether a handle of node:zlib has a chunk in the thread pool. It keeps the chunk after an error, which destroys its stream. */
+/**
+ * Returns whether a zlib handle has a chunk in the thread pool. After an error the handle keeps its chunk, but its stream is
+ * destroyed.
+ */
 function isCompressing(handle: object): boolean {
   const owner = Object.getOwnPropertySymbols(handle).find(
     ({ description }) => description === 'owner_symbol',
@@ -157,13 +168,13 @@ function isCompressing(handle: object): boolean {
   return ArrayBuffer.isView(Reflect.get(handle, 'buffer'));
 }
 
-/** Whether it keeps the process running: not after `unref()`. */
+/** Returns whether a resource keeps the process alive, which it does not after `unref()`. */
 function holdsProcess(resource: object): boolean {
   const hasRef: unknown = Reflect.get(resource, 'hasRef');
   return typeof hasRef !== 'function' || Reflect.apply(hasRef, resource, []) !== false;
 }
 
-/** The user's line that is running, as "at …". */
+/** Returns the line of user code that is running, as a stack frame ("at …"). */
 function callingLine(): string | undefined {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = FRAMES_MAX;

@@ -1,4 +1,4 @@
-/** One run of a test: its body, its processes and its store, in one virtual time. */
+/** One run of a test, in which the test body, its processes and the store share one virtual time. */
 import { OxideError, messageOf } from '../../lib/errors.ts';
 import type { FaultControls, ProcessContext, SimulatedProcess, Simulation, SpawnOptions } from './api.ts';
 import { type FaultPlan, Faults } from './faults.ts';
@@ -22,44 +22,43 @@ export interface RunChoice {
   readonly faults: FaultPlan;
   /** See `SimulateOptions`. */
   readonly limitMs: number;
-  /** Ends the run, which throws the signal's reason. */
+  /** Aborts the run, which then throws the signal's reason. */
   readonly signal?: AbortSignal | undefined;
-  /** For random ids that no other run has. */
+  /** Makes the random ids of this run differ from those of all other runs. */
   readonly mark?: Mark;
-  /** Gets all events. */
+  /** Receives all events. */
   readonly log: EventLog;
-  /** Gets the events for the report, which the caller may need even if the run is aborted. */
+  /** Receives the events for the failure report, which the caller may need even if the run is aborted. */
   readonly story?: Story;
-  /** Virtual time waits for the real work that it tracks. */
+  /** Virtual time waits for the real work that this object tracks. */
   readonly resources?: RealResources | undefined;
-  /** Whether the recording of the store contains the events, too. */
+  /** Whether the events are also added to the store's recording for `oxide-kv replay`. */
   readonly isLogged?: boolean;
 }
 
-/** The result of a run. */
 export interface RunResult {
   readonly isFailed: boolean;
   readonly error: unknown;
   readonly atMs: number;
-  /** Its hash is equal for equal runs. */
+  /** Identical runs have logs with the same hash. */
   readonly log: EventLog;
   readonly story: Story;
-  /** Names of the faults that have happened. */
+  /** The names of the faults that were injected. */
   readonly faults: readonly string[];
-  /** Whether it ended before a fault did. */
+  /** Whether the run ended while a fault was still active. */
   readonly isCutShort: boolean;
   /** Whether the test or a process could see how many nodes the store has. */
   readonly hasShownNodes: boolean;
   readonly processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[];
   /** The names of the processes that the test has started, but has not given the time to work. */
   readonly abandoned: readonly string[];
-  /** The text of the store's run, for `oxide-kv replay`. */
+  /** Serializes the store's recording for `oxide-kv replay`. */
   readonly text: () => Promise<string>;
 }
 
-/** Nodes of the store, by default. */
+/** The default number of nodes in the store. */
 export const NODES = 3;
-/** The same for a store without faults: clients get the same answers, in half the time. */
+/** The number of nodes if none of them gets a fault. Clients get the same responses from one node, in half the time. */
 export const NODES_UNHARMED = 1;
 /** More virtual time than any test needs. A longer run could not be replayed. */
 const RUN_MS_MAX = 86_400_000;
@@ -81,7 +80,7 @@ class Run {
   readonly #log: EventLog;
   readonly #story: Story;
   readonly #locks: Locks = new Locks();
-  /** The process of the body. */
+  /** The process that runs the test body. */
   readonly #test: SimProcess;
   readonly #supervised: SupervisedProcess[] = [];
   #ending: Pick<RunResult, 'isFailed' | 'error'> | undefined;
@@ -165,7 +164,7 @@ class Run {
     return [this.#test, ...this.#supervised.map(({ process }) => process)];
   }
 
-  /** When the body counts as hanging. */
+  /** The virtual time at which the test body counts as hanging. */
   get #endMs(): number {
     const { timerCount, lastStepMs } = this.#test;
     if (timerCount > 0) return RUN_MS_MAX;
@@ -220,7 +219,7 @@ class Run {
     if (what.kind === 'text') this.#report(who, what);
   }
 
-  /** Adds an event to the report. A request belongs there when the store responds, even if its process is paused or dead. */
+  /** Adds an event to the report. A request is added when the store responds, even if its process is paused or dead. */
   #report(who: string, what: ProcessEvent, order?: number): void {
     this.#story.add({ atMs: this.#store.time.nowMs(), who, what, order });
     const text = this.#choice.isLogged === true ? textOf(what) : '';
@@ -280,7 +279,7 @@ class Run {
     return { name, done: supervised.done, ...this.#logged(name, supervised) };
   }
 
-  /** The same controls, which log each use. */
+  /** Wraps fault controls so that each use is logged. */
   #logged(name: string, controls: FaultControls): FaultControls {
     const logged = (fault: keyof FaultControls) => (): void => {
       this.#record('test', { kind: 'text', text: `${fault} ${name}` });

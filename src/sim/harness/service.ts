@@ -1,11 +1,11 @@
-/** A service outside of the store, such as a fake of a database, which survives its callers. */
+/** Wraps a service outside the store, such as a fake database, so that it survives the death of its callers. */
 import { types } from 'node:util';
 import { CALLER } from './globals.ts';
 import { SimProcess } from './process.ts';
 
 /**
- * Makes the methods of an object run in another process. Their results reach the caller as messages would: not while it is paused, and
- * never after its end.
+ * Makes the methods of an object run in another process. Their results reach the caller as messages would: they are delayed while
+ * the caller is paused, and dropped once it is dead.
  */
 export function serviceOn<T extends object>(env: SimProcess, object: T): T {
   return new Proxy(object, {

@@ -23,17 +23,17 @@ const RULES: OptionShapes<SimulateOptions> = {
   limitMs: number(1, 86_400_000),
   signal: abortSignal,
 };
-/** Test runners stop a test after that. */
+/** The default timeout of a test in common test runners. */
 const TIMEOUT_MS = 5000;
-/** The fraction of that time after which the simulation gives its verdict. */
+/** The fraction of the timeout after which the simulation stops and reports its result. */
 const VERDICT = 0.9;
-/** When all single faults are done, runs with several faults go on up to this number, and this real time. */
+/** After all single faults, runs with random faults continue up to this total number of runs and this much real time. */
 const RUNS = 200;
 const SPARE_MS = 3000;
-/** Why a search ends early. */
+/** The abort reason of a search that runs out of time. */
 const OUT_OF_TIME = new Error('The time is up');
 const LIMIT_MS = 600_000;
-/** Runs until two in a row must be equal. */
+/** How often the first run may be retried until two runs in a row are identical. */
 const REPEATS_MAX = 2;
 
 /**
@@ -67,29 +67,32 @@ function seedsIn(text: string | undefined): readonly [number, number] | undefine
 
 type SearchOptions = Omit<SimulateOptions, 'seeds' | 'timeoutMs'>;
 
-/** Looks for a seed that fails. */
+/** Searches for a seed that fails. */
 class Search {
   readonly #options: SearchOptions;
   readonly #body: Body;
   readonly #stop: AbortController = new AbortController();
   readonly #forward = (): void => this.#stop.abort(this.#options.signal?.reason);
   #timer: NodeJS.Timeout | undefined;
-  /** The real time at which the verdict is due; undefined if the number of runs is given. */
+  /** The real time at which the search must stop, or undefined if the number of runs is fixed. */
   #deadlineMs: number | undefined;
   /** A run without faults that passed. */
   #faultless: RunResult | undefined;
-  /** The faults of seeds 2 and up: none, and then each single fault of a process. Empty until a run without faults has passed. */
+  /**
+   * The planned faults from seed 2 on: first none, then each single fault. The list is empty until a run without faults has
+   * passed.
+   */
   #plans: (LongFault | undefined)[] = [];
-  /** The nodes of the store in these runs. */
+  /** The number of nodes in runs that inject no faults into nodes. */
   #nodes = NODES_UNHARMED;
   #runs = 0;
-  /** Single faults so far. */
+  /** The number of single faults tried so far. */
   #tried = 0;
   #virtualMs = 0;
   readonly #hash: RunHash = new RunHash();
-  /** The events of the present run. */
+  /** The events of the current run. */
   #story = new Story();
-  /** Only while runs need it, since it makes them slow. */
+  /** Real resources are tracked only while runs use some, since tracking makes runs slow. */
   #resources: RealResources | undefined = new RealResources();
 
   constructor(options: SearchOptions, body: Body) {
@@ -99,7 +102,10 @@ class Search {
     options.signal?.addEventListener('abort', this.#forward);
   }
 
-  /** Tries every single fault, and more if there is time. Rejects with `untried` if there is too little. */
+  /**
+   * Tries every single fault, and random faults if there is time left. Rejects if the time runs out before all single faults are
+   * tried.
+   */
   async runInTime(timeoutMs: number): Promise<SimulationReport> {
     const beganMs = performance.now();
     const isTimeLeft = (): boolean => performance.now() < beganMs + SPARE_MS;
@@ -131,13 +137,13 @@ class Search {
     this.#timer = setTimeout(() => this.#stop.abort(OUT_OF_TIME), leftMs);
   }
 
-  /** Runs these seeds, however long it takes. */
+  /** Runs these seeds, however long that takes. */
   async run([first, last]: readonly [number, number]): Promise<SimulationReport> {
     await this.#run((seed) => seed <= last, first);
     return this.#report;
   }
 
-  /** @param first comes after seeds 1 and 2, which show where faults can be injected */
+  /** @param first the seed to continue with after seeds 1 and 2, which always run to find the fault injection points */
   async #run(isWanted: (seed: number) => boolean, first = 3): Promise<void> {
     for (let seed = 1; isWanted(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, first)) {
       const result = await (seed === 1 ? this.#begin() : this.#try(seed));
@@ -163,9 +169,9 @@ class Search {
     this.#resources?.close();
   }
 
-  /** Runs the first seed twice: to find where processes wait, and to check that a run can be repeated. */
+  /** Runs the first seed at least twice, to find where processes wait and to check that runs are deterministic. */
   async #begin(): Promise<RunResult> {
-    // It may have loaded modules, so its failure does not count.
+    // The very first run may be loading modules, so its failure does not count.
     let before = await this.#play(1);
     this.#look(before);
     for (let left = REPEATS_MAX; ; left--) {
@@ -185,7 +191,7 @@ class Search {
     }
   }
 
-  /** Plans a fault for each place where a process waits. */
+  /** Plans faults for each point where a process waits. */
   #look(result: RunResult): void {
     if (result.isFailed) return;
     this.#faultless = result;
@@ -213,12 +219,14 @@ class Search {
     throw await explained(seed, result, {
       again: (only, isLogged) => this.#play(seed, only, isLogged),
       places: this.#resources?.places ?? new Set(),
-      // The same run has passed without it.
+      // A run with a single fault is known to pass without that fault.
       isSimple: this.#singleOf(seed) !== undefined,
     });
   }
 
-  /** Whether a run failed while real work was not tracked, although it does some: code may do so only after a fault. */
+  /**
+   * Repeats a failed run with tracking enabled, and returns whether it uses real resources. Code may use them only after a fault.
+   */
   async #hasMissedResources(seed: number): Promise<boolean> {
     if (this.#resources !== undefined) return false;
     this.#resources = new RealResources();
@@ -227,7 +235,10 @@ class Search {
     return this.#resources !== undefined;
   }
 
-  /** A process that is paused until the test ends does nothing late, so its pause is shortened. */
+  /**
+   * Shortens a fault that outlasted the test, and returns whether it did. A process must resume for its late actions to be
+   * tested.
+   */
   #isShortened(seed: number, { isCutShort }: RunResult): boolean {
     const single = this.#singleOf(seed);
     const [ms, ...shorterMs] = single?.shorterMs ?? [];
@@ -249,7 +260,7 @@ class Search {
     const { signal } = this.#stop;
     signal.throwIfAborted();
     const faults = this.#planOf(seed, only);
-    // A single fault needs the run in which its place was found.
+    // A single fault needs the seed of the run in which its injection point was found.
     const runSeed = faults.kind === 'seed' ? seed : 1;
     const { nodes = seed === 1 || harmsNodes(faults) ? NODES : this.#nodes } = this.#options;
     this.#story = new Story();

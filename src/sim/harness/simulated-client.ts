@@ -74,12 +74,12 @@ function newClientAt(
   });
   clients.connect(link, process);
   return Object.assign(client, {
-    // In the form that it has over the network.
+    // Returns the status in the format that it has over the network.
     async status(): Promise<StatusDocument> {
       process.store.hasShownNodes = true;
       const answer = await client.askStatus();
       if (answer.kind === 'document') return answer.document;
-      // JSON knows no infinite numbers.
+      // The round trip through JSON turns infinite numbers into null, as the network would.
       const document: unknown = JSON.parse(JSON.stringify(documentOf(answer.status)));
       return isObject(document) ? document : {};
     },

@@ -11,14 +11,16 @@ import type { VirtualAct } from '../time-travel/api.ts';
 import { VirtualTime } from '../time-travel/virtual-time.ts';
 import { runSeed } from '../time-travel/run-settings.ts';
 
-/** Nodes sleep at once when idle: heartbeats would take most of the time of a run, and no program sees them. */
+/** Idle nodes quiesce at once, because heartbeats would take most of the time of a run, and no program can observe them. */
 const SLEEP_AFTER_MS = 1;
-/** Processes start when the store has had a leader for a while, as usual: a new leader still logs the lease clock more often. */
+/**
+ * Processes start when the store has had a leader for a while, as in production. A new leader logs the lease clock more often.
+ */
 const BEGIN_MS = 5000;
-/** Less than the time between any two events. */
+/** This is less than the time between any two events. */
 const JUST_MS = 1e-6;
 
-/** Closing its `time` closes it. */
+/** The store has no `close` method. It stops when its `time` is closed. */
 export class SimulatedStore {
   readonly time: VirtualTime;
   readonly clients: VirtualClients;
@@ -28,12 +30,12 @@ export class SimulatedStore {
   readonly seed: number;
   readonly #run: VirtualRun;
   readonly #starting: Set<number> = new Set();
-  /** All clusters of the run. The first one has the clock. */
+  /** All clusters of the run. The first one drives the clock. */
   readonly clusters: SimulatedStore[];
-  /** The next event of this cluster, for all but the first. */
+  /** The time of this cluster's next event. The first cluster does not use it. */
   #dueMs = Infinity;
 
-  /** @param clusters the earlier ones of the run */
+  /** @param clusters the clusters that the run already has */
   constructor(seed: number, nodeCount: number, clusters: SimulatedStore[] = []) {
     this.seed = seed;
     const index = clusters.push(this) - 1;
@@ -80,7 +82,7 @@ export class SimulatedStore {
     this.#catchUp();
   }
 
-  /** The cluster at this index, which may be the next one to create. */
+  /** Returns the cluster at this index, and creates it if it is the next one. */
   cluster(index: number): SimulatedStore {
     return this.clusters[index] ?? new SimulatedStore(this.seed + index, this.nodes.length, this.clusters);
   }
@@ -95,7 +97,7 @@ export class SimulatedStore {
     this.scheduler.alarm(ms, run);
   }
 
-  /** Runs its events up to now, and sets an alarm in the first cluster for the next one. */
+  /** Runs this cluster's events up to now, and sets an alarm in the first cluster for the next event. */
   #catchUp(): void {
     const { scheduler } = this;
     const first = at(this.clusters, 0);
@@ -107,7 +109,7 @@ export class SimulatedStore {
     first.alarm(nextMs - this.time.nowMs(), () => {
       if (this.#dueMs !== nextMs) return;
       this.#dueMs = Infinity;
-      // One event only: promises of clients run before the next.
+      // Only one event runs, so that the promises of clients can continue before the next.
       scheduler.run(nextMs, () => true);
       this.#catchUp();
     });
@@ -131,7 +133,7 @@ export class SimulatedStore {
     return this.#run.nextRequestId;
   }
 
-  /** The run so far, for `oxide-kv replay`. */
+  /** Serializes the run so far for `oxide-kv replay`. */
   get text(): Promise<string> {
     const { position } = this.#run;
     return textOfRun({

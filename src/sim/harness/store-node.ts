@@ -1,4 +1,4 @@
-/** A node of the simulated store, for tests and for faults. */
+/** A node of the simulated store, as tests and the fault injector see it. */
 import type { VirtualAct } from '../time-travel/api.ts';
 import type { SimulatedNode } from './api.ts';
 import type { Target } from './target.ts';
@@ -62,7 +62,7 @@ export class StoreNode implements SimulatedNode, Target {
     this.#store.act({ kind: 'clock', node: this.id, clock: 'right' });
   }
 
-  /** Has no effect on a node that is down. */
+  /** Injects a fault, unless the node is down. */
   #do(kind: 'crash' | 'freeze' | 'thaw'): void {
     if (this.#store.isUp(this.id)) this.#store.act({ kind, node: this.id });
   }

@@ -19,7 +19,6 @@ const TEXT_COLUMN = 23;
 /** The longest loop, in lines, whose repetitions are left out. */
 const LOOP_LINES_MAX = 4;
 
-/** The story of one run. */
 export class Story {
   readonly #events: StoryEvent[] = [];
 
@@ -28,7 +27,7 @@ export class Story {
     this.#events.push(event);
   }
 
-  /** The last lines, oldest first, without repetitions. */
+  /** The last lines of the report, oldest first, with repetitions collapsed. */
   get lines(): readonly string[] {
     const recent = new Map<string, readonly string[]>();
     const lines: string[] = [];
@@ -56,8 +55,8 @@ export class Story {
 }
 
 /**
- * Responses can overtake each other, so a request moves before all those that the store has executed after it. It takes the time of the
- * first of them, which is the closest known bound.
+ * Sorts requests into the order in which the store executed them, because responses can overtake each other. A request that moves
+ * forward takes the time of the first request that it passes, which is the closest known bound.
  */
 function arrange(events: readonly StoryEvent[]): readonly Line[] {
   const lines: Line[] = [];
@@ -88,8 +87,8 @@ function arrange(events: readonly StoryEvent[]): readonly Line[] {
 }
 
 /**
- * The position of a request in the history of the store: the revision that it has written, or half a revision after the one that it
- * has read. It is undefined if the reply has no revision.
+ * Returns the position of a request in the store's history: the revision that it wrote, or half a revision after the one that it
+ * read. Returns undefined if the response has no revision.
  */
 export function getStoreOrder(request: Request, reply: Reply): number | undefined {
   if (reply.kind !== 'read' && reply.kind !== 'done') return undefined;

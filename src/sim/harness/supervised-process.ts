@@ -1,4 +1,4 @@
-/** A process of the user, with all its restarts. */
+/** A user's simulated process across all its restarts. */
 import type { Target } from './target.ts';
 import type { SimProcess } from './process.ts';
 
@@ -8,22 +8,22 @@ const RESTART_MS = 100;
 interface MemberOptions {
   readonly name: string;
   readonly restarts: boolean;
-  /** Creates the process of a life, from 1. */
+  /** Creates the process for one start. Starts are counted from 1. */
   readonly begin: (life: number) => SimProcess;
   readonly run: (process: SimProcess) => unknown;
 }
 
 export class SupervisedProcess implements Target {
   readonly name: string;
-  /** Whether it is restarted after its end. Only then it is killed. */
+  /** Whether the process is restarted after it ends. The simulation kills only such processes. */
   readonly restarts: boolean;
   readonly done: Promise<void>;
   readonly #options: MemberOptions;
   #finish: () => void = () => undefined;
   #process: SimProcess;
-  /** It has exited, and will be restarted. */
+  /** The instance that has exited and is waiting to be restarted. */
   #exited: SimProcess | undefined;
-  /** From 1. */
+  /** Counts the starts of the process, from 1. */
   life = 1;
   isDone = false;
 
@@ -35,7 +35,7 @@ export class SupervisedProcess implements Target {
     this.#process = this.#start();
   }
 
-  /** Its present life, or the last one. */
+  /** The running instance, or the last one if the process is dead. */
   get process(): SimProcess {
     return this.#process;
   }
@@ -45,7 +45,7 @@ export class SupervisedProcess implements Target {
     this.#process.kill();
   }
 
-  /** To be called when it has called `process.exit()`. */
+  /** Must be called when the process has called `process.exit()`. */
   exit(): void {
     this.crash();
     if (!this.restarts) return this.#end();

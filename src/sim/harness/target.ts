@@ -1,11 +1,10 @@
 /** The interface through which faults act on the processes and nodes of a run. */
 import type { FaultControls } from './api.ts';
 
-/** A process or a node. */
 export interface Target extends FaultControls {
   readonly name: string;
-  /** Its clock is wrong from now on. */
+  /** Makes the target's clock wrong. */
   skew(): void;
-  /** Its clock is right again. */
+  /** Makes the target's clock correct again. */
   adjust(): void;
 }

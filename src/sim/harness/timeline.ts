@@ -1,10 +1,10 @@
-/** `performance` for simulated processes: marks and measures on their own clocks. */
+/** Fakes `performance` for simulated processes, so that marks and measures use their own clocks. */
 import { isObject, valueAt } from '../../lib/validate.ts';
 import type { ProcessEnvironment, StandIn, StandIns } from './fakes.ts';
 
 type TimelineEntry = ReturnType<typeof performance.getEntries>[number];
 
-/** By process: as in Node.js, none sees the entries of another. */
+/** The entries of each process. As in Node.js, a process does not see the entries of another. */
 const timelines: WeakMap<ProcessEnvironment, readonly TimelineEntry[]> = new WeakMap();
 
 function entriesOf(env: ProcessEnvironment): readonly TimelineEntry[] {
@@ -24,12 +24,12 @@ const mark: StandIn = (env, [name, options]) => {
   );
 };
 
-/** The time of a mark, or one that is given as a number. */
+/** Resolves the name of a mark to its time. A number is returned unchanged. */
 function timeOf(env: ProcessEnvironment, given: unknown): unknown {
   if (typeof given !== 'string') return given;
   const mine = entriesOf(env).findLast(({ name, entryType }) => entryType === 'mark' && name === given);
   if (mine !== undefined) return mine.startTime;
-  // One that a module has set before the simulation counts from the beginning. The real function complains of any other.
+  // A mark that a module set before the simulation counts as time 0. The real function throws for any other unknown name.
   const real: unknown = Reflect.get(Reflect.getPrototypeOf(performance) ?? {}, 'getEntriesByName');
   const older: unknown = typeof real === 'function' && Reflect.apply(real, performance, [given, 'mark']);
   return Array.isArray(older) && older.length > 0 ? 0 : given;
@@ -58,7 +58,6 @@ const clear =
     );
   };
 
-/** Replacements for `performance`: its clock, marks and measures. */
 export const PERFORMANCE: StandIns = {
   now: (env) => env.nowMs(),
   mark,
@@ -68,6 +67,6 @@ export const PERFORMANCE: StandIns = {
   getEntriesByType: (env, [type]) => found(env, undefined, type),
   clearMarks: clear('mark'),
   clearMeasures: clear('measure'),
-  // A server that measures how busy it is finds that it has time.
+  // A server that measures its own load finds that it is idle.
   eventLoopUtilization: (env) => ({ idle: env.nowMs(), active: 0, utilization: 0 }),
 };

@@ -3,12 +3,12 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { isAbortSignal, valueAt } from '../../lib/validate.ts';
 import type { ProcessEnvironment, StandIns } from './fakes.ts';
 
-/** As in `setTimeout`: a longer one fires at once. */
+/** As in Node.js, a timer with a longer delay fires at once. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
-/** Real timers have lower numbers. */
+/** The ids of simulated timers start above those of real timers. */
 const NUMBERS_FROM = 2 ** 31;
 
-/** By process: its timers with a number. */
+/** For each process, the timers that have been converted to a numeric id. */
 const numbered: WeakMap<ProcessEnvironment, Timer[]> = new WeakMap();
 
 /** The result of `setTimeout` and similar functions. */
@@ -20,7 +20,7 @@ export class Timer {
   #hasRef = true;
   #number: number | undefined;
 
-  /** @param ms 0 only for `setImmediate` */
+  /** @param ms the delay, which is 0 only for `setImmediate` */
   constructor(env: ProcessEnvironment, ms: number, run: (this: Timer) => void, repeats = false) {
     this.#env = env;
     // As in Node.js, the callback has the asynchronous context of the code that set the timer.
@@ -35,7 +35,7 @@ export class Timer {
     return this;
   }
 
-  /** Works after it has fired, too. */
+  /** Restarts the timer, even if it has already fired. */
   refresh(): this {
     if (this.#isClosed) return this;
     this.#disarm();
@@ -61,7 +61,7 @@ export class Timer {
     this.close();
   }
 
-  /** Timers can be stopped by this number, too. */
+  /** Returns a numeric id, which `clearTimeout` accepts too. */
   [Symbol.toPrimitive](): number {
     const timers = numbered.get(this.#env) ?? [];
     numbered.set(this.#env, timers);
@@ -70,7 +70,7 @@ export class Timer {
   }
 }
 
-/** Finds a timer by itself or its number. @param env of the caller, if it is simulated */
+/** Finds a simulated timer by its object or numeric id. @param env the caller's environment, if the caller is simulated */
 export function timerOf(given: unknown, env: ProcessEnvironment | undefined): Timer | undefined {
   // A timer belongs to its process, whichever code stops it.
   if (given instanceof Timer) return given;
@@ -83,7 +83,7 @@ function delayOf(ms: unknown): number {
   return wishedMs >= 1 && wishedMs <= TIMEOUT_MS_MAX ? Math.trunc(wishedMs) : 1;
 }
 
-/** Calls it as Node.js does, with the timer as `this`. */
+/** Wraps a callback so that it is called as in Node.js, with the timer as `this`. */
 function callOf(run: unknown, args: readonly unknown[]): (this: unknown) => void {
   if (typeof run !== 'function')
     throw Object.assign(new TypeError('The "callback" argument must be of type function'), {
@@ -119,7 +119,7 @@ function pause(env: ProcessEnvironment, ms: number, value: unknown, options: unk
 
 function nothing(): void {}
 
-/** Keeps counting while the caller works, as an interval does. */
+/** Fakes the promise version of `setInterval`. As in Node.js, ticks accumulate while the consumer is busy. */
 async function* ticks(env: ProcessEnvironment, [ms, value, options]: readonly unknown[]): AsyncGenerator {
   const signal = valueAt(options, 'signal');
   let due = 0;
@@ -144,7 +144,7 @@ async function* ticks(env: ProcessEnvironment, [ms, value, options]: readonly un
   }
 }
 
-/** `AbortSignal.timeout()`. */
+/** Fakes `AbortSignal.timeout()`. */
 export function abortAfter(env: ProcessEnvironment, [ms]: readonly unknown[]): AbortSignal {
   const controller = new AbortController();
   const reason = new DOMException('The operation was aborted due to timeout', 'TimeoutError');
@@ -152,19 +152,19 @@ export function abortAfter(env: ProcessEnvironment, [ms]: readonly unknown[]): A
   return controller.signal;
 }
 
-/** The functions of `node:timers` and the global object. */
+/** Fakes for the timer functions of `node:timers` and the global object. */
 export const TIMERS: StandIns = {
   setTimeout: (env, [run, ms, ...args]) => new Timer(env, delayOf(ms), callOf(run, args)),
   setInterval: (env, [run, ms, ...args]) => new Timer(env, delayOf(ms), callOf(run, args), true),
   setImmediate: (env, [run, ...args]) => new Timer(env, 0, callOf(run, args)),
 };
-/** `node:timers/promises`. */
+/** Fakes for `node:timers/promises`. */
 export const PROMISES: StandIns = {
   setTimeout: (env, [ms, value, options]) => pause(env, delayOf(ms), value, options),
   setInterval: ticks,
   setImmediate: (env, [value, options]) => pause(env, 0, value, options),
 };
-/** Its `scheduler`. */
+/** Fakes for the `scheduler` of `node:timers/promises`. */
 export const SCHEDULER: StandIns = {
   wait: (env, [ms, options]) => pause(env, delayOf(ms), undefined, options),
   yield: (env) => pause(env, 0, undefined, undefined),

@@ -1,4 +1,4 @@
-/** All clocks of Node.js show simulated code the same time. */
+/** Tests that all clocks of Node.js show simulated code the same time. */
 import { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
 import { uptime } from 'node:os';
@@ -14,7 +14,7 @@ function msOf(time: string): number {
   return ((hours * 60 + minutes) * 60 + seconds) * 1000;
 }
 
-/** Each tells some time in milliseconds. */
+/** Each function reads one clock, in milliseconds. */
 const CLOCKS: Readonly<Record<string, () => number>> = {
   'Date.now()': () => Date.now(),
   'new Date()': () => new Date().getTime(),
@@ -41,7 +41,7 @@ const CLOCKS: Readonly<Record<string, () => number>> = {
   },
 };
 
-/** Only newer versions of Node.js have these. Their texts are dates, times or both. */
+/** Only newer versions of Node.js have `Temporal`. Its values print as dates, times or both. */
 const TEMPORAL: unknown = Reflect.get(Object(Reflect.get(globalThis, 'Temporal')), 'Now');
 const NEWER = ['instant', 'zonedDateTimeISO', 'plainDateTimeISO', 'plainTimeISO'].flatMap((name) => {
   const now = (): string => String(Reflect.apply(Reflect.get(Object(TEMPORAL), name), TEMPORAL, []));
@@ -54,7 +54,7 @@ const NEWER = ['instant', 'zonedDateTimeISO', 'plainDateTimeISO', 'plainTimeISO'
   return TEMPORAL === undefined ? [] : [[`Temporal.Now.${name}()`, clock] as const];
 });
 
-test.each([...Object.entries(CLOCKS), ...NEWER])('%s tells simulated time', async (_, clock) => {
+test.each([...Object.entries(CLOCKS), ...NEWER])('%s returns simulated time', async (_, clock) => {
   const passed: number[] = [];
   await simulate({ seeds: 1 }, async ({ spawn }) => {
     await spawn('anna', async () => {
@@ -66,7 +66,7 @@ test.each([...Object.entries(CLOCKS), ...NEWER])('%s tells simulated time', asyn
   expect(passed).toEqual([300, 300]);
 });
 
-/** Uses all that `performance` keeps. @returns what it has found */
+/** Uses the marks and measures of `performance`, and returns what it observed. */
 async function markAndMeasure(name: string, ms: number): Promise<readonly unknown[]> {
   const begun = performance.mark('begun', { detail: name });
   await sleep(ms);
@@ -86,7 +86,7 @@ async function markAndMeasure(name: string, ms: number): Promise<readonly unknow
   return [measures, isFound, counts, performance.getEntries().map((entry) => entry.name)];
 }
 
-test('processes mark and measure for themselves', async () => {
+test('each process has its own performance marks and measures', async () => {
   performance.mark('loaded');
   const seen: Record<string, unknown> = {};
   await simulate({ seeds: 1 }, async ({ spawn }) => {
@@ -102,7 +102,7 @@ test('processes mark and measure for themselves', async () => {
   performance.clearMarks('loaded');
 });
 
-test('each process has a number of its own, and another after a restart', async () => {
+test('each process has its own pid, which changes after a restart', async () => {
   const runs: number[][] = [];
   await simulate({ seeds: 1 }, async ({ spawn }) => {
     const numbers: number[] = [];

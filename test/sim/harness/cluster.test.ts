@@ -1,4 +1,4 @@
-/** A cluster for ordinary tests, whose time stands, except for the milliseconds that an answer takes. */
+/** Tests the virtual-time cluster, whose clock advances only by the milliseconds that a response takes. */
 import { afterEach, expect, test } from 'vitest';
 import { Cluster } from '../../../src/simulate.ts';
 
@@ -25,7 +25,7 @@ test('advance() lets half an hour of a session pass at once', async () => {
   expect(await client.getText('session')).toBeUndefined();
 });
 
-test('time stands while a test waits for anything but an answer', async () => {
+test('time stands still while a test waits for anything but a response', async () => {
   const cluster = await start();
   const [ann, ben] = [cluster.client(), cluster.client()];
   const order: string[] = [];
@@ -40,7 +40,7 @@ test('time stands while a test waits for anything but an answer', async () => {
   expect(order).toEqual(['ben']);
 });
 
-test('a cluster has the methods of one on threads', async () => {
+test('has the same methods as a cluster on threads', async () => {
   const cluster = await start();
   const client = cluster.client();
   const leader = await cluster.leader();
@@ -56,7 +56,7 @@ test('a cluster has the methods of one on threads', async () => {
   expect(cluster.nodes).toHaveLength(3);
 });
 
-test('a write finds a new leader when the old one is lost while the cluster sleeps', async () => {
+test('a write finds a new leader when the old one is lost while the cluster is quiescent', async () => {
   const cluster = await start();
   const client = cluster.client();
   await client.set('a', '1');

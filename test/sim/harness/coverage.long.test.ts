@@ -1,4 +1,4 @@
-/** A green simulation has tried every place where something can go wrong. How fast the machine is decides nothing else. */
+/** Tests that a passing simulation has tried every fault injection point, however fast the machine is. */
 import { register } from 'node:module';
 import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -6,14 +6,14 @@ import { expect, test } from 'vitest';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { failureOf } from './failure.ts';
 
-/** Of the machine: simulated code has virtual time. */
+/** The real clock, saved here because simulated code sees virtual time. */
 const realMs = performance.now.bind(performance);
 
 function compute(ms: number): void {
   for (const untilMs = realMs() + ms; realMs() < untilMs;);
 }
 
-/** Two workers, of which one takes a job, and for ever. Each begins with some work. */
+/** Two workers compete for a job, whose claim never expires. Each begins with some computation. */
 const jobs =
   (workMs: number, isLost: boolean) =>
   async ({ spawn, client }: Simulation): Promise<void> => {
@@ -34,7 +34,7 @@ const jobs =
     if (isLost) expect(await client.get('job')).toBeUndefined();
   };
 
-test('a simulation that has no time to try everything is not green, and says how much time it needs', async () => {
+test('a simulation that runs out of time fails, and says how much time it needs', async () => {
   const error = await failureOf({ timeoutMs: 2000 }, jobs(150, true));
   expect(error).toMatchObject({ name: 'OxideError', code: 'untried' });
   expect(error.message).toMatch(
@@ -45,14 +45,14 @@ test('a simulation that has no time to try everything is not green, and says how
   expect(found.message).toMatch(/is killed/);
 });
 
-test('without seeds every place is tried', async () => {
+test('without the seeds option, every fault injection point is tried', async () => {
   const { runs } = await simulate({ timeoutMs: 60_000 }, jobs(0, false));
   const error = await failureOf({ timeoutMs: 2000 }, jobs(150, false));
   const [, places] = /of (\d+) places/.exec(error.message) ?? [];
   expect(runs).toBeGreaterThan(Number(places));
 });
 
-test('right code that takes long is green if nothing can go wrong in it', async () => {
+test('slow but correct code passes if it has no fault injection points', async () => {
   const { runs } = await simulate({ timeoutMs: 1500 }, async ({ client }) => {
     compute(900);
     await client.set('a', '1');
@@ -60,7 +60,7 @@ test('right code that takes long is green if nothing can go wrong in it', async 
   expect(runs).toBe(1);
 });
 
-test('a run that does not end in time is told, with what has happened in it', async () => {
+test('a run that does not end in time is reported with its events', async () => {
   const error = await failureOf({ timeoutMs: 1000, limitMs: 86_400_000 }, async ({ spawn }) => {
     const server = spawn('anna', async ({ client }) => {
       for (;;) await client.increment('n').then(() => sleep(1));

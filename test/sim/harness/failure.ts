@@ -1,7 +1,7 @@
-/** What the tests of simulations share. */
+/** Helpers that capture the errors and warnings of simulations. */
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
 
-/** The error with which a simulation ends. */
+/** Runs a simulation that must fail, and returns its error. */
 export async function failureOf(
   options: SimulateOptions,
   body: (simulation: Simulation) => unknown,
@@ -15,7 +15,7 @@ export async function failureOf(
   throw new Error('The simulation held');
 }
 
-/** What Node.js warns of meanwhile. */
+/** Returns the warnings that Node.js emits during `run`. */
 export async function warningsOf(run: () => Promise<unknown>): Promise<string> {
   const warnings: string[] = [];
   const listen = (warning: Error): void => void warnings.push(warning.message);

@@ -1,4 +1,4 @@
-/** Clocks, timers and random numbers by caller: virtual for simulated code, and real for everybody else. */
+/** Tests that clocks, timers and random numbers are virtual for simulated code, and real for all other code. */
 import nodeCrypto from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
@@ -27,7 +27,7 @@ const OWNERS: readonly object[] = [
   console,
 ];
 
-/** All functions that are there. */
+/** Lists the current functions of all objects that a simulation patches. */
 function functions(): readonly unknown[] {
   return OWNERS.flatMap((owner) =>
     Object.values(Object.getOwnPropertyDescriptors(owner))
@@ -36,7 +36,7 @@ function functions(): readonly unknown[] {
   );
 }
 
-/** What each source gives within a simulation, after some virtual time. */
+/** Samples each clock and random source in a simulation, after some virtual time has passed. */
 async function sample(): Promise<readonly unknown[]> {
   const begunMs = Date.now();
   const [seconds, ns] = process.hrtime();
@@ -72,7 +72,7 @@ test('simulated code has virtual time and seeded numbers, the same in each run',
   expect(first?.slice(0, 6)).toEqual([5000, 5000, 5, 'TimeoutError', true, true]);
 });
 
-test('code beside a simulation has the real ones, and nothing is left of it, also after a failure', async () => {
+test('code outside a simulation gets the real globals, and all are restored afterwards, even after a failure', async () => {
   const before = functions();
   const begunMs = performance.now();
   const simulation = failureOf({ seeds: 1 }, async () => {
@@ -90,7 +90,7 @@ test('code beside a simulation has the real ones, and nothing is left of it, als
   expect(before.filter((each) => !after.has(each))).toEqual([]);
 });
 
-test('what cannot be repeated is named with its line', async () => {
+test('a source of nondeterminism is reported with its line', async () => {
   let runs = 0;
   const error = await failureOf({ seeds: 5 }, async ({ client }) => {
     runs += 1;
@@ -103,7 +103,7 @@ function warningsIn(body: (simulation: Simulation) => unknown): Promise<string> 
   return warningsOf(() => simulate({ seeds: 3 }, body));
 }
 
-test('virtual time waits while a file is read, and the place is told', async () => {
+test('virtual time waits while a file is read, and a warning names the line', async () => {
   const values: (string | undefined)[] = [];
   const warnings = await warningsIn(async ({ client }) => {
     const text = readFile(new URL(import.meta.url), 'utf8').then(() => client.set('a', 'file'));
@@ -114,7 +114,7 @@ test('virtual time waits while a file is read, and the place is told', async () 
   expect(warnings).toMatch(/uses something real:\n {2}a file at .*globals\.test\.ts:\d+/);
 });
 
-test('a real timer and an open port are told, and a test that has nothing else to wait for waits for them', async () => {
+test('a real timer and an open port cause warnings, and an otherwise idle test waits for them', async () => {
   const real = setTimeout;
   const warnings = await warningsIn(async ({ client }) => {
     const server = createServer();

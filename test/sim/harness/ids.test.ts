@@ -1,4 +1,4 @@
-/** Random ids of simulated code never come again, and change nothing in a run. */
+/** Tests that the random ids of simulated code never repeat, and do not affect the course of a run. */
 import { getRandomValues, randomBytes, randomFill, randomFillSync, randomInt, randomUUID } from 'node:crypto';
 import { mkdtempSync, rmdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,7 +9,7 @@ import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { Ids, Numbering, newMark } from '../../../src/sim/harness/ids.ts';
 import { warningsOf } from './failure.ts';
 
-/** Ids as programs make them. */
+/** Generates ids in the ways that programs commonly do. */
 async function drawIds(): Promise<readonly string[]> {
   const filled = await promisify<Buffer, number, number, Buffer>(randomFill)(Buffer.alloc(12), 4, 8);
   return [
@@ -27,16 +27,16 @@ async function drawIds(): Promise<readonly string[]> {
   ];
 }
 
-/** Numbers by which programs decide, such as how long to wait. */
+/** Generates numbers that programs base decisions on, such as how long to wait. */
 function drawNumbers(): readonly number[] {
   const [one = 0, two = 0] = getRandomValues(new Uint32Array(2));
   return [Math.random(), randomInt(100), randomInt(5, 10), randomBytes(1).readUInt8(), one, two];
 }
 
-test('ids never come again, not even when a seed does; numbers depend on the seed alone', async () => {
+test('ids never repeat, even for the same seed, whereas numbers depend on the seed alone', async () => {
   const runs: { readonly ids: readonly string[]; readonly numbers: readonly number[] }[] = [];
   const body = async (): Promise<void> => {
-    // A library may draw ids in advance, in some runs only.
+    // A library may pre-generate ids, and may do so in some runs only.
     if (runs.length % 2 === 0) randomBytes(1000);
     const numbers = drawNumbers();
     const ids = (await Promise.all([drawIds(), drawIds(), drawIds()])).flat();
@@ -59,12 +59,12 @@ function drawMarked(seed: number): readonly string[] {
   });
 }
 
-/** The places of the texts in their order. */
+/** Returns the sort order of the strings, as indexes. */
 function orderOf(texts: readonly string[]): readonly number[] {
   return texts.toSorted().map((text) => texts.indexOf(text));
 }
 
-test('the ids of two runs of a seed have the same order', () => {
+test('the ids of two runs of a seed sort in the same order', () => {
   for (let seed = 0; seed < 100; seed++) {
     const [one, other] = [drawMarked(seed), drawMarked(seed)];
     expect(one).not.toEqual(other);
@@ -89,7 +89,7 @@ test('runs that differ only in their ids count as equal', async () => {
   expect(warnings).not.toMatch('Values change');
 });
 
-test('a value that changes from run to run is told, also beside ids', async () => {
+test('a value that changes from run to run is reported, even next to ids', async () => {
   let runs = 0;
   const warnings = await warningsOf(() =>
     simulate({ seeds: 2 }, async ({ client }) => {
@@ -106,7 +106,7 @@ test.each([
   ['V1StGXR8_Z5jdHi6B-myT', '#1'],
   ['C:\\Temp\\upload-Xa81bC\\part', 'C:\\Temp\\#1\\part'],
   ['{"token":"3q2+7w/aBcDeFgHiJkLmNo=="}', '{"token":"#1"}'],
-  // No ids.
+  // These numbers are not ids.
   ['visits=17, at 1766578484000', 'visits=17, at 1766578484000'],
   ['orders-of-customers-17', 'orders-of-customers-17'],
   ['2026-01-01T00:00:05.000Z', '2026-01-01T00:00:05.000Z'],

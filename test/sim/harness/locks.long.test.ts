@@ -74,7 +74,7 @@ test('a pause outlasts the lock of its holder, even a long one', async () => {
   expect(error.message).toMatch(/Two work at a time[^]*is paused for 92000 ms/);
 });
 
-test('a fault that would outlast the test is shorter', async () => {
+test('a fault that would outlast the test is shortened', async () => {
   const error = await failureOf({ seeds: 40 }, async ({ spawn }) => {
     let visits = 0;
     spawn('anna', async ({ client }) => {

@@ -1,4 +1,4 @@
-/** The client keeps its promises when its processes are paused, killed and cut off, and when nodes fail. */
+/** Tests that the client keeps its guarantees when its processes are paused, killed and cut off, and when nodes fail. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
@@ -7,13 +7,13 @@ import { often } from '../../support/often.ts';
 
 const LOOK_MS = 100;
 
-/** Leads again and again. `newest`: the token of the last who has begun. */
+/** Acquires the leader lock repeatedly. `newest` is the token of the latest holder. */
 async function lead({ client }: ProcessContext, all: { newest: number }): Promise<never> {
   const work = async (signal: AbortSignal, token: number): Promise<void> => {
     all.newest = token;
     for (let lastMs = performance.now(); !signal.aborted; lastMs = performance.now()) {
       await sleep(LOOK_MS);
-      // Right after a pause of its own a process may find itself late.
+      // Right after its own pause, a process may find that it has been superseded.
       const hasStood = performance.now() - lastMs > 2 * LOOK_MS;
       if (!signal.aborted && all.newest > token && !hasStood)
         throw new Error(`Another has the lock ${all.newest}, and the holder of ${token} was not told`);
@@ -54,15 +54,15 @@ async function sums({ spawn, client, settle }: Simulation): Promise<void> {
   await settle();
   expect(await client.getText('sum')).toBe('10');
   await reader.done;
-  // It may have begun late, with the sum at that time.
+  // The watch may have started late, with the sum at that time.
   const [first = 0] = seen;
   expect(seen).toEqual(Array.from({ length: 11 - first }, (_, i) => first + i));
 }
 
-test('the signal of a lock tells its holder before another has the lock', async () => {
+test('the signal of a lock is aborted before another process acquires the lock', async () => {
   await simulate({ seeds: often(150) }, leaders);
 });
 
-test('a watch tells each change once and in order, and transactions lose none', async () => {
+test('a watch delivers each change once and in order, and transactions lose no update', async () => {
   await simulate({ seeds: often(300) }, sums);
 });

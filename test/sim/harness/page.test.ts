@@ -1,4 +1,4 @@
-/** What src/sim/harness/README.md shows: each mistake fails as it says, and its repair holds. */
+/** Tests the examples in src/sim/harness/README.md: each bug fails as described, and its fix passes. */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,12 +13,12 @@ const MISTAKES = ['visits', 'leader', 'invoices', 'payments'];
 
 const load = createRequire(import.meta.url);
 
-/** Runs the test in these blocks. */
+/** Runs the test in the code blocks with these marks. */
 async function play(marks: readonly string[], seeds: number): Promise<void> {
   const code = ['common', ...marks].map((mark) => blocks(mark, PAGE)[0]).join('\n');
   const tests: (() => unknown)[] = [];
   await programOf(code)({
-    // As an import it would follow what the module has now.
+    // The wrapper looks up `sleep` at each call, as an import would, and so gets the simulated version.
     sleep: (ms: number) => sleep(ms),
     OxideError,
     Fastify: load('fastify'),
@@ -31,18 +31,18 @@ async function play(marks: readonly string[], seeds: number): Promise<void> {
   await tests[0]?.();
 }
 
-/** What a failure tells, without the name of its file. */
+/** Returns the report of a failure without the name of its replay file. */
 function told(error: unknown): string {
   const [text = ''] = String(error).split('\n\nAgain, only');
   return text.replace(' // Object.is equality', '');
 }
 
-test.each(MISTAKES)('%s: the mistake is found, and told as the page has it', async (mark) => {
+test.each(MISTAKES)('%s: the bug is found, and reported as the guide shows', async (mark) => {
   const error: unknown = await play([mark], 100).catch((reason: unknown) => reason);
   expect(`${told(error)}\n`).toBe(blocks(mark, PAGE)[1]);
 });
 
-test.each(MISTAKES)('%s: the repair holds', async (mark) => {
+test.each(MISTAKES)('%s: the fix passes', async (mark) => {
   await play([mark, `${mark}-repaired`], often(100));
 });
 

@@ -1,4 +1,4 @@
-/** Programs as people write them: what they do beside the store works in a simulation, or is told. */
+/** Tests that what typical programs do besides using the store either works in a simulation or is reported. */
 import { setInterval as ticks, setTimeout as sleep } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
 import { OxideError, messageOf } from '../../../src/lib/errors.ts';
@@ -22,7 +22,7 @@ test('process.exit() ends the process that calls it, and a server starts again',
   expect(error.message).toMatch(/^anna exits with code 3/);
 });
 
-/** It has one insert after the other, as a database would. */
+/** A fake database, which performs one insert at a time. */
 class Queue {
   rows = 0;
   #last: Promise<unknown> = Promise.resolve();
@@ -39,10 +39,10 @@ class Queue {
   }
 }
 
-test('a service lives on when its callers are killed, and the dead hear nothing of it', async () => {
+test('a service keeps running when its callers are killed, and dead callers get no results', async () => {
   await simulate({ seeds: 30 }, async ({ spawn, service }) => {
     const database = service(new Queue());
-    // Vitest waits for each `expect().rejects`, also of those who are killed.
+    // Vitest waits for each `expect().rejects`, even in a process that was killed.
     const server = async (): Promise<void> => {
       await database.insert();
       const why = await database.refuse().catch(messageOf);
@@ -73,7 +73,7 @@ test('Vitest waits in virtual time', async () => {
   });
 });
 
-test('who waits for time to pass without a timer is not kept waiting', async () => {
+test('code that busy-waits on a clock makes progress', async () => {
   await simulate({ seeds: 1 }, async ({ spawn }) => {
     const nowMs = Date.now();
     while (Date.now() === nowMs);
@@ -105,7 +105,7 @@ test('clocks agree with each other, and an interval does not wait for the work i
   });
 });
 
-test('handlers of a simulated process do not stay in the test runner', async () => {
+test('event listeners of a simulated process do not stay in the test runner', async () => {
   const count = process.listenerCount('SIGTERM');
   await simulate(
     { seeds: 5 },
@@ -114,7 +114,7 @@ test('handlers of a simulated process do not stay in the test runner', async () 
   expect(process.listenerCount('SIGTERM')).toBe(count);
 });
 
-test('an error that comes in the first runs alone is not lost', async () => {
+test('an error that occurs only in the first runs is not lost', async () => {
   let runs = 0;
   const error = await failureOf({ seeds: 3 }, () => {
     if ((runs += 1) < 5) throw new Error('The cache is cold');
@@ -122,7 +122,7 @@ test('an error that comes in the first runs alone is not lost', async () => {
   expect(error.message).toMatch(/^The cache is cold\n\nSeed 1 cannot be repeated/);
 });
 
-test('a deadlock tells what has led to it', async () => {
+test('a deadlock is reported with the events that led to it', async () => {
   const move = (from: string, to: string) => async (client: { lock: Lock }) => {
     for (;;)
       try {

@@ -1,4 +1,4 @@
-/** The recipes of README.md hold in several processes that are paused, killed and cut off. */
+/** Tests that the recipes in the guides work with several processes that are paused, killed and cut off. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
@@ -15,7 +15,7 @@ async function leaders({ spawn, client, settle }: Simulation): Promise<void> {
   for (const name of ['anna', 'ben', 'cleo']) spawn(name, () => lead?.({}), { restarts: true });
   await sleep(20_000);
   await settle();
-  // At most the time of a lost lock, and of a second change of leader.
+  // This leaves time for a lost lock to expire, and for a second leader change.
   await sleep(15_000);
   const seen = await client.getText('last seen');
   await sleep(2000);
@@ -38,7 +38,7 @@ async function configurations({ spawn, client, settle }: Simulation): Promise<vo
 
 async function jobs({ spawn }: Simulation): Promise<void> {
   const runs: number[] = [];
-  // As node-cron does it: every server asks at the same time, and those that may, run the job.
+  // As with node-cron, all servers try at the same time, and those that get permission run the job.
   const server = (): unknown => {
     let shouldRun: (key: string, ttlMs: number) => Promise<boolean>;
     const cron = {
@@ -64,7 +64,7 @@ async function jobs({ spawn }: Simulation): Promise<void> {
   expect(runs.length).toBeGreaterThan(0);
 }
 
-/** Buys apples one by one, as in README.md, as long as there are some. */
+/** Buys apples one by one, as in README.md, until none are left. */
 async function buy({ name, client }: ProcessContext): Promise<void> {
   for (let i = 1; i <= 5; i++) {
     await sleep(500 * Math.random());

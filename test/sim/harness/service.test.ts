@@ -1,5 +1,7 @@
-/** A race in a service with all that services have is found. service.long.test.ts has all races, and the service without them. */
+/**
+ * Tests that a race condition in a realistic service is found. service.long.test.ts covers all races, and the correct service.
+ */
 import { test } from 'vitest';
 import { findsRace } from './service.ts';
 
-test.each(['cron'] as const)('the race of the %s is found', findsRace);
+test.each(['cron'] as const)('finds the race condition in the %s', findsRace);

@@ -1,6 +1,6 @@
 /**
- * A service as people write it, on two servers: a rate limiter, idempotency keys, stock, an outbox, a job queue and a cron job. Each
- * part can be right, or have the race that it often has.
+ * A realistic service on two servers: a rate limiter, idempotency keys, stock, an outbox, a job queue and a cron job. Each part
+ * is either correct or has a race condition that is typical for it.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
@@ -9,7 +9,7 @@ import type { ProcessContext, Simulation } from '../../../src/simulate.ts';
 import { failureOf } from './failure.ts';
 
 type Client = ProcessContext['client'];
-/** What a part does again and again, and what must be so in the end. */
+/** The work that a part of the service repeats, and the check of its final state. */
 interface Part {
   readonly work: (context: ProcessContext) => Promise<void>;
   readonly check: (client: Client) => Promise<void> | void;
@@ -17,7 +17,7 @@ interface Part {
 
 const PAUSE_MS = 1000;
 const WORK_MS = 12_000;
-/** Longer than any lock, so that all work gets done. */
+/** This is longer than any lock lasts, so that all work gets done. */
 const REST_MS = 15_000;
 
 async function numberAt(
@@ -27,7 +27,7 @@ async function numberAt(
   return Number((await store.getText(key)) ?? 0);
 }
 
-/** Three requests in ten seconds, and no more. */
+/** Allows at most three requests in ten seconds. */
 function limiter(isRight: boolean): Part {
   const allowed = new Map<string, number>();
   const mayPass = async (client: Client, key: string): Promise<boolean> => {
@@ -50,7 +50,7 @@ function limiter(isRight: boolean): Part {
   };
 }
 
-/** Customers who hear nothing send their order again, perhaps to the other server. */
+/** Customers who get no response send their order again, perhaps to the other server. */
 function idempotency(isRight: boolean): Part {
   const charge = async (client: Client, id: string): Promise<void> => {
     if (isRight)
@@ -71,7 +71,7 @@ function idempotency(isRight: boolean): Part {
   };
 }
 
-/** What is sold is gone. */
+/** Each item that is sold must be removed from the stock. */
 function stock(isRight: boolean): Part {
   const sell = async (client: Client): Promise<void> => {
     if (isRight)
@@ -92,7 +92,7 @@ function stock(isRight: boolean): Part {
   };
 }
 
-/** For each order a letter is sent, by whoever finds it in the outbox. */
+/** Each order causes a message, which is sent by whichever server finds it in the outbox. */
 function outbox(isRight: boolean): Part {
   const letters = new Set<string>();
   const order = async (client: Client, id: string): Promise<void> => {
@@ -118,7 +118,7 @@ function outbox(isRight: boolean): Part {
   };
 }
 
-/** Each job is done, also if a worker dies. */
+/** Each job must be done, even if a worker dies. */
 function queue(isRight: boolean): Part {
   const claims = isRight ? { ttlMs: 5000 } : {};
   return {
@@ -133,7 +133,7 @@ function queue(isRight: boolean): Part {
   };
 }
 
-/** Each backup is made by one server. */
+/** Each backup must be made by only one server. */
 function cron(isRight: boolean): Part {
   const backups: string[] = [];
   const mayRun = async (client: Client, due: string): Promise<boolean> => {
@@ -156,7 +156,7 @@ const PARTS = { limiter, idempotency, stock, outbox, queue, cron } as const;
 export type PartName = keyof typeof PARTS;
 export const PART_NAMES: readonly PartName[] = ['limiter', 'idempotency', 'stock', 'outbox', 'queue', 'cron'];
 
-/** What the store refuses, or cannot answer, is tried again. */
+/** Repeats the work of a part, even after the store has rejected a request or was unreachable. */
 async function repeat(context: ProcessContext, { work }: Part): Promise<never> {
   for (;;) {
     try {
@@ -168,7 +168,7 @@ async function repeat(context: ProcessContext, { work }: Part): Promise<never> {
   }
 }
 
-/** The service with these parts. `broken`: those that have their race. */
+/** Creates the service with these parts. The parts in `broken` have their race condition. */
 export function serviceOf(names: readonly PartName[], broken: readonly PartName[] = []) {
   return async ({ spawn, client, settle }: Simulation): Promise<void> => {
     const parts = names.map((name) => PARTS[name](!broken.includes(name)));
@@ -182,7 +182,7 @@ export function serviceOf(names: readonly PartName[], broken: readonly PartName[
   };
 }
 
-/** The race of this part is found by default, or the test says that it had too little time. */
+/** Expects that a simulation with default options finds the race in this part, or reports that it had too little time. */
 export async function findsRace(name: PartName): Promise<void> {
   const error = await failureOf({}, serviceOf([name], [name]));
   expect(error.message).toMatch(

@@ -1,4 +1,4 @@
-/** Two-phase commit between simulated clusters: money goes from one to the other, and none is lost or made. */
+/** Tests two-phase commit between simulated clusters with transfers of money, whose total must not change. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
@@ -8,7 +8,7 @@ import { often } from '../../support/often.ts';
 const ENDPOINTS = 'a:9001+b:9001';
 const ACCOUNTS = ['ann', 'bob', 'cleo', 'dora'];
 
-/** Sends 1 from one account to the next, again and again. */
+/** Repeatedly transfers 1 from one account to the next. */
 async function send(): Promise<void> {
   const client = await connect(ENDPOINTS);
   for (let i = 0; i < 6; i++) {
@@ -40,6 +40,6 @@ async function balances({ spawn, settle }: Simulation): Promise<void> {
   expect(await sum()).toBe(40);
 }
 
-test('money that is sent between clusters is neither lost nor made, whoever dies', async () => {
+test('transfers between clusters preserve the total balance, whichever process dies', async () => {
   await simulate({ seeds: often(150) }, balances);
 });

@@ -1,4 +1,4 @@
-/** Users' code in a simulated cluster: processes, what is done to them, and how a failure is told. */
+/** Tests `simulate()`: processes, the faults that are injected into them, and how a failure is reported. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
@@ -8,7 +8,7 @@ import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { failureOf } from './failure.ts';
 
-/** Production code: it knows nothing of a simulation. */
+/** This is production code, which knows nothing about the simulation. */
 async function countVisit(): Promise<void> {
   const client = await connect('127.0.0.1:1');
   const visits = Number((await client.getText('visits')) ?? 0);
@@ -16,7 +16,7 @@ async function countVisit(): Promise<void> {
   await client.close();
 }
 
-test('simulate() tells the seed and the events of a failure, and keeps the error of the test', async () => {
+test('simulate() reports the seed and the events of a failure, and keeps the error of the test', async () => {
   const error = await failureOf({ seeds: 10 }, async ({ spawn, client }) => {
     await Promise.all(['a', 'b'].map((name) => spawn(name, countVisit).done));
     expect(await client.getText('visits')).toBe('2');
@@ -42,7 +42,7 @@ test('simulate() tells the seed and the events of a failure, and keeps the error
   );
 });
 
-test('the store does the same again when the file of a failure is replayed', async () => {
+test('replaying the file of a failure reproduces what the store did', async () => {
   const error = await failureOf({ seeds: 1 }, async ({ client }) => {
     await client.set('visits', '1');
     throw new Error('no more');
@@ -50,7 +50,7 @@ test('the store does the same again when the file of a failure is replayed', asy
   const [path = ''] = /node_modules\S+\.okv/.exec(error.message) ?? [];
   const shared = await runOfText(readFileSync(path, 'utf8'));
   const cluster = await VirtualCluster.start({ ...shared, isToPlay: true });
-  // Rejects when anything differs.
+  // This rejects if the replay differs from the recording.
   await cluster.play(shared);
   expect(cluster.hash.startsWith(shared.position.hash)).toBe(true);
   await cluster.stop();
@@ -80,7 +80,7 @@ test('a process that was killed runs neither its promises nor `finally`, and sta
   expect(lives).toEqual(['begins', 'begins', 'ends', 'finally']);
 });
 
-test('a frozen process is paused while its clocks advance, and one that is cut off gets the answer later', async () => {
+test('a frozen process is paused while its clocks advance, and one that is cut off gets its response later', async () => {
   await simulate({ seeds: 1 }, async ({ spawn, client }) => {
     const gapsMs: number[] = [];
     const ticks = spawn('anna', async () => {
@@ -107,7 +107,7 @@ test('a frozen process is paused while its clocks advance, and one that is cut o
   });
 });
 
-test('the nodes of the store can be harmed by hand, and settle() ends all faults', async () => {
+test('a test can inject faults into nodes by hand, and settle() ends all faults', async () => {
   await simulate({ seeds: 3 }, async ({ client, nodes, settle }) => {
     const leader = nodes.find(({ isLeader }) => isLeader);
     leader?.isolate();
@@ -118,7 +118,7 @@ test('the nodes of the store can be harmed by hand, and settle() ends all faults
   });
 });
 
-test('a test that waits for what never comes ends at once, and says so', async () => {
+test('a test that waits for something that never happens fails at once as hanging', async () => {
   const realMs = performance.now();
   const error = await failureOf({}, async ({ client }) => {
     for await (const change of client.watch('nobody writes this')) expect(change).toBeUndefined();
@@ -164,7 +164,7 @@ test('what a process prints is part of the events', async () => {
   expect(error.message).toContain('anna     anna has 3 { a: 1 }');
 });
 
-test('a simulation ends with the signal of its test', async () => {
+test('a simulation is aborted by the signal of its test', async () => {
   const controller = new AbortController();
   let runs = 0;
   const simulation = simulate({ signal: controller.signal }, async ({ client }) => {
@@ -175,14 +175,14 @@ test('a simulation ends with the signal of its test', async () => {
   expect(runs).toBe(5);
 });
 
-test('a simulation whose seeds nobody has counted ends before test runners lose patience', async () => {
+test('a simulation without the seeds option ends before the default timeout of test runners', async () => {
   const clock = new Int32Array(new SharedArrayBuffer(4));
   const { runs } = await simulate({}, () => void Atomics.wait(clock, 0, 0, 400));
   expect(runs).toBeGreaterThan(1);
   expect(runs).toBeLessThan(10);
 });
 
-test('a test that waits for a server that never returns is told so, in time', async () => {
+test('a test that awaits a server that never returns fails with a hint before the timeout', async () => {
   const error = await failureOf({ limitMs: 86_400_000 }, async ({ spawn }) => {
     await spawn('anna', async () => {
       for (;;) await sleep(1);
@@ -191,8 +191,8 @@ test('a test that waits for a server that never returns is told so, in time', as
   expect(error.message).toMatch(/^A run does not end/);
 });
 
-test('a client that a program keeps globally, and a module that it loads, serve all its processes', async () => {
-  // Nothing tells of it, as with import() in test runners.
+test('a global client and a lazily loaded module work in all processes of a program', async () => {
+  // The simulation cannot detect this wait, just as with import() in test runners.
   const loaded = new Promise((resolve) => setTimeout(resolve, 50));
   let kept: ReturnType<typeof connect> | undefined;
   let runs = 0;
@@ -204,7 +204,7 @@ test('a client that a program keeps globally, and a module that it loads, serve 
       });
     await sleep(1000);
     runs += 1;
-    // In the first run, too.
+    // This must hold in the first run too.
     expect(await client.scan('')).toHaveLength(2);
     if (runs > 3) throw new Error('so');
   });
@@ -213,7 +213,7 @@ test('a client that a program keeps globally, and a module that it loads, serve 
   expect(error.message).not.toContain('real');
 });
 
-test('the options are checked, and so is OXIDE_SEED', async () => {
+test('validates the options and OXIDE_SEED', async () => {
   await expect(simulate({ seeds: 0 }, () => undefined)).rejects.toThrow(/seeds/);
   await expect(Reflect.apply(simulate, undefined, [() => undefined])).rejects.toThrow(
     'simulate({}, …) takes a function, and got undefined',

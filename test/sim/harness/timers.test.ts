@@ -1,15 +1,15 @@
-/** Timers of simulated code do what those of Node.js do, in each corner. */
+/** Tests that simulated timers behave like those of Node.js, including the corner cases. */
 import { setInterval as ticks, setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { simulate } from '../../../src/simulate.ts';
 
-/** Sets timers in every way there is. @returns what they did */
+/** Uses timers in every possible way, and returns what they did. */
 async function useTimers(): Promise<readonly unknown[]> {
   const seen: unknown[] = [];
   const see = (what: unknown) => (): void => void seen.push(what);
 
-  // Their numbers, as numbers and as text.
+  // Timers can be cleared by their ids, given as numbers or as strings.
   clearTimeout(Number(setTimeout(see('never: its number'), 5)));
   clearInterval(String(Number(setTimeout(see('never: the text of its number'), 5))));
   const table = { [Number(setInterval(see('never: a key'), 5))]: 'a job' };
@@ -32,7 +32,7 @@ async function useTimers(): Promise<readonly unknown[]> {
     if (beats === 3) clearTimeout(this);
   }, 5);
 
-  // After its end a timer begins again, and one that was stopped does not.
+  // `refresh()` restarts a timer that has fired, but not one that was cleared.
   let rounds = 0;
   const again = setTimeout(() => {
     rounds += 1;
@@ -64,7 +64,7 @@ async function useTimers(): Promise<readonly unknown[]> {
   return seen;
 }
 
-test('timers do the same in a simulation as outside of it', async () => {
+test('timers behave the same inside and outside a simulation', async () => {
   const real = await useTimers();
   let simulated: readonly unknown[] = [];
   await simulate({ seeds: 1 }, async ({ spawn }) => {

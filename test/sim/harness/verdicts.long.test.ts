@@ -1,4 +1,4 @@
-/** The verdict of a simulation and its report tell what really happened, on every machine. */
+/** Tests that the result and the report of a simulation reflect what really happened, on every machine. */
 import { execFile } from 'node:child_process';
 import { pbkdf2 } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
