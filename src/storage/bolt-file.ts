@@ -19,18 +19,18 @@ import { utf8, writeUint64 } from '../lib/bytes.ts';
 
 export const PAGE_BYTES = 4096;
 export const HEAD_BYTES = 16;
-/** Size of an element, in leaf and branch pages alike. */
+/** An element has the same size in leaf pages and in branch pages. */
 export const ELEMENT_BYTES = 16;
 export const FLAGS = { branch: 1, leaf: 2, meta: 4, freeList: 16 } as const;
 export const MAGIC = 0xed0cdaed;
 export const VERSION = 2;
-/** Size of a meta without its checksum. */
+/** The size of the fields of a meta page, without their checksum. */
 export const META_BYTES = 56;
-/** The page after the two metas. The list is empty. */
+/** The page number of the free list, which follows the two meta pages and is always empty. */
 const FREE_LIST = 2;
-/** Size of a part, unless a value is longer. */
+/** Pages are collected into parts of about this size. A part is larger if it contains a larger value. */
 const PART_BYTES = 128 * 1024;
-/** Limits for a slice, in rows and bytes: about a millisecond. */
+/** These limits keep one step of the generator to about a millisecond. */
 const ROWS_A_SLICE = 512;
 const BYTES_A_SLICE = 64 * 1024;
 
@@ -42,20 +42,20 @@ export interface BoltRow {
 export interface BoltBucket {
   readonly name: string;
   /**
-   * In the order of keys. Called twice, and must return the same rows. The bytes of a row must not change while later rows are
-   * read.
+   * Returns the key-values in key order. It is called twice, and must return the same key-values both times. The bytes of a
+   * key-value must not change while later ones are read.
    */
   readonly rows: () => Iterable<BoltRow>;
 }
 
 /** The next pages of the file, and the number of bytes still to come. */
 export interface BoltPart {
-  /** Valid until the next step, which reuses the memory. */
+  /** The bytes are valid only until the next step of the generator, which reuses their memory. */
   readonly bytes: Uint8Array;
   readonly remainingBytes: number;
 }
 
-/** Generates a file in short steps; some steps yield no part. @param buckets in the order of their names */
+/** Generates a bbolt file in short steps, some of which yield no part. The buckets must be sorted by name. */
 export function* boltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, void> {
   const plan = new Pages();
   const root = yield* layOut(plan, buckets);
@@ -65,7 +65,7 @@ export function* boltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | 
   yield pages.take();
 }
 
-/** Makes a tree of each bucket, and one of all. @returns the root */
+/** Writes one tree for each bucket, and a root tree that lists the buckets. Returns the page number of the root. */
 function* layOut(pages: Pages, buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, number> {
   const all = new Tree(pages, 'bucket');
   for (const { name, rows } of buckets) {
@@ -88,13 +88,13 @@ function* layOut(pages: Pages, buckets: readonly BoltBucket[]): Generator<BoltPa
 
 type Content = 'bytes' | 'bucket' | 'branch';
 
-/** A tree whose rows come in order: one page of each level is open, and a full one is written. */
+/** Builds a B+ tree from sorted key-values. Each level has one open page, which is written when it is full. */
 class Tree {
   readonly #pages: Pages;
   readonly #content: Content;
   #rows: BoltRow[] = [];
   #bytes = HEAD_BYTES;
-  /** The level above; undefined while this one has a single page. */
+  /** The level above this one. It is undefined while this level has a single page. */
   #parent: Tree | undefined;
 
   constructor(pages: Pages, content: Content) {
@@ -104,14 +104,15 @@ class Tree {
 
   add(row: BoltRow): void {
     const bytes = sizeOf(row, this.#content);
-    // bbolt cannot delete from a branch with a single child: so the last one stays for the next page, which gets this one too.
+    // bbolt cannot delete from a branch page with a single child. The last child of a full branch page therefore moves to the
+    // next page, so that the next page starts with two children.
     const restCount = this.#content === 'branch' ? 1 : 0;
     if (this.#bytes + bytes > PAGE_BYTES && this.#rows.length > 2 * restCount) this.#endPage(restCount);
     this.#rows.push(row);
     this.#bytes += bytes;
   }
 
-  /** Writes what is left. @returns the root */
+  /** Writes the open pages, and returns the page number of the root. */
   finish(): number {
     if (this.#parent === undefined) return this.#write(this.#rows, this.#bytes);
     this.#endPage(0);
@@ -134,26 +135,25 @@ class Tree {
   }
 }
 
-/** Of a row in a page. That of a branch has the number of a page, which is in its element. */
+/** Returns the size of a key-value in a page. In a branch page the value is a page number, which is part of the element. */
 function sizeOf({ key, value }: BoltRow, content: Content): number {
   return ELEMENT_BYTES + key.length + (content === 'branch' ? 0 : value.length);
 }
 
-/** The place of the root, and the number of all pages. */
 interface Plan {
   readonly root: number;
   readonly pageCount: number;
 }
 
-/** Gives pages their places, and, once these are planned, their bytes. */
+/** Assigns page numbers. In the second pass, when the plan is known, it also encodes the pages. */
 class Pages {
   next = 0;
   readonly #plan: Plan | undefined;
-  /** Used again for each part: a large file would leave much garbage. */
+  /** This buffer is reused for each part, because a large file would otherwise create a lot of garbage. */
   #part: Uint8Array = new Uint8Array(0);
   #length = 0;
 
-  /** @param plan what an earlier round has found; without it no bytes are made */
+  /** @param plan the result of the first pass. Without it, pages are only counted. */
   constructor(plan?: Plan) {
     this.#plan = plan;
     for (const transaction of [0, 1])
@@ -161,7 +161,7 @@ class Pages {
     this.add('freeList', 0, PAGE_BYTES, () => undefined);
   }
 
-  /** Adds a page, which takes several places if it is long. @returns its number */
+  /** Adds a page, followed by overflow pages if its content needs them. Returns its page number. */
   add(kind: keyof typeof FLAGS, rowCount: number, bytes: number, write: (page: Uint8Array) => void): number {
     const page = this.next;
     const places = Math.ceil(bytes / PAGE_BYTES);
@@ -177,7 +177,10 @@ class Pages {
     return page;
   }
 
-  /** The pages since the last call, once they are worth it, or the last ones. They stay until the next {@link add}. */
+  /**
+   * Returns the pages added since the last call, once they fill a part or the file is complete. The bytes are valid until the
+   * next call of {@link add}.
+   */
   take(): BoltPart | undefined {
     const remaining = (this.#plan?.pageCount ?? 0) - this.next;
     if (this.#length === 0 || (this.#length < PART_BYTES && remaining > 0)) return undefined;
@@ -198,7 +201,7 @@ class Pages {
   }
 }
 
-/** Writes the rows of a page behind its head. */
+/** Writes the elements, keys and values of a page after its header. */
 function writeRows(page: Uint8Array, content: Content, rows: readonly BoltRow[]): void {
   const view = viewOf(page);
   let element = HEAD_BYTES;
@@ -236,7 +239,7 @@ function writeMeta(
   view.setBigUint64(META_BYTES, fnv64(meta.subarray(0, META_BYTES)), true);
 }
 
-/** The number of a page as the value of a branch, or as a bucket without a sequence. */
+/** Encodes a page number as the value of a branch element (8 bytes), or as a bucket whose sequence is 0 (16 bytes). */
 function pageNumber(page: number, bytes: 8 | 16): Uint8Array {
   const value = new Uint8Array(bytes);
   writeUint64(viewOf(value), 0, page);

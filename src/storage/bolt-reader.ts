@@ -19,7 +19,7 @@ import type { File } from './fs.ts';
 
 /** bbolt uses the page size of the operating system. */
 const PAGE_BYTES_MAX = 65_536;
-/** Limit of the levels of a tree: far more than billions of rows need. */
+/** The maximum depth of a tree. Even billions of keys need far fewer levels. */
 const DEPTH_MAX = 64;
 
 /** Whether a file begins like a bbolt file. */
@@ -28,7 +28,7 @@ export function isBoltFile(file: Pick<File, 'read'>): boolean {
   return magic.length === 4 && viewOf(magic).getUint32(0, true) === MAGIC;
 }
 
-/** A row, with the offset of its value in the file. */
+/** A key-value, with the offset of its value in the file. */
 export interface PlacedRow extends BoltRow {
   readonly offset: number;
 }
@@ -43,7 +43,7 @@ interface Meta {
 /** A page with its overflow pages, or a page inside a value. */
 interface Page {
   readonly bytes: Uint8Array;
-  /** Its offset in the file. */
+  /** The offset of the page in the file. */
   readonly offset: number;
 }
 
@@ -51,17 +51,17 @@ export class BoltReader {
   readonly #file: Pick<File, 'size' | 'read'>;
   readonly #path: string;
   readonly #meta: Meta;
-  /** Pages that a walk may still read. Each has one parent, so a walk that needs more is in a cycle. */
+  /** The number of pages that a walk may still read. Each page has one parent, so a walk that needs more is in a cycle. */
   #pagesLeft = 0;
 
-  /** @throws CorruptionError when it is not a bbolt file; all methods throw it for damage */
+  /** @throws CorruptionError if the file is not a bbolt file. All methods throw this error when they find damage. */
   constructor(file: Pick<File, 'size' | 'read'>, path: string) {
     this.#file = file;
     this.#path = path;
     this.#meta = this.#newestMeta();
   }
 
-  /** Size of the pages, without anything after the last one. */
+  /** The total size of the pages. Any bytes after the last page are not counted. */
   get bytes(): number {
     return this.#meta.pageCount * this.#meta.pageBytes;
   }
@@ -70,7 +70,7 @@ export class BoltReader {
     return this.#findBucket(bucket) !== undefined;
   }
 
-  /** The rows of a bucket, in the order of their keys; none if there is no such bucket. */
+  /** Yields the key-values of a bucket in key order, or nothing if the bucket does not exist. */
   *rows(bucket: string): IterableIterator<PlacedRow> {
     const found = this.#findBucket(bucket);
     if (found === undefined) return;
@@ -143,7 +143,7 @@ export class BoltReader {
     return { bytes: this.#read(offset, pages * pageBytes), offset };
   }
 
-  /** The valid meta with the newest transaction: a crash may have torn the other one. */
+  /** Returns the valid meta page with the newest transaction. The other meta page may have been torn by a crash. */
   #newestMeta(): Meta {
     let newest: Meta | undefined;
     for (let pageBytes = PAGE_BYTES / 4; pageBytes <= PAGE_BYTES_MAX; pageBytes *= 2)

@@ -1,10 +1,10 @@
-/** Writes checkpoints in steps, for all stores. */
+/** The checkpoint writer that both stores use. */
 import { assert } from '../lib/assert.ts';
 import type { CheckpointWriter } from './checkpoint.ts';
 
 /**
- * A checkpoint that a generator writes. When the generator finishes, the checkpoint is durable. If it fails or is aborted, it
- * removes its files. The first step runs at once: it takes a view of the engine and opens the files.
+ * Drives a generator that writes a checkpoint. The checkpoint is durable when the generator finishes. If the generator fails or
+ * is aborted, it removes its files. The constructor runs the first step, which takes a view of the engine and opens the files.
  */
 export class CheckpointSteps implements CheckpointWriter {
   writtenBytes: number = 0;
@@ -31,7 +31,7 @@ export class CheckpointSteps implements CheckpointWriter {
     return true;
   }
 
-  /** Runs all remaining steps now. The next {@link advance} throws their error. */
+  /** Runs all remaining steps now. If a step fails, the next call of {@link advance} throws the error. */
   finish(): void {
     try {
       while (!this.advance());

@@ -1,7 +1,7 @@
 /**
- * The port for checkpoints. A checkpoint is the durable state of the state machine at one position of the log: the versions in the
- * engine, and lines with everything else (sessions, leases, counters). The log before it can be compacted, and it can be sent to
- * other replicas.
+ * The interface of checkpoint stores. A checkpoint is the durable state of the state machine at one position of the log. It
+ * consists of the versions in the engine, and of text lines that hold everything else (sessions, leases, counters). The log
+ * before a checkpoint can be compacted, and the checkpoint can be sent to other replicas.
  *
  * `memory-store.ts` writes checkpoints to human-readable files; `lsm/lsm-store.ts` uses the tables of its tree.
  */
@@ -11,114 +11,117 @@ import type { VersionEngine } from './version-engine.ts';
 
 /** A checkpoint without its versions, which are in the engine. */
 export interface Checkpoint {
-  /** Position in the log, members, and whatever else was given to {@link CheckpointStore.begin}. Readers check the types. */
+  /** The log position, the members, and any other fields given to {@link CheckpointStore.begin}. Readers must validate them. */
   readonly meta: SnapshotFields;
-  /** The lines of the state machine. */
+  /** The serialized state of the state machine, as lines of text. */
   readonly state: readonly string[];
 }
 
-/** A checkpoint that is being written. */
 export interface CheckpointWriter {
-  /** Approximate number of bytes on disk so far; 0 for a small checkpoint. */
+  /** The approximate number of bytes written so far. It may stay 0 for a small checkpoint. */
   readonly writtenBytes: number;
   /**
-   * Writes the next slice, which is bounded. Throws {@link StorageError}; a failed write or sync is not retried.
+   * Writes a bounded part of the checkpoint. Throws {@link StorageError}; a failed write or sync is not retried.
    *
-   * @returns true once the checkpoint is durable; then it must not be called again
+   * @returns true once the checkpoint is durable. The method must not be called again after that.
    */
   advance(): boolean;
   /**
-   * Aborts: the previous checkpoint and the engine stay as they are. Under back-pressure a put may have completed this checkpoint
-   * already (`VersionEngine.pressurePercent`). Then it stays: see `CheckpointStore.newest`.
+   * Aborts the write, and leaves the previous checkpoint and the engine unchanged. Under back-pressure, a put may have completed
+   * this checkpoint already (see `VersionEngine.pressurePercent`). In that case the checkpoint is kept, and is
+   * `CheckpointStore.newest`.
    */
   abort(): void;
 }
 
-/** The bytes of a checkpoint that is being sent to a peer. They never change. */
+/** Provides the bytes of a checkpoint that is being sent to a peer. The bytes never change. */
 export interface SnapshotSource {
   readonly totalBytes: number;
   /**
-   * Verifies the next slice. Throws {@link CorruptionError} for a damaged checkpoint.
+   * Verifies the next part of the checkpoint. Throws {@link CorruptionError} if the checkpoint is damaged.
    *
-   * @returns true once verification is complete: then `crc32` and `read` may be used
+   * @returns true once verification is complete. Only then may `crc32` and `read` be used.
    */
   check(): boolean;
-  /** CRC-32 of all bytes. */
   readonly crc32: number;
-  /** Up to 64 KiB from `offset`, at least one byte, in new memory. Throws {@link CorruptionError} for damaged ones. */
+  /**
+   * Returns a new buffer with 1 byte to 64 KiB, starting at `offset`. Throws {@link CorruptionError} if the bytes are damaged.
+   */
   read(offset: number): Uint8Array;
   close(): void;
 }
 
-/** Identifies a snapshot: two with the same identity have the same bytes. */
+/** Identifies a snapshot. Two snapshots with the same identity have the same bytes. */
 export interface SnapshotIdentity {
   readonly index: number;
   readonly term: number;
   readonly totalBytes: number;
-  /** Of all bytes. */
+  /** The checksum of the whole snapshot. */
   readonly crc32: number;
 }
 
-/** Whether two identities are equal. */
 export function isSameIdentity(a: SnapshotIdentity, b: SnapshotIdentity): boolean {
   return a.index === b.index && a.term === b.term && a.totalBytes === b.totalBytes && a.crc32 === b.crc32;
 }
 
-/** A checkpoint that is being received from a peer, in parts. The parts are on disk and outlast a restart. */
+/** A checkpoint that is being received from a peer, in parts. The parts are written to disk and survive a restart. */
 export interface IncomingCheckpoint {
   readonly identity: SnapshotIdentity;
-  /** Number of bytes received, from the first on without a gap. */
+  /** The number of contiguous bytes received, counted from the start of the checkpoint. */
   readonly received: number;
   readonly isComplete: boolean;
   /** Writes the bytes of a part from offset `received` on. Ignores a part that begins after `received`. */
   write(offset: number, bytes: Uint8Array): void;
   /**
-   * Verifies the next slice on disk. All parts must have been received.
+   * Verifies the next portion of the bytes on disk. All parts must have been received.
    *
-   * @throws CorruptionError for invalid versions under a valid checksum, which another transfer would not repair
+   * @throws CorruptionError if the checksum is valid but a version is not, which another transfer would not repair
    */
   verify(): SnapshotVerdict;
-  /** Available once it is verified completely. */
+  /** `meta` and `state` are available only after verification has succeeded. */
   readonly meta: SnapshotFields;
-  /** The lines of the state machine. Available once it is verified completely. */
   readonly state: readonly string[];
   /** Stops receiving. The parts stay on disk, for the next attempt. */
   close(): void;
-  /** Stops receiving, and deletes the parts. Does nothing after an installation. */
+  /** Stops receiving, and deletes the parts. Does nothing if the checkpoint has been installed. */
   discard(): void;
 }
 
 export interface CheckpointStore {
-  /** The same object until the store is closed. After opening it holds exactly the versions of {@link newest}. */
+  /**
+   * The engine stays the same object until the store is closed. After opening, it holds exactly the versions of {@link newest}.
+   */
   readonly engine: VersionEngine;
   /** The newest durable checkpoint; undefined when there is none. */
   readonly newest: Checkpoint | undefined;
-  /** Whether opening dropped bytes that failed their checksum, and that may have named a newer checkpoint. */
+  /** Whether opening the store dropped bytes that failed their checksum and may have referred to a newer checkpoint. */
   readonly mayHaveLostNewer?: boolean;
-  /** Whether the engine has so much in memory that a checkpoint is due. Always false for the engine in memory. */
+  /** Whether the engine holds so much in memory that a checkpoint is due. It is always false for the in-memory engine. */
   readonly isDue: boolean;
   /**
-   * Begins a checkpoint of the present state: later calls of {@link VersionEngine.put} and {@link VersionEngine.compact} do not
-   * affect it. One at a time, each with a higher index than the newest.
+   * Begins a checkpoint of the current state. Later calls of {@link VersionEngine.put} and {@link VersionEngine.compact} do not
+   * affect it. Only one checkpoint may be written at a time, and its index must be higher than that of the newest checkpoint.
    *
-   * @param state the present lines of the state machine, without line breaks
+   * @param state the serialized state of the state machine, as lines without line breaks
    */
   begin(meta: SnapshotFields, state: readonly string[]): CheckpointWriter;
-  /** Opens the newest checkpoint, which must exist, to send it. Its bytes stay available until it is closed. */
+  /** Opens the newest checkpoint, which must exist, for sending. Its bytes stay available until the source is closed. */
   openSource(): SnapshotSource;
-  /** Begins to receive a checkpoint from a peer, or continues an earlier attempt. Others that were being received are deleted. */
+  /** Begins to receive a checkpoint from a peer, or resumes an earlier attempt. Other incoming checkpoints are deleted. */
   receive(identity: SnapshotIdentity): IncomingCheckpoint;
   /**
-   * Installs a checkpoint that was received and verified: the engine then holds exactly its versions, and nothing is compacted.
-   * Its index must be higher than that of the newest, and no checkpoint write may be in progress. Durable on return; a crash
-   * before that leaves the older one. Throws InterruptedError when the node must be restarted, and otherwise StorageError. After
-   * a StorageError for a shortage the call may be retried with the same checkpoint. Until it succeeds, the store may only be used
-   * for reads and {@link receive}.
+   * Installs a checkpoint that was received and verified. Afterwards the engine holds exactly the versions of that checkpoint,
+   * and its compaction horizon is 0. The checkpoint's index must be higher than that of the newest checkpoint, and no checkpoint
+   * may be being written. The installation is durable on return; a crash before that leaves the older checkpoint.
+   *
+   * Throws InterruptedError if the node must be restarted, and StorageError for other failures. If the cause is resource
+   * exhaustion, the call may be retried with the same checkpoint. Until the call succeeds, the store may only be used for reads
+   * and {@link receive}.
    */
   install(incoming: IncomingCheckpoint): Checkpoint;
   /**
-   * Removes leftovers of earlier runs. Call it only after checking that there is no gap between the newest checkpoint and the
-   * log: with a gap, the leftovers may be all that remains of a later checkpoint.
+   * Removes files left over from earlier runs. Call it only after checking that there is no gap between the newest checkpoint and
+   * the log. If there is a gap, those files may be all that remains of a later checkpoint.
    */
   tidy(): void;
   close(): void;
@@ -129,7 +132,10 @@ export function incomingStem({ index, term, totalBytes, crc32 }: SnapshotIdentit
   return `incoming-${String(index).padStart(20, '0')}-${term}-${totalBytes}-${hex32(crc32)}`;
 }
 
-/** The bytes of a part from `received` on; none when there is a gap before it, or it exceeds the total. */
+/**
+ * Returns the bytes of a part that have not been received yet. The result is empty if the part would leave a gap, or extends past
+ * the end of the checkpoint.
+ */
 export function newBytesOf(
   { received, identity }: Pick<IncomingCheckpoint, 'received' | 'identity'>,
   offset: number,

@@ -2,13 +2,13 @@
 import { crc32 as native } from 'node:zlib';
 import { crc32 as portable } from '../lib/crc32.ts';
 
-/** For fewer bytes the call costs more than it saves. */
+/** Below this size, calling the native function costs more time than it saves. */
 const NATIVE_BYTES_MIN = 256;
 
 /**
- * The checksum of `bytes[start..end)`.
+ * Returns the checksum of `bytes[start..end)`.
  *
- * @param seed the checksum of the bytes before, to continue it; 0 to begin
+ * @param seed the checksum of the preceding bytes, or 0 to start a new checksum
  */
 export function crc32(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
   if (end - start < NATIVE_BYTES_MIN) return portable(bytes, start, end, seed);

@@ -18,24 +18,23 @@ import type { EngineKind } from './version-engine.ts';
 
 /** The node that a data directory belongs to. */
 export interface NodeIdentity {
-  /** Name of the cluster; undefined when none was given at creation. */
+  /** The name of the cluster. It is undefined if no name was given when the directory was created. */
   readonly cluster: string | undefined;
   readonly nodeId: number;
-  /** Random. A node that restarts with an empty directory, and has lost its votes and log, gets another one. */
+  /** A random id of the directory. A node that restarts with an empty directory has lost its votes and log, and gets a new id. */
   readonly incarnation: string;
-  /** The engine that can read the data. */
   readonly engine: EngineKind;
 }
 
 export interface DataDirectoryOptions {
   readonly fs: FileSystem;
   readonly path: string;
-  /** Undefined accepts any cluster. */
+  /** If undefined, a directory of any cluster is accepted. */
   readonly cluster: string | undefined;
   readonly nodeId: number;
-  /** Undefined accepts either engine; a new directory then gets `memory`. */
+  /** If undefined, a directory of either engine is accepted, and a new directory uses `memory`. */
   readonly engine?: EngineKind | undefined;
-  /** Called once, when the directory is new. */
+  /** This function is called once, and only if the directory is new. */
   readonly newIncarnation: () => string;
 }
 
@@ -47,19 +46,18 @@ const IDENTITY = objectOf({
   cluster: optional(text()),
   nodeId: natural(1),
   incarnation: text(),
-  // Only read to refuse the directory.
+  // This field is only read in order to reject the directory of a witness.
   witness: optional(flag),
   engine: optional(oneOf('memory', 'lsm')),
 });
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
-/** May be in a new directory: the leftover of an interrupted creation, and a directory of mkfs. */
+/** A new directory may already contain these names, which an interrupted creation and mkfs leave behind. */
 const HARMLESS: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFFIX}`, 'lost+found']);
 
-/** An open data directory. */
 export interface DataDirectory extends NodeIdentity {
   readonly path: string;
-  /** Whether it was created just now. */
+  /** Whether this call created the directory. */
   readonly fresh: boolean;
 }
 
@@ -78,15 +76,16 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
   const identity = found ?? createIdentity(options);
   fs.makeDirectory(`${path}/${WAL_NAME}`);
   fs.makeDirectory(`${path}/${SNAPSHOTS_NAME}`);
-  // Always: an earlier start may have ended after it created them and before it synced.
+  // The sync is always needed, because an earlier start may have crashed after creating the subdirectories and before syncing.
   fs.syncDirectory(path);
   return { ...identity, path, fresh: found === undefined };
 }
 
 /**
- * The identity of the directory at `path`; undefined without `node.json`. Takes no lock and changes nothing.
+ * Reads the identity of the directory at `path`, or returns undefined if it has no `node.json`. Takes no lock and changes
+ * nothing.
  *
- * Throws `CorruptionError` when the file is damaged, {@link StorageError} when it is of a later format or a witness's.
+ * Throws `CorruptionError` if the file is damaged, and {@link StorageError} if it has a newer format or belongs to a witness.
  */
 export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undefined {
   const file = `${path}/${IDENTITY_NAME}`;
@@ -130,7 +129,7 @@ function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void
   }
 }
 
-/** Refuses a directory with other files and without `node.json`, since it is not a data directory. */
+/** Rejects a directory that has other files but no `node.json`, since it is not a data directory. */
 export function checkContents(fs: FileSystem, path: string): void {
   const names = fs.list(path);
   if (names.includes(IDENTITY_NAME)) return;
@@ -148,8 +147,8 @@ export function checkContents(fs: FileSystem, path: string): void {
 }
 
 /**
- * Makes all parent directories of `path` durable, since an earlier start may have created them and ended before it synced them.
- * Not needed again once `node.json` exists, which is written afterwards.
+ * Makes all parent directories of `path` durable, since an earlier start may have created them and crashed before syncing them.
+ * `node.json` is written afterwards, so this is not needed again once that file exists.
  */
 function syncAncestors(fs: FileSystem, path: string): void {
   for (

@@ -21,28 +21,27 @@ export function withFile<T>(
   }
 }
 
-/** All bytes of a file, in a new buffer. */
 export function readFile(fs: FileSystem, path: string): Uint8Array {
   return withFile(fs, path, 'read', (file) => file.read(0, file.size()));
 }
 
-/** Size of a file. */
 export function fileBytes(fs: FileSystem, path: string): number {
   return withFile(fs, path, 'read', (file) => file.size());
 }
 
-/** The text of a small file. Throws {@link CorruptionError} when it is not UTF-8. */
+/** Reads a small text file. Throws {@link CorruptionError} if it is not UTF-8. */
 export function readTextFile(fs: FileSystem, path: string): string {
   const text = textOf(readFile(fs, path));
   if (text === undefined) throw new CorruptionError(`Cannot read "${path}": it is not UTF-8 text`);
   return text;
 }
 
-/** Bytes written between two syncs, so that the last one is short. */
+/** A large file is synced at this interval, so that its final sync is short. */
 const SYNC_EVERY_BYTES = 1024 * 1024;
 
 /**
- * Creates or replaces `directory/name` atomically: a crash leaves the old file or the complete new one. Durable on return.
+ * Creates or replaces `directory/name` atomically, so that a crash leaves the old file or the complete new one. The file is
+ * durable on return.
  */
 export function replaceFile(
   fs: FileSystem,
@@ -54,7 +53,7 @@ export function replaceFile(
   while (steps.next().done !== true);
 }
 
-/** {@link replaceFile} for a large file, one chunk a step. The first step only creates the temporary file. */
+/** Works like {@link replaceFile}, but writes one chunk per step. The first step only creates the temporary file. */
 export function* replaceInSteps(
   fs: FileSystem,
   directory: string,
@@ -88,7 +87,7 @@ export function* replaceInSteps(
   fs.syncDirectory(directory);
 }
 
-/** Removes an unfinished file. The error that led here is the one to report. */
+/** Removes an unfinished file. Errors are ignored, so that they do not hide the error that interrupted the write. */
 function discard(fs: FileSystem, file: File, path: string): void {
   try {
     file.close();
@@ -98,7 +97,7 @@ function discard(fs: FileSystem, file: File, path: string): void {
   }
 }
 
-/** Removes an unreferenced file, if it exists. After a failure the next start does it. */
+/** Removes an unreferenced file, if it exists. If that fails, the next start removes the file. */
 export function removeQuietly(fs: FileSystem, path: string): void {
   try {
     if (fs.exists(path)) fs.remove(path);
@@ -108,7 +107,7 @@ export function removeQuietly(fs: FileSystem, path: string): void {
 }
 
 /**
- * Syncs a directory. A failure is permanent, except when no file descriptor is free: then the sync has not begun, and may be
+ * Syncs a directory. A failure is permanent, unless no file descriptor was free. In that case the sync has not begun, and may be
  * retried.
  */
 export function syncNames(fs: FileSystem, directory: string): void {
@@ -120,7 +119,7 @@ export function syncNames(fs: FileSystem, directory: string): void {
   }
 }
 
-/** Free space on the disk of a directory; Infinity if the file system does not report it. */
+/** Returns the free space on the disk of a directory, or Infinity if the file system does not report it. */
 export function freeBytesOf(fs: FileSystem, directory: string): number {
   try {
     return fs.freeBytes(directory);
@@ -130,7 +129,6 @@ export function freeBytesOf(fs: FileSystem, directory: string): number {
   }
 }
 
-/** The directory that holds `path`. */
 export function parentOf(path: string): string {
   const trimmed = path.replace(/\/+$/, '');
   const slash = trimmed.lastIndexOf('/');
@@ -138,7 +136,7 @@ export function parentOf(path: string): string {
   return slash === 0 ? '/' : trimmed.slice(0, slash);
 }
 
-/** The reason in an error message about an undamaged file that has a newer format. */
+/** Formats the reason for rejecting an undamaged file that has a newer format. */
 export function laterFormat(found: number, known: number): string {
   return `its format is ${found}, this program reads up to ${known}; start a later version of it`;
 }

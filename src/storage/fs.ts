@@ -1,7 +1,7 @@
 /**
- * The synchronous file-system port, and its implementation on the operating system. A node's thread blocks during a sync.
+ * The synchronous file system interface, and its implementation on the operating system. A node's thread blocks during a sync.
  * Meanwhile its inbox fills, and the next turn writes the whole batch with one sync (group commit). Fault injection and the
- * simulated disk implement the same port. No other file of the storage imports `node:fs`.
+ * simulated disk implement the same interface. No other storage module imports `node:fs`.
  */
 import {
   closeSync,
@@ -25,14 +25,14 @@ import {
 import { dirname } from 'node:path';
 import { CANNOT_SYNC, StorageError, codeOf, messageOf } from '../lib/errors.ts';
 
-/** An open file. Every method throws {@link StorageError} when the operating system refuses. */
+/** An open file. Every method throws {@link StorageError} when the system call fails. */
 export interface File {
   /** Writes all of `bytes` at `offset`. */
   write(bytes: Uint8Array, offset: number): void;
   /**
-   * Reads up to `length` bytes at `offset`; shorter only at the end of the file.
+   * Reads up to `length` bytes at `offset`. The result is shorter only at the end of the file.
    *
-   * @param into memory to use for the result, if it is large enough
+   * @param into a buffer to use for the result, if it is large enough
    */
   read(offset: number, length: number, into?: Uint8Array): Uint8Array;
   size(): number;
@@ -44,12 +44,15 @@ export interface File {
 
 /** The caller joins paths with `/`. */
 export interface FileSystem {
-  /** `create`: must not exist yet; `readWrite`: must exist; `read`: must exist. Mode 0600. Links are not followed. */
+  /**
+   * Opens a file without following symbolic links. With `create`, the file must not exist yet and gets the permissions 0600. With
+   * the other modes, it must exist.
+   */
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File;
   exists(path: string): boolean;
-  /** Names in a directory, sorted. */
+  /** Returns the names in a directory, sorted. */
   list(directory: string): readonly string[];
-  /** Creates a directory and its parents, mode 0700. */
+  /** Creates a directory and its parents, with the permissions 0700. */
   makeDirectory(path: string): void;
   rename(from: string, to: string): void;
   remove(path: string): void;
@@ -59,12 +62,14 @@ export interface FileSystem {
    * may be retried.
    */
   syncDirectory(path: string): void;
-  /** Free space for this directory, as the file system reports it; a quota may be lower. */
+  /** Returns the free space for this directory, as the file system reports it. A quota may allow less. */
   freeBytes(path: string): number;
 }
 
-/* A symbolic link in place of a data file could make the node write anywhere: refused. O_NONBLOCK keeps the open of
- * a named pipe from hanging; on a regular file it does nothing. Windows knows neither flag. */
+/*
+ * O_NOFOLLOW rejects a symbolic link in place of a data file, which could make the node write anywhere. O_NONBLOCK keeps the open
+ * of a named pipe from hanging, and has no effect on a regular file. Windows has neither flag.
+ */
 const SAFELY = (constants.O_NOFOLLOW ?? 0) | (constants.O_NONBLOCK ?? 0);
 const FLAGS = {
   create: constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | SAFELY,
@@ -119,7 +124,10 @@ export class NodeFileSystem implements FileSystem {
   }
 }
 
-/** Makes the names in a directory durable. @returns false when the file system cannot, so that a power cut may lose new names */
+/**
+ * Makes the names in a directory durable. Returns false if the file system cannot sync directories, in which case a power cut may
+ * lose new names.
+ */
 export function syncDirectory(path: string): boolean {
   return attempt('sync directory', path, () => {
     // Windows has no way to sync a directory handle; its file systems journal names by themselves.
@@ -139,7 +147,7 @@ export function syncDirectory(path: string): boolean {
 
 class NodeFile implements File {
   readonly #path: string;
-  /** Undefined once closed: the number may already belong to another file. */
+  /** The descriptor is cleared on close, because its number may then be reused for another file. */
   #descriptor: number | undefined;
 
   constructor(path: string, descriptor: number) {
@@ -203,13 +211,13 @@ function attempt<T>(action: string, path: string, call: () => T): T {
   try {
     return call();
   } catch (error) {
-    // Node appends the call and the path ("ENOENT: no such file or directory, open '…'"), both already said.
+    // Node.js appends the call and the path ("ENOENT: no such file or directory, open '…'"), which our message already has.
     const reason = messageOf(error).replace(/^(E[A-Z0-9]+: [^,]+),.*$/s, '$1');
     throw new StorageError(`Cannot ${action} "${path}": ${reason}`, { cause: error });
   }
 }
 
-/** Repeats a read that a signal has interrupted: the only call that Node.js does not repeat itself. */
+/** Retries a read that a signal has interrupted. Node.js retries all other calls itself. */
 function uninterrupted<T>(call: () => T): T {
   for (;;) {
     try {
@@ -220,7 +228,7 @@ function uninterrupted<T>(call: () => T): T {
   }
 }
 
-/** Not mkdir's own `recursive`: on a file system that answers ENOENT whatever exists, such as /proc, it never returns. */
+/** Avoids mkdir's `recursive` option, which never returns on a file system that always reports ENOENT, such as /proc. */
 function makeWithParents(path: string): void {
   if (existsSync(path)) {
     if (!statSync(path).isDirectory()) mkdirSync(path);

@@ -1,14 +1,14 @@
 /**
- * All versions of a store in the order of revisions, for backups. Engines have them in the order of keys, so they are sorted first, in
- * slices.
+ * Lists all versions of a store in revision order, for backups. Engines keep versions in key order, so the versions are sorted
+ * first, in short steps.
  */
 import { at } from '../lib/assert.ts';
 import { type History, type Version, isTombstone } from './version-engine.ts';
 
-/** Items sorted or merged in a slice: about a millisecond. */
+/** Sorting or merging this many items takes about a millisecond. */
 const ITEMS_A_SLICE = 4096;
 
-/** Sorts in slices: bottom-up merge sort between two arrays, of which `items` is one. */
+/** Sorts in short steps, with a bottom-up merge sort. It overwrites `items`, which serves as one of its two buffers. */
 export function* sorted<T>(items: T[], compare: (a: T, b: T) => number): Generator<undefined, readonly T[]> {
   let from = items;
   let to = [...items];
@@ -25,7 +25,7 @@ export function* sorted<T>(items: T[], compare: (a: T, b: T) => number): Generat
   return from;
 }
 
-/** Merges two neighbouring runs. */
+/** Merges two adjacent sorted runs. */
 function* mergeRuns<T>(
   from: readonly T[],
   to: T[],
@@ -42,17 +42,16 @@ function* mergeRuns<T>(
   }
 }
 
-/** The order of a history. */
 export function compareRevisions(a: Version, b: Version): number {
   return a.revision - b.revision || a.sub - b.sub;
 }
 
 /** Selects the versions that a compaction to `horizon` keeps, from versions in the order of `compareVersions`. */
 export class Keeping {
-  /** Number of keys that exist after all versions so far. */
+  /** The number of keys seen so far whose newest version is not a tombstone. */
   keys = 0;
   readonly #horizon: number;
-  /** The key of the last version, and whether all of its older versions are compacted. */
+  /** The key of the previous version. `#isDone` says whether the remaining, older versions of that key are dropped. */
   #key: string | undefined;
   #isDone = false;
 
@@ -60,7 +59,7 @@ export class Keeping {
     this.#horizon = horizon;
   }
 
-  /** Whether the next version stays. */
+  /** Returns whether the compaction keeps this version. It must be called once for each version, in order. */
   keeps(version: Version): boolean {
     if (version.key !== this.#key) {
       this.#key = version.key;
@@ -73,7 +72,7 @@ export class Keeping {
   }
 }
 
-/** The history of an engine that holds all versions in memory. @param pieces of `MemoryEngine.frozen` */
+/** Builds the history of an engine that holds all versions in memory. `pieces` is the result of `MemoryEngine.frozen`. */
 export function* historyInMemory(
   pieces: Iterable<readonly Version[]>,
   horizon: number,

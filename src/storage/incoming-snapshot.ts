@@ -15,21 +15,20 @@ import { type SnapshotFields, SnapshotFile, type SnapshotVerdict } from './snaps
 import type { Version } from './version-engine.ts';
 import { readVersions } from './version-lines.ts';
 
-/** Limit for unsynced bytes: a power cut may lose, tear or keep each unsynced write. */
+/** The file is synced before more than this many bytes are unsynced. A power cut may lose, tear or keep each unsynced write. */
 export const UNSYNCED_BYTES_MAX: number = 8 * 1024 * 1024;
 
-/** One step parses about 1 MiB of versions, and at most 2,048 of them: a few milliseconds. */
+/** One step parses about 1 MiB of versions, and at most 2,048 of them, which takes a few milliseconds. */
 const VERSION_BYTES_PER_STEP = 1024 * 1024;
 const VERSION_OVERHEAD_BYTES = 512;
 
 const NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})\.part$/;
 
-/** The file name of an incoming snapshot. */
 export function incomingName(identity: SnapshotIdentity): string {
   return `${incomingStem(identity)}.part`;
 }
 
-/** The index of the incoming snapshot with this file name; undefined for any other name. */
+/** Returns the index in the file name of an incoming snapshot, or undefined for any other name. */
 export function incomingIndexOf(name: string): number | undefined {
   const digits = NAME.exec(name)?.[1];
   return digits === undefined ? undefined : Number(digits);
@@ -48,7 +47,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   /** Whether the file is closed, or was handed over by {@link take}. */
   #isDone = false;
 
-  /** Continues an earlier attempt in the directory, or begins a new one. There may be only one object for a file. */
+  /** Resumes an earlier attempt in the directory, or begins a new one. Only one object may use a file at a time. */
   constructor(fs: FileSystem, directory: string, identity: SnapshotIdentity) {
     this.#fs = fs;
     this.identity = identity;
@@ -99,33 +98,31 @@ export class IncomingSnapshot implements IncomingCheckpoint {
     return { kind: 'more' };
   }
 
-  /** The header of a verified snapshot. */
   get meta(): SnapshotFields {
     return defined(this.#check, 'a verified snapshot').meta;
   }
 
-  /** The verified file, owned by the caller from now on. */
+  /** Hands the verified file over to the caller, who must close it. */
   take(): SnapshotFile {
     assert(!this.#isDone && this.verify().kind === 'whole', 'Only a whole snapshot is installed');
     this.#isDone = true;
     return defined(this.#check, 'a verified snapshot');
   }
 
-  /** Stops receiving. The parts stay on disk, for the next attempt. */
   close(): void {
     if (this.#isDone) return;
     this.#isDone = true;
     this.#file.close();
   }
 
-  /** Stops receiving, and deletes the file, unless it was taken. */
+  /** Stops receiving, and deletes the file, unless {@link take} has handed it over. */
   discard(): void {
     if (this.#isDone) return;
     this.close();
     try {
       this.#fs.remove(this.path);
     } catch (error) {
-      // It is removed already, or the next start removes it.
+      // Either the file is already gone, or the next start removes it.
       if (!(error instanceof StorageError)) throw error;
     }
   }
@@ -143,7 +140,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
       this.#synced = this.received;
       this.#file.truncate(this.received);
     } catch (error) {
-      // The caller does not get the object, and so cannot close it.
+      // The constructor throws, so the caller has no object with which to close the file.
       this.#file.close();
       throw error;
     }

@@ -18,17 +18,17 @@ import {
   isTombstone,
 } from './version-engine.ts';
 
-/** Memory for a version besides its key and value: measured. */
+/** The measured memory that a version takes besides its key and value. */
 const VERSION_OVERHEAD_BYTES = 320;
-/** Entries of the queue in one slice of work: about two milliseconds, since they are scattered in memory. */
+/** Processing this many queue entries takes about two milliseconds, since they are scattered in memory. */
 const DROPS_A_SLICE = 512;
-/** Limits for a piece of a frozen state, in versions and bytes: about a millisecond. */
+/** These limits keep the work for one piece of a frozen view to about a millisecond. */
 const VERSIONS_A_PIECE = 1024;
 const BYTES_A_PIECE = 64 * 1024;
 /** The queue is a list of blocks, so that removing from its front moves little. */
 const BLOCK_LENGTH = 1024;
 
-/** A version with its predecessor; undefined when that was dropped, or there was none. */
+/** A version with a link to its predecessor. The link is undefined if the predecessor was dropped or never existed. */
 interface Held extends Version {
   previous: Held | undefined;
 }
@@ -37,28 +37,30 @@ export class MemoryEngine implements VersionEngine {
   readonly pressurePercent: number = 0;
   readonly #newest: Map<string, Held> = new Map();
   readonly #keys = new SortedKeys();
-  /** The queue: versions that supersede another, and tombstones, in the order of their revisions. */
+  /** The compaction queue holds tombstones and versions that supersede another, in revision order. */
   #superseding: (Held | undefined)[][] = [];
-  /** Position in the first block. The entries before it are processed and cleared: a block would keep a thousand dropped values alive. */
+  /**
+   * The position in the first block of the queue. The entries before it are processed, and are cleared so that the block does not
+   * keep a thousand dropped values alive.
+   */
   #done = 0;
   #versions = 0;
   #bytes = 0;
   #lastRevision = 0;
   #lastSub = 0;
   #horizon = 0;
-  /** Open iterators, each with the lowest revision that it reads. */
+  /** Maps each open iterator to the lowest revision that it reads. */
   readonly #open = new Map<IterableIterator<unknown>, number>();
 
   get stats(): EngineStats {
     return { kind: 'memory', versions: this.#versions, bytes: this.#bytes };
   }
 
-  /** Number of versions, including tombstones. */
+  /** The number of versions, including tombstones. */
   get versions(): number {
     return this.#versions;
   }
 
-  /** Estimated memory use. */
   get approximateBytes(): number {
     return this.#bytes + this.#versions * VERSION_OVERHEAD_BYTES;
   }
@@ -128,8 +130,9 @@ export class MemoryEngine implements VersionEngine {
   }
 
   /**
-   * An immutable view of the present state for a checkpoint: exactly the versions that {@link compact} must keep, in the order of {@link
-   * changes}. It comes in pieces that take about equally long; some are empty.
+   * Returns an immutable view of the current state for a checkpoint. The view has exactly the versions that {@link compact} must
+   * keep, in the order of {@link changes}. It is split into pieces that take about equally long to produce, and some pieces may
+   * be empty.
    */
   frozen(): IterableIterator<readonly Version[]> {
     const horizon = this.#horizon;
@@ -177,7 +180,7 @@ export class MemoryEngine implements VersionEngine {
     this.#horizon = 0;
   }
 
-  /** @param run the versions of one key, newest first @param superseding receives those that {@link put} would queue */
+  /** Adds all versions of one key, given newest first. The versions that {@link put} would queue are pushed to `superseding`. */
   #hold(run: readonly Version[], superseding: Held[]): void {
     let held: Held | undefined;
     for (const version of run.toReversed()) {
@@ -219,7 +222,8 @@ export class MemoryEngine implements VersionEngine {
     let piece: Version[] = [];
     let visited = 0;
     let bytes = 0;
-    // Until no key follows the last one, so that the number of pieces does not depend on when the last keys were added.
+    // The loop repeats until no key follows the last one visited, so that the number of pieces does not depend on when the last
+    // keys were added.
     for (let start = ''; ;) {
       for (const key of this.#keys.from(start)) {
         start = `${key}\0`;
@@ -248,7 +252,7 @@ export class MemoryEngine implements VersionEngine {
     }
   }
 
-  /** @param needed the lowest revision that it reads */
+  /** @param needed the lowest revision that the iterator reads */
   #opened<T>(needed: number, items: Iterator<T>): IterableIterator<T> {
     const opened = new OpenIterator(items, () => this.#open.delete(opened));
     this.#open.set(opened, needed);
@@ -261,7 +265,10 @@ export class MemoryEngine implements VersionEngine {
     else this.#superseding.push([held]);
   }
 
-  /** Drops the versions before this one, and the key if this is its last tombstone. Its successor drops any other tombstone. */
+  /**
+   * Drops the versions before `held`. If `held` is a tombstone and the key's newest version, the key is dropped too. Any other
+   * tombstone is dropped later, when its successor is processed.
+   */
   #dropBefore(held: Held): void {
     for (let gone = held.previous; gone !== undefined; gone = gone.previous) this.#count(gone, -1);
     held.previous = undefined;
@@ -277,7 +284,7 @@ export class MemoryEngine implements VersionEngine {
   }
 }
 
-/** Field by field, because a spread makes objects that take twice the memory. */
+/** Copies the version field by field, because objects made with a spread take twice the memory. */
 function heldOf(
   { key, revision, sub, created, version, lease, value }: Version,
   previous: Held | undefined,

@@ -85,7 +85,7 @@ export class MemoryStore implements CheckpointStore {
     try {
       this.newest = this.#load(file);
     } catch (error) {
-      // The engine has lost its old versions, and holds a part of the new ones.
+      // The load was interrupted, so the engine has lost its old versions and holds only some of the new ones.
       throw error instanceof StorageError ? new InterruptedError(error.message, { cause: error }) : error;
     } finally {
       file.close();
@@ -93,7 +93,7 @@ export class MemoryStore implements CheckpointStore {
     return this.newest;
   }
 
-  /** Does nothing: opening has removed unfinished files, and older snapshots are removed only when a newer one is complete. */
+  /** There is nothing to do. Opening the store removes unfinished files, and completing a snapshot removes the older ones. */
   tidy(): void {}
 
   close(): void {

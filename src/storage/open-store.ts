@@ -1,4 +1,4 @@
-/** Opens the store of an engine by its name. Only this file knows where each keeps its files. */
+/** Opens the checkpoint store of the chosen engine. Only this file knows where each engine keeps its files. */
 import { unreachable } from '../lib/assert.ts';
 import type { CheckpointStore } from './checkpoint.ts';
 import type { FileSystem } from './fs.ts';
@@ -6,7 +6,6 @@ import { LsmStore } from './lsm/lsm-store.ts';
 import { type Compactor, LSM_OPTIONS, type LsmOptions } from './lsm/table-format.ts';
 import { MemoryStore } from './memory-store.ts';
 
-/** The choice of an engine, as plain data. */
 export type StorageChoice =
   | { readonly kind: 'memory' }
   /** `options` defaults to {@link LSM_OPTIONS}, which suit a server. */

@@ -1,6 +1,6 @@
 /**
- * A copy-on-write view of another file system: all changes stay in memory. So a tool can open a data directory like a node,
- * with all repairs, and does not change it.
+ * A copy-on-write view of another file system, which keeps all changes in memory. It lets a tool open a data directory as a node
+ * does, with all repairs, without changing the directory.
  */
 import { StorageError } from '../lib/errors.ts';
 import { parentOf, readFile } from './files.ts';
@@ -13,11 +13,11 @@ interface Content {
 
 export class OverlayFileSystem implements FileSystem {
   readonly #base: FileSystem;
-  /** Changed files; undefined for a removed one. */
+  /** The files that were changed, by path. A removed file maps to undefined. */
   readonly #files = new Map<string, Content | undefined>();
   readonly #directories = new Set<string>();
 
-  /** @param base is only read */
+  /** @param base is never written to */
   constructor(base: FileSystem) {
     this.#base = base;
   }
@@ -91,7 +91,7 @@ export class OverlayFileSystem implements FileSystem {
       throw refused('sync directory', path, 'ENOENT', 'no such file or directory');
   }
 
-  /** The port has no function for this: a directory is what can be listed. */
+  /** `FileSystem` cannot report the type of a path, so a path counts as a directory if it can be listed. */
   #isDirectory(path: string): boolean {
     if (this.#directories.has(path)) return true;
     if (this.#files.has(path) || (path !== '.' && !this.#base.exists(path))) return false;
@@ -113,7 +113,7 @@ export class OverlayFileSystem implements FileSystem {
 class OverlayFile implements File {
   readonly #path: string;
   readonly #isWritable: boolean;
-  /** Undefined once closed. */
+  /** The content is undefined once the file is closed. */
   #content: Content | undefined;
 
   constructor(path: string, content: Content, isWritable: boolean) {
@@ -167,7 +167,7 @@ class OverlayFile implements File {
   }
 }
 
-/** An error like that of the operating system, with its code as the cause. */
+/** Creates an error like one from the operating system, whose cause has the error code. */
 function refused(action: string, path: string, code: string, words: string): StorageError {
   const cause = Object.assign(new Error(words), { code });
   return new StorageError(`Cannot ${action} "${path}": ${code}: ${words}`, { cause });

@@ -1,5 +1,6 @@
 /**
- * Small JSON files with a checksum: one line, whose last field is the CRC-32 of all bytes before it. Written atomically.
+ * Reads and atomically writes small JSON files with a checksum. Such a file has one line, whose last field is the CRC-32 of all
+ * bytes before it.
  *
  *   {"format":3,…,"crc32":"1a2b3c4d"}
  */
@@ -11,7 +12,6 @@ import { laterFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { hex32 } from './wal/record.ts';
 
-/** The format of all these files. */
 export const SEALED_FORMAT = 3;
 const SEAL = /^,"crc32":"([0-9a-f]{8})"\}\n$/;
 const SEAL_CHARACTERS = ',"crc32":"00000000"}\n'.length;
@@ -29,16 +29,15 @@ export function writeSealedJson(
 }
 
 /**
- * Reads a file that {@link writeSealedJson} wrote.
+ * Reads a file that {@link writeSealedJson} wrote, and validates its fields.
  *
- * @param shape of its fields
- * @throws CorruptionError when it is damaged, StorageError when it is of a later format
+ * @throws CorruptionError if the file is damaged, StorageError if it has a newer format
  */
 export function readSealedJson<T>(fs: FileSystem, path: string, shape: Shape<T>): T {
   const bytes = readFile(fs, path);
   const end = bytes.length - SEAL_CHARACTERS;
   const [, expected] = SEAL.exec(latin1(bytes.subarray(Math.max(0, end)))) ?? [];
-  // The checksum comes first: the fields of a damaged file mean nothing.
+  // The checksum is verified first, because the fields of a damaged file cannot be trusted.
   if (expected !== undefined) {
     const actual = hex32(crc32(bytes.subarray(0, end)));
     if (actual !== expected) throw damaged(path, `checksum is ${actual}, expected ${expected}`);

@@ -20,22 +20,21 @@ import { hex32 } from './wal/record.ts';
 
 /** The fields that every header has. */
 export interface SnapshotMeta {
-  /** Index of the last log entry it covers. */
+  /** The index of the last log entry that the snapshot covers. */
   readonly index: number;
-  /** Term of that entry. */
+  /** The term of that entry. */
   readonly term: number;
 }
 
-/** The header without `format` and `stateLines`: the position and further JSON values of the writer. */
+/** The header without `format` and `stateLines`. It has the log position and any other JSON values that the writer added. */
 export type SnapshotFields = SnapshotMeta & Readonly<Record<string, unknown>>;
 
-/** The format that this program writes and reads. */
 export const SNAPSHOT_FORMAT = 2;
 
-/** Bytes that are read, and sent to a peer, at once. */
+/** A file is read, and sent to a peer, in slices of this size. */
 export const SNAPSHOT_SLICE_BYTES: number = 64 * 1024;
 
-/** Slices verified in one step: a few milliseconds. */
+/** Verifying this many slices takes a few milliseconds. */
 const SLICES_A_STEP = 16;
 const END_LINE_BYTES_MAX = 256;
 const NEWLINE = 0x0a;
@@ -44,9 +43,8 @@ const NEWLINE = 0x0a;
 export type SnapshotVerdict =
   | { readonly kind: 'more' }
   | { readonly kind: 'whole' }
-  /** The file is corrupt. */
   | { readonly kind: 'damaged'; readonly why: string }
-  /** Undamaged, and of a format that this program does not read. */
+  /** The file is undamaged, but has a newer format than this program reads. */
   | { readonly kind: 'newer'; readonly why: string };
 
 interface EndLine {
@@ -55,10 +53,10 @@ interface EndLine {
 }
 
 /**
- * The bytes of a snapshot file in chunks.
+ * Encodes a snapshot file in chunks.
  *
  * @param state lines of well-formed text, without line breaks
- * @param versions lines too (version-lines.ts); each list becomes a chunk
+ * @param versions lists of version lines (version-lines.ts); each list becomes one chunk
  */
 export function* encodeSnapshot(
   meta: SnapshotFields,
@@ -99,21 +97,21 @@ export class SnapshotFile {
   readonly #file: File;
   readonly #action: string;
   readonly #expected: Partial<SnapshotMeta>;
-  /** At position k: the checksum of the first k slices. */
+  /** Element k is the checksum of the first k slices. */
   readonly #sums: number[] = [0];
   #end: EndLine | undefined;
-  /** Checksum of everything before the end line. */
+  /** The checksum of everything before the end line. */
   #bodySum = 0;
   #lineCount = 0;
-  /** Whether the end line matches the bytes before it. Any fault that is found after that is not the disk's. */
+  /** Whether the end line matches the bytes before it. If it does, any problem found later was not caused by the disk. */
   #isIntact = false;
   #header: Record<string, unknown> | undefined;
   #verdict: SnapshotVerdict = { kind: 'more' };
 
   /**
-   * @param file owned by this object from now on
-   * @param options.action begins every error message
-   * @param options.expected the position according to the file's name, or to the peer that sent it
+   * @param file is owned by this object from now on
+   * @param options.action the prefix of every error message
+   * @param options.expected the log position according to the file's name, or to the peer that sent the file
    */
   constructor(file: File, options: { readonly action: string; readonly expected: Partial<SnapshotMeta> }) {
     this.#file = file;
@@ -130,10 +128,10 @@ export class SnapshotFile {
   }
 
   /**
-   * {@link verify}, with an exception for any fault.
+   * Works like {@link verify}, but throws if the file is invalid.
    *
    * @returns whether the file is verified completely
-   * @throws DiskDamageError when it is damaged, CorruptionError when its header is invalid, StorageError when it is of a later format
+   * @throws DiskDamageError if it is damaged, CorruptionError if its header is invalid, StorageError if it has a newer format
    */
   check(): boolean {
     const verdict = this.verify();
@@ -143,13 +141,13 @@ export class SnapshotFile {
     return verdict.kind === 'whole';
   }
 
-  /** The checksum of all bytes. This and all members below need a verified file. */
+  /** The checksum of the whole file. This getter and the members below it require a verified file. */
   get crc32(): number {
     assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
     return at(this.#sums, this.#sums.length - 1);
   }
 
-  /** The header. Readers check the types of further fields. */
+  /** The fields of the header. Readers must validate those other than `index` and `term`. */
   get meta(): SnapshotFields {
     assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
     const { format: _, stateLines: _lines, ...meta } = defined(this.#header, 'header of a verified snapshot');
@@ -157,7 +155,7 @@ export class SnapshotFile {
     return meta;
   }
 
-  /** Number of state lines; the lines after them are versions. */
+  /** The number of state lines. The lines after them are versions. */
   get stateLines(): number {
     assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
     const stateLines = this.#header?.['stateLines'];
@@ -166,9 +164,9 @@ export class SnapshotFile {
   }
 
   /**
-   * The bytes from `offset` to the end of their slice, in new memory.
+   * Returns a new buffer with the bytes from `offset` to the end of their slice.
    *
-   * @throws DiskDamageError when they have changed since they were verified
+   * @throws DiskDamageError if the bytes have changed since they were verified
    */
   read(offset: number): Uint8Array {
     assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
@@ -185,7 +183,7 @@ export class SnapshotFile {
   }
 
   /**
-   * The lines between header and end line, read on demand.
+   * Yields the lines between the header and the end line, reading them on demand.
    *
    * @throws CorruptionError like {@link read}, and for a line that is not UTF-8
    */
@@ -246,7 +244,7 @@ export class SnapshotFile {
     return fields === undefined || fields['end'] !== true ? undefined : { start: tailStart + start, fields };
   }
 
-  /** Checks the checksum first: the fields of a damaged file mean nothing. */
+  /** Validates the header and the end line. The checksum comes first, because the fields of a damaged file cannot be trusted. */
   #judge(end: EndLine): SnapshotVerdict {
     const sum = hex32(this.#bodySum);
     if (end.fields['crc32'] !== sum)

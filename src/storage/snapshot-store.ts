@@ -29,7 +29,7 @@ export class SnapshotStore {
     this.#fs.syncDirectory(this.#directory);
   }
 
-  /** Indexes of the snapshots on disk, ascending. Not verified. */
+  /** Lists the indexes of the snapshots on disk in ascending order, without verifying the files. */
   indexes(): readonly number[] {
     const indexes: number[] = [];
     for (const name of this.#fs.list(this.#directory)) {
@@ -43,12 +43,12 @@ export class SnapshotStore {
       }
       indexes.push(index);
     }
-    return indexes; // names are padded, so their order is that of the indexes
+    return indexes; // The names are zero-padded, so they sort by index.
   }
 
   /**
-   * Writes a snapshot, in steps for {@link CheckpointSteps}, and then removes the one before. One at a time. After a failure the
-   * previous snapshot is unchanged.
+   * Writes a snapshot in steps for {@link CheckpointSteps}, and then removes the previous snapshot. Only one may be written at a
+   * time. After a failure the previous snapshot is unchanged.
    *
    * @param state lines of well-formed text, without line breaks
    * @param versions lines of the versions at `meta.index`; each list is written in one step
@@ -68,7 +68,7 @@ export class SnapshotStore {
     this.#removeOld();
   }
 
-  /** Opens the file of one snapshot, not yet verified; undefined when there is none. The caller closes it. */
+  /** Opens a snapshot file without verifying it, or returns undefined if it does not exist. The caller must close the file. */
   open(index: number): SnapshotFile | undefined {
     const path = `${this.#directory}/${nameOf(index)}`;
     if (!this.#fs.exists(path)) return undefined;
@@ -88,23 +88,23 @@ export class SnapshotStore {
   }
 
   /**
-   * Installs a snapshot that was received and verified. Durable on return; a failure leaves the older ones as they were. May be
-   * called again after a shortage.
+   * Installs a snapshot that was received and verified. It is durable on return, and a failure leaves the older snapshots
+   * unchanged. The call may be retried after resource exhaustion.
    *
    * @returns the verified file, which the caller reads and closes
    */
   install(incoming: IncomingSnapshot): SnapshotFile {
     assert(incoming.verify().kind === 'whole', 'Only a whole snapshot is installed');
-    // An earlier attempt may have renamed it.
+    // An earlier attempt may have renamed the file already.
     if (this.#fs.exists(incoming.path))
       this.#fs.rename(incoming.path, `${this.#directory}/${nameOf(incoming.identity.index)}`);
-    // After a failed sync a second one may succeed without writing anything.
+    // A failed sync is permanent, because a second sync might succeed without writing anything.
     syncNames(this.#fs, this.#directory);
     this.#removeOld();
     return incoming.take();
   }
 
-  /** Deletes the snapshots that the newest one replaces. After a failure the next snapshot deletes them. */
+  /** Deletes all snapshots but the newest. If that fails, they are deleted when the next snapshot is complete. */
   #removeOld(): void {
     try {
       for (const index of this.indexes().slice(0, -1)) this.#fs.remove(`${this.#directory}/${nameOf(index)}`);

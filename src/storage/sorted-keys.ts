@@ -6,11 +6,11 @@ import { assert, at } from '../lib/assert.ts';
 
 /** A larger chunk is split in two. */
 const CHUNK_KEYS_MAX = 512;
-/** Neighbours that have no more together are joined, so that removals do not leave many small chunks. */
+/** Adjacent chunks with at most this many keys together are joined, so that removals do not leave many small chunks. */
 const JOINED_KEYS_MAX = 256;
 
 export class SortedKeys {
-  /** Every key once, ascending within and across chunks. No chunk is empty. */
+  /** Each key appears once, and keys ascend within and across chunks. No chunk is empty. */
   #chunks: string[][] = [];
   /** Counts the calls that move keys, so that an iterator notices when its position is no longer valid. */
   #moves = 0;
@@ -24,7 +24,7 @@ export class SortedKeys {
       this.#chunks.push([key]);
       return;
     }
-    // Keys often arrive in ascending order: then the left chunk stays full.
+    // Keys often arrive in ascending order. In that case a split leaves the left chunk full instead of halving it.
     const isLast = c === this.#chunks.length - 1;
     const i = isLast && at(chunk, chunk.length - 1) < key ? chunk.length : lowerBound(chunk, key);
     assert(chunk[i] !== key, 'A key is listed once');
@@ -60,8 +60,8 @@ export class SortedKeys {
   }
 
   /**
-   * The keys from `start` on, in order. The set may change meanwhile: the iterator returns the keys that are there when it
-   * reaches them.
+   * Yields the keys from `start` on, in order. The set may change during the iteration, and the iterator yields the keys that are
+   * present when it reaches them.
    */
   *from(start: string): IterableIterator<string> {
     let c = this.#chunkOf(start);
@@ -87,7 +87,7 @@ export class SortedKeys {
     }
   }
 
-  /** Index of the last chunk whose first key is not above `key`; 0 when there is none. */
+  /** Returns the index of the last chunk whose first key is not above `key`, or 0 if there is none. */
   #chunkOf(key: string): number {
     let low = 0;
     let high = this.#chunks.length;
@@ -102,7 +102,7 @@ export class SortedKeys {
   }
 }
 
-/** Index of the first key not below `key`. */
+/** Returns the index of the first key that is not below `key`. */
 function lowerBound(keys: readonly string[], key: string): number {
   let low = 0;
   let high = keys.length;

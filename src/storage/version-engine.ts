@@ -1,10 +1,10 @@
 /**
- * The port for storage engines: an ordered map from keys to their versions. Keys are latin-1 strings, one character a byte
- * (lib/bytes.ts), so that string order is byte order. Synchronous, with one owner and no locks.
+ * The interface of storage engines, which are ordered maps from keys to their versions. Keys are latin-1 strings with one
+ * character per byte (lib/bytes.ts), so that string order is byte order. An engine is synchronous, has one owner, and uses no
+ * locks.
  *
  * Versions never change, and a revision is a consistent view: a read at revision r returns the newest version of each key at or
- * below r, whatever is written later. This holds once all changes of revision r are put, and until history is compacted above
- * r.
+ * below r, whatever is written later. This holds once all changes of revision r are put, and until history is compacted above r.
  */
 import type { KeyRange } from '../lib/key-range.ts';
 
@@ -13,23 +13,25 @@ export interface Version {
   readonly key: string;
   /** The revision of the change, from 1 to 2^53 - 1. A revision changes a key at most once. */
   readonly revision: number;
-  /** Its position among the changes of that revision, from 0. */
+  /** The position of this change among the changes of its revision, starting at 0. */
   readonly sub: number;
-  /** Revision of the put that created the key; 0 for a tombstone. */
+  /** The revision of the put that created the key. It is 0 for a tombstone. */
   readonly created: number;
-  /** Number of puts since the key was created, from 1; 0 for a tombstone, which marks a deletion. */
+  /** The number of puts since the key was created, starting at 1. It is 0 for a tombstone, which marks a deletion. */
   readonly version: number;
-  /** The lease it is attached to, any signed 64-bit integer; 0n for none. */
+  /** The id of the lease that the key is attached to, which may be any signed 64-bit integer. 0n means no lease. */
   readonly lease: bigint;
-  /** One character a byte, as in keys. Empty for a tombstone. */
+  /** The value has one character per byte, like the key. It is empty for a tombstone. */
   readonly value: string;
 }
 
-/** An immutable view. It holds memory or disk space until it is closed. */
+/** An immutable view of an engine's history. It holds memory or disk space until it is closed. */
 export interface History {
-  /** Number of keys that exist at its last revision. */
+  /** The number of keys that exist at the last revision of the history. */
   readonly keys: number;
-  /** All versions, in the order of revisions. The iterator must be read to its end or ended with `return()` before the next call. */
+  /**
+   * Iterates over all versions in revision order. The iterator must be exhausted or ended with `return()` before the next call.
+   */
   versions(): IterableIterator<Version>;
   close(): void;
 }
@@ -45,7 +47,6 @@ export function compareVersions(a: Version, b: Version): number {
   return b.revision - a.revision;
 }
 
-/** Size of a level of the tree, for display. */
 export interface LevelStats {
   readonly tables: number;
   readonly bytes: number;
@@ -59,7 +60,7 @@ export type EngineStats =
       readonly memtableBytes: number;
       /** A memtable of this size is flushed. */
       readonly memtableBytesMax: number;
-      /** Size of the memtables that are being flushed. */
+      /** The size of the memtables that are being flushed. */
       readonly flushingBytes: number;
       readonly levels: readonly LevelStats[];
       /** Describes the running compaction ("L0 4 + L1 6 → L1"); undefined without one. */
@@ -79,18 +80,16 @@ export type EngineKind = EngineStats['kind'];
  */
 export interface VersionEngine {
   /**
-   * The newest version of `key` at or below `revision`, which may be a tombstone; undefined without any. Readers must treat
-   * both alike: replicas remove compacted tombstones at different times.
+   * Returns the newest version of `key` at or below `revision`, or undefined if there is none. Readers must treat a tombstone
+   * like undefined, because replicas remove compacted tombstones at different times.
    */
   get(key: string, revision: number): Version | undefined;
-  /**
-   * Adds a version, with a higher (revision, sub) than all before. In memory only until the next checkpoint.
-   */
+  /** Adds a version, whose (revision, sub) must be higher than all earlier ones. It is not durable until the next checkpoint. */
   put(version: Version): void;
   /**
-   * The newest version of each key that exists at `revision`, in key order.
+   * Yields the newest version of each key that exists at `revision`, in key order.
    *
-   * @param onSkip called for the versions that the scan passes over. They depend on the engine and on its compactions
+   * @param onSkip called for the versions that the scan passes over, which depend on the engine and on its compactions
    */
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version>;
   /**
@@ -104,25 +103,25 @@ export interface VersionEngine {
    */
   compact(revision: number): void;
   /**
-   * The versions that a compaction to `horizon` would keep now, in the order of revisions. `horizon` must not be below that of {@link
-   * compact}. Each step takes about a millisecond, and the first must run at once. If the engine is closed or replaced before the last
-   * step, {@link History.keys} is too low.
+   * Collects the versions that a compaction to `horizon` would keep now, in revision order. `horizon` must not be below the
+   * revision given to {@link compact}. Each step takes about a millisecond, and the caller must run the first step immediately.
+   * If the engine is closed or replaced before the last step, {@link History.keys} is too low.
    */
   history(horizon: number): Generator<undefined, History>;
   /**
-   * The lowest revision whose compaction leaves at most `historyBytesMax` of history. Only engines that keep the history in
-   * memory have this method.
+   * Returns the lowest revision whose compaction leaves at most `historyBytesMax` of history. Only engines that keep the history
+   * in memory have this method.
    */
   revisionFor?(historyBytesMax: number): number;
   /**
-   * Does a slice of background work, of a few milliseconds.
+   * Does a few milliseconds of background work.
    *
    * @returns whether {@link work} has more to do; false while only another thread works
    */
   work(): boolean;
   /**
-   * Back-pressure: how far writes should be slowed down, from 0 to 100; at 100 they should be rejected. Committed entries must be put all
-   * the same: then {@link put} blocks for as long as the engine needs.
+   * How much writes should be throttled, from 0 to 100. At 100, new writes should be rejected. Committed entries must still be
+   * put, and {@link put} then blocks for as long as the engine needs.
    */
   readonly pressurePercent: number;
   readonly stats: EngineStats;

@@ -13,16 +13,16 @@ import { bytesOfJson, jsonOfBytes } from '../lib/codec/json-bytes.ts';
 import { isNatural, isObject, parseJson } from '../lib/validate.ts';
 import { type Version, compareVersions } from './version-engine.ts';
 
-/** What {@link versionLine} writes for nearly all versions: plain text, and no lease. */
+/** Matches the lines that {@link versionLine} writes for versions with plain text and no lease, which are nearly all of them. */
 const PLAIN_LINE =
   /^\{"key":"[ !#-[\]-~]*","value":"[ !#-[\]-~]*","revision":[1-9]\d{0,14},"sub":(?:0|[1-9]\d{0,14}),"created":[1-9]\d{0,14},"version":[1-9]\d{0,14}\}$/;
-/** Text that JSON writes as it is. */
+/** Matches text that JSON does not escape. */
 const PLAIN = /^[ !#-[\]-~]*$/;
 
-/** A version as a line, without a line end. */
+/** Formats a version as a line, without a trailing newline. */
 export function versionLine({ key, value, revision, sub, created, version, lease }: Version): string {
   if (version === 0) return JSON.stringify({ key: jsonOfBytes(key), deleted: true, revision, sub });
-  // The fast path for nearly all lines: a checkpoint has one for each key.
+  // Plain text takes a fast path, because a checkpoint has a line for every key.
   const texts =
     PLAIN.test(key) && PLAIN.test(value)
       ? `"key":"${key}","value":"${value}"`
@@ -32,11 +32,9 @@ export function versionLine({ key, value, revision, sub, created, version, lease
 }
 
 /**
- * Reads the lines of a checkpoint: first those of the state, then versions, which it returns.
+ * Reads the lines of a checkpoint. It pushes the first `stateLines` lines to `state`, and yields the rest as versions.
  *
- * @param stateLines number of state lines
- * @param state receives them
- * @throws CorruptionError for an invalid line or order
+ * @throws CorruptionError if a line is invalid or out of order
  */
 export function* readVersions(
   lines: Iterable<string>,
@@ -59,7 +57,11 @@ export function* readVersions(
   }
 }
 
-/** Parses a line. @param number its position, from 1 @throws CorruptionError unless it is exactly what {@link versionLine} writes */
+/**
+ * Parses a version. `number` is the line number for error messages, starting at 1.
+ *
+ * @throws CorruptionError unless the line is exactly what {@link versionLine} writes
+ */
 export function parseVersion(line: string, number: number): Version {
   const fields = parseJson(line);
   if (!isObject(fields)) throw corrupt(number, 'it is not a JSON object');
@@ -71,7 +73,8 @@ export function parseVersion(line: string, number: number): Version {
   if (key === undefined || value === undefined || !isWhole) throw corrupt(number, 'it is not a version');
   const parsed = { key, revision, sub, created, version, lease: lease === '0' ? 0n : BigInt(lease), value };
   const isSane = revision > 0 && created <= revision && created > 0 === version > 0;
-  // Formatting it again shows any other deviation: further fields, spacing, base64 in place of text. It takes several times as long.
+  // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text. That
+  // takes several times as long as the regular expression, which is therefore tried first.
   if (!isSane || !(PLAIN_LINE.test(line) || versionLine(parsed) === line))
     throw corrupt(number, 'it is not a version');
   return parsed;

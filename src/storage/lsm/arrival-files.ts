@@ -17,30 +17,29 @@ import type { TreeState } from './tree-state.ts';
 
 /** An incoming checkpoint whose header is complete. */
 export interface Arrival {
-  /** File of the header. */
+  /** The name of the header file. */
   readonly name: string;
   readonly identity: SnapshotIdentity;
   readonly header: StreamHeader;
   readonly headerBytes: number;
-  /** Its files have the numbers from `firstNumber` up to, but not including, `nextNumber`. */
+  /** The checkpoint's files have the numbers from `firstNumber` up to, but not including, `nextNumber`. */
   readonly firstNumber: number;
   readonly nextNumber: number;
 }
 
 const HEADER_NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})-(\d{6,})\.header$/;
 
-/** The name of a header. */
 export function headerName(identity: SnapshotIdentity, firstNumber: number): string {
   return `${incomingStem(identity)}-${String(firstNumber).padStart(6, '0')}.header`;
 }
 
-/** The paths of an arrival's files, in the order in which they are sent. */
+/** Returns the paths of an incoming checkpoint's files, in the order in which they are sent. */
 export function arrivalPaths(directory: string, { header, firstNumber }: Arrival): readonly string[] {
   const tables = header.tables.map((_, i) => tablePath(directory, firstNumber + 1 + i));
   return [statePath(directory, firstNumber), ...tables];
 }
 
-/** The incoming checkpoints in a directory whose transfer can be resumed. Skips installed, outdated and damaged ones. */
+/** Finds the incoming checkpoints whose transfer can be resumed. It skips those that are installed, outdated or damaged. */
 export function findArrivals(fs: FileSystem, directory: string, state: TreeState): readonly Arrival[] {
   const live = new Set<number>();
   for (const { meta } of allTables(state.levels)) live.add(meta.number);

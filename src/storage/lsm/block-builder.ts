@@ -17,7 +17,7 @@ export class BlockBuilder {
   #entriesSinceRestart = 0;
   #previous = '';
 
-  /** @param restartInterval entries from one whole key to the next; 1 gives every entry its whole key */
+  /** @param restartInterval the number of entries between restart points, which store their whole key */
   constructor(roomBytes: number, restartInterval: number = RESTART_INTERVAL) {
     this.#restartInterval = restartInterval;
     this.#bytes = new Uint8Array(roomBytes);
@@ -28,7 +28,7 @@ export class BlockBuilder {
     return this.#length === 0;
   }
 
-  /** Size of the block if it were sealed now. */
+  /** The size that the block would have if it were sealed now. */
   get bytes(): number {
     return this.#length + 4 * this.#restarts.length + 4 + TRAILER_BYTES;
   }
@@ -67,7 +67,7 @@ export class BlockBuilder {
     this.#length += value.length;
   }
 
-  /** Adds an entry of an index block: the last key and revision of a data block, and its offset and size. */
+  /** Adds an entry of an index block, which holds the last key and revision of a data block, and that block's offset and size. */
   addHandle(key: string, revision: number, offset: number, bytes: number): void {
     this.#begin(key, varintBytes(revision) + varintBytes(offset) + varintBytes(bytes));
     this.#varint(revision);
@@ -76,7 +76,7 @@ export class BlockBuilder {
   }
 
   /**
-   * Ends the block, which will be at `offset` of the file, and begins the next.
+   * Finishes the block, which will be written at `offset` of the file, and resets the builder for the next block.
    *
    * @returns a view that the next {@link add} overwrites
    */
@@ -98,7 +98,7 @@ export class BlockBuilder {
     return this.#bytes.subarray(0, total);
   }
 
-  /** Writes an entry up to its tail, with the key as its difference to the previous one. */
+  /** Writes the part of an entry before its tail. The key is stored without the prefix that it shares with the previous key. */
   #begin(key: string, tailBytes: number): void {
     this.#room(this.#length + key.length + tailBytes + ENTRY_ROOM);
     let shared = 0;
@@ -148,7 +148,7 @@ export class BlockBuilder {
   }
 }
 
-/** Bytes that a safe natural number takes as a varint. */
+/** Returns the size of a non-negative safe integer when it is encoded as a varint. */
 function varintBytes(value: number): number {
   if (value < 0x80) return 1;
   if (value < 0x4000) return 2;

@@ -1,17 +1,18 @@
 /**
- * The cache of blocks for all tables of a tree, with a limit in bytes. It uses the clock algorithm (Corbató 1968): a hand goes
- * round and evicts the first block that was not used since it passed last. A hit only sets a flag, and blocks that a long scan
- * reads once are evicted first.
+ * The block cache that all tables of a tree share, with a limit in bytes. It uses the clock algorithm (Corbató 1968), in which a
+ * hand cycles through the blocks and evicts the first one that has not been used since the hand last passed it. A hit only sets a
+ * flag, and blocks that a long scan reads once are evicted first.
  */
 import { assert, at } from '../../lib/assert.ts';
 import type { Block } from './block.ts';
 
-/** Size of an entry besides its block. */
+/** The memory overhead of a cache entry, in addition to its block. */
 const ENTRY_BYTES = 200;
 
 /**
- * Memory up to this size is reused for the next block, and allocated in multiples of the unit, so that it fits. New memory for
- * every block would cost more than reading it, since memory outside the heap triggers garbage collections.
+ * Buffers up to this size are reused for the next block. They are allocated in multiples of `MEMORY_UNIT_BYTES`, so that their
+ * sizes often match. Allocating a buffer for every block would cost more than reading the block, since memory outside the heap
+ * triggers garbage collections.
  */
 const RECYCLED_BYTES_MAX = 64 * 1024;
 const MEMORY_UNIT_BYTES = 1024;
@@ -22,7 +23,7 @@ interface CachedBlock {
   readonly bytes: number;
   readonly slots: CacheSlots;
   readonly ordinal: number;
-  /** Its position on the clock. */
+  /** The index of this entry in the clock array. */
   position: number;
   isUsed: boolean;
 }
@@ -34,15 +35,15 @@ export class BlockCache {
   readonly #clock: CachedBlock[] = [];
   #hand = 0;
 
-  /** @param bytesMax limit for blocks with their entries; 0 keeps nothing */
+  /** @param bytesMax the limit for all blocks, including their overhead. With 0, nothing is cached. */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
   /**
-   * Evicts blocks until one of this size fits.
+   * Evicts blocks until a block of this size fits.
    *
-   * @returns memory for it, to be passed to {@link CacheSlots.set}; undefined when the caller must allocate it
+   * @returns a buffer for the block, to be passed to {@link CacheSlots.set}; undefined if the caller must allocate one
    */
   memoryFor(bytes: number): Uint8Array | undefined {
     const capacity = Math.ceil(bytes / MEMORY_UNIT_BYTES) * MEMORY_UNIT_BYTES;
@@ -55,7 +56,7 @@ export class BlockCache {
     return memory ?? new Uint8Array(capacity);
   }
 
-  /** For {@link CacheSlots}: adds a block, and evicts others for it. @returns undefined when it is too large */
+  /** Adds a block, evicting others if needed. Returns undefined if the block is too large. Only {@link CacheSlots} calls this. */
   insert(
     slots: CacheSlots,
     ordinal: number,
@@ -79,7 +80,7 @@ export class BlockCache {
     return entry;
   }
 
-  /** For {@link CacheSlots}: removes an entry. The last one takes its position on the clock. */
+  /** Removes an entry, and moves the last entry of the clock to its position. */
   remove(entry: CachedBlock): void {
     const last = at(this.#clock, this.#clock.length - 1);
     this.#clock[entry.position] = last;
@@ -88,7 +89,7 @@ export class BlockCache {
     this.bytes -= entry.bytes;
   }
 
-  /** @returns the memory of the evicted block, if it can be reused */
+  /** Evicts one block, and returns its buffer if that can be reused. */
   #evict(): Uint8Array | undefined {
     assert(this.#clock.length > 0, 'An empty cache is over its budget');
     for (;;) {
@@ -105,7 +106,7 @@ export class BlockCache {
   }
 }
 
-/** The cached blocks of one table by their number, so that a hit is an access to an array. */
+/** Holds the cached blocks of one table in an array indexed by block number, so that a lookup needs no hashing. */
 export class CacheSlots {
   readonly #cache: BlockCache;
   #entries: (CachedBlock | undefined)[] = [];
@@ -114,7 +115,7 @@ export class CacheSlots {
     this.#cache = cache;
   }
 
-  /** A cached block. Counts as a hit or a miss. */
+  /** Returns a cached block, and marks it as recently used. */
   get(ordinal: number): Block | undefined {
     const entry = this.#entries[ordinal];
     if (entry === undefined) return undefined;
@@ -129,12 +130,11 @@ export class CacheSlots {
     this.#entries[ordinal] = this.#cache.insert(this, ordinal, block, memory);
   }
 
-  /** For {@link BlockCache}: the block was evicted. */
+  /** {@link BlockCache} calls this when it evicts the block. */
   forget(ordinal: number): void {
     this.#entries[ordinal] = undefined;
   }
 
-  /** Removes all blocks: the table is closed. */
   clear(): void {
     for (const entry of this.#entries) if (entry !== undefined) this.#cache.remove(entry);
     this.#entries = [];

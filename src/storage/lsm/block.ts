@@ -13,32 +13,31 @@ export const TRAILER_BYTES = 5;
 /** Number of entries from one restart point of a data block to the next. A restart point stores its whole key. */
 export const RESTART_INTERVAL = 16;
 
-/** The kinds of blocks, by the number in the trailer. */
+/** The kinds of blocks, with the number that identifies each in the trailer. */
 export const BLOCK_KINDS = { data: 1, filter: 2, index: 3, properties: 4 } as const;
 
 export type BlockKind = (typeof BLOCK_KINDS)[keyof typeof BLOCK_KINDS];
 
-/** The flags of an entry. */
 export const FLAGS = { tombstone: 1, first: 2, sub: 4, lease: 8 } as const;
 
 const ALL_FLAGS = FLAGS.tombstone | FLAGS.first | FLAGS.sub | FLAGS.lease;
 
-/** The checksum of the block at `offset` of its file. It covers the offset, so that a block from another place is invalid. */
+/** Computes the checksum of a block. It covers the block's offset in the file, so that a misplaced block is invalid. */
 export function blockChecksum(bytes: Uint8Array, start: number, end: number, offset: number): number {
   return crc32(bytes, start, end, offset % 0x1_0000_0000);
 }
 
-/** The error for damaged bytes of a table. */
+/** Creates the error for a table whose bytes were damaged on disk. */
 export function damaged(path: string, offset: number, reason: string): DiskDamageError {
   return new DiskDamageError(`Cannot read table "${path}" at offset ${offset}: ${reason}`);
 }
 
-/** The error for invalid content of a table whose checksums are valid. */
+/** Creates the error for a table whose checksums are valid but whose content is not. */
 export function inconsistent(path: string, offset: number, reason: string): CorruptionError {
   return new CorruptionError(`Cannot read table "${path}" at offset ${offset}: ${reason}`);
 }
 
-/** Checks the trailer of a block. @returns its content, a view of `bytes`. Throws {@link CorruptionError}. */
+/** Verifies the trailer of a block, and returns the content as a view of `bytes`. Throws {@link CorruptionError}. */
 export function openBlock(bytes: Uint8Array, kind: BlockKind, path: string, offset: number): Uint8Array {
   const length = bytes.length;
   if (length < TRAILER_BYTES) throw damaged(path, offset, `the block has only ${length} bytes`);
@@ -52,27 +51,32 @@ export function openBlock(bytes: Uint8Array, kind: BlockKind, path: string, offs
   return bytes.subarray(0, length - TRAILER_BYTES);
 }
 
-/** The offset and size of a data block. */
 export interface BlockHandle {
   readonly offset: number;
   readonly bytes: number;
 }
 
-/* The complete keys of a block, which become slices of one string: creating a string from bytes costs several times as much as a slice. */
+/*
+ * The keys of a block are decoded into this buffer, which is converted to one string and then sliced. Creating a string from
+ * bytes for each key would cost several times as much.
+ */
 let scratch = Buffer.alloc(4096);
 
-/** A data or index block. Valid only until the next block is read: the cache may reuse its memory. */
+/**
+ * A data or index block. It is valid only until the next block is read, because the cache may reuse its memory. An interval is
+ * the sequence of entries from one restart point to the next.
+ */
 export class Block {
   readonly #bytes: Uint8Array;
   readonly #path: string;
   readonly #offset: number;
-  /** End of the entries and begin of the restart points. */
+  /** The offset at which the entries end and the restart points begin. */
   readonly #entriesEnd: number;
   readonly restartCount: number;
-  /** Position of the next field. */
+  /** The offset of the next field to decode. */
   #at = 0;
 
-  /** @param bytes verified content of the block at `offset` of the file `path`. Kept */
+  /** @param bytes the verified content of the block at `offset` of the file `path`. It is not copied. */
   constructor(bytes: Uint8Array, path: string, offset: number) {
     this.#bytes = bytes;
     this.#path = path;
@@ -82,15 +86,14 @@ export class Block {
     if (this.restartCount === 0 || this.#entriesEnd <= 0) throw this.#inconsistent(0, 'it has no entries');
   }
 
-  /** Size in memory. */
   get bytes(): number {
     return this.#bytes.length;
   }
 
   /**
-   * The newest version of `key` at or below `revision` in this block.
+   * Returns the newest version of `key` at or below `revision` in this block.
    *
-   * @param common length of a common prefix of `key` and all keys of this block
+   * @param common the length of a prefix that `key` shares with all keys of this block
    */
   get(key: string, revision: number, common: number): Version | undefined {
     const bound = this.lowerBound(key, revision, common);
@@ -102,7 +105,7 @@ export class Block {
     return bound < this.restartCount ? this.#firstOf(bound, key) : undefined;
   }
 
-  /** Number of intervals that begin before (key, revision), by a binary search in [from, to). */
+  /** Returns the number of intervals that begin before (key, revision), using a binary search in [from, to). */
   lowerBound(
     key: string,
     revision: number,
@@ -120,12 +123,12 @@ export class Block {
     return low;
   }
 
-  /** The interval of the first key at or after `start`, or the one before it. */
+  /** Returns the interval that contains the first key at or after `start`, or the interval before that one. */
   intervalOf(start: string): number {
     return Math.max(0, this.lowerBound(start, Number.MAX_SAFE_INTEGER, 0) - 1);
   }
 
-  /** The versions of the intervals from `first` to `last`. */
+  /** Decodes the versions in the intervals from `first` to `last`, inclusive. */
   versions(first = 0, last: number = this.restartCount - 1): readonly Version[] {
     const end = this.#intervalEnd(last);
     const starts: number[] = [];
@@ -164,13 +167,13 @@ export class Block {
     });
   }
 
-  /** The first key of an interval. */
+  /** Returns the first key of an interval. */
   firstKey(restart: number): string {
     const length = this.#keyOf(restart);
     return latin1(this.#bytes.subarray(this.#at, this.#at + length));
   }
 
-  /** The handles of an index block, in order. */
+  /** Decodes the handles of an index block, in order. */
   handles(): readonly BlockHandle[] {
     const handles: BlockHandle[] = [];
     for (let restart = 0; restart < this.restartCount; restart++) {
@@ -191,8 +194,11 @@ export class Block {
     const bytes = this.#bytes;
     const end = this.#intervalEnd(restart);
     let entry = this.#restart(restart);
-    /* Length of the common prefix of `key` and the previous entry, which is smaller. An entry that shares more with the previous one is
-     * smaller too; one that shares less is larger. Only one that shares equally much must be compared. */
+    /*
+     * `matched` is the length of the common prefix of `key` and the previous entry, which sorts before `key`. An entry that
+     * shares a longer prefix with the previous entry also sorts before `key`, and one that shares a shorter prefix sorts after
+     * it. Only an entry that shares exactly `matched` bytes must be compared.
+     */
     let matched = 0;
     while (entry < end) {
       this.#at = entry;
@@ -220,7 +226,7 @@ export class Block {
     return undefined;
   }
 
-  /** The first version of an interval if it is one of `key`. */
+  /** Returns the first version of an interval, if it belongs to `key`. */
   #firstOf(restart: number, key: string): Version | undefined {
     const length = this.#keyOf(restart);
     if (length !== key.length || this.#compare(this.#at, length, key, 0) !== 0) return undefined;
@@ -251,7 +257,7 @@ export class Block {
     return length - key.length;
   }
 
-  /** Length of the first key of an interval; afterwards `#at` is its position. */
+  /** Moves `#at` to the first key of an interval, and returns the length of that key. */
   #keyOf(restart: number): number {
     const entry = this.#restart(restart);
     this.#at = entry;
@@ -264,7 +270,7 @@ export class Block {
     return length;
   }
 
-  /** The version whose tail is at `start`. */
+  /** Decodes the version whose tail is at `start`. */
   #version(key: string, start: number, end: number): Version {
     const bytes = this.#bytes;
     this.#at = start;

@@ -13,17 +13,17 @@ import { assert, at } from '../../lib/assert.ts';
 const PROBES_MAX = 30;
 const LINE_BYTES = 64;
 
-/** Bits set for each bit of space that a key has. A little below ln 2, the optimum for a filter without lines. */
+/** The number of probes for each bit per key. It is a little below ln 2, which is the optimum for a classic Bloom filter. */
 const PROBES_PER_BIT = 0.62;
 
-/** 2^32 divided by the golden ratio: multiplication by it spreads a number over all higher bits (Knuth, vol. 3, 6.4). */
+/** This is 2^32 divided by the golden ratio. Multiplying by it spreads a number over all higher bits (Knuth, vol. 3, 6.4). */
 const SPREAD = 0x9e3779b1;
 
-/* The results of `hash`, here because returning two numbers would need an object. */
+/* `hash` stores its two results in these variables, because returning them would allocate an object. */
 let line = 0;
 let spread = 0;
 
-/** Two multiplicative hashes in one pass, each mixed with the other at the end, so that every bit depends on every byte. */
+/** Computes two multiplicative hashes in one pass, and mixes each with the other, so that every bit depends on every byte. */
 function hash(key: string): void {
   let a = 0x9e3779b1 ^ key.length;
   let b = 0x85ebca77;
@@ -38,7 +38,7 @@ function hash(key: string): void {
   spread = (b ^ (b >>> 15)) >>> 0;
 }
 
-/** Builds the filter of a table. It needs eight bytes a key. */
+/** Builds the filter of a table. It uses eight bytes of memory per key. */
 export class BloomBuilder {
   readonly #bitsPerKey: number;
   #hashes = new Uint32Array(1024);
@@ -50,7 +50,6 @@ export class BloomBuilder {
     this.#bitsPerKey = bitsPerKey;
   }
 
-  /** Estimated size of the filter so far. */
   get bytes(): number {
     return this.#bitsPerKey === 0 ? 0 : Math.ceil((this.#length / 2) * (this.#bitsPerKey / 8)) + LINE_BYTES;
   }
@@ -69,7 +68,6 @@ export class BloomBuilder {
     this.#length += 2;
   }
 
-  /** The filter over all keys so far. */
   finish(): Uint8Array {
     if (this.#bitsPerKey === 0) return new Uint8Array(0);
     const lines = Math.max(1, Math.ceil(((this.#length / 2) * this.#bitsPerKey) / (LINE_BYTES * 8)));
@@ -89,7 +87,7 @@ export class BloomBuilder {
   }
 }
 
-/** Whether the bytes have the form of a filter. */
+/** Returns whether the bytes are a well-formed filter. */
 export function isFilter(filter: Uint8Array): boolean {
   if (filter.length === 0) return true;
   const probes = filter[filter.length - 1] ?? 0;
@@ -98,7 +96,7 @@ export function isFilter(filter: Uint8Array): boolean {
   );
 }
 
-/** Whether a key may have been added. False positives: about one in a hundred at ten bits a key. */
+/** Returns whether a key may have been added. At ten bits per key, about 1% of absent keys are false positives. */
 export function mayContain(filter: Uint8Array, key: string): boolean {
   const last = filter.length - 1;
   if (last <= 0) return true;

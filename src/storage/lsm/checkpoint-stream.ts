@@ -24,29 +24,27 @@ import type { SnapshotVerdict } from '../snapshot-file.ts';
 import { EMPTY_LEVELS, type Levels, type PlacedTable, allTables, editLevels } from './levels.ts';
 import { TABLES, type TreeState } from './tree-state.ts';
 
-/** The format that this program sends, and the latest that it accepts. It changes also with the format of tables. */
+/** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
 export const STREAM_FORMAT = 1;
 
-/** The fixed part of the header. */
+/** The size of the fixed part of the header. */
 export const PREFIX_BYTES = 20;
 
-/** A larger header is refused: it would describe some hundred thousand tables. */
+/** A larger header is rejected. A header of this size describes several hundred thousand tables. */
 export const STREAM_HEADER_BYTES_MAX: number = 64 * 1024 * 1024;
 
 const MAGIC: Uint8Array = fromLatin1('OXIDECKP');
 
-/** One file of a stream. */
 export interface StreamFile {
   readonly bytes: number;
   readonly crc32: number;
 }
 
-/** The content of a header. */
 export interface StreamHeader {
   readonly index: number;
   readonly term: number;
   readonly state: StreamFile;
-  /** With the sender's file numbers, which are unique. */
+  /** The tables still have the sender's file numbers, which are unique. */
   readonly tables: readonly PlacedTable[];
 }
 
@@ -57,10 +55,9 @@ const HEADER: Shape<StreamHeader> = objectOf({
   tables: TABLES,
 });
 
-/** Why a header is refused. */
 export type HeaderRefusal = Extract<SnapshotVerdict, { readonly kind: 'damaged' | 'newer' }>;
 
-/** The header for the checkpoint of a tree, and its encoded bytes. */
+/** Builds and encodes the header for the checkpoint of a tree. */
 export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; readonly bytes: Uint8Array } {
   const { checkpoint, levels } = tree;
   assert(checkpoint !== undefined, 'Only a checkpoint is sent');
@@ -79,19 +76,19 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   return { header, bytes: concatBytes([prefix, json]) };
 }
 
-/** The files of a stream, in order. */
+/** Lists the files of a stream in the order in which they are sent. */
 export function filesOf(header: StreamHeader): readonly StreamFile[] {
   return [header.state, ...header.tables.map(({ meta }) => meta)];
 }
 
-/** CRC-32 of a whole stream. */
+/** Computes the CRC-32 of a whole stream from the checksums of its files, without reading them. */
 export function streamChecksum(headerBytes: Uint8Array, files: readonly StreamFile[]): number {
   let sum = crc32(headerBytes);
   for (const file of files) sum = crc32Combine(sum, file.crc32, file.bytes);
   return sum;
 }
 
-/** The length of the JSON, read from the fixed part of the header; 0 if it is out of range. */
+/** Reads the length of the JSON from the fixed part of the header. Returns 0 if the length is out of range. */
 export function headerJsonBytes(prefix: Uint8Array, totalBytes: number): number {
   assert(prefix.length === PREFIX_BYTES, 'The fixed part has arrived');
   const bytes = new DataView(prefix.buffer, prefix.byteOffset, PREFIX_BYTES).getUint32(12, true);
@@ -103,7 +100,7 @@ export function decodeHeader(
   bytes: Uint8Array,
   identity: SnapshotIdentity,
 ): { readonly kind: 'header'; readonly header: StreamHeader } | HeaderRefusal {
-  // The checksum first: the fields of a damaged header may say anything.
+  // The checksum is verified first, because the fields of a damaged header cannot be trusted.
   const prefix = bytes.subarray(0, PREFIX_BYTES);
   if (!equalBytes(prefix.subarray(0, MAGIC.length), MAGIC))
     return damaged('it does not begin with the magic bytes of a checkpoint');
@@ -137,7 +134,7 @@ export function decodeHeader(
   return { kind: 'header', header };
 }
 
-/** The levels of the tables of a header, or why they are invalid. */
+/** Arranges the tables of a header in levels, or returns the reason why they are invalid. */
 export function levelsOf(header: StreamHeader): Levels | string {
   return editLevels(EMPTY_LEVELS, { added: header.tables, removed: [] });
 }

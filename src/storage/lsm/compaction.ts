@@ -11,12 +11,10 @@ import type { CompactionJob, CompactionResult, Run } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
 import { Table } from './table.ts';
 
-/**
- * Runs a compaction in slices. It removes its files when it fails or is ended with `return()`.
- */
+/** Runs a compaction in short steps. The generator removes its files if it fails or is ended with `return()`. */
 export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<undefined, CompactionResult> {
   const { directory, inputs, horizon, isDeepest } = job;
-  /** The table whose read threw an error. */
+  /** The number of the table whose read threw an error. */
   let culprit = at(inputs, 0).number;
   function* watched(table: Table): Run {
     try {
@@ -45,7 +43,7 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
   }
 }
 
-/** {@link runCompaction} without pauses, for a thread of its own. */
+/** Runs {@link runCompaction} to its end without pausing, as a worker thread does. */
 export function compactNow(fs: FileSystem, job: CompactionJob): CompactionResult {
   const slices = runCompaction(fs, job);
   for (;;) {

@@ -22,7 +22,7 @@ import {
 } from './table-format.ts';
 import type { Tree } from './tree.ts';
 
-/** Back-off after a shortage, in calls of {@link Compactions.work}: the first one, and the longest. */
+/** The shortest and the longest back-off after resource exhaustion, counted in calls of {@link Compactions.work}. */
 const BACKOFF_MIN = 64;
 const BACKOFF_MAX = 4096;
 
@@ -32,30 +32,28 @@ const SHORTAGE_NAMES: Readonly<Record<Shortage, string>> = {
   memory: 'memory',
 };
 
-/** The part of the free space that a compaction leaves to others. */
+/** The fraction of the free disk space that a compaction leaves for other writes. */
 const FREE_RATIO_MIN = 1 / 8;
 
 /** An upper bound for the size of a table besides its versions. */
 const TABLE_FRAME_BYTES = 1024;
 
-/** The running compaction. */
 interface Running {
   readonly pick: Pick;
   readonly job: CompactionJob;
-  /** Its slices; undefined if another thread runs it. */
+  /** The steps of the compaction. They are undefined if another thread runs it. */
   readonly slices: Generator<undefined, CompactionResult> | undefined;
-  /** The result from another thread. */
+  /** The result from the other thread, once it has arrived. */
   result: CompactionResult | undefined;
 }
 
 export class Compactions {
-  /** Compactions finished since the start. */
   doneCount: number = 0;
   readonly #tree: Tree;
   readonly #compactor: Compactor | undefined;
   readonly #cursors: (string | undefined)[] = Array.from({ length: LEVELS_MAX }, () => undefined);
   #running: Running | undefined;
-  /** Calls to wait before the next attempt, and how long the next wait will be. */
+  /** `#wait` counts the calls left before the next attempt, and `#backoff` is the length of the next wait. */
   #wait = 0;
   #backoff = BACKOFF_MIN;
   #shortage: Shortage = 'space';
@@ -66,7 +64,7 @@ export class Compactions {
     this.#compactor = compactor;
   }
 
-  /** A human-readable status: the running compaction, or the shortage that delays the next; otherwise undefined. */
+  /** Describes the running compaction, or the exhausted resource that delays the next one. It is undefined when idle. */
   get text(): string | undefined {
     if (this.#running !== undefined) return describe(this.#running.pick);
     return this.#wait > 0 ? `waiting for ${SHORTAGE_NAMES[this.#shortage]}` : undefined;
@@ -99,7 +97,7 @@ export class Compactions {
     if (running?.result?.kind === 'done') this.#discard(running.job);
   }
 
-  /** A shortage may have ended: retries at the next call. */
+  /** Ends the back-off, because the exhausted resource may be available again. */
   retryNow(): void {
     this.#wait = 0;
   }
@@ -144,7 +142,8 @@ export class Compactions {
       this.#running = { pick, job, slices: runCompaction(tree.fs, job), result: undefined };
       return true;
     }
-    // The other thread may outlive this node: a restart must not reuse its numbers.
+    // The other thread may outlive this node. This empty edit makes the reserved file numbers durable, so that a restart does not
+    // reuse them.
     tree.commit({ added: [], removed: [] });
     const running: Running = { pick, job, slices: undefined, result: undefined };
     this.#running = running;
@@ -187,7 +186,7 @@ export class Compactions {
     return true;
   }
 
-  /** Removes the files of a job without a result. */
+  /** Removes the output files of a job whose result is not used. */
   #discard(job: CompactionJob): void {
     for (let number = job.firstNumber; number <= job.lastNumber; number++)
       removeQuietly(this.#tree.fs, tablePath(job.directory, number));
@@ -211,7 +210,7 @@ export class Compactions {
   }
 }
 
-/** An upper bound for the number of new tables: each has at least one version, and all but the last are full. */
+/** Returns an upper bound for the number of new tables. Each table has at least one version, and all but the last are full. */
 function outputsMax({ inputs }: Pick, tableBytesMax: number): number {
   let versions = 0;
   for (const { meta } of inputs) versions += meta.versions;
@@ -219,7 +218,7 @@ function outputsMax({ inputs }: Pick, tableBytesMax: number): number {
   return Math.min(versions, 2 * Math.ceil(bytesOf(inputs) / contentBytes) + 2);
 }
 
-/** "L0 4 + L1 6 → L1". */
+/** Describes a compaction by its levels and their numbers of input tables, such as "L0 4 + L1 6 → L1". */
 function describe({ fromLevel, toLevel, inputs }: Pick): string {
   const count = inputs.filter((table) => table.level === fromLevel).length;
   const upper = `L${fromLevel} ${count}`;

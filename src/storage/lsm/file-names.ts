@@ -1,17 +1,16 @@
 /** The names of the files of a tree, which are all in one directory. */
 import { TEMPORARY_SUFFIX } from '../files.ts';
 
-/** The name of a manifest. */
 export function manifestName(number: number): string {
   return `MANIFEST-${padded(number)}`;
 }
 
-/** The path of a state file, which holds a checkpoint without its versions. For tables see `tablePath`. */
+/** Returns the path of a state file, which holds a checkpoint without its versions. */
 export function statePath(directory: string, number: number): string {
   return `${directory}/${padded(number)}.state`;
 }
 
-/** Tables, state files, manifests and headers of incoming checkpoints. */
+/** Matches tables, state files, manifests, and the headers of incoming checkpoints. */
 const TREE_FILE = /^(?:(?:\d{6}|[1-9]\d{6,})\.(?:sst|state)$|MANIFEST-\d{6,}$|incoming-)/;
 
 /** Whether a file belongs to a tree, finished or not. */

@@ -13,17 +13,16 @@ import { tablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
 import type { Tree } from './tree.ts';
 
-/** The input of a flush. */
 export interface FlushOptions {
   readonly tree: Tree;
-  /** Read-only, newest first. */
+  /** The memtables are read-only, and sorted newest first. */
   readonly memtables: readonly MemoryEngine[];
-  /** Compacted history is not written. */
+  /** History that a compaction to this revision would drop is not written. */
   readonly horizon: number;
   readonly checkpoint: Checkpoint;
 }
 
-/** The steps for {@link CheckpointSteps}. After a failure or an early end it removes its files. */
+/** Writes a checkpoint in steps for {@link CheckpointSteps}. The generator removes its files if it fails or is ended early. */
 export function* flush(options: FlushOptions): Generator<undefined, void> {
   const { tree, memtables, horizon, checkpoint } = options;
   const tableNumber = tree.reserve(2);
@@ -34,7 +33,7 @@ export function* flush(options: FlushOptions): Generator<undefined, void> {
   let isCommitting = false;
   try {
     const runs = memtables.map((memtable) => memtable.changes(EVERYTHING, 0, Number.MAX_SAFE_INTEGER));
-    // Tombstones stay: they hide older versions in the tables.
+    // Tombstones are kept, because they hide older versions in the tables.
     const metas = yield* writeTables(fs, withinHorizon(mergeRuns(runs), horizon, false), {
       directory,
       firstNumber: tableNumber,
@@ -55,7 +54,7 @@ export function* flush(options: FlushOptions): Generator<undefined, void> {
       horizon: Math.max(horizon, tree.state.horizon),
     });
   } finally {
-    // After a failed commit the manifest may name the files: then the tree decides about them.
+    // After a failed commit the manifest may refer to the files, so the tree decides when to remove them.
     if (!isCommitting) {
       removeQuietly(fs, tablePath(directory, tableNumber));
       removeQuietly(fs, statePath(directory, stateNumber));

@@ -33,7 +33,6 @@ import type { StateFile } from './tree-state.ts';
 
 const NOTHING = new Uint8Array(0);
 
-/** The file that is being written. */
 interface Writing {
   readonly file: File;
   readonly bytesMax: number;
@@ -45,7 +44,7 @@ export interface TakenTables {
   readonly tables: readonly PlacedTable[];
   readonly stateFile: StateFile;
   readonly checkpoint: Checkpoint;
-  /** To be removed after the installation. */
+  /** The header file must be removed after the installation. */
   readonly headerPath: string;
 }
 
@@ -53,11 +52,11 @@ export class IncomingTables implements IncomingCheckpoint {
   readonly identity: SnapshotIdentity;
   received: number = 0;
   readonly #tree: Tree;
-  /** The beginning of an incomplete header. */
+  /** The bytes received so far, while the header is incomplete. */
   #headerSoFar: Uint8Array = NOTHING;
   #arrival: Arrival | undefined;
   #refusal: HeaderRefusal | undefined;
-  /** Number of complete and durable files. */
+  /** The number of files that are complete and durable. */
   #wholeFiles = 0;
   #writing: Writing | undefined;
   #steps: Generator<undefined, SnapshotVerdict> | undefined;
@@ -66,7 +65,7 @@ export class IncomingTables implements IncomingCheckpoint {
   #isDone = false;
   #isTaken = false;
 
-  /** @param arrival an earlier attempt, to be continued */
+  /** @param arrival an earlier attempt to resume, if there is one */
   constructor(tree: Tree, identity: SnapshotIdentity, arrival: Arrival | undefined) {
     this.#tree = tree;
     this.identity = identity;
@@ -106,7 +105,9 @@ export class IncomingTables implements IncomingCheckpoint {
     return defined(this.#checkpoint, 'a verified checkpoint').state;
   }
 
-  /** The parts to install. From now on the tree owns the files. May be called again, to retry an installation. */
+  /**
+   * Hands the files over to the tree, and returns what it needs to install them. It may be called again to retry an installation.
+   */
   take(): TakenTables {
     const isReady = this.#isTaken || !this.#isDone;
     assert(isReady && this.#verdict.kind === 'whole', 'Only a whole checkpoint is installed');
@@ -136,7 +137,10 @@ export class IncomingTables implements IncomingCheckpoint {
     if (this.#arrival !== undefined) discardArrival(this.#tree, this.#arrival);
   }
 
-  /** Continues an earlier attempt. It had begun each file only when those before it were durable. */
+  /**
+   * Resumes an earlier attempt. That attempt created each file only after the previous ones were durable, so only the last
+   * existing file must be received again.
+   */
   #resume(arrival: Arrival): void {
     const { fs, directory } = this.#tree;
     const paths = arrivalPaths(directory, arrival);
@@ -147,7 +151,7 @@ export class IncomingTables implements IncomingCheckpoint {
     for (const { bytes } of filesOf(arrival.header).slice(0, this.#wholeFiles)) this.received += bytes;
   }
 
-  /** Adds bytes to an incomplete header. @returns the bytes after the header */
+  /** Adds bytes to an incomplete header, and returns the bytes that follow the header. */
   #writeHeader(bytes: Uint8Array): Uint8Array {
     const { totalBytes } = this.identity;
     const known = concatBytes([this.#headerSoFar, bytes]);
@@ -163,7 +167,7 @@ export class IncomingTables implements IncomingCheckpoint {
     const whole = known.subarray(0, headerBytes);
     const decoded = decodeHeader(whole, this.identity);
     if (decoded.kind !== 'header') {
-      // No more bytes are needed: it counts as complete, and verification will fail.
+      // No more bytes are needed. The transfer counts as complete, and its verification will fail.
       this.#refusal = decoded;
       this.received = totalBytes;
       return NOTHING;
@@ -173,7 +177,10 @@ export class IncomingTables implements IncomingCheckpoint {
     return known.subarray(headerBytes);
   }
 
-  /** Writes bytes to the current file, which is made durable before the next one begins. @returns the bytes after it */
+  /**
+   * Writes bytes to the current file, and returns the bytes that belong to later files. Each file is made durable before the next
+   * one is created.
+   */
   #writeFile(bytes: Uint8Array): Uint8Array {
     const { fs, directory } = this.#tree;
     const writing = (this.#writing ??= this.#beginFile());
@@ -200,7 +207,7 @@ export class IncomingTables implements IncomingCheckpoint {
     return { file: fs.open(path, 'create'), bytesMax, bytes: 0 };
   }
 
-  /** Makes the header durable. Its file name determines those of the other files. */
+  /** Makes the header durable. The name of the header file determines the names of the other files. */
   #keepHeader(header: StreamHeader, bytes: Uint8Array): Arrival {
     const { fs, directory } = this.#tree;
     const { identity } = this;
@@ -235,10 +242,10 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 }
 
-/** Deletes the files of an arrival that will not be continued. */
+/** Deletes the files of an incoming checkpoint that will not be resumed. */
 export function discardArrival(tree: Tree, arrival: Arrival): void {
   const { fs, directory } = tree;
-  // The header last, since the names of the files depend on it.
+  // The header is removed last, since it is needed to find the other files.
   for (const path of arrivalPaths(directory, arrival)) removeQuietly(fs, path);
   removeQuietly(fs, `${directory}/${arrival.name}`);
 }
@@ -248,7 +255,7 @@ function stateFileOf({ identity, header, firstNumber }: Arrival): StateFile {
   return { index, term, number: firstNumber, ...header.state };
 }
 
-/** The tables with their numbers in this tree. */
+/** Lists the tables with the file numbers that they have in this tree. */
 function tablesOf({ header, firstNumber }: Arrival): readonly TableMeta[] {
   return header.tables.map(({ meta }, i) => ({ ...meta, number: firstNumber + 1 + i }));
 }

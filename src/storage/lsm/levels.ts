@@ -1,34 +1,31 @@
 /**
- * The tables of each level: immutable data, so that a reader keeps the levels that it started with. Level 0 has the flushed
- * tables, newest first, which overlap. In every other level each key is in at most one table. A key's newer versions are in the
- * lower-numbered levels.
+ * Describes which tables are in each level. The data is immutable, so that a reader keeps the levels that it started with. Level
+ * 0 has the flushed tables, newest first, and their keys may overlap. In every other level each key is in at most one table. A
+ * key's newer versions are in the lower-numbered levels.
  */
 import { assert, at } from '../../lib/assert.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LEVELS_MAX, type LsmOptions, type TableMeta } from './table-format.ts';
 
-/** A table with its level. */
 export interface PlacedTable {
   readonly level: number;
   readonly meta: TableMeta;
-  /** History before this revision was already compacted in this table, tombstones included; 0 if unknown. */
+  /** History before this revision has already been dropped from this table, including tombstones. It is 0 if unknown. */
   readonly horizon: number;
 }
 
-/** At position k: the tables of level k. Level 0 from the newest to the oldest, all others in key order. */
+/** Element k holds the tables of level k. Level 0 is sorted from newest to oldest, and all other levels are in key order. */
 export type Levels = readonly (readonly PlacedTable[])[];
 
-/** A change of the levels. */
 export interface LevelsEdit {
   readonly added: readonly PlacedTable[];
-  /** Numbers of tables. */
+  /** The file numbers of the removed tables. */
   readonly removed: readonly number[];
 }
 
-/** No tables. */
 export const EMPTY_LEVELS: Levels = Array.from({ length: LEVELS_MAX }, () => []);
 
-/** The levels after `edit`, or why it is invalid. */
+/** Returns the levels after `edit`, or the reason why the edit is invalid. */
 export function editLevels(levels: Levels, edit: LevelsEdit): Levels | string {
   const removed = new Set(edit.removed);
   if (removed.size < edit.removed.length) return 'it removes a table twice';
@@ -55,18 +52,18 @@ export function editLevels(levels: Levels, edit: LevelsEdit): Levels | string {
   return after;
 }
 
-/** All tables, from level 0 down. */
+/** Yields all tables, starting with level 0. */
 export function* allTables(levels: Levels): IterableIterator<PlacedTable> {
   for (const tables of levels) yield* tables;
 }
 
-/** The only table of a sorted level that may contain `key`. */
+/** Finds the only table of a sorted level that may contain `key`. */
 export function tableWith(tables: readonly PlacedTable[], key: string): PlacedTable | undefined {
   const table = tables[firstReaching(tables, key)];
   return table !== undefined && table.meta.first <= key ? table : undefined;
 }
 
-/** The tables of any level that overlap `first <= key <= last`, in their order. */
+/** Returns the tables that overlap `first <= key <= last`, in their original order. It works for any level. */
 export function overlapping(
   tables: readonly PlacedTable[],
   keys: { readonly first: string; readonly last: string },
@@ -74,7 +71,7 @@ export function overlapping(
   return tables.filter(({ meta }) => meta.first <= keys.last && meta.last >= keys.first);
 }
 
-/** The tables of a level that may contain keys of a range. */
+/** Returns the tables of a level that may contain keys of a range. */
 export function withinBounds(
   level: number,
   tables: readonly PlacedTable[],
@@ -84,12 +81,12 @@ export function withinBounds(
     return tables.filter(({ meta }) => meta.last >= start && (end === undefined || meta.first < end));
   const from = firstReaching(tables, start);
   let to = end === undefined ? tables.length : firstReaching(tables, end);
-  // The table that contains the end may begin before it.
+  // The table that contains `end` may also contain keys before it.
   if (end !== undefined && to < tables.length && at(tables, to).meta.first < end) to += 1;
   return tables.slice(from, to);
 }
 
-/** Position of the first table of a sorted level whose last key is at or after `key`; their number when there is none. */
+/** Returns the index of the first table of a sorted level whose last key is at or after `key`, or `tables.length` if none is. */
 function firstReaching(tables: readonly PlacedTable[], key: string): number {
   let low = 0;
   let high = tables.length;
@@ -101,7 +98,7 @@ function firstReaching(tables: readonly PlacedTable[], key: string): number {
   return low;
 }
 
-/** First and last key of `tables`, of which there is at least one. */
+/** Returns the first and the last key of `tables`, which must not be empty. */
 export function keysOf(tables: readonly PlacedTable[]): { readonly first: string; readonly last: string } {
   let { first, last } = at(tables, 0).meta;
   for (const { meta } of tables) {
@@ -117,20 +114,22 @@ export function isAboveOthers(levels: Levels, level: number, tables: readonly Pl
   return levels.slice(level + 1).some((deeper) => overlapping(deeper, keys).length > 0);
 }
 
-/** Total size of `tables`. */
 export function bytesOf(tables: readonly PlacedTable[]): number {
   let bytes = 0;
   for (const { meta } of tables) bytes += meta.bytes;
   return bytes;
 }
 
-/** Size limit of a level; the deepest has none. */
+/** Returns the size limit of a level. The deepest level has no limit. */
 export function levelBytesMax(level: number, options: LsmOptions): number {
   assert(level >= 1 && level < LEVELS_MAX, 'Only the sorted levels have a size');
   return level === LEVELS_MAX - 1 ? Infinity : options.level1Bytes * options.levelFactor ** (level - 1);
 }
 
-/** Tables flushed later have higher revisions. Two may share one revision, but then none of its keys. */
+/**
+ * Sorts the newest table first. Tables flushed later have higher revisions. Two tables may share one revision, but then they hold
+ * different keys of that revision.
+ */
 function byAge(a: PlacedTable, b: PlacedTable): number {
   return b.meta.revisionMax - a.meta.revisionMax || b.meta.revisionMin - a.meta.revisionMin;
 }
@@ -139,7 +138,10 @@ function byKey(a: PlacedTable, b: PlacedTable): number {
   return a.meta.first < b.meta.first ? -1 : a.meta.first > b.meta.first ? 1 : 0;
 }
 
-/** Readers depend on it: they read one table of a sorted level, and the newer tables of level 0 first. */
+/**
+ * Describes the first overlap between tables of a level, if there is one. Readers rely on there being none, because they read
+ * only one table of a sorted level, and stop at the newest table of level 0 that has the key.
+ */
 function firstOverlap(level: number, tables: readonly PlacedTable[]): string | undefined {
   for (let i = 1; i < tables.length; i++) {
     const [a, b] = [at(tables, i - 1).meta, at(tables, i).meta];

@@ -23,7 +23,7 @@ import type { Compactor, Run } from './table-format.ts';
 import type { Tree } from './tree.ts';
 import type { TreeState } from './tree-state.ts';
 
-/** Writes are slowed down from the first multiple of the memtable's size on, and refused from the second on. */
+/** Writes are throttled once the memtable reaches the first of these multiples of its size limit, and rejected at the second. */
 const MEMTABLE_FACTOR_SLOW = 1.5;
 const MEMTABLE_FACTOR_MAX = 2;
 
@@ -31,7 +31,7 @@ export class LsmEngine implements VersionEngine {
   readonly #tree: Tree;
   readonly #compactions: Compactions;
   #memtable = new MemoryEngine();
-  /** Memtables that are being flushed, or wait for the next flush after a failed one. Read-only, newest first. */
+  /** These read-only memtables are being flushed, or wait for the next flush after a failed one. The newest comes first. */
   #frozen: readonly MemoryEngine[] = [];
   #flush: CheckpointSteps | undefined;
   #flushesDone = 0;
@@ -40,10 +40,10 @@ export class LsmEngine implements VersionEngine {
   #lastSub = -1;
   readonly #open = new Set<OpenIterator<Version>>();
   #isClosed = false;
-  /** The tree is about to be replaced. */
+  /** Whether the tree is about to be replaced. */
   #isSuspended = false;
 
-  /** @param tree used by this engine alone, but closed by the caller */
+  /** @param tree is used only by this engine, but the caller closes it */
   constructor(tree: Tree, compactor: Compactor | undefined) {
     this.#tree = tree;
     this.#compactions = new Compactions(tree, compactor);
@@ -113,7 +113,7 @@ export class LsmEngine implements VersionEngine {
     this.#lastSub = sub;
     if (this.#flush === undefined) return;
     const { memtableBytesMax } = this.#tree.options;
-    // Committed entries must be applied, and memory is bounded: so the previous memtable is flushed now.
+    // Committed entries must be applied, but memory is bounded. So this put blocks until the previous memtable is flushed.
     if (this.#memtable.approximateBytes >= MEMTABLE_FACTOR_MAX * memtableBytesMax) this.#flush.finish();
   }
 
@@ -132,7 +132,10 @@ export class LsmEngine implements VersionEngine {
     return spooledHistory(this.#tree, run, { horizon, upTo: this.#lastRevision });
   }
 
-  /** Takes effect with the next durable checkpoint: until then a restart may apply entries that read the old history. */
+  /**
+   * The compaction takes effect with the next durable checkpoint. Until then, a restart may replay entries that read the old
+   * history.
+   */
   compact(revision: number): void {
     this.#horizon = Math.max(this.#horizon, revision);
   }
@@ -143,7 +146,7 @@ export class LsmEngine implements VersionEngine {
   }
 
   /**
-   * Begins a checkpoint: flushes all memtables. One at a time.
+   * Begins a checkpoint by flushing all memtables. Only one flush may run at a time.
    *
    * @param onDurable called once the checkpoint is durable
    */
@@ -158,7 +161,7 @@ export class LsmEngine implements VersionEngine {
 
   *#flushFrozen(checkpoint: Checkpoint, onDurable: () => void): Generator<undefined, void> {
     try {
-      // After a failure they stay readable, and are part of the next flush.
+      // After a failure the frozen memtables stay readable, and become part of the next flush.
       const memtables = this.#frozen;
       yield* flush({ tree: this.#tree, memtables, horizon: this.#horizon, checkpoint });
     } finally {
@@ -177,7 +180,7 @@ export class LsmEngine implements VersionEngine {
     this.#compactions.stop();
   }
 
-  /** The tree was replaced: drops the memtables and ends all iterators. */
+  /** Drops the memtables and ends all iterators, after the tree has been replaced. */
   restart(): void {
     this.#isSuspended = false;
     this.#endRuns();
@@ -188,7 +191,7 @@ export class LsmEngine implements VersionEngine {
     this.#lastSub = -1;
   }
 
-  /** Ends all iterators, and stops flush and compaction. */
+  /** Ends all iterators, and aborts any flush or compaction. */
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -203,9 +206,9 @@ export class LsmEngine implements VersionEngine {
     return this.#tree.table(meta).get(key, revision);
   }
 
-  /** Runs over all memtables and tables that may have wanted versions, the newest first. */
+  /** Opens a run for each memtable and table that may have wanted versions, newest first. */
   #runs(range: KeyRange, isWanted: (table: PlacedTable) => boolean): Run[] {
-    // Later versions in a memtable that is empty now are too new to be visible.
+    // An empty memtable is skipped, because any version that it gets later is too new for this reader.
     const memtables = [this.#memtable, ...this.#frozen].filter(({ versions }) => versions > 0);
     const runs = memtables.map((memtable): Run => memtable.changes(range, 0, Number.MAX_SAFE_INTEGER));
     const runOf = (table: PlacedTable): Run => this.#tree.table(table.meta).forward(range);
@@ -240,8 +243,8 @@ export class LsmEngine implements VersionEngine {
 }
 
 /**
- * Back-pressure for `value` between `none` and `all`: 0 to 100, and 100 only at `all`. It grows with the square, so slowly at
- * first and steeply at the end.
+ * Maps `value` to a back-pressure from 0 at `none` to 100 at `all`, and returns 100 only from `all` on. The curve is quadratic,
+ * so it rises slowly at first and steeply at the end.
  */
 function percentBetween(value: number, none: number, all: number): number {
   const part = Math.min(1, Math.max(0, (value - none) / (all - none)));

@@ -22,12 +22,11 @@ import { type Compactor, LSM_OPTIONS, type LsmOptions } from './table-format.ts'
 import { TablesSource } from './tables-source.ts';
 import { Tree } from './tree.ts';
 
-/** Location and settings of a store. */
 export interface LsmStoreOptions {
   readonly fs: FileSystem;
-  /** Created if it does not exist. It must not contain other files. */
+  /** The directory is created if it does not exist. It must not contain other files. */
   readonly directory: string;
-  /** Default {@link LSM_OPTIONS}. */
+  /** Defaults to {@link LSM_OPTIONS}. */
   readonly options?: LsmOptions;
   /** Runs compactions on another thread; without one `work()` runs them in slices. */
   readonly compactor?: Compactor;
@@ -108,7 +107,8 @@ export class LsmStore implements CheckpointStore {
     const { tables, stateFile, checkpoint, headerPath } = incoming.take();
     const levels = editLevels(EMPTY_LEVELS, { added: tables, removed: [] });
     if (typeof levels === 'string') assert(false, `A verified checkpoint has sound tables: ${levels}`);
-    // If this edit fails, the next one that succeeds deletes its files: a flush or a compaction would delete the received ones.
+    // The engine is suspended because, if this edit fails, the next successful edit deletes the failed edit's files. A flush or a
+    // compaction would thus delete the received files before the installation is retried.
     this.engine.suspend();
     this.#tree.replace({ levels, checkpoint: stateFile, horizon: 0 });
     this.engine.restart();

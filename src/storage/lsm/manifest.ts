@@ -38,25 +38,24 @@ export const MANIFEST_EDIT_BYTES_MAX: number = 256 * 1024;
 /** The file that names the current manifest. */
 export const CURRENT = 'CURRENT';
 
-/** Location and settings of a manifest. */
 export interface ManifestOptions {
   readonly fs: FileSystem;
   readonly directory: string;
-  /** Default {@link MANIFEST_EDIT_BYTES_MAX}. */
+  /** Defaults to {@link MANIFEST_EDIT_BYTES_MAX}. */
   readonly editBytesMax?: number;
-  /** Called with an existing manifest before it is changed. It throws to reject the manifest. */
+  /** This function is called with an existing manifest before that is changed. It throws to reject the manifest. */
   readonly verify?: (found: Found) => void;
 }
 
-/** A manifest on disk. */
+/** The result of reading a manifest from disk. */
 export interface Found {
   readonly number: number;
   readonly state: TreeState;
-  /** Size of the valid records. */
+  /** The offset at which the valid records end. */
   readonly end: number;
   /** The file is known to be durable up to this offset. */
   readonly durable: number;
-  /** Size of the first record. */
+  /** The size of the first record, which holds the whole state. */
   readonly baseBytes: number;
   /** Whether invalid bytes follow the valid records. Damage to both the last edit and its mark looks the same. */
   readonly isTorn: boolean;
@@ -75,12 +74,12 @@ export class Manifest {
   #number = 0;
   #file: File | undefined;
   #end = 0;
-  /** Everything below is durable. */
+  /** The file is durable up to this offset. */
   #durable = 0;
   #baseBytes = 0;
-  /** A write failed: it is unknown which manifest on disk is current, or where it ends. */
+  /** Whether a write has failed, so that it is unknown which manifest on disk is current, or where it ends. */
   #isDoubtful = false;
-  /** Older manifests, to be removed once a newer one is current. */
+  /** The numbers of older manifests, which are removed once a newer one is current. */
   #superseded: number[] = [];
 
   /**
@@ -112,14 +111,13 @@ export class Manifest {
     return this.#state;
   }
 
-  /** The name of the current file. */
   get name(): string {
     return manifestName(this.#number);
   }
 
   /**
-   * Appends an edit. Durable on return. After a StorageError it is unknown whether the edit is durable, so the files of both
-   * states must stay until another edit succeeds.
+   * Appends an edit, which is durable on return. After a StorageError it is unknown whether the edit is durable, so the files of
+   * both states must be kept until another edit succeeds.
    */
   append(edit: TreeEdit): void {
     const after = editState(this.#state, edit);
@@ -135,20 +133,20 @@ export class Manifest {
     const end = this.#end + this.#write(file, { type: EDIT, offset: this.#end, synced: this.#durable }, edit);
     file.sync();
     this.#durable = end;
-    // The mark becomes durable with the next edit, which therefore does not claim it as durable.
+    // The mark only becomes durable together with the next edit, so that edit must not claim that the mark is durable.
     this.#end = end + this.#write(file, { type: MARK, offset: end, synced: end });
     this.#state = after;
     this.#isDoubtful = false;
   }
 
-  /** Begins a new manifest with `state` alone. Durable on return; errors as in {@link append}. */
+  /** Starts a new manifest that holds only `state`. It is durable on return, and fails like {@link append}. */
   replace(state: TreeState): void {
     this.#isDoubtful = true;
     this.#file?.close();
     this.#file = undefined;
     if (this.#number > 0) this.#superseded.push(this.#number);
     const number = this.#number + 1;
-    this.#number = number; // a later attempt takes another name: this one may be current already
+    this.#number = number; // A retry needs a new name, because this manifest may be current already.
     if (this.#fs.exists(this.#path(number))) this.#fs.remove(this.#path(number));
     const file = this.#fs.open(this.#path(number), 'create');
     this.#file = file;
@@ -172,7 +170,7 @@ export class Manifest {
     this.#file = undefined;
   }
 
-  /** {@link replace} in the constructor: after an error the caller has no object to close. */
+  /** Calls {@link replace} for the constructor. It closes the file after an error, because the caller has no object to close. */
   #begin(state: TreeState): void {
     try {
       this.replace(state);
@@ -232,7 +230,7 @@ export function findManifest({ fs, directory }: ManifestOptions): Found | undefi
   return { number: current.number, state, end, durable, baseBytes: current.durable, isTorn, isClean };
 }
 
-/** The content of `CURRENT`; undefined in a new directory. */
+/** Reads `CURRENT`, or returns undefined in a new directory. */
 function readCurrent(
   fs: FileSystem,
   directory: string,

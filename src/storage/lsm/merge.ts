@@ -13,7 +13,8 @@ export function mergeRuns(runs: readonly Run[]): Run {
 }
 
 function* merged(runs: readonly Run[]): Run {
-  // Sorted by their heads. A source rarely moves far, since neighbours in a run are often neighbours in the result.
+  // The sources are sorted by their current versions. A source rarely moves far, since versions that are adjacent in a run are
+  // often adjacent in the result.
   const sources: Source[] = [];
   let last: Version | undefined;
   try {
@@ -34,24 +35,23 @@ function* merged(runs: readonly Run[]): Run {
   }
 }
 
-/** The versions of tables that do not overlap, opened one after the other. */
+/** Concatenates the versions of tables that do not overlap. Each table is opened when it is reached. */
 export function* levelRun(tables: readonly PlacedTable[], open: (table: PlacedTable) => Run): Run {
   for (const table of tables) yield* open(table);
 }
 
-/** The versions with `after < revision <= upTo`. */
 export function* changedBetween(run: Run, after: number, upTo: number): Run {
   for (const version of run) if (version.revision > after && version.revision <= upTo) yield version;
 }
 
-/** The newest version at or below `revision` of each key that exists there. */
+/** Yields the newest version at or below `revision` of each key that exists at that revision. */
 export function visibleAt(run: Run, revision: number, onSkip?: (version: Version) => void): Run {
   return newestOfKeys(run, revision, { areLaterKept: false, areTombstonesKept: false }, onSkip);
 }
 
 /**
- * The versions that a compaction keeps: all above `horizon`, and of each key the newest at or below it. `isDeepest` means that
- * the tree has no older versions: then a tombstone at or below `horizon` is dropped too.
+ * Yields the versions that a compaction keeps, which are all versions above `horizon` and each key's newest version at or below
+ * it. If `isDeepest` is true, the tree has no older versions, so a tombstone at or below `horizon` is dropped too.
  */
 export function withinHorizon(run: Run, horizon: number, isDeepest: boolean): Run {
   return newestOfKeys(run, horizon, { areLaterKept: true, areTombstonesKept: !isDeepest });
@@ -60,7 +60,7 @@ export function withinHorizon(run: Run, horizon: number, isDeepest: boolean): Ru
 /** A run and its current version. */
 interface Source {
   readonly run: Run;
-  /** Its position among the runs: of equal versions the lowest wins. */
+  /** The index of the run. Of two equal versions, the one with the lower rank is kept. */
   readonly rank: number;
   head: Version;
 }
@@ -93,20 +93,20 @@ function compareSources(a: Source, b: Source): number {
   return compareVersions(a.head, b.head) || a.rank - b.rank;
 }
 
-/** The newest version at or below `revision` of each key, and others by `keep`. */
+/** Yields each key's newest version at or below `revision`, as modified by `keep`. */
 function* newestOfKeys(
   run: Run,
   revision: number,
   keep: {
-    /** All versions above the revision. */
+    /** Whether versions above the revision are yielded too. */
     readonly areLaterKept: boolean;
-    /** A newest version that is a tombstone. */
+    /** Whether a key's newest version is yielded even if it is a tombstone. */
     readonly areTombstonesKept: boolean;
   },
   onSkip?: (version: Version) => void,
 ): Run {
   const { areLaterKept, areTombstonesKept } = keep;
-  /** The last key whose newest version was found: its further versions are older. */
+  /** The last key whose newest version was found. Its remaining versions are older, and are skipped. */
   let key: string | undefined;
   for (const version of run) {
     if (version.revision > revision) {

@@ -16,32 +16,30 @@ import { LEVELS_MAX, type LsmOptions } from './table-format.ts';
 /** A table is rewritten for its history only if it would probably lose this fraction of its versions. */
 const OBSOLETE_RATIO_MIN = 1 / 4;
 
-/** A merge of sorted levels reads at most about so many full tables, since level 0 may have to wait for it. */
+/** A merge of sorted levels reads at most about this many full tables, since level 0 may have to wait for it. */
 const MERGED_TABLES_MAX = 16;
 
 /** With this fraction of its maximum number of tables, level 0 has priority. */
 const URGENT_RATIO = 3 / 4;
 
-/** The input of {@link pickCompaction}. */
 export interface PickInput {
   readonly levels: Levels;
   readonly options: LsmOptions;
   /** History before this revision may be dropped. */
   readonly horizon: number;
-  /** At position k: the last key compacted from level k, so that all parts of a level take turns. */
+  /** Element k is the last key compacted from level k. It lets compactions go through a level round-robin. */
   readonly cursors: readonly (string | undefined)[];
 }
 
-/** A chosen compaction. */
 export interface Pick {
   readonly reason: 'level 0' | 'size' | 'history';
   readonly fromLevel: number;
   readonly toLevel: number;
-  /** Newest first where they overlap. */
+  /** Where inputs overlap, the newest comes first. */
   readonly inputs: readonly PlacedTable[];
-  /** No deeper level has any of these keys. */
+  /** Whether no deeper level has any of these keys. */
   readonly isDeepest: boolean;
-  /** There is nothing to merge: the table moves down unchanged. */
+  /** Whether there is nothing to merge, so that the table moves down unchanged. */
   readonly isMove: boolean;
 }
 
@@ -51,8 +49,8 @@ export function urgentTables(level0TablesMax: number): number {
 }
 
 /**
- * The most urgent compaction; undefined when none is due. The level that exceeds its limit most is first, except that level 0 has
- * priority when writes would soon have to wait for it. History is compacted when no level is over its limit.
+ * Returns the most urgent compaction, or undefined if none is due. The level that exceeds its limit most comes first, except that
+ * level 0 has priority when writes would soon have to wait for it. History is compacted when no level is over its limit.
  */
 export function pickCompaction(input: PickInput): Pick | undefined {
   const { levels, options } = input;
@@ -89,8 +87,8 @@ function downwards(
 }
 
 /**
- * The next table in turn, with as many of its successors as the level has too many: fewer, larger merges wait less often for
- * the node's turns, and neighbours share tables that they overlap.
+ * Picks the table after the level's cursor, and enough of the following tables to bring the level within its limit. Fewer, larger
+ * merges wait less often for the node's event loop, and adjacent tables often overlap the same table of the next level.
  */
 function nextInTurn({ levels, options, cursors }: PickInput, level: number): readonly PlacedTable[] {
   const tables = at(levels, level);
@@ -114,8 +112,8 @@ function nextInTurn({ levels, options, cursors }: PickInput, level: number): rea
 }
 
 /**
- * The table with most history to drop. While deeper levels have its keys, it moves down with its tombstones; at the deepest
- * place it is rewritten without the history.
+ * Picks the table with the largest fraction of history to drop. While deeper levels have its keys, the table moves down with its
+ * tombstones. Once no deeper level has them, it is rewritten without the history.
  */
 function pickHistory({ levels, horizon }: PickInput): Pick | undefined {
   let best: PlacedTable | undefined;
@@ -130,7 +128,7 @@ function pickHistory({ levels, horizon }: PickInput): Pick | undefined {
   }
   if (best === undefined) return undefined;
   const { level } = best;
-  // Tables of level 0 overlap, and only all of them together can go down.
+  // The tables of level 0 overlap, so they can only move down together.
   if (level === 0) return downwards(levels, 0, at(levels, 0), 'history');
   if (isAboveOthers(levels, level, [best])) return downwards(levels, level, [best], 'history');
   return {
@@ -144,8 +142,8 @@ function pickHistory({ levels, horizon }: PickInput): Pick | undefined {
 }
 
 /**
- * Estimated number of versions that a rewrite would drop; 0 when it is not worthwhile. Candidates are between the horizon at
- * which the table was written and the present one; revisions are assumed to be spread evenly.
+ * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The candidates lie between the
+ * horizon at which the table was written and the current horizon. Revisions are assumed to be spread evenly.
  */
 function droppable({ meta, horizon: written }: PlacedTable, horizon: number): number {
   const from = Math.max(written, meta.revisionMin - 1);

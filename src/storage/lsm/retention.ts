@@ -6,30 +6,29 @@ import { assert } from '../../lib/assert.ts';
 
 /** A file that the tree no longer uses. */
 export interface Unused {
-  /** The epoch in which it became part of the tree: earlier readers do not use it. */
+  /** The epoch in which the file became part of the tree. Readers from earlier epochs do not use it. */
   readonly since: number;
   readonly remove: () => void;
 }
 
 interface Retired extends Unused {
-  /** The epoch in which it was removed: readers from then on do not use it. */
+  /** The epoch in which the file left the tree. Readers from this epoch on do not use it. */
   readonly until: number;
 }
 
 export class Retention {
-  /** The current epoch. */
   epoch: number = 0;
-  /** Number of readers by epoch. */
+  /** The number of readers in each epoch. */
   readonly #held = new Map<number, number>();
   #retired: Retired[] = [];
 
-  /** A reader begins. @returns the argument for {@link release} */
+  /** Registers a reader, and returns the epoch that it must pass to {@link release}. */
   hold(): number {
     this.#held.set(this.epoch, (this.#held.get(this.epoch) ?? 0) + 1);
     return this.epoch;
   }
 
-  /** A reader ends. The next {@link sweep} deletes its files. */
+  /** Unregisters a reader. The next {@link sweep} deletes the files that only this reader kept. */
   release(epoch: number): void {
     const count = this.#held.get(epoch);
     assert(count !== undefined, 'An epoch is released once for each hold');
@@ -37,7 +36,7 @@ export class Retention {
     else this.#held.set(epoch, count - 1);
   }
 
-  /** Begins a new epoch, without these files. */
+  /** Begins a new epoch, in which these files are no longer part of the tree. */
   retire(files: readonly Unused[]): void {
     this.epoch += 1;
     for (const file of files) this.#retired.push({ ...file, until: this.epoch });

@@ -14,17 +14,17 @@ import { writeTables } from './table-writer.ts';
 import { Table } from './table.ts';
 import type { Tree } from './tree.ts';
 
-/** Size of a run in memtables. The last one stays in memory, so that a small store needs no files. */
+/** The size of a run, as a fraction of the memtable size. The last run stays in memory, so that a small store needs no files. */
 const RUN_MEMTABLES = 1 / 4;
-/** What a version takes in memory besides its key and value, roughly. */
+/** The approximate memory that a version takes besides its key and value. */
 const VERSION_BYTES = 256;
-/** Versions looked at in a slice: about a millisecond. */
+/** Examining this many versions takes about a millisecond. */
 const LOOKS_A_SLICE = 1024;
-/** Runs are read from end to end: long blocks keep their index small. */
+/** Runs are read sequentially, so their blocks can be large, which keeps the index small. */
 const BLOCK_BYTES = 64 * 1024;
-/** The part of the free space that a history leaves to others. */
+/** The fraction of the free disk space that a history leaves for other writes. */
 const FREE_RATIO_MIN = 1 / 8;
-/** Characters of a place: the revision, eight bytes, and the place among the changes of that revision, four. */
+/** The length of the key prefix, which consists of the revision (eight bytes) and `sub` (four bytes). */
 const PLACE_LENGTH = 12;
 
 /**
@@ -96,7 +96,9 @@ function* placed(versions: Iterable<Version>): Run {
   for (const version of versions) yield { ...version, key: placeOf(version) + version.key };
 }
 
-/** The inverse of {@link placed}. Damage here is not damage of the store: it ends the reader, and not the node. */
+/**
+ * Reverses {@link placed}. Damage to these temporary tables does not affect the store, so it fails the reader but not the node.
+ */
 function* unplaced(run: Run): Run {
   try {
     for (const version of run) yield { ...version, key: version.key.slice(PLACE_LENGTH) };

@@ -11,10 +11,10 @@ import { statePath } from './file-names.ts';
 import type { StateFile } from './tree-state.ts';
 
 /**
- * Writes a state file, about 64 KiB a step. It is an orphan until a manifest names it.
+ * Writes a state file, about 64 KiB per step. The file is an orphan until a manifest names it.
  *
- * @param number must be free
- * @returns its description for the manifest. The file is synced; the caller must still sync the directory
+ * @param number a file number that is not in use
+ * @returns the file's description for the manifest. The file is synced, but the caller must still sync the directory.
  */
 export function* writeStateFile(
   fs: FileSystem,

@@ -8,26 +8,24 @@ import type { BlockCache } from './block-cache.ts';
 import { type TableMeta, tablePath } from './table-format.ts';
 import { Table } from './table.ts';
 
-/** Location and shared parts of the tables. */
 export interface TableCacheOptions {
   readonly fs: FileSystem;
   readonly directory: string;
   readonly blocks: BlockCache;
-  /** Limit for open files, at least 1. */
+  /** The limit for open files. It must be at least 1. */
   readonly openTablesMax: number;
   /** Opens some existing file, only to reserve a file descriptor. */
   readonly openReserve: () => File;
 }
 
-/** Each tree has one cache, and closes it. */
 export class TableCache {
   readonly #options: TableCacheOptions;
   readonly #tables = new Map<number, Table>();
-  /** Tables with open files. The first is closed first, unless it was used meanwhile. */
+  /** The tables whose files are open, in eviction order. A table that was used recently gets a second chance. */
   readonly #open = new Set<Table>();
   /**
-   * Reserves a file descriptor: closed when none is free and no table is open, because applying an entry must not fail for want
-   * of one.
+   * This file only reserves a descriptor. It is closed when no descriptor is free and no table is open, because applying an entry
+   * must not fail for lack of a descriptor.
    */
   #reserve: File | undefined;
 
@@ -58,12 +56,11 @@ export class TableCache {
     return this.#tables.has(number);
   }
 
-  /** A table that was added. */
   get(number: number): Table {
     return defined(this.#tables.get(number), 'table that is read');
   }
 
-  /** Closes a table without readers and removes its file. Throws {@link StorageError} when that fails. */
+  /** Closes a table that has no readers, and removes its file. Throws {@link StorageError} if that fails. */
   remove(number: number): void {
     const table = this.get(number);
     this.#tables.delete(number);
@@ -92,7 +89,7 @@ export class TableCache {
     }
   }
 
-  /** Frees a descriptor: closes the file of another table, or the reserve. */
+  /** Frees a descriptor by closing the file of another table, or else the reserved file. */
   #spare(wanted: Table): boolean {
     for (const table of this.#open) {
       if (table === wanted) continue;
@@ -107,7 +104,7 @@ export class TableCache {
 
   /** Closes files until one more may be opened. */
   #makeRoom(): void {
-    // Each is skipped at most once, so the second round finds one.
+    // A recently used table is moved to the end at most once, so the second pass always finds a table to close.
     for (const table of this.#open) {
       if (this.#open.size < this.#options.openTablesMax) return;
       this.#open.delete(table);

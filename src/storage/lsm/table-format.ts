@@ -14,20 +14,20 @@ import {
 import type { Shortage } from '../../lib/errors.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';
 
-/** The description of a table in the manifest: enough to choose tables without opening them. */
+/** The description of a table in the manifest. It has enough information to choose tables without opening them. */
 export interface TableMeta {
-  /** Names the file: `000123.sst`. A tree never reuses a number. */
+  /** The number in the file name, as in `000123.sst`. A tree never reuses a number. */
   readonly number: number;
   readonly bytes: number;
-  /** CRC-32 of the whole file, which a receiving peer verifies. */
+  /** The CRC-32 of the whole file, which a receiving peer verifies. */
   readonly crc32: number;
-  /** First and last key. */
+  /** The first and the last key. */
   readonly first: string;
   readonly last: string;
   readonly revisionMin: number;
   readonly revisionMax: number;
   readonly versions: number;
-  /** Versions that a compaction may drop one day: tombstones, and those with a newer version in this table. */
+  /** The number of versions that a compaction may eventually drop: tombstones, and versions with a newer one in this table. */
   readonly obsolete: number;
 }
 
@@ -42,7 +42,6 @@ const key: Layout<string> = custom(latin1, {
   },
   read: (reader) => reader.characters(reader.natural(0, Number.MAX_SAFE_INTEGER)),
 });
-/** The content of a properties block. */
 export const PROPERTIES: Codec<Properties> = codecOf(
   'properties',
   objectOf({
@@ -69,7 +68,7 @@ export class TableTally {
     return this.#last;
   }
 
-  /** Adds the next version. @returns false for one that is out of order */
+  /** Adds the next version. Returns false if the version is out of order. */
   add(version: Version): boolean {
     const last = this.#last;
     if (last !== undefined && compareVersions(last, version) >= 0) return false;
@@ -94,15 +93,13 @@ export class TableTally {
   }
 }
 
-/** The path of a table. */
 export function tablePath(directory: string, number: number): string {
   return `${directory}/${String(number).padStart(6, '0')}.sst`;
 }
 
-/** A sorted run of versions: in key order, and of each key the newest first. */
+/** A sorted run of versions. It is in key order, and the newest version of each key comes first. */
 export type Run = IterableIterator<Version>;
 
-/** The sizes of a tree. */
 export interface LsmOptions {
   /** A memtable is flushed when its estimated memory use reaches this size. */
   readonly memtableBytesMax: number;
@@ -110,16 +107,16 @@ export interface LsmOptions {
   readonly blockBytes: number;
   readonly bloomBitsPerKey: number;
   readonly cacheBytesMax: number;
-  /** With `level0Tables` tables in level 0 a compaction is due; with `level0TablesMax` writes are refused. */
+  /** With `level0Tables` tables in level 0 a compaction is due. With `level0TablesMax` tables, writes are rejected. */
   readonly level0Tables: number;
   readonly level0TablesMax: number;
-  /** Size of level 1; each deeper level may have `levelFactor` times as much. */
+  /** The size limit of level 1. Each deeper level may hold `levelFactor` times as much as the level above it. */
   readonly level1Bytes: number;
   readonly levelFactor: number;
   readonly openTablesMax: number;
 }
 
-/** Sizes that suit a server with some hundred megabytes to spare. */
+/** These defaults suit a server with a few hundred megabytes of memory to spare. */
 export const LSM_OPTIONS: LsmOptions = {
   memtableBytesMax: 32 * 2 ** 20,
   tableBytesMax: 8 * 2 ** 20,
@@ -136,18 +133,17 @@ export const LSM_OPTIONS: LsmOptions = {
 /** The highest number of levels, level 0 included. */
 export const LEVELS_MAX = 7;
 
-/** A merge of tables into a deeper level: plain data, so that another thread can do it. */
+/** Describes a merge of tables into a deeper level. It is plain data, so that it can be sent to another thread. */
 export interface CompactionJob {
-  /** The directory of the tables. */
   readonly directory: string;
-  /** Newest first where they overlap. */
+  /** Where inputs overlap, the newest comes first. */
   readonly inputs: readonly TableMeta[];
-  /** The range of file numbers reserved for the output: more than the job can need. */
+  /** The range of file numbers reserved for the output. It is larger than the job can need. */
   readonly firstNumber: number;
   readonly lastNumber: number;
   /** History before this revision may be dropped (see `VersionEngine.compact`). */
   readonly horizon: number;
-  /** No deeper level has any of these keys, so that tombstones at or below the horizon may be dropped. */
+  /** Whether no deeper level has any of these keys, so that tombstones at or below the horizon may be dropped. */
   readonly isDeepest: boolean;
   /** The job fails as on a full disk when free space drops below this, to leave room for other writes. */
   readonly freeBytesMin: number;
@@ -157,9 +153,9 @@ export interface CompactionJob {
 /** The result of a job. Its files are durable, but orphans until a manifest names them. */
 export type CompactionResult =
   | { readonly kind: 'done'; readonly outputs: readonly TableMeta[] }
-  /** A table is damaged: `message` names file and offset. */
+  /** An input table is damaged. `message` names the file and the offset. */
   | { readonly kind: 'damaged' | 'corrupt'; readonly table: number; readonly message: string }
-  /** The disk failed. After a `shortage` the job may be retried. */
+  /** The disk failed. If `shortage` is set, a resource was exhausted and the job may be retried. */
   | { readonly kind: 'failed'; readonly shortage: Shortage | undefined; readonly message: string };
 
 /** Runs compactions on another thread, one at a time. It calls `done` once, later, on the calling thread. */

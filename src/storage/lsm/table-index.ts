@@ -4,20 +4,19 @@
  */
 import type { Block, BlockHandle } from './block.ts';
 
-/** Bytes of a key in one number: as many as a double can hold. */
+/** The number of key bytes that are packed into one number. A double cannot hold more exactly. */
 const DIGEST_BYTES = 6;
 
-/** Created from an index block when a table is opened. */
 export class TableIndex {
   readonly handles: readonly BlockHandle[];
   readonly #block: Block;
   readonly #first: string;
   readonly #last: string;
-  /** Length of the common prefix of all keys in the table. */
+  /** The length of the prefix that all keys in the table share. */
   readonly common: number;
   readonly #digests: Float64Array;
 
-  /** @param range first and last key of the table. Throws {@link CorruptionError} for handles or keys that cannot be read. */
+  /** `range` has the first and the last key of the table. Throws {@link CorruptionError} if a handle or key cannot be read. */
   constructor(block: Block, range: { readonly first: string; readonly last: string }) {
     this.#block = block;
     this.#first = range.first;
@@ -28,11 +27,13 @@ export class TableIndex {
     for (let i = 0; i < this.handles.length; i++) this.#digests[i] = digest(block.firstKey(i), this.common);
   }
 
-  /** The first block whose last key and revision are not before (key, revision); `handles.length` when there is none. */
+  /**
+   * Finds the first block whose last key and revision are not before (key, revision). Returns `handles.length` if there is none.
+   */
   find(key: string, revision: number): number {
     if (key < this.#first) return 0;
     if (key > this.#last) return this.handles.length;
-    // Between the first and the last key, `key` has their common prefix too.
+    // `key` lies between the first and the last key, so it has their common prefix too.
     const digests = this.#digests;
     const sought = digest(key, this.common);
     let low = 0;
@@ -49,7 +50,7 @@ export class TableIndex {
   }
 }
 
-/** Some bytes of `key`, after the first `skip`, as a number that sorts like the key. */
+/** Packs the bytes of `key` that follow the first `skip` into a number that sorts like the key. */
 function digest(key: string, skip: number): number {
   let value = 0;
   for (let i = skip; i < skip + DIGEST_BYTES; i++)

@@ -8,7 +8,6 @@ import { type BlockHandle, blockChecksum, damaged, inconsistent } from './block.
 import type { Properties } from './table-format.ts';
 import { FOOTER_BYTES, TABLE_FORMAT, TABLE_MAGIC } from './table-writer.ts';
 
-/** The offsets of the parts of a table. */
 export interface Footer {
   readonly filterAt: number;
   readonly indexAt: number;

@@ -39,7 +39,6 @@ import { BLOCK_KINDS, type BlockKind, TRAILER_BYTES, blockChecksum } from './blo
 import { BloomBuilder } from './bloom.ts';
 import { PROPERTIES, type Run, type TableMeta, TableTally, tablePath } from './table-format.ts';
 
-/** The version of the format that is written. */
 export const TABLE_FORMAT = 1;
 
 export const FOOTER_BYTES = 48;
@@ -47,16 +46,16 @@ export const FOOTER_BYTES = 48;
 /** The last eight bytes of every table. */
 export const TABLE_MAGIC: Uint8Array = fromLatin1('OXIDESST');
 
-/** More than an entry usually needs besides its key and value, with a restart point. */
+/** A generous estimate of the bytes that an entry and its restart point need besides the key and value. */
 const ENTRY_OVERHEAD = 40;
 
-/** Bytes buffered for a write call. */
+/** Up to this many bytes are buffered for one write call. */
 const CHUNK_BYTES = 256 * 1024;
 
-/** Bytes written between two syncs, so that the last one is short. */
+/** A table is synced at this interval, so that its final sync is short. */
 const SYNC_EVERY_BYTES = 2 * 1024 * 1024;
 
-/** Limits for a slice, in versions and bytes: about a millisecond. */
+/** These limits keep one step to about a millisecond. */
 const VERSIONS_A_SLICE = 512;
 const BYTES_A_SLICE = 256 * 1024;
 
@@ -74,7 +73,7 @@ export function* writeTables(
     readonly firstNumber: number;
     readonly lastNumber: number;
     readonly tableBytesMax: number;
-    /** Fails as on a full disk when free space drops below this, to leave room for other writes. */
+    /** The write fails as on a full disk when free space drops below this, to leave space for other writes. */
     readonly freeBytesMin?: number;
   },
 ): Generator<undefined, readonly TableMeta[]> {
@@ -88,7 +87,7 @@ export function* writeTables(
   let isDone = false;
   try {
     for (const version of run) {
-      // All versions of a key are in the same table, as sorted levels need it.
+      // Sorted levels require all versions of a key to be in the same table.
       if (writer !== undefined && writer.bytes >= tableBytesMax && version.key !== lastKey) {
         metas.push(writer.finish());
         writer = undefined;
@@ -125,11 +124,10 @@ export function* writeTables(
   }
 }
 
-/** Location and settings of a table. */
 export interface TableWriterOptions {
   readonly fs: FileSystem;
   readonly directory: string;
-  /** Names the file, which must not exist. */
+  /** The number in the name of the file, which must not exist yet. */
   readonly number: number;
   readonly blockBytes: number;
   readonly bloomBitsPerKey: number;
@@ -159,7 +157,7 @@ export class TableFileWriter {
     this.#output = new Output(options.fs.open(this.#path, 'create'), options.isTemporary !== true);
   }
 
-  /** Estimated size so far. */
+  /** The estimated size of the table so far. */
   get bytes(): number {
     const block = this.#block.isEmpty ? 0 : this.#block.bytes;
     return this.#output.length + block + this.#index.bytes + this.#bloom.bytes + FOOTER_BYTES;
@@ -175,7 +173,7 @@ export class TableFileWriter {
     assert(!isTombstone || (version.value.length === 0 && version.created === 0), 'A tombstone is empty');
     assert(this.#tally.add(version), 'Versions come in the order of a run');
     if (last?.key !== key) this.#bloom.add(key);
-    // A block does not exceed its size, so that the cache can reuse its memory for others.
+    // The block is ended before it would exceed its size, so that the cache can reuse its buffer for other blocks.
     if (last !== undefined && !this.#block.isEmpty) {
       const room = this.#options.blockBytes - this.#block.bytes - ENTRY_OVERHEAD;
       if (key.length + version.value.length > room) this.#endBlock(last);
@@ -204,7 +202,6 @@ export class TableFileWriter {
     return { number: this.#options.number, bytes: output.length, crc32: crc, ...properties };
   }
 
-  /** Aborts, and removes the file. */
   abort(): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
@@ -229,7 +226,7 @@ export class TableFileWriter {
 class Output {
   readonly #file: File;
   readonly #isDurable: boolean;
-  /** Uninitialized, since most tables use little of it. */
+  /** The buffer is not zeroed, since most tables use little of it. */
   readonly #chunk: Uint8Array = Buffer.allocUnsafeSlow(CHUNK_BYTES);
   #chunkLength = 0;
   #written = 0;
@@ -255,7 +252,7 @@ class Output {
     this.#chunkLength += bytes.length;
   }
 
-  /** Makes everything durable. @returns the checksum of the file */
+  /** Syncs the file unless it is temporary, closes it, and returns its checksum. */
   finish(): number {
     this.#flush();
     if (this.#isDurable) this.#file.sync();
@@ -282,7 +279,7 @@ class Output {
   }
 }
 
-/** A block with this content. */
+/** Returns a block that consists of `content` and its trailer. */
 function sealed(content: Uint8Array, kind: BlockKind, offset: number): Uint8Array {
   const block = new Uint8Array(content.length + TRAILER_BYTES);
   block.set(content);

@@ -25,22 +25,21 @@ import { PROPERTIES, TableTally, tablePath } from './table-format.ts';
 import { checkHandles, compareProperties, readFooter } from './table-parts.ts';
 import { TableIndex } from './table-index.ts';
 
-/** A scan caches only so many blocks, so that a long one does not evict those of others. */
+/** A scan caches only this many blocks, so that a long scan does not evict the blocks of other readers. */
 const CACHED_READS_MAX = 3;
-/** Bytes verified in a step. */
+/** The number of bytes verified in one step. */
 const STEP_BYTES = 1024 * 1024;
-/** Read-ahead of a merge, which reads many tables at once. */
+/** The read-ahead is small because a merge reads many tables at once. */
 const PIECE_BYTES = 64 * 1024;
 
-/** Location and shared parts of a table. */
 export interface TableOptions {
   readonly fs: FileSystem;
   readonly directory: string;
   readonly meta: TableMeta;
   readonly cache: BlockCache;
-  /** Called each time before the file is opened. */
+  /** This function is called before each opening of the file. */
   readonly onOpen?: () => void;
-  /** Called in a shortage of descriptors: closes another file. @returns false when there is none */
+  /** Closes another file when no descriptor is free. Returns false if there is no file to close. */
   readonly spare?: () => boolean;
 }
 
@@ -77,7 +76,7 @@ export class Table {
     this.#slots = new CacheSlots(options.cache);
   }
 
-  /** The newest version of `key` at or below `revision`; undefined if there is none. The Bloom filter answers most misses. */
+  /** Returns the newest version of `key` at or below `revision`, if there is one. The Bloom filter answers most misses. */
   get(key: string, revision: number): Version | undefined {
     const { meta } = this;
     if (revision < meta.revisionMin || key < meta.first || key > meta.last) return undefined;
@@ -88,12 +87,12 @@ export class Table {
     return this.#block(ordinal).get(key, revision, index.common);
   }
 
-  /** All versions of a range, by default of all keys. */
+  /** Iterates over all versions in a key range. */
   forward(range: KeyRange = EVERYTHING): Run {
     return new BatchRun(this.#forward(range));
   }
 
-  /** All versions, with read-ahead and without the cache. */
+  /** Iterates over all versions of the table, with read-ahead and without the cache. */
   pass(): Run {
     return new BatchRun(this.#pass());
   }
@@ -133,7 +132,7 @@ export class Table {
     return block;
   }
 
-  /** The same, but does not add the block to the cache. */
+  /** Works like `#block`, but does not add the block to the cache. */
   #blockOnce(ordinal: number): Block {
     const { file, index } = this.#open();
     return this.#slots.get(ordinal) ?? this.#readBlock(file, at(index.handles, ordinal));
@@ -145,9 +144,9 @@ export class Table {
     while (steps.next().done !== true);
   }
 
-  /** {@link verify}, about a mebibyte a step. */
+  /** Works like {@link verify}, but verifies about 1 MiB per step. */
   *verification(): Generator<undefined, void> {
-    // Opens the file again and ignores the parts in memory, since the disk is to be verified.
+    // The file is opened again and the parts in memory are ignored, since the bytes on disk are what must be verified.
     const file = this.#openForReading();
     try {
       yield* this.#verification(file);
@@ -184,7 +183,7 @@ export class Table {
     compareProperties({ blocks, ...this.meta }, { blocks, ...tally.properties() }, this.#path, 0);
   }
 
-  /** All blocks, each to be used before the next one is read. */
+  /** Yields all data blocks. Each block is valid only until the next one is read. */
   *#blocks(
     file: File,
     { handles }: TableIndex,
@@ -202,7 +201,7 @@ export class Table {
     this.#isClosed = true;
   }
 
-  /** Closes the file and releases all memory except blocks, until the next use. @returns whether it was open */
+  /** Closes the file and releases all memory except cached blocks, until the next use. Returns whether the file was open. */
   rest(): boolean {
     const opened = this.#opened;
     this.#opened = undefined;
@@ -210,7 +209,7 @@ export class Table {
     return opened !== undefined;
   }
 
-  /** Whether it was used since the last call. */
+  /** Returns whether the table was used since the last call. */
   takeUse(): boolean {
     const isUsed = this.#isUsed;
     this.#isUsed = false;
@@ -286,7 +285,7 @@ export class Table {
   }
 }
 
-/** A run over batches of versions. No generator, because scans and merges spend most of their time here. */
+/** Flattens batches of versions into a run. It is not a generator, because scans and merges spend most of their time here. */
 class BatchRun implements Run {
   readonly #batches: Iterator<readonly Version[]>;
   #batch: readonly Version[] = [];
@@ -321,31 +320,28 @@ class BatchRun implements Run {
   }
 }
 
-/** End of the last block. */
+/** Returns the offset at which the last block ends. */
 function endOf(handles: readonly BlockHandle[]): number {
   const last = handles.at(-1);
   return last === undefined ? 0 : last.offset + last.bytes;
 }
 
-/**
- * Reads a file sequentially, in large pieces and into the same memory. The caller opens and closes it.
- */
+/** Reads a file sequentially, in large pieces and into the same buffer. The caller opens and closes the file. */
 class ReadAhead {
   readonly #file: File;
-  /** End of the part to read. */
+  /** The offset at which read-ahead stops. */
   readonly #end: number;
   #memory: Uint8Array = new Uint8Array(0);
-  /** The current piece, from `#offset` on. */
+  /** The bytes that were read last, which start at `#offset` in the file. */
   #piece: Uint8Array = new Uint8Array(0);
   #offset = 0;
 
-  /** @param end offset at which read-ahead stops */
   constructor(file: File, end: number) {
     this.#file = file;
     this.#end = end;
   }
 
-  /** Reads up to `length` bytes at `offset`; shorter only at the end of the file. @returns a view, until the next call */
+  /** Reads `length` bytes at `offset`, or fewer at the end of the file. The result is valid until the next call. */
   read(offset: number, length: number): Uint8Array {
     const isHere = offset >= this.#offset && offset + length <= this.#offset + this.#piece.length;
     if (!isHere) this.#next(offset, length);

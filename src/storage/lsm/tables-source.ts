@@ -15,15 +15,18 @@ import { statePath } from './file-names.ts';
 import { tablePath } from './table-format.ts';
 import type { Tree } from './tree.ts';
 
-/** Larger files are read again while they are sent; others are kept in memory. Most tables have half this size. */
+/**
+ * Files up to this size stay in memory after verification; larger ones are read again for sending. Most tables are half this
+ * size.
+ */
 const HELD_BYTES_MAX = 16 * 2 ** 20;
 
 interface StreamedFile {
   readonly path: string;
   readonly file: StreamFile;
-  /** Offset in the whole stream. */
+  /** The offset of the file in the whole stream. */
   readonly start: number;
-  /** At position k: the checksum of the first k slices. Complete once the file is verified. */
+  /** Element k is the checksum of the first k slices. The list is complete once the file is verified. */
   readonly sums: number[];
 }
 
@@ -40,7 +43,7 @@ export class TablesSource implements SnapshotSource {
   #held: { readonly part: StreamedFile; readonly bytes: Uint8Array } | undefined;
   #isClosed = false;
 
-  /** @param tree has a checkpoint */
+  /** @param tree must have a checkpoint */
   constructor(tree: Tree) {
     const { state, directory } = tree;
     const { header, bytes } = encodeHeader(state);
@@ -64,7 +67,7 @@ export class TablesSource implements SnapshotSource {
   }
 
   check(): boolean {
-    // Size and checksum follow from the manifest; read() verifies the files.
+    // The size and the checksum come from the manifest, and read() verifies the files.
     return true;
   }
 

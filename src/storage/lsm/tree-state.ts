@@ -24,24 +24,23 @@ export const LSM_FORMAT = 1;
 export interface StateFile {
   readonly index: number;
   readonly term: number;
-  /** Names the file: `000123.state`. From the same sequence as the numbers of tables. */
+  /** The number in the file name, as in `000123.state`. State files and tables share one sequence of numbers. */
   readonly number: number;
   readonly bytes: number;
-  /** Of the whole file. */
   readonly crc32: number;
 }
 
 /** The durable state of a tree. */
 export interface TreeState {
   readonly levels: Levels;
-  /** The newest checkpoint: the tables hold its versions. */
+  /** The newest checkpoint, whose versions are in the tables. */
   readonly checkpoint: StateFile | undefined;
   /**
    * History before this revision may be dropped. This is the horizon at the checkpoint, so that replaying the entries after the
    * checkpoint never needs dropped history.
    */
   readonly horizon: number;
-  /** The lowest number for new files: no file in a manifest ever had it or a higher one. */
+  /** The lowest number for new files. No file in a manifest has ever had this number or a higher one. */
   readonly nextNumber: number;
 }
 
@@ -74,7 +73,6 @@ const table: Shape<TableMeta> = via(
     return first <= last && revisionMin <= revisionMax && obsolete <= versions ? meta : undefined;
   },
 );
-/** Tables with their levels, in JSON. */
 export const TABLES: Shape<readonly PlacedTable[]> = listOf(
   objectOf({ level: natural(0, LEVELS_MAX - 1), meta: table, horizon: natural() }),
 );
@@ -88,7 +86,6 @@ const EDIT: Shape<TreeEdit> = objectOf({
   nextNumber: natural(),
 });
 
-/** The state of a new tree. */
 export const EMPTY_STATE: TreeState = {
   levels: EMPTY_LEVELS,
   checkpoint: undefined,
@@ -96,7 +93,7 @@ export const EMPTY_STATE: TreeState = {
   nextNumber: 1,
 };
 
-/** The state after `edit`, or why it is invalid. */
+/** Returns the state after `edit`, or the reason why the edit is invalid. */
 export function editState(state: TreeState, edit: TreeEdit): TreeState | string {
   const levels = editLevels(state.levels, edit);
   if (typeof levels === 'string') return levels;
@@ -110,19 +107,18 @@ export function editState(state: TreeState, edit: TreeEdit): TreeState | string 
   return { levels, checkpoint, horizon, nextNumber };
 }
 
-/** A whole state as an edit of the empty one. */
+/** Returns the edit that turns the empty state into `state`. */
 export function editOf(state: TreeState): TreeEdit {
   const { levels, checkpoint, horizon, nextNumber } = state;
   const added = [...allTables(levels)];
   return { added, removed: [], ...(checkpoint !== undefined && { checkpoint }), horizon, nextNumber };
 }
 
-/** An edit as JSON. {@link parseEdit} is the inverse. */
 export function formatEdit(edit: TreeEdit): string {
   return JSON.stringify({ format: LSM_FORMAT, ...edit });
 }
 
-/** The inverse of {@link formatEdit}. `newer`: of a later format; `bad`: invalid. */
+/** Parses the output of {@link formatEdit}. The result is `newer` for a newer format, and `bad` for an invalid edit. */
 export function parseEdit(
   json: string | undefined,
 ):

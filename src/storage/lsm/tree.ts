@@ -1,6 +1,6 @@
 /**
- * The tables of a tree and the manifest that names them, changed together: an edit is made durable first and then applied in
- * memory, and files that it removes are deleted once no iterator reads them.
+ * Keeps the tables of a tree consistent with the manifest that names them. An edit is made durable first and then applied in
+ * memory. The files that it removes are deleted once no iterator reads them.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
@@ -17,10 +17,9 @@ import { type LsmOptions, type TableMeta, tablePath } from './table-format.ts';
 import type { Table } from './table.ts';
 import type { TreeEdit, TreeState } from './tree-state.ts';
 
-/** Location and settings of a tree. */
 export interface TreeOptions {
   readonly fs: FileSystem;
-  /** It must exist, and must not contain other files. */
+  /** The directory must exist, and must not contain other files. */
   readonly directory: string;
   readonly options: LsmOptions;
   /** A new manifest is started when the edits reach this size; default `MANIFEST_EDIT_BYTES_MAX`. */
@@ -35,12 +34,12 @@ export class Tree {
   readonly #manifest: Manifest;
   readonly #tables: TableCache;
   readonly #retention = new Retention();
-  /** File of the tree → the epoch in which it became part of it. */
+  /** Maps each file number to the epoch in which the file became part of the tree. */
   readonly #since = new Map<number, number>();
   #nextNumber: number;
   /** Files that the manifest did not name when the tree was opened, and that still exist. */
   #orphans: readonly string[] = [];
-  /** Files of failed edits: until the next edit succeeds, a manifest on disk may name them. */
+  /** The files added by failed edits. Until the next edit succeeds, a manifest on disk may name them. */
   #doubtful: string[] = [];
   #isClosed = false;
 
@@ -78,26 +77,25 @@ export class Tree {
     return this.#manifest.wasTorn;
   }
 
-  /** The durable state. */
   get state(): TreeState {
     return this.#manifest.state;
   }
 
-  /** A table of the present state, or of one that is held. */
+  /** Returns a table of the current state, or of an earlier state that {@link hold} keeps. */
   table({ number }: TableMeta): Table {
     return this.#tables.get(number);
   }
 
   /**
-   * Deletes orphans; the first write does so at the latest. Opening the tree does not: a manifest that was truncated exactly
-   * after a record looks valid, and then the orphans are live tables. So the caller first checks that there is no gap between the
-   * tree's checkpoint and the log.
+   * Deletes orphans. The first write calls this if the caller has not. Opening the tree does not delete them, because a manifest
+   * that was truncated exactly after a record looks valid, and its apparent orphans are then live tables. The caller must first
+   * check that there is no gap between the tree's checkpoint and the log.
    *
-   * @throws StorageError when one cannot be removed
+   * @throws StorageError if an orphan cannot be removed
    */
   tidy(): void {
     if (this.#orphans.length === 0) return;
-    // A failed attempt may have removed some.
+    // An earlier attempt that failed may have removed some orphans already.
     for (const path of this.#orphans) if (this.fs.exists(path)) this.fs.remove(path);
     this.fs.syncDirectory(this.directory);
     this.#orphans = [];
@@ -129,7 +127,7 @@ export class Tree {
     this.#follow(before);
   }
 
-  /** Replaces the whole state. Otherwise like {@link commit}. */
+  /** Works like {@link commit}, but replaces the whole state. */
   replace(state: Omit<TreeState, 'nextNumber'>): void {
     this.tidy();
     const before = this.state;
@@ -139,19 +137,17 @@ export class Tree {
     this.#follow(before);
   }
 
-  /** Keeps all files of the present state. @returns the argument for {@link release} */
+  /** Keeps all files of the current state from being deleted. Returns the epoch to pass to {@link release}. */
   hold(): number {
     return this.#retention.hold();
   }
 
-  /** Ends one {@link hold}. */
   release(epoch: number): void {
     this.#retention.release(epoch);
-    // After closing, the next start removes them.
+    // Once the tree is closed, unused files are left for the next start to remove.
     if (!this.#isClosed) this.#retention.sweep();
   }
 
-  /** Closes all files. */
   close(): void {
     this.#isClosed = true;
     this.#tables.close();
@@ -169,7 +165,7 @@ export class Tree {
     }
   }
 
-  /** After the state has changed. */
+  /** Brings the files and the table cache in line with the manifest after its state has changed. */
   #follow(before: TreeState): void {
     const after = this.state;
     const live = pathsOf(this.directory, after);
@@ -202,7 +198,7 @@ export class Tree {
       this.#since.set(checkpoint.number, epoch);
   }
 
-  /** The epoch in which a file that is no longer used became part of the tree. */
+  /** Returns and forgets the epoch in which a file became part of the tree. */
   #takeSince(number: number): number {
     const since = defined(this.#since.get(number), 'epoch of a file');
     this.#since.delete(number);
@@ -213,12 +209,12 @@ export class Tree {
     try {
       this.#tables.remove(number);
     } catch (error) {
-      // It is closed, and the next start removes it.
+      // The table is closed, and the next start removes its file.
       if (!(error instanceof StorageError)) throw error;
     }
   }
 
-  /** Checks that all files belong to a tree, and finds orphans. @returns the lowest number that is free for new files */
+  /** Checks that all files belong to a tree, and finds the orphans. Returns the lowest number that is free for new files. */
   #checkFiles(): number {
     const { fs, directory, state } = this;
     const live = pathsOf(directory, state);
@@ -252,7 +248,10 @@ function pathsOf(directory: string, state: TreeState): ReadonlySet<string> {
   return paths;
 }
 
-/** A file is deleted only after the edit that drops it is durable. So if a file is missing, a torn tail was no interrupted write. */
+/**
+ * A file is deleted only after the edit that drops it is durable. So if a file is missing, an invalid tail of the manifest is
+ * damage and not an interrupted write.
+ */
 function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: Found): void {
   const present = new Set(fs.list(directory).map((name) => `${directory}/${name}`));
   for (const path of pathsOf(directory, state)) {

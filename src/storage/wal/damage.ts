@@ -20,13 +20,13 @@ import {
 } from './segment.ts';
 import type { WalRecord } from './segment.ts';
 
-/** Damaged segments kept for people: the newest ones. */
+/** At most this many damaged segments are kept for manual inspection. The oldest are deleted first. */
 const ASIDE_FILES_MAX = 8;
 
-/** The new end of the log. */
+/** The position at which a damaged log is truncated. */
 export interface WalPlace {
   readonly segment: number;
-  /** End of the last valid record; 0: the segment is removed too. */
+  /** The end of the last valid record. 0 means that the whole segment is removed. */
   readonly offset: number;
 }
 
@@ -34,7 +34,7 @@ export interface WalDamage {
   readonly place: WalPlace;
   /** All records before the damage. */
   readonly before: readonly WalRecord[];
-  /** The last records of the log, at least one, without a gap between or after them. */
+  /** The last records of the log. There is at least one, and no gap lies between or after them. */
   readonly newest: readonly WalRecord[];
 }
 
@@ -66,12 +66,12 @@ export function setDamageAside(
 ): void {
   const { directory, aside, place } = log;
   fs.makeDirectory(aside);
-  // First, or a power cut could lose the directory with everything moved there.
+  // The new directory is made durable first. Otherwise a power cut could lose it, along with everything moved there.
   fs.syncDirectory(parentOf(aside));
   const name = segmentName(place.segment);
   const path = `${directory}/${name}`;
   if (place.offset > 0) copyIfLonger(fs, log);
-  // The newest first, and each durably before the next, so that a crash leaves no gap.
+  // The segments are moved newest first, and each move is made durable before the next, so that a crash leaves no gap.
   const later = segmentNumbers(fs, directory).filter((number) =>
     place.offset > 0 ? number > place.segment : number >= place.segment,
   );
@@ -85,7 +85,7 @@ export function setDamageAside(
   fs.syncDirectory(aside);
 }
 
-/** Copies the segment that is about to be truncated, for people. */
+/** Copies the segment that is about to be truncated, for manual inspection. */
 function copyIfLonger(
   fs: FileSystem,
   log: { readonly directory: string; readonly aside: string; readonly place: WalPlace },
@@ -108,7 +108,7 @@ class Search {
   #previous: { readonly number: number; readonly bytes: number } | undefined;
   readonly #budget = { bytesLeft: SEARCH_BYTES_MAX };
 
-  /** @returns false when this log cannot be salvaged */
+  /** Reads the next segment. Returns false if the log cannot be salvaged. */
   take(number: number, bytes: Uint8Array, isLast: boolean): boolean {
     const header = decodeSegmentHeader(bytes, number);
     const previous = this.#previous;
@@ -119,7 +119,8 @@ class Search {
       if (isLast && bytes.length <= SEGMENT_HEADER_BYTES) return true;
       this.#gap({ segment: number, offset: 0 });
     } else if (previous !== undefined && previous.bytes !== header.previousBytes) {
-      // Records are missing at the end of the segment before. No damage could have added any.
+      // The previous segment is not the size that this header records. Damage can remove records from its end, but cannot add
+      // any.
       if (previous.bytes > header.previousBytes && this.place === undefined) return false;
       this.#gap({ segment: previous.number, offset: previous.bytes });
     }

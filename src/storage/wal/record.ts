@@ -17,16 +17,15 @@ import { crc32 } from '../checksum.ts';
 
 export const RECORD_HEADER_BYTES = 15;
 
-/** The largest payload of a record: far above any request, and a bound for damaged lengths. */
+/** The maximum payload size. It is far above the size of any request, and bounds the length in a damaged record. */
 export const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
 
-/** Larger buffers are used only once. */
+/** The encoder does not keep a buffer that is larger than this. */
 const KEPT_BYTES_MAX = 1 << 20;
 
 /** The position of a record, which its checksum covers. */
 export interface RecordPlace {
   readonly segment: number;
-  /** Offset of the record's first byte in the segment. */
   readonly offset: number;
 }
 
@@ -36,7 +35,7 @@ export interface DecodedRecord {
   readonly shard: number;
   readonly synced: number;
   readonly payload: Uint8Array;
-  /** Header and payload. */
+  /** The size of the header and the payload together. */
   readonly bytes: number;
 }
 
@@ -90,7 +89,7 @@ export class RecordEncoder {
   }
 }
 
-/** The record at `place.offset` of a segment, or why there is none. */
+/** Decodes the record at `place.offset` of a segment, or returns the reason why there is no valid record. */
 export function decodeRecord(bytes: Uint8Array, place: RecordPlace): DecodedRecord | string {
   const { offset } = place;
   const left = bytes.length - offset;
@@ -111,7 +110,7 @@ export function decodeRecord(bytes: Uint8Array, place: RecordPlace): DecodedReco
   return { type, shard: view.getUint16(9, true), synced, payload, bytes: total };
 }
 
-/** Reads two fields without a check, so that a search for records can skip most checksums. */
+/** Reads two header fields without verifying the record, so that a search for records can skip most checksums. */
 export function peekRecord(
   view: DataView,
   offset: number,
@@ -119,7 +118,7 @@ export function peekRecord(
   return { length: view.getUint32(offset, true), synced: view.getUint32(offset + 11, true) };
 }
 
-/** Eight hexadecimal digits, for checksums. */
+/** Formats a checksum as eight hexadecimal digits. */
 export function hex32(value: number): string {
   return value.toString(16).padStart(8, '0');
 }

@@ -8,29 +8,29 @@ import { readFile, withFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { type LogFault, type WalRecord, readSegment, segmentName, segmentNumber } from './segment.ts';
 
-/** A torn tail that was cut: bytes that never became durable. */
+/** Describes a torn tail that recovery truncated. Its bytes had never become durable. */
 export interface WalCut {
   readonly segment: number;
-  /** The new end of the segment; 0 when it was removed, because its creation was not completed. */
+  /** The new end of the segment. It is 0 if the segment was removed because its creation had not been completed. */
   readonly offset: number;
-  /** Number of bytes cut. */
+  /** The number of bytes removed. */
   readonly bytes: number;
 }
 
 export interface SegmentFile {
   readonly number: number;
-  /** End of its last record. */
+  /** The offset at which the segment's last record ends. */
   readonly bytes: number;
 }
 
 export interface Recovery {
-  /** The segments on disk, oldest first, with consecutive numbers. Empty for a new log. */
+  /** The segments on disk, oldest first, with consecutive numbers. The list is empty for a new log. */
   readonly segments: readonly SegmentFile[];
   readonly records: readonly WalRecord[];
   readonly cut: WalCut | undefined;
 }
 
-/** Recovers the log in `directory`. On return all of it is durable. */
+/** Recovers the log in `directory`. The whole log is durable on return. */
 export function recoverLog(fs: FileSystem, directory: string): Recovery {
   // Names created or removed just before the crash may not be durable yet.
   fs.syncDirectory(directory);
@@ -82,11 +82,11 @@ export function renew(
   });
 }
 
-/** The numbers of the segments, ascending. Refuses gaps and foreign files. */
+/** Lists the segment numbers in ascending order. Throws if a segment is missing, or if the directory has a foreign file. */
 export function segmentNumbers(fs: FileSystem, directory: string): readonly number[] {
   const numbers: number[] = [];
   for (const name of fs.list(directory)) {
-    if (name.startsWith('.')) continue; // desktop clutter such as .DS_Store
+    if (name.startsWith('.')) continue; // Hidden files such as .DS_Store are ignored.
     const number = segmentNumber(name);
     if (number === undefined) {
       throw new StorageError(`Cannot open log "${directory}": "${name}" does not belong there; move it away`);
@@ -109,7 +109,7 @@ function pathOf(directory: string, number: number): string {
   return `${directory}/${segmentName(number)}`;
 }
 
-/** A segment of a later format is not damaged, so nothing has to be restored. */
+/** Creates the error for a fault. A segment with a newer format is not reported as damage, since it needs no restoring. */
 function refusal(directory: string, { segment, offset, why, isLater }: LogFault): Error {
   const what = `Cannot open segment "${pathOf(directory, segment)}"`;
   if (isLater) return new StorageError(`${what}: ${why}`);

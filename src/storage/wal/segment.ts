@@ -23,14 +23,14 @@ export const SEGMENT_FORMAT = 1;
 const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 
 /**
- * Limit for the bytes that a search for records checksums. A real tail needs few; only a payload made of fake records comes near
- * this, and it must not delay a start for hours.
+ * A search for records checksums at most this many bytes. A real tail needs few. Only a payload made of fake records comes near
+ * this limit, and it must not delay a start for hours.
  */
 export const SEARCH_BYTES_MAX: number = 1 << 30;
 
 /** A record of the log. `payload` is a view of the segment's bytes. */
 export interface WalRecord {
-  /** Number of the segment that holds it. */
+  /** The number of the segment that holds the record. */
   readonly segment: number;
   /** The record's type: 1..255, chosen by the writer. */
   readonly type: number;
@@ -38,12 +38,12 @@ export interface WalRecord {
   readonly payload: Uint8Array;
 }
 
-/** `000012.wal`. */
+/** Returns a file name such as `000012.wal`. */
 export function segmentName(number: number): string {
   return `${String(number).padStart(6, '0')}.wal`;
 }
 
-/** The number in a segment's file name; undefined for any other name. */
+/** Returns the number in a segment's file name, or undefined for any other name. */
 export function segmentNumber(name: string): number | undefined {
   const digits = /^(\d{6,9})\.wal$/.exec(name)?.[1];
   if (digits === undefined) return undefined;
@@ -51,7 +51,7 @@ export function segmentNumber(name: string): number | undefined {
   return number > 0 && segmentName(number) === name ? number : undefined;
 }
 
-/** The header of segment `number`, whose predecessor has `previousBytes`. */
+/** Encodes the header of segment `number`. `previousBytes` is the final size of the previous segment. */
 export function encodeSegmentHeader(number: number, previousBytes: number): Uint8Array {
   const bytes = new Uint8Array(SEGMENT_HEADER_BYTES);
   const view = new DataView(bytes.buffer);
@@ -64,8 +64,8 @@ export function encodeSegmentHeader(number: number, previousBytes: number): Uint
 }
 
 /**
- * Why a header is invalid. `damaged`: the bytes are not what was written; otherwise they belong to another format or segment.
- * `isLater`: a newer version of this program wrote it.
+ * Says why a header is invalid. If `damaged` is true, the bytes are not what was written; otherwise they belong to another format
+ * or segment. If `isLater` is true, a newer version of this program wrote the header.
  */
 export interface BadHeader {
   readonly reason: string;
@@ -73,7 +73,6 @@ export interface BadHeader {
   readonly isLater?: boolean;
 }
 
-/** Decodes the header of segment `number`. */
 export function decodeSegmentHeader(
   bytes: Uint8Array,
   number: number,
@@ -100,7 +99,7 @@ export function decodeSegmentHeader(
 /** The records of a segment up to its end or its first invalid record. */
 export interface SegmentScan {
   readonly records: readonly WalRecord[];
-  /** End of the last valid record. */
+  /** The offset at which the last valid record ends. */
   readonly end: number;
   /** The records prove that the segment was durable up to this offset. */
   readonly proven: number;
@@ -133,26 +132,25 @@ export interface LogFault {
   readonly segment: number;
   readonly offset: number;
   readonly why: string;
-  /** Nothing is damaged: a newer version of this program wrote it. */
+  /** Whether the segment is undamaged, but was written by a newer version of this program. */
   readonly isLater: boolean;
 }
 
-/** The offset at which the trailing zeros of a segment begin; at least `start`. */
+/** Returns the offset at which the trailing zeros of a segment begin, but no less than `start`. */
 export function endOfContent(bytes: Uint8Array, start: number): number {
   let end = bytes.length;
   while (end > start && bytes[end - 1] === 0) end -= 1;
   return end;
 }
 
-/** The result of {@link readSegment}. */
 export interface SegmentReading {
   readonly records: readonly WalRecord[];
-  /** End of the last valid record; 0 without a valid header. */
+  /** The offset at which the last valid record ends, or 0 if the header is invalid. */
   readonly end: number;
   readonly proven: number;
-  /** Size without the trailing zeros. The header of the next segment must record this size. */
+  /** The size without the trailing zeros. The header of the next segment must record this size. */
   readonly bytes: number;
-  /** Whether the bytes from `end` to `bytes` are a torn tail: they never became durable. */
+  /** Whether the bytes from `end` to `bytes` are a torn tail, which never became durable. */
   readonly isTorn: boolean;
   readonly faults: readonly LogFault[];
 }
@@ -177,8 +175,8 @@ export function readSegment(
   };
   const header = decodeSegmentHeader(bytes, number);
   if ('reason' in header) {
-    // A header is durable before the first record, so only a segment without records can have a torn one. The segment before it
-    // stays at least as long.
+    // A header is durable before the first record is written, so only a segment without records can have a torn header. The
+    // previous segment is never removed before that, so it must still exist.
     const isBare = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
     const isTorn = isLast && header.damaged && isBare;
     if (!isTorn) blame(number, 0, header.reason, header.isLater);
@@ -221,9 +219,9 @@ export function judgeTail(
 /**
  * Searches for a valid record after an invalid one.
  *
- * @param from.syncedMin lowest `synced` of the record
- * @param budget bytes that may still be checksummed; below zero when the search was given up
- * @returns its offset; undefined when there is none
+ * @param from.syncedMin the lowest `synced` that the record may have
+ * @param budget the bytes that may still be checksummed. It is negative if the search was abandoned.
+ * @returns the offset of the record, or undefined if none was found
  */
 export function findRecord(
   bytes: Uint8Array,

@@ -22,7 +22,7 @@ import type { WalRecord } from './segment.ts';
 /** At this size the caller should roll to a new segment. */
 export const SEGMENT_BYTES_MAX: number = 16 * 1024 * 1024;
 
-/** Most that a segment grows ahead. */
+/** A segment file is extended by at most this many bytes beyond its records. */
 const ROOM_BYTES_MAX = 1024 * 1024;
 
 /** Offsets are stored in 32 bits. */
@@ -30,29 +30,30 @@ const OFFSET_MAX = 0xffff_ffff;
 
 export interface WalOptions {
   readonly fs: FileSystem;
-  /** Must exist. */
+  /** The directory must exist. */
   readonly directory: string;
-  /** Default {@link SEGMENT_BYTES_MAX}. A segment keeps growing beyond it until the caller rolls. */
+  /** Defaults to {@link SEGMENT_BYTES_MAX}. A segment keeps growing beyond this size until the caller rolls. */
   readonly segmentBytesMax?: number | undefined;
 }
 
 export interface WalOpening {
   readonly wal: Wal;
-  /** Everything in the log, in the order written. Payloads share memory with whole segments. */
+  /** All records of the log, in the order written. Each payload is a view of a buffer that holds its whole segment. */
   readonly records: readonly WalRecord[];
-  /** The torn tail that was cut; undefined when there was none. */
+  /** The torn tail that was truncated, if there was one. */
   readonly cut: WalCut | undefined;
 }
 
 /**
- * After a failure every method throws {@link StorageError}: the contents of the disk are unknown, and a retry could seem to succeed
- * without writing anything.
+ * After a failure every method throws {@link StorageError}, because the contents of the disk are unknown and a retry could seem
+ * to succeed without writing anything.
  *
- * A shortage (of disk space, file descriptors or memory) is not final, and {@link Wal.hasFailed} stays false: {@link
- * Wal.append} and {@link Wal.roll} undo what they had begun, and may be called again. A failed sync is always final.
+ * Resource exhaustion (of disk space, file descriptors or memory) is not a permanent failure, and {@link Wal.hasFailed} stays
+ * false. {@link Wal.append} and {@link Wal.roll} undo what they had begun, and may be called again. A failed sync is always
+ * permanent.
  */
 export class Wal {
-  /** Number of the current segment. */
+  /** The number of the current segment. */
   segment: number;
   readonly #fs: FileSystem;
   readonly #directory: string;
@@ -61,11 +62,11 @@ export class Wal {
   /** The segments before the current one, oldest first. */
   #finished: readonly SegmentFile[];
   #file: File;
-  /** Size of the current segment: the end of its last record. */
+  /** The offset at which the last record of the current segment ends. */
   #size: number;
-  /** Offset of its last record; 0, that of its header, before the first. */
+  /** The offset of the current segment's last record. Before the first record it is 0, the offset of the header. */
   #lastRecord: number;
-  /** Its file is at most so large. */
+  /** An upper bound for the size of the current segment's file, which is extended in advance. */
   #fileBytes: number;
   /** The current segment is durable up to this offset. */
   #synced: number;
@@ -116,17 +117,17 @@ export class Wal {
     this.#synced = current.bytes;
   }
 
-  /** Number of the oldest segment on disk. */
+  /** The number of the oldest segment on disk. */
   get firstSegment(): number {
     return this.#finished[0]?.number ?? this.segment;
   }
 
-  /** Whether there was a final failure: every later call throws. */
+  /** Whether the log has failed permanently, so that every later call throws. */
   get hasFailed(): boolean {
     return this.#failure !== undefined;
   }
 
-  /** Size of all segments, without the trailing zeros of the last one. */
+  /** The total size of all segments, without the trailing zeros of the last one. */
   get bytes(): number {
     let total = this.#size;
     for (const segment of this.#finished) total += segment.bytes;
@@ -154,7 +155,8 @@ export class Wal {
   }
 
   /**
-   * Appends one record in one write call. Its payload is `parts`, concatenated and copied. Durable after {@link sync}.
+   * Appends one record in one write call. Its payload is a copy of `parts`, concatenated. The record is durable after {@link
+   * sync}.
    *
    * @param type 1..255
    * @param shard 0..65535
@@ -179,7 +181,7 @@ export class Wal {
     });
   }
 
-  /** Makes all records durable: one fdatasync, or none without new records. */
+  /** Makes all records durable with one fdatasync. Does nothing if there are no new records. */
   sync(): void {
     this.#run('sync', () => {
       if (this.isDirty) this.#syncFile();
@@ -212,9 +214,9 @@ export class Wal {
   }
 
   /**
-   * Deletes the segments before `segment`. Their contents must be durable elsewhere.
+   * Deletes the segments before `segment`, oldest first. Their contents must be durable elsewhere.
    *
-   * @param countMax the most segments to delete, oldest first: each deletion is slow
+   * @param countMax limits the number of segments deleted in this call, because each deletion is slow
    */
   removeBefore(segment: number, countMax: number = Infinity): void {
     assert(segment <= this.segment, 'The current segment cannot be removed');
@@ -224,7 +226,8 @@ export class Wal {
         !this.isDirty || this.firstSegment >= segment,
         'What replaces removed segments must be durable first',
       );
-      // One directory sync each: a power cut may undo any of the removals since the last one, and a gap is corruption.
+      // The directory is synced after each removal. A power cut may undo any of the removals since the last sync, and a gap
+      // between segments counts as corruption.
       for (
         let first = this.#finished[0];
         first !== undefined && first.number < segment && count < countMax;
@@ -244,7 +247,7 @@ export class Wal {
     try {
       if (this.#failure === undefined) this.#finishFile();
     } catch (error) {
-      // The unused rest may stay: the next opening cuts it.
+      // The unused end of the file may stay, because the next opening truncates it.
       if (!(error instanceof Postponed)) throw error;
       this.#syncFile();
     } finally {
@@ -252,20 +255,22 @@ export class Wal {
     }
   }
 
-  /** Lets the file grow ahead if it ends before `end`. */
+  /** Extends the file in advance if it is shorter than `end`. */
   #makeRoom(end: number): void {
     if (end <= this.#fileBytes) return;
-    // A small log doubles.
+    // The file of a small log doubles in size.
     this.#fileBytes = Math.min(end * 2, end + ROOM_BYTES_MAX);
     try {
       this.#file.truncate(this.#fileBytes);
     } catch (error) {
-      // Where this takes space that is short, or is impossible, the file grows with each record.
+      // If the file system cannot extend the file, or has no space for that, the file grows with each record instead.
       if (!(error instanceof StorageError)) throw error;
     }
   }
 
-  /** Makes all records durable, and ends the file with the last: the next segment names its size. */
+  /**
+   * Makes all records durable, and truncates the file after the last one, because the next segment's header records this size.
+   */
   #finishFile(): void {
     if (this.#fileBytes > this.#size) orPostpone(() => this.#file.truncate(this.#size));
     this.#fileBytes = this.#size;
@@ -278,7 +283,7 @@ export class Wal {
     this.#synced = this.#size;
   }
 
-  /** Undoes what a shortage has interrupted. After another one it may be called again. */
+  /** Undoes an append or a roll that resource exhaustion has interrupted. It may be retried if it fails for the same reason. */
   #undo(): void {
     if (this.#isTorn) {
       orPostpone(() => this.#file.truncate(this.#size));
@@ -289,7 +294,7 @@ export class Wal {
     this.#hasLeftover = false;
   }
 
-  /** Removes a segment durably. After a shortage it may be called again. */
+  /** Removes a segment durably. It may be retried after resource exhaustion. */
   #remove(segment: number): void {
     const path = `${this.#directory}/${segmentName(segment)}`;
     const remove = (): void => {
@@ -319,10 +324,10 @@ export class Wal {
   }
 }
 
-/** A shortage, after which the log is as it was before the call. */
+/** Reports resource exhaustion that left the log as it was before the call. */
 class Postponed extends StorageError {}
 
-/** Calls `call`, and `undo` after a shortage. */
+/** Runs `call`. If a resource is exhausted, it runs `undo` and throws {@link Postponed}. */
 function orPostpone<T>(call: () => T, undo?: () => void): T {
   try {
     return call();
@@ -333,7 +338,7 @@ function orPostpone<T>(call: () => T, undo?: () => void): T {
   }
 }
 
-/** Creates a segment without records. Durable on return. */
+/** Creates an empty segment, which is durable on return. */
 function createSegment(fs: FileSystem, directory: string, number: number, previousBytes: number): File {
   const file = fs.open(`${directory}/${segmentName(number)}`, 'create');
   try {
