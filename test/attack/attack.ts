@@ -1,4 +1,4 @@
-/** `npm run tool -- attack`: everything that power cuts, failing calls and rot do to the storage, and tables of what came of it. */
+/** `npm run tool -- attack` tests the storage against power cuts, failing calls and bit rot, and prints tables of the results. */
 import { parseArgs } from 'node:util';
 import { type CrashRow, CRASH_EVERYTHING, attackByCrashes } from './crash-attack.ts';
 import { type FaultRow, attackByFaults } from './fault-attack.ts';
@@ -34,7 +34,7 @@ function line(cells: readonly Cell[]): string {
   return cells.map((cell, i) => (i === 0 ? String(cell).padEnd(54) : String(cell).padStart(11))).join('');
 }
 
-/** Prints a table a line at a time, as its rows come, with the sums of its numbers at the end. */
+/** Prints each row of a table as soon as it is available, and the totals at the end. */
 function table<T extends { readonly violations: readonly string[] }>(
   titles: readonly string[],
   rows: Iterable<T>,

@@ -1,4 +1,4 @@
-/** A product with every fault that the attacks look for: that they find them shows that they look. */
+/** A deliberately broken store, which proves that the attacks can detect the bugs that they look for. */
 import { textOf, utf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readFile } from '../../src/storage/files.ts';
@@ -13,7 +13,7 @@ function read(fs: FileSystem): string {
   return textOf(readFile(fs, PATH)) ?? 'no text';
 }
 
-/** Replaces a text in place, says so whatever the disk said, and syncs nothing. */
+/** Overwrites a file in place, never syncs, and acknowledges the write even if it failed. */
 export const CARELESS: Scenario = {
   name: 'careless',
   setUp: (fs) => fs.poke(PATH, utf8('old')),
@@ -25,13 +25,13 @@ export const CARELESS: Scenario = {
       file.write(utf8('new'), 0);
       file.close();
     } catch {
-      // It does not care.
+      // The error is ignored on purpose.
     }
     story.settle();
   },
 };
 
-/** The text has no checksum. */
+/** Returns a target whose file has no checksum. */
 export function carelessTarget(): FlipTarget {
   const fs = new CrashFileSystem();
   CARELESS.setUp(fs);

@@ -1,4 +1,4 @@
-/** Scenarios of both checkpoint stores. Their contents are the newest checkpoint and all versions. */
+/** Scenarios for both checkpoint stores. The compared contents are the newest checkpoint and all versions. */
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import type { Checkpoint, CheckpointStore, IncomingCheckpoint } from '../../src/storage/checkpoint.ts';
@@ -14,7 +14,7 @@ import { contentsOf, scribble } from './versions.ts';
 const DIRECTORY = 'data/checkpoints';
 const STEPS_MAX = 10_000;
 
-/** Little data makes several tables on several levels. */
+/** With these sizes, a little data fills several tables on several levels. */
 export const TINY: LsmOptions = {
   ...LSM_OPTIONS,
   memtableBytesMax: 2000,
@@ -28,11 +28,10 @@ export const TINY: LsmOptions = {
   openTablesMax: 8,
 };
 
-/** A store of one kind. */
 interface Kind {
   readonly name: string;
   readonly open: (fs: FileSystem) => CheckpointStore;
-  /** What should not be there right after an opening. */
+  /** Describes any files that should not exist right after the store is opened. */
   readonly leftover: (store: CheckpointStore, names: readonly string[]) => string | undefined;
 }
 
@@ -44,7 +43,7 @@ const MEMORY: Kind = {
   name: 'memory',
   open: (fs) => new MemoryStore({ fs, directory: DIRECTORY }),
   leftover: (_store, names) => {
-    // Two are kept. A removal becomes durable with the next one that is saved.
+    // Old snapshots may reappear after a power cut, because their removal only becomes durable with the next snapshot.
     if (count(names, /^snapshot-/) > 4) return 'more than four snapshots';
     if (count(names, /^incoming-/) > 2) return 'more than two snapshots that arrive';
     const other = names.find((name) => !/^(snapshot|incoming)-/.test(name));
@@ -96,7 +95,7 @@ function bounded(isDone: () => boolean): void {
   for (let steps = 0; !isDone(); steps++) if (steps > STEPS_MAX) throw new Violation('it never ends');
 }
 
-/** Writes a checkpoint, and tries again as a node does: with what the engine holds then. */
+/** Writes a checkpoint. Like a node, it retries after a failure with what the engine holds at that time. */
 function save(store: CheckpointStore, story: Story, checkpoint: Checkpoint): void {
   story.offer(contentsOf(store, checkpoint));
   story.step(() => {
@@ -119,11 +118,11 @@ function checkpointAt(index: number, horizon = 0): Checkpoint {
   return { meta: { index, term: 1 }, state: [String(horizon), `state of ${index}`] };
 }
 
-/** Another store of this kind with a checkpoint to send. */
+/** A checkpoint from another store, ready to be sent. */
 interface Sender {
   readonly identity: SnapshotIdentity;
   readonly parts: readonly (readonly [number, Uint8Array])[];
-  /** What a store holds that has installed it. */
+  /** The contents of a store that has installed this checkpoint. */
   readonly contents: string;
 }
 
@@ -140,7 +139,7 @@ function senderOf(kind: Kind): Sender {
   const source = store.openSource();
   bounded(() => source.check());
   const parts: (readonly [number, Uint8Array])[] = [];
-  // Parts smaller than a node sends, so that there are some.
+  // The parts are smaller than those of a real node, so that there are several.
   for (let offset = 0; offset < source.totalBytes;) {
     const bytes = source.read(offset).slice(0, 1000);
     parts.push([offset, bytes]);
@@ -166,7 +165,7 @@ function receive(
   }
 }
 
-/** Receives what is missing, and takes it over; unless there is as much already. */
+/** Receives and installs the sender's checkpoint, unless the store already has one that is as new. */
 function install(store: CheckpointStore, story: Story, sender: Sender, before: () => void = () => {}): void {
   if ((store.newest?.meta.index ?? 0) >= sender.identity.index) return;
   before();
@@ -182,7 +181,9 @@ function install(store: CheckpointStore, story: Story, sender: Sender, before: (
   story.settle();
 }
 
-/** Carries out what a store is told, and closes it; while it is open it answers as it should. */
+/**
+ * Opens a store, runs the scenario's steps on it, and closes it. If a step fails, it checks that the store still reads properly.
+ */
 function runWith(kind: Kind, fs: FileSystem, tell: (store: CheckpointStore) => void): void {
   const store = kind.open(fs);
   try {
@@ -195,7 +196,7 @@ function runWith(kind: Kind, fs: FileSystem, tell: (store: CheckpointStore) => v
   }
 }
 
-/** After the disk has refused something, a store reads and sends what is there, or refuses: it says nothing else. */
+/** After a disk error, reading and sending must either work or throw a StorageError. */
 function checkAnswers(store: CheckpointStore): void {
   try {
     contentsOf(store);
@@ -212,7 +213,7 @@ function checkAnswers(store: CheckpointStore): void {
   }
 }
 
-/** Checkpoints of these indexes. */
+/** Returns a setup function that writes a checkpoint at each of these indexes. */
 function filled(kind: Kind, indexes: readonly number[]): (fs: CrashFileSystem) => void {
   return (fs) => {
     makeDirectory(fs);
@@ -240,7 +241,7 @@ function scenarioOf(
   };
 }
 
-/** Puts some versions and saves them, so often; with the last, history before its second revision goes if that is said. */
+/** Puts versions and saves a checkpoint, `rounds` times. If `isHistoryGoing` is set, the last round also compacts history. */
 function saveRounds(store: CheckpointStore, story: Story, rounds: number, isHistoryGoing = false): void {
   for (let round = 1; round <= rounds; round++) {
     const index = (store.newest?.meta.index ?? 0) + 1;
@@ -252,7 +253,7 @@ function saveRounds(store: CheckpointStore, story: Story, rounds: number, isHist
   }
 }
 
-/** Everything that both kinds do. */
+/** Creates the scenarios that apply to both stores. */
 function common(kind: Kind): readonly Scenario[] {
   let sender: Sender | undefined;
   const from = (): Sender => (sender ??= senderOf(kind));

@@ -1,6 +1,6 @@
 /**
- * Power cuts: a scenario runs once on a disk that writes down every effect, and then every state that a power cut could have
- * left is restarted. Some restarts are attacked in the same way.
+ * Tests power cuts. A scenario runs once on a disk that records every effect. The storage is then restarted from every disk state
+ * that a power cut could have left. Some of those restarts are tested in the same way.
  */
 import { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -10,17 +10,19 @@ import { type Image, diskOf, hashOf, imageOf } from './images.ts';
 import { bounded, lineOf, restart } from './restart.ts';
 import { type Legal, type Scenario, Story, judge } from './story.ts';
 
-/** How much is tried. */
+/** Limits how many crash states are tested. */
 export interface CrashEffort {
-  /** States for each effect, at most. */
+  /** The maximum number of states for each effect. */
   readonly perPoint: number;
-  /** Of a scenario with many effects so many states in all, about. */
+  /** The approximate maximum number of states for a whole scenario. */
   readonly statesMax: number;
-  /** The 16th restart is attacked itself, and the life that follows it; then that at so many times the number, and so on. */
+  /**
+   * The 16th restart, and the run that follows it, get power cuts too. That number is then multiplied by this factor, and so on.
+   */
   readonly nestedFactor: number;
-  /** States for each effect of such a restart or life, at most. */
+  /** The maximum number of states for each effect of such a nested restart or run. */
   readonly restartPerPoint: number;
-  /** The disk does as if the scenario had never synced anything: it must be found out then. */
+  /** Ignores all syncs of the scenario, which must then cause violations. */
   readonly isNeverSynced?: boolean;
 }
 
@@ -32,22 +34,20 @@ export const CRASH_EVERYTHING: CrashEffort = {
 };
 export const CRASH_GATE: CrashEffort = { perPoint: 5, statesMax: 300, nestedFactor: 16, restartPerPoint: 1 };
 
-/** What came of one scenario. */
 export interface CrashRow {
   readonly scenario: string;
-  /** Calls of the file system that it makes. */
+  /** The number of file system calls that the scenario makes. */
   readonly calls: number;
-  /** Effects, behind each of which the power was cut. */
+  /** The number of effects. The power is cut after each one. */
   readonly moments: number;
-  /** Different disks that were restarted. */
+  /** The number of distinct disk states that were restarted. */
   readonly states: number;
   readonly violations: readonly string[];
 }
 
-/** The first few tell enough. */
 const VIOLATIONS_MAX = 20;
 
-/** Files that are there when a scenario begins. */
+/** Returns the disk image with which a scenario begins. */
 export function preparedImage(scenario: Scenario): Image {
   const fs = new CrashFileSystem();
   scenario.setUp(fs);
@@ -62,7 +62,7 @@ class CrashAttack {
   readonly #scenario: Scenario;
   readonly #effort: CrashEffort;
   readonly #random: Random;
-  /** What a restart found on each disk, by the hash of the disk. */
+  /** Caches the contents that a restart found, by the hash of the disk image. */
   readonly #found: Map<string, string> = new Map();
   readonly #bad: Set<string> = new Set();
   readonly #violations: Set<string> = new Set();
@@ -137,14 +137,14 @@ class CrashAttack {
     this.#isNested = false;
   }
 
-  /** Power cuts during the restart of a disk: afterwards a restart finds the same as this one would have. */
+  /** Cuts the power during a restart. The next restart must find the same contents that the interrupted one would have found. */
   #attackRestart(image: Image, found: string): void {
     const recording = new RecordingFileSystem(diskOf(image), image.files.keys());
     this.#scenario.recover(recording);
     this.#judgeAll(new Story(found), image, recording, this.#effort.restartPerPoint);
   }
 
-  /** Power cuts in a life behind a power cut: nothing of what was lost comes back. */
+  /** Runs the scenario again after a power cut, with further power cuts. Nothing that the first cut lost may reappear. */
   #attackSecondLife(image: Image, found: string): void {
     const fs = diskOf(image);
     const recording = new RecordingFileSystem(fs, image.files.keys());

@@ -1,6 +1,6 @@
 /**
- * All that a power cut can leave on a disk: what was synced, and of everything else any part, in any order (Pillai et al.,
- * "All File Systems Are Not Created Equal", 2014). A write is there, is not, or is torn: a prefix of it, or any of its
+ * Generates the disk states that a power cut can leave. Synced changes survive, and so may any subset of the others (Pillai et
+ * al., "All File Systems Are Not Created Equal", 2014). A write is kept, lost or torn. A torn write keeps a prefix, or any of its
  * sectors of 512 or 4096 bytes, and the file may have grown to its new size with zeros.
  */
 import { at } from '../../src/lib/assert.ts';
@@ -11,29 +11,29 @@ import type { Legal } from './story.ts';
 
 const NOTHING = new Uint8Array(0);
 const SECTOR_BYTES = [512, 4096];
-/** Up to so many pending changes, each of them is tried kept and lost in every combination. */
+/** With up to this many pending changes, every combination of kept and lost changes is generated. */
 const EXHAUSTIVE_MAX = 10;
 const RANDOM_COMBINATIONS = 200;
 const TEARS_MAX = 24;
 const PREFIXES = 12;
 
-/** What becomes of a change that was not synced. */
+/** What a power cut does to a change that was not synced. */
 type Fate = 'lost' | 'kept' | Tear;
 
 interface Tear {
-  /** Parts of the write that are there: from one of its bytes to before another. */
+  /** The byte ranges [start, end) of the write that reached the disk. */
   readonly pieces: readonly (readonly [number, number])[];
-  /** The file has the size that the whole write would have given it. */
+  /** Whether the file has the size that the whole write would have given it. */
   readonly isGrown: boolean;
 }
 
-/** What a power cut leaves at one moment, and what may be found then. */
+/** A disk image after a power cut, with the contents that a restart may find in it. */
 export interface CrashState {
   readonly image: Image;
   readonly legal: Legal;
 }
 
-/** A disk on which changes wait for their syncs. */
+/** A disk that keeps changes pending until they are synced. */
 class PendingDisk {
   readonly #directories: Set<string>;
   readonly #names: Map<string, number>;
@@ -59,7 +59,7 @@ class PendingDisk {
     this.pending = this.pending.filter((change) => !isDone(change));
   }
 
-  /** The disk when each pending change has its fate. */
+  /** Builds the image that results when `fates[i]` happens to pending change i. */
   imageWith(fates: readonly Fate[]): Image {
     const directories = new Set(this.#directories);
     const names = new Map(this.#names);
@@ -121,9 +121,9 @@ function resized(bytes: Uint8Array, size: number): Uint8Array {
 }
 
 /**
- * The states that a power cut can leave behind each effect, most of them once.
+ * Yields the states that a power cut can leave after each effect. A few states may be yielded more than once.
  *
- * @param how.perPoint at most so many for each effect
+ * @param how.perPoint the maximum number of states for each effect
  */
 export function* crashStates(
   initial: { readonly image: Image; readonly inodes: ReadonlyMap<string, number> },
@@ -141,14 +141,17 @@ export function* crashStates(
       disk.pending = [...disk.pending, effect];
       isAdded = true;
     }
-    // Without the newest change a state is one of those before it.
+    // A state that loses the newest change equals a state of an earlier effect.
     const fates = fatesOf(disk.pending, how.random).filter((all) => !isAdded || all.at(-1) !== 'lost');
     for (const chosen of sample(fates, how.perPoint, how.random))
       yield { image: disk.imageWith(chosen), legal };
   }
 }
 
-/** At most `count` of a list: the first two, which are the extremes, when there is room for others, and some of the rest. */
+/**
+ * Picks at most `count` items at random. If `count` is above 2, the first two items, which are the extreme cases, are always
+ * picked.
+ */
 function sample<T>(list: readonly T[], count: number, random: Random): readonly T[] {
   if (list.length <= count) return list;
   const extremes = count > 2 ? 2 : 0;
@@ -163,7 +166,7 @@ function sample<T>(list: readonly T[], count: number, random: Random): readonly 
   return chosen;
 }
 
-/** Combinations of fates: all kept and all lost first. */
+/** Generates combinations of outcomes for the pending changes. The first keeps all changes, and the second loses all. */
 function fatesOf(pending: readonly Change[], random: Random): readonly (readonly Fate[])[] {
   const count = pending.length;
   const all = (fate: Fate): Fate[] => pending.map(() => fate);
@@ -199,7 +202,7 @@ function anyOf(tears: readonly Tear[], random: Random): Fate {
   return at(tears, random.int(0, tears.length - 1));
 }
 
-/** Ways in which a write can be torn. */
+/** Generates ways in which a write can be torn. */
 function tearsOf(bytes: Uint8Array, random: Random): readonly Tear[] {
   const { length } = bytes;
   const lists: (readonly (readonly [number, number])[])[] = [[]];

@@ -1,10 +1,10 @@
-/** Some of what `npm run tool -- attack` does with power cuts: a few disks for each moment of each scenario. */
+/** Runs a sample of the power cuts of `npm run tool -- attack`, with a few disk states for each effect of each scenario. */
 import { describe, expect, test } from 'vitest';
 import { CARELESS } from './careless.ts';
 import { CRASH_GATE, attackByCrashes } from './crash-attack.ts';
 import { SCENARIOS } from './scenarios.ts';
 
-/** The largest take two seconds of a processor, and others may be using it. */
+/** The largest scenarios take two seconds of CPU time, and the machine may be busy. */
 const TIMEOUT_MS = 120_000;
 
 describe('power cuts', { timeout: TIMEOUT_MS }, () => {
@@ -14,12 +14,12 @@ describe('power cuts', { timeout: TIMEOUT_MS }, () => {
     expect(states).toBeGreaterThan(5);
   });
 
-  test.each(SCENARIOS)('$name: without its syncs it would be found out', (scenario) => {
+  test.each(SCENARIOS)('$name: reports violations when syncs are ignored', (scenario) => {
     const { violations } = attackByCrashes(scenario, { ...CRASH_GATE, isNeverSynced: true });
     expect(violations).not.toEqual([]);
   });
 
-  test('a product that syncs nothing is found out', () => {
+  test('detects a store that never syncs', () => {
     expect(attackByCrashes(CARELESS, CRASH_GATE).violations.join()).toContain('lost what was acknowledged');
   });
 });

@@ -18,14 +18,16 @@ function open(fs: FileSystem, incarnation = 'of a restart'): DataDirectory {
   });
 }
 
-/** Nothing but what belongs there, and at most one unfinished file of a name, which the next writing replaces. */
+/**
+ * Checks that the directory has only the expected files, and at most one temporary file for each, which the next write replaces.
+ */
 function checkNames(fs: FileSystem): void {
   const allowed = /^(node\.json|peers\.json(\.tmp)?|node\.json\.tmp|wal|snapshots)$/;
   const other = fs.list(PATH).find((name) => !allowed.test(name) && name !== LOCK);
   if (other !== undefined) throw new Violation(`"${other}" is left over`);
 }
 
-/** A restart makes the directory if there is none: that it did is part of what it found. */
+/** Opens the directory, creating it if needed, and checks that `fresh` says whether it was created. Returns the incarnation. */
 function recoverDirectory(fs: FileSystem): string {
   const known = fs.exists(PATH) ? readIdentity(fs, PATH)?.incarnation : undefined;
   const directory = open(fs);
@@ -35,7 +37,7 @@ function recoverDirectory(fs: FileSystem): string {
   return incarnation;
 }
 
-/** The book beside its directory. */
+/** Opens the directory and its peer store, and returns the contents of the peer store. */
 function recoverBook(fs: FileSystem): string {
   open(fs);
   const book = new PeerBook(fs, PATH, [1, 2, 3]);
@@ -48,7 +50,7 @@ function contentsOf(book: PeerBook): string {
   return `${book.founders.join()} ${pins.join()}`;
 }
 
-/** The lock of our process, and what a creation left that was cut off. */
+/** Sets up a directory with this process's lock file and the temporary file of an interrupted creation. */
 function abandoned(fs: CrashFileSystem): void {
   fs.makeDirectory(PATH);
   fs.poke(`${PATH}/${LOCK}`, new Uint8Array(0));
@@ -59,7 +61,7 @@ function created(fs: CrashFileSystem): void {
   open(fs);
 }
 
-/** Once the opening has returned, the directory stays the one that it is. */
+/** Creates the directory. Once that has returned, the incarnation must never change. */
 function create(fs: FileSystem, story: Story): void {
   story.offer('of the first start');
   story.step(() => {

@@ -1,16 +1,16 @@
-/** What the calls of a program do to a disk, written down one by one, and what was promised in between. */
+/** Records each effect that a program has on a disk, and which contents a restart may find between the effects. */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
 import { directoryOf, normal } from './images.ts';
 import type { Legal } from './story.ts';
 
-/** Sets or (undefined) removes a name. */
+/** Points a path at a file or a directory, or removes the path if `node` is undefined. */
 export interface NameChange {
   readonly path: string;
   readonly node: number | 'directory' | undefined;
 }
 
-/** A change that waits for its sync. The changes of one rename stand or fall together. */
+/** A change that is not durable until it is synced. The two name changes of a rename are kept or lost together. */
 export type Change =
   | { readonly kind: 'names'; readonly changes: readonly NameChange[] }
   | { readonly kind: 'write'; readonly inode: number; readonly offset: number; readonly bytes: Uint8Array }
@@ -22,16 +22,16 @@ export type Effect =
   | { readonly kind: 'syncDirectory'; readonly directory: string }
   | { readonly kind: 'told'; readonly legal: Legal };
 
-/** A disk that works, and a list of what was done to it. */
+/** Passes all calls to a working disk, and records their effects. */
 export class RecordingFileSystem implements FileSystem {
   readonly effects: Effect[] = [];
-  /** Files that were there at the beginning, by path. */
+  /** The inode numbers of the files that existed at the start, by path. */
   readonly initial: ReadonlyMap<string, number>;
   readonly #fs: CrashFileSystem;
   readonly #inodes: Map<string, number>;
   #nextInode: number;
 
-  /** @param paths of the files that are there */
+  /** @param paths the paths of the existing files */
   constructor(fs: CrashFileSystem, paths: Iterable<string>) {
     this.#fs = fs;
     this.#inodes = new Map([...paths].map((path, i) => [path, i]));
@@ -39,7 +39,7 @@ export class RecordingFileSystem implements FileSystem {
     this.#nextInode = this.#inodes.size;
   }
 
-  /** Calls so far, those that change nothing too. */
+  /** The number of calls so far, including those that change nothing. */
   get calls(): number {
     return this.#fs.calls;
   }

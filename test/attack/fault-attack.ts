@@ -1,7 +1,7 @@
 /**
- * The nth call fails, for every n: once or from then on, with each error that a disk gives. The product may refuse or
- * recover; it never gives a wrong answer, never fails in another way, and loses nothing that it has acknowledged ("Anomaly
- * testing" of SQLite).
+ * Makes the nth file system call fail, for every n and with each kind of disk error, either once or from then on. The storage may
+ * report the error or recover. It must never return wrong data, fail in another way, or lose anything that it has acknowledged.
+ * SQLite calls this "anomaly testing".
  */
 import { type Call, type CrashFileSystem, type Fault, type Intercept } from '../../src/sim/engine/disk.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -10,7 +10,7 @@ import { type Image, diskOf } from './images.ts';
 import { isTyped, lineOf, restart } from './restart.ts';
 import { type Scenario, Story, Violation, judge } from './story.ts';
 
-/** What a call suffers; undefined when it cannot. */
+/** A kind of disk error. `faultOf` returns undefined for a call that cannot fail in this way. */
 interface FaultKind {
   readonly name: string;
   readonly faultOf: (call: Call) => Fault | undefined;
@@ -19,7 +19,7 @@ interface FaultKind {
 const KINDS: readonly FaultKind[] = [
   {
     name: 'EIO',
-    // A sync that fails forgets what it should have written, and the next one succeeds.
+    // A failed sync drops the pages that it should have written, and the next sync succeeds.
     faultOf: ({ kind }) =>
       kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : { kind: 'error', errno: 'EIO' },
   },
@@ -31,22 +31,21 @@ const KINDS: readonly FaultKind[] = [
   },
 ];
 
-/** So often, at most, is a step tried that a disk refuses, as a node does with a checkpoint. */
+/** A step that fails with a disk error is tried up to this many times, as a node retries a checkpoint. */
 const TRIES_MAX = 3;
 const VIOLATIONS_MAX = 20;
 
-/** What came of one scenario. */
 export interface FaultRow {
   readonly scenario: string;
   readonly calls: number;
-  /** Runs with a call that failed. */
+  /** The number of runs in which a call failed. */
   readonly runs: number;
-  /** Runs in which the scenario came to its end all the same. */
+  /** The number of those runs in which the scenario still finished. */
   readonly survived: number;
   readonly violations: readonly string[];
 }
 
-/** @param stride calls from one that fails to the next */
+/** @param stride the distance between the calls that are made to fail; 1 tests every call */
 export function attackByFaults(scenario: Scenario, stride: number): FaultRow {
   return new FaultAttack(scenario).run(stride);
 }
@@ -75,7 +74,7 @@ class FaultAttack {
     let shift = 0;
     for (const kind of KINDS) {
       for (const isForEver of [false, true]) {
-        // Short strides in the gate meet other calls with every kind.
+        // Each pass starts at a different offset, so that a stride above 1 does not always hit the same calls.
         for (let n = 1 + (shift++ % stride); n <= calls; n += stride) this.#attack(n, kind, isForEver);
       }
     }
@@ -104,7 +103,7 @@ class FaultAttack {
       if (!isDone && fs.openFiles > 0 && this.#scenario.isProcess !== true)
         throw new Violation(`it leaves ${fs.openFiles} files open`);
       const legal = story.legal;
-      // In half of the runs the power goes too; in the others the system still shows what it could not write.
+      // Half of the runs also cut the power. In the others, the page cache still shows data that could not be written.
       const after = n % 2 === 0 ? fs.crash(new Random(n), 'worst') : fs;
       const found = restart(this.#scenario, after);
       const verdict = judge(story, legal, found);
@@ -115,7 +114,7 @@ class FaultAttack {
     }
   }
 
-  /** @returns whether it came to its end @throws anything but a typed error */
+  /** Runs the scenario, and returns whether it finished. Rethrows any error that the storage is not allowed to throw. */
   #carryOut(fs: CrashFileSystem, story: Story): boolean {
     try {
       this.#scenario.run(fs, story);
@@ -129,7 +128,7 @@ class FaultAttack {
   }
 }
 
-/** Lets calls fail. */
+/** Injects faults into file system calls. */
 class Faults {
   /** The first call that failed. */
   met: string | undefined;

@@ -1,4 +1,4 @@
-/** Some of what `npm run tool -- attack` does with failing calls: one call of a few, with every error. */
+/** Runs a sample of the failing calls of `npm run tool -- attack`, with every kind of error. */
 import { describe, expect, test } from 'vitest';
 import { CARELESS } from './careless.ts';
 import { attackByFaults } from './fault-attack.ts';
@@ -13,7 +13,7 @@ describe('failing calls', { timeout: 120_000 }, () => {
     expect(runs).toBeGreaterThan(0);
   });
 
-  test('a product that hides what the disk said is found out', () => {
+  test('detects a store that ignores disk errors', () => {
     expect(attackByFaults(CARELESS, 1).violations.join()).toContain('lost what was acknowledged');
   });
 });

@@ -1,38 +1,38 @@
 /**
- * Rot: every bit of a file flipped, alone, and the file cut at every length. What is read afterwards is refused, or is what
- * was written; only a log may end earlier, where nothing shows that the rest was ever durable.
+ * Tests bit rot by flipping each bit of a file in turn, and by truncating the file at every length. Reading the file must then
+ * fail with an error, or return what was written. Only a log may end earlier, and only if nothing proves that the rest was
+ * durable.
  */
 import { type Image, diskOf } from './images.ts';
 import { isTyped, lineOf } from './restart.ts';
 import { Violation } from './story.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 
-/** A file to be damaged, among others that stay whole. */
+/** A file to damage. The other files of the image stay intact. */
 export interface FlipTarget {
   readonly name: string;
   readonly image: Image;
   readonly path: string;
-  /** Opens everything and reads it. */
+  /** Opens the storage, and returns all of its contents. */
   readonly recover: (fs: FileSystem) => string;
-  /** Contents that may be found when a bit is flipped: those of before, and a log without its last, unsynced batch. */
+  /** The contents other than the original ones that may be found after a bit flip, such as a log without its last batch. */
   readonly afterFlip: readonly string[];
-  /** Contents that may be found when the file is cut. */
+  /** The contents that may be found after a truncation. */
   readonly afterCut: readonly string[];
 }
 
-/** What came of one target. */
 export interface FlipRow {
   readonly target: string;
   readonly bytes: number;
   readonly flips: number;
   readonly lengths: number;
-  /** Of both: damage that was refused with a typed error. */
+  /** The number of flips and truncations that were rejected with an expected error. */
   readonly refused: number;
-  /** Flips after which a log ended earlier. */
+  /** The number of flips after which a log ended earlier. */
   readonly shortened: number;
-  /** Lengths at which it did. */
+  /** The number of truncations after which a log ended earlier. */
   readonly shortenedByCut: number;
-  /** Everything was there all the same. */
+  /** The number of flips and truncations after which the contents were still complete. */
   readonly unchanged: number;
   readonly violations: readonly string[];
 }
@@ -40,10 +40,10 @@ export interface FlipRow {
 const VIOLATIONS_MAX = 20;
 
 /**
- * @param stride 1 for every bit and every length, otherwise one of so many: odd, so that all bits of a byte are met
+ * @param stride 1 tests every bit and every length, and n tests every nth. It must be odd, to reach all bit positions of a byte.
  */
 export function attackByFlips(target: FlipTarget, stride: number): FlipRow {
-  // Tens of thousands of errors are thrown, and most of the time would go into stacks that nobody reads.
+  // Tens of thousands of errors are thrown, and capturing their stack traces would take most of the time.
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
   try {

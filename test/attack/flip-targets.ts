@@ -29,7 +29,10 @@ function recoverLog(fs: FileSystem): string {
   return records.map(({ payload }) => Buffer.from(payload).toString()).join();
 }
 
-/** A log of about 4 KiB, each record acknowledged before the next, but for the last two; `isFinished`: a segment follows. */
+/**
+ * Creates a log of about 4 KiB in which every record but the last two is synced before the next is appended. If `isFinished` is
+ * set, another segment follows.
+ */
 function log(isFinished: boolean): FlipTarget {
   const fs = newDisk();
   const { wal } = Wal.open({ fs, directory: DIRECTORY });
@@ -57,7 +60,7 @@ function log(isFinished: boolean): FlipTarget {
     path: `${DIRECTORY}/000001.wal`,
     recover: recoverLog,
     afterFlip: isFinished ? [] : cuts.slice(-2),
-    // Nothing says how long the last segment was.
+    // Nothing on disk records the length of the last segment.
     afterCut: isFinished ? [] : cuts,
   };
 }
@@ -102,11 +105,12 @@ function snapshot(): FlipTarget {
   return { name: 'snapshot', image: imageOf(fs), path, recover, afterFlip: [], afterCut: [] };
 }
 
-/** One file of a tree, by the beginning and the end of its name. */
+/** Creates a tree, and targets the first of its files whose name matches `pattern`. */
 function treeFile(name: string, pattern: RegExp, rounds: number, versions: number): FlipTarget {
   const fs = newDisk();
   const store = openTree(fs);
-  // Nothing says how many edits a manifest had. What it named before is gone, but for what it began with: nothing.
+  // Nothing records how many edits a manifest had, so a truncated manifest may look valid. Only the initial, empty state can then
+  // be opened, because the files of the other earlier states have been deleted.
   const begun = contentsOf(store);
   for (let round = 1; round <= rounds; round++) {
     scribble(store.engine, round, versions);
@@ -167,7 +171,7 @@ function peers(): FlipTarget {
   return { name: 'peers.json', image: imageOf(fs), path, recover, afterFlip: [], afterCut: [] };
 }
 
-/** The log of a whole node: terms, votes and entries. */
+/** Targets the log of a whole node, with its terms, votes and entries. */
 function nodeLog(): FlipTarget {
   const { fs, path, recover, contents } = exampleNode(SIZE);
   return {
@@ -175,13 +179,12 @@ function nodeLog(): FlipTarget {
     image: imageOf(fs),
     path,
     recover,
-    // Nothing shows yet that the last batch was durable.
+    // No later record proves that the last batch was durable.
     afterFlip: contents.slice(-2),
     afterCut: contents,
   };
 }
 
-/** All of them, made anew. */
 export function flipTargets(): readonly FlipTarget[] {
   return [
     log(false),

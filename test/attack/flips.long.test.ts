@@ -1,4 +1,4 @@
-/** Some of what `npm run tool -- attack` does with rot: one bit and one length of a few, for each kind of file. */
+/** Runs a sample of the bit flips and truncations of `npm run tool -- attack`, for each kind of file. */
 import { describe, expect, test } from 'vitest';
 import { carelessTarget } from './careless.ts';
 import { attackByFlips } from './flip-attack.ts';
@@ -6,7 +6,7 @@ import { flipTargets } from './flip-targets.ts';
 
 const STRIDE = 25;
 
-describe('rot', { timeout: 120_000 }, () => {
+describe('bit rot', { timeout: 120_000 }, () => {
   test.each(flipTargets())('$name', (target) => {
     const row = attackByFlips(target, STRIDE);
     expect(row.violations).toEqual([]);
@@ -15,7 +15,7 @@ describe('rot', { timeout: 120_000 }, () => {
     expect(shortened + unchanged).toBeLessThan(0.1 * flips + 2);
   });
 
-  test('a file without a checksum is found out', () => {
+  test('detects a file without a checksum', () => {
     expect(attackByFlips(carelessTarget(), 1).violations.join()).toContain('a wrong answer');
   });
 });

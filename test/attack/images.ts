@@ -1,14 +1,14 @@
-/** What a disk holds, as data: paths and bytes, and the simulated disk with exactly that. */
+/** Disk images, which hold the paths and bytes of a disk as plain data, and their conversion to and from simulated disks. */
 import { createHash } from 'node:crypto';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 
-/** All files and directories of a disk. Nobody changes the bytes. Paths have no leading or trailing slash. */
+/** All files and directories of a disk. The bytes must not be changed. Paths have no leading or trailing slash. */
 export interface Image {
   readonly directories: ReadonlySet<string>;
   readonly files: ReadonlyMap<string, Uint8Array>;
 }
 
-/** `a/b` for `./a//b/`; empty for the root. */
+/** Normalizes a path, so that `./a//b/` becomes `a/b`. The root is the empty string. */
 export function normal(path: string): string {
   return path
     .split('/')
@@ -16,12 +16,12 @@ export function normal(path: string): string {
     .join('/');
 }
 
-/** The directory of a path; empty for the root. */
+/** Returns the parent directory of a path. The root is the empty string. */
 export function directoryOf(path: string): string {
   return path.slice(0, Math.max(0, path.lastIndexOf('/')));
 }
 
-/** A disk with these files, all durable. */
+/** Creates a disk on which all files of the image are durable. */
 export function diskOf(image: Image): CrashFileSystem {
   const fs = new CrashFileSystem();
   // Parents sort before their children.
@@ -33,7 +33,7 @@ export function diskOf(image: Image): CrashFileSystem {
   return fs;
 }
 
-/** What reads of a disk show now. */
+/** Captures what reads of the disk return now, including unsynced data. */
 export function imageOf(fs: CrashFileSystem): Image {
   const directories = new Set<string>();
   const files = new Map<string, Uint8Array>();
@@ -56,13 +56,12 @@ function bytesAt(fs: CrashFileSystem, path: string): Uint8Array | undefined {
   try {
     return fs.peek(path);
   } catch {
-    return undefined; // a directory
+    return undefined; // The path is a directory.
   }
 }
 
 const hashes: WeakMap<Uint8Array, string> = new WeakMap();
 
-/** Equal images have equal hashes, and different ones different hashes. */
 export function hashOf(image: Image): string {
   const whole = createHash('sha1');
   for (const directory of [...image.directories].toSorted()) whole.update(`${directory}/\n`);

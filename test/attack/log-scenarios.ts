@@ -1,4 +1,4 @@
-/** Scenarios of the write-ahead log. Its contents are the texts of its records. */
+/** Scenarios for the write-ahead log. The compared contents are the texts of its records. */
 import { utf8 } from '../../src/lib/bytes.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
@@ -11,7 +11,6 @@ function makeDirectory(fs: CrashFileSystem): void {
   fs.makeDirectory(DIRECTORY);
 }
 
-/** A record as it was told. */
 interface Told {
   readonly segment: number;
   readonly text: string;
@@ -25,7 +24,7 @@ function open(fs: FileSystem): { readonly wal: Wal; readonly records: readonly T
   };
 }
 
-/** What the log of these records is called. */
+/** Formats records as the contents to compare, with long texts abbreviated. */
 function shown(records: readonly Told[]): string {
   return JSON.stringify(
     records.map(({ text }) => (text.length > 20 ? `${text.slice(0, 20)}+${text.length}` : text)),
@@ -42,7 +41,7 @@ function recover(fs: FileSystem): string {
   return shown(records);
 }
 
-/** A log, and what was told about it. */
+/** Performs operations on a log, and records which contents a restart may find. */
 class Teller {
   readonly #wal: Wal;
   readonly #story: Story;
@@ -70,7 +69,7 @@ class Teller {
     this.#story.settle();
   }
 
-  /** Lets go of all segments but this one. */
+  /** Removes all segments before the current one. */
   removeOld(): void {
     const { segment } = this.#wal;
     for (let first = this.#wal.firstSegment; first < segment; first++) {
@@ -103,7 +102,7 @@ function scenario(name: string, setUp: (fs: CrashFileSystem) => void, tell: (log
   };
 }
 
-/** Segments with a record each. */
+/** Writes `count` segments with one record each. */
 function segments(fs: CrashFileSystem, count: number): void {
   makeDirectory(fs);
   const { wal } = open(fs);
@@ -115,7 +114,7 @@ function segments(fs: CrashFileSystem, count: number): void {
   wal.close();
 }
 
-/** A log whose last record is cut off. */
+/** Writes a log whose last record is torn. */
 function torn(fs: CrashFileSystem): void {
   segments(fs, 2);
   const path = `${DIRECTORY}/000002.wal`;

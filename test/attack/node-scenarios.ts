@@ -1,4 +1,6 @@
-/** Scenarios of a whole node, alone in its cluster: log, state machine and checkpoints together. Its contents are its rows. */
+/**
+ * Scenarios for a single-node cluster, which test the log, state machine and checkpoints together by comparing its key-values.
+ */
 import { putOf } from '../../src/kv/operation.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
@@ -17,18 +19,18 @@ import { READ_ALL, rowsIn } from '../support/all-rows.ts';
 const SNAPSHOT_ENTRIES = 5;
 const SEGMENT_BYTES = 400;
 const TURNS_MAX = 200;
-/** Longer than any timer of an election. */
+/** This is longer than any election timeout. */
 const PATIENCE_MS = 10_000;
-/** Checkpoints or tables, what removals leave that no sync has covered, and the segments that a restart adds to. */
+/** This limit allows for checkpoints or tables, files whose removal was not yet synced, and segments that restarts add. */
 const FILES_MAX = 20;
 
-/** What keeps the data of a node. */
+/** The storage configuration of a node. */
 interface Kind {
   readonly name: string;
   readonly openStore: NodeEnv['openStore'];
-  /** Where checkpoints lie. */
+  /** The directory of the checkpoints. */
   readonly directory: string;
-  /** Segments and checkpoints have the sizes that they have in life. */
+  /** Whether segments and checkpoints have their default sizes instead of tiny ones. */
   readonly isLarge?: boolean;
 }
 
@@ -45,7 +47,7 @@ export const TREE: Kind = {
   directory: 'data/lsm',
 };
 
-/** A node and its clients. */
+/** Drives a node that is the only member of its cluster. */
 class Alone {
   readonly #solo: Solo;
 
@@ -61,7 +63,7 @@ class Alone {
     });
   }
 
-  /** Asks several things at once. @returns what was answered, in order */
+  /** Sends several requests at once, and returns their replies in order. */
   ask(requests: readonly Request[]): readonly Reply[] {
     const replies = requests.map((request) => this.#solo.ask(request));
     for (let turns = 0; replies.some(({ length }) => length === 0); turns++) {
@@ -71,7 +73,7 @@ class Alone {
     return replies.flat();
   }
 
-  /** Leads, as it does after a while when it is alone. */
+  /** Advances time until the node has elected itself leader. */
   lead(): void {
     for (let turns = 0; this.#solo.node.status().raft.role !== 'leader'; turns++) {
       if (this.#solo.node.status().storage !== 'ok') throw new OxideError('storage_failed', 'It never leads');
@@ -80,7 +82,7 @@ class Alone {
     }
   }
 
-  /** All rows in one line. */
+  /** Returns all key-values, formatted as one line. */
   rows(): string {
     return shown(this.scan());
   }
@@ -119,7 +121,7 @@ function recoverWith(kind: Kind): (fs: FileSystem) => string {
   };
 }
 
-/** A client that remembers what it was told. */
+/** A client that tracks the key-values that the node should have. */
 class Client {
   readonly #node: Alone;
   readonly #story: Story;
@@ -131,7 +133,7 @@ class Client {
     this.#rows = new Map(node.scan());
   }
 
-  /** Writes some at once, and reads all rows. Throws what the first refusal says. */
+  /** Writes several keys at once, and then checks all key-values. Throws the first error that the node replies with. */
   put(...pairs: readonly (readonly [string, string])[]): void {
     for (const [key, value] of pairs) {
       this.#rows.set(key, value);
@@ -141,7 +143,7 @@ class Client {
     for (const reply of replies) {
       if (reply.kind === 'done') continue;
       if (reply.kind !== 'error') throw new Violation(`a write is answered with ${reply.kind}`);
-      // Every code but this one says that nothing happened.
+      // Every error code except `unknown` guarantees that the write had no effect.
       if (pairs.length === 1 && reply.code !== 'unknown') this.#story.withdraw();
       throw new OxideError(reply.code, reply.message);
     }
@@ -152,13 +154,16 @@ class Client {
   }
 }
 
-/** Rows that are there at the beginning. */
+/** The key-values that exist when a scenario begins. */
 const BEFORE: ReadonlyMap<string, string> = new Map([
   ['a', 'before'],
   ['b', 'before'],
 ]);
 
-/** A node that has served: some rows, written so often that there are checkpoints. None without rounds. */
+/**
+ * Prepares a data directory by writing the initial keys `rounds` times, which can create checkpoints. With 0 rounds it stays
+ * empty.
+ */
 function prepare(kind: Kind, fs: CrashFileSystem, rounds: number): void {
   fs.makeDirectory('data/wal');
   fs.makeDirectory('data/snapshots');
@@ -204,7 +209,9 @@ function scenariosOf(kind: Kind): readonly Scenario[] {
   ];
 }
 
-/** A node whose log is one segment of about `bytes`, and what it held after each of its writes, from the first to the last. */
+/**
+ * Creates a node whose log is one segment of about `bytes`. `contents` lists its key-values at the start and after each write.
+ */
 export function exampleNode(bytes: number): {
   readonly fs: CrashFileSystem;
   readonly path: string;

@@ -1,26 +1,27 @@
-/** What restarts make of a disk: the same every time, whatever power cuts come between them. */
+/**
+ * Restarts the storage from a disk, and checks that repeated restarts find the same contents, even with power cuts in between.
+ */
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { hashOf, imageOf } from './images.ts';
 import { type Scenario, Violation } from './story.ts';
 
-/** Calls that no opening of a few small files needs: what makes more never ends. */
+/** Opening a few small files needs far fewer calls, so a program that makes more is in an endless loop. */
 const CALLS_MAX = 20_000;
 
-/** Whether an error is one that the product may give for what a disk does. */
+/** Returns whether the storage is allowed to throw this error after a disk fault. */
 export function isTyped(error: unknown): boolean {
   return error instanceof StorageError || error instanceof CorruptionError || error instanceof OxideError;
 }
 
-/** An error in one line. */
 export function lineOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const place = isTyped(error) ? '' : ` (${error.stack?.split('\n')[1]?.trim() ?? ''})`;
   return `${error.name}: ${error.message}${place}`;
 }
 
-/** Ends a program that makes more than `callsMax` calls from now on. */
+/** Makes the disk throw a violation after `callsMax` further calls. */
 export function bounded(fs: CrashFileSystem, callsMax: number = CALLS_MAX): void {
   const last = fs.calls + callsMax;
   fs.intercept = ({ number }) => {
@@ -30,10 +31,10 @@ export function bounded(fs: CrashFileSystem, callsMax: number = CALLS_MAX): void
 }
 
 /**
- * Opens a disk as restarts do: once, again after the worst power cut, and once more.
+ * Recovers from a disk three times, with a worst-case power cut after the first recovery.
  *
- * @returns what it holds
- * @throws Violation when one of them finds something else, fails, or leaves files open
+ * @returns the recovered contents
+ * @throws Violation if a recovery finds different contents, fails, or leaves files open
  */
 export function restart(scenario: Scenario, fs: CrashFileSystem): string {
   const found = look(scenario, fs, 'a restart');
@@ -49,7 +50,7 @@ export function restart(scenario: Scenario, fs: CrashFileSystem): string {
   return found;
 }
 
-/** One opening that must succeed. */
+/** Runs one recovery, which must succeed and close all of its files. */
 function look(scenario: Scenario, fs: CrashFileSystem, what: string): string {
   bounded(fs);
   const openBefore = fs.openFiles;

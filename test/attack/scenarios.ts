@@ -1,4 +1,4 @@
-/** All scenarios. */
+/** The scenarios that the power cut and failing call attacks run. */
 import { CHECKPOINT_SCENARIOS } from './checkpoint-scenarios.ts';
 import { DIRECTORY_SCENARIOS } from './directory-scenarios.ts';
 import { LOG_SCENARIOS } from './log-scenarios.ts';

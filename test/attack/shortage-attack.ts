@@ -1,7 +1,7 @@
 /**
- * One follower lives several times on the same disk. In each life a shortage begins at some call of the file system, and the process
- * or the power ends at another. Its leaders are played here: what it has promised them must hold in its next life, and no shortage
- * stops it for good.
+ * Restarts one follower several times on the same disk. In each run a resource is exhausted from some file system call on, and
+ * the process crashes or the power fails at another call. The test plays the leaders. The votes and entries that the follower has
+ * acknowledged must survive each restart, and resource exhaustion must never stop the follower permanently.
  */
 import { at } from '../../src/lib/assert.ts';
 import { StorageError } from '../../src/lib/errors.ts';
@@ -14,22 +14,24 @@ import { type MessageBody, Solo, newDisk, setEntries, snapshotPart } from '../no
 import { MEMORY, TREE } from './node-scenarios.ts';
 import { Violation } from './story.ts';
 
-/** Each shortage, and the calls that it can refuse. A failed sync would be no shortage. */
+/** Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync is always permanent. */
 const SHORTAGES: readonly (readonly [Errno, readonly CallKind[]])[] = [
   ['ENOSPC', ['create', 'makeDirectory', 'rename', 'write']],
   ['EMFILE', ['create', 'open', 'list', 'syncDirectory']],
   ['ENOMEM', ['create', 'open', 'list', 'read', 'write', 'rename', 'remove', 'truncate']],
 ];
 
-/** Calls of a life, most of the time. */
+/** The typical number of file system calls in one run. */
 const CALLS = 200;
 const LIVES_MAX = 4;
-/** Longer than any timer of an election. */
+/** This is longer than any election timeout. */
 const SILENCE_MS = 4000;
-/** Turns in which a node without trouble has taken everything. */
+/** A healthy node catches up within this many turns. */
 const TURNS_MAX = 200;
 
-/** @throws Violation when a promise is broken, or the node stands still. Equal seeds do the same */
+/**
+ * The attack is deterministic for a seed. It throws a Violation if acknowledged state is lost or the node stops making progress.
+ */
 export function attackByShortages(seed: number | string): void {
   const attack = new ShortageAttack(new Random(seed));
   attack.liveOften();
@@ -41,14 +43,14 @@ class ShortageAttack {
   readonly #kind: typeof MEMORY;
   #fs: CrashFileSystem = newDisk();
   #solo: Solo | undefined;
-  /** What the node has promised: its vote in its last term, and the entries that it has. */
+  /** The state that the node has acknowledged: its last term, its vote in that term, and its last log index. */
   #promised = { term: 0, vote: 0, match: 0 };
-  /* The leader of the time. It has every entry there is. */
+  /* These fields describe the current leader, whose log has every entry. */
   #leader = 2;
   #term = 0;
   #log: readonly Entry[] = [];
   #commit = 0;
-  /** The last entry that the leader takes the node to have. */
+  /** The last index that the leader believes the node has. */
   #known = 0;
 
   constructor(random: Random) {
@@ -62,7 +64,7 @@ class ShortageAttack {
       const isPowerCut = this.#endanger();
       try {
         this.#start();
-        // In many lives a node compacts its log before it writes anything.
+        // In half of the runs the node compacts its log before it writes anything.
         if (this.#random.chance(0.5)) this.#compact();
         for (let acts = this.#random.pick([0, 40]); acts > 0; acts--) this.#act();
       } catch (error) {
@@ -73,7 +75,7 @@ class ShortageAttack {
     }
   }
 
-  /** Nothing is short any more: the node follows again. */
+  /** Checks that the node catches up once no resource is exhausted any more. */
   recover(): void {
     this.#start();
     this.#elect();
@@ -81,7 +83,7 @@ class ShortageAttack {
     if (this.#known < this.#log.length) throw new Violation('it takes no entries any more');
   }
 
-  /** @returns whether this life ends with a power cut, and not with the process alone */
+  /** Schedules the faults of one run. Returns whether the run ends with a power cut rather than a process crash. */
   #endanger(): boolean {
     const random = this.#random;
     const [errno, refused] = random.pick(SHORTAGES);
@@ -89,9 +91,9 @@ class ShortageAttack {
     const end = begin + random.pick([1, 25, Infinity]);
     let death = this.#fs.calls + random.int(1, 2 * CALLS);
     this.#fs.intercept = ({ number, kind }) => {
-      // A dead process calls nothing.
+      // A crashed process makes no more calls.
       if (number >= death) throw new PowerCut();
-      // A new file is not yet what it will be: many lives end just then.
+      // Crashes often follow the creation of a file, because the file is incomplete at that point.
       if (kind === 'create' && random.chance(0.2)) death = number + random.int(1, 8);
       return number >= begin && number < end && refused.includes(kind) ? { kind: 'error', errno } : undefined;
     };
@@ -110,7 +112,7 @@ class ShortageAttack {
       this.#solo = start();
     } catch (error) {
       if (!(error instanceof StorageError && error.isShortage)) throw error;
-      // It says what is short, and starts once there is enough.
+      // The node reported the exhausted resource, and must start once that is available again.
       this.#fs.intercept = undefined;
       this.#solo = start();
     }
@@ -139,7 +141,7 @@ class ShortageAttack {
     this.#turn(1);
   }
 
-  /** Another leader: the node is asked for its vote. */
+  /** Starts a new term, in which the other peer requests the node's vote. */
   #elect(): void {
     this.#turn(SILENCE_MS);
     this.#leader = 5 - this.#leader;
@@ -158,14 +160,14 @@ class ShortageAttack {
     this.#turn(1);
   }
 
-  /** The leader has new entries, which it commits with the help of others. */
+  /** Appends `count` entries to the leader's log. */
   #grow(count: number): void {
     const { length } = this.#log;
     const added = setEntries(this.#term, length + 1, length + count);
     this.#log = [...this.#log, ...added];
   }
 
-  /** The leader has compacted its log before the node had all of it. */
+  /** Sends a snapshot, as a leader does that has compacted entries which the node lacks. */
   #sendSnapshot(): void {
     this.#grow(3);
     this.#commit = this.#log.length;
@@ -181,7 +183,7 @@ class ShortageAttack {
     this.#solo?.hearRaft(this.#leader, body);
   }
 
-  /** Lets the node act, and notes what it promises. */
+  /** Runs one turn of the node, and records what it acknowledges. */
   #turn(afterMs: number): void {
     for (const { to, envelope } of this.#solo?.turn(afterMs) ?? []) this.#hear(to, envelope);
     if (this.#solo?.node.mustRestart === true) return this.#start();

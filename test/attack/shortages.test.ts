@@ -1,9 +1,13 @@
-/** Some lives with shortages and crashes. `shortages.long.test.ts` has more, and others every time. */
+/** Runs the resource exhaustion attack with fixed seeds. `shortages.long.test.ts` runs it with more, random seeds. */
 import { test } from 'vitest';
 import { attackByShortages } from './shortage-attack.ts';
 
 const COUNT = 120;
 
-test('a follower keeps its promises over shortages and crashes', { timeout: 60_000 }, () => {
-  for (let seed = 1; seed <= COUNT; seed++) attackByShortages(seed);
-});
+test(
+  'a follower keeps the votes and entries that it acknowledged across resource exhaustion and crashes',
+  { timeout: 60_000 },
+  () => {
+    for (let seed = 1; seed <= COUNT; seed++) attackByShortages(seed);
+  },
+);

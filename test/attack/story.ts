@@ -1,32 +1,32 @@
 /**
- * What is promised while a scenario runs: the contents that a restart may find. Contents are offered before the call that
- * may bring them about, and settled when the product has said that they are durable.
+ * Tracks which contents a restart may find while a scenario runs. New contents become possible before the call that may write
+ * them. Older contents become illegal once the storage has reported that the new ones are durable.
  */
 import { StorageError } from '../../src/lib/errors.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 
-/** Something that must not be, found by an attack. */
+/** An attack found behaviour that the storage must never show. */
 export class Violation extends Error {
   override readonly name = 'Violation';
 }
 
-/** A short life of a part of the storage, and how a restart looks at what is left of it. */
+/** A short workload for a part of the storage, with a function that recovers the resulting contents. */
 export interface Scenario {
   readonly name: string;
-  /** Puts on an empty disk what is there before; it counts as durable. */
+  /** Writes the initial files to an empty disk. They count as durable. */
   readonly setUp: (fs: CrashFileSystem) => void;
-  /** Opens the product, uses it and closes it, also when something throws; tells what is promised. */
+  /** Opens the storage, uses it, and closes it even after an error. It records the expected contents in `story`. */
   readonly run: (fs: FileSystem, story: Story) => void;
-  /** Opens the product as a restart does, reads everything, checks that nothing is left over, and closes it. */
+  /** Opens the storage as a restart does, reads everything, checks that no files are left over, and closes it. */
   readonly recover: (fs: FileSystem) => string;
-  /** It is about a beginning, and cannot go on from what it has left. */
+  /** Whether the scenario needs its initial state, and so cannot run again on the disk that it has left. */
   readonly isRunOnce?: boolean;
-  /** A whole node: a restart writes something of its own, and what fails to start ends with its process, files and all. */
+  /** Whether the scenario runs a whole node. A restart then changes files, and a failed start may leave files open. */
   readonly isProcess?: boolean;
 }
 
-/** Which of the contents offered so far a restart may find: from one to another, both included. */
+/** The inclusive range of indexes into `Story.offers` that a restart may find. */
 export interface Legal {
   readonly from: number;
   readonly to: number;
@@ -39,9 +39,9 @@ export class Story {
   readonly #triesMax: number;
 
   /**
-   * @param first what was there before
-   * @param onTold is called whenever {@link legal} changes
-   * @param triesMax how often a step is tried that the disk refuses
+   * @param first the initial contents
+   * @param onTold called whenever {@link legal} changes
+   * @param triesMax the maximum number of attempts for a step that fails with a disk error
    */
   constructor(first: string, onTold: (legal: Legal) => void = () => {}, triesMax = 1) {
     this.offers = [first];
@@ -54,32 +54,31 @@ export class Story {
     return { from: this.#from, to: this.offers.length - 1 };
   }
 
-  /** From now on a restart may find this too. */
+  /** Allows a restart to find these contents from now on. */
   offer(contents: string): void {
     if (this.offers.at(-1) === contents) return;
     this.offers.push(contents);
     this.#onTold(this.legal);
   }
 
-  /** What was offered last was refused, and certainly did not happen. */
+  /** Disallows the latest contents again, because their write was rejected and certainly had no effect. */
   withdraw(): void {
     if (this.offers.length - 1 === this.#from) return;
     this.offers.pop();
     this.#onTold(this.legal);
   }
 
-  /** What was offered last is durable: a restart finds nothing older. */
+  /** Marks the latest contents as durable, so that a restart must not find older ones. */
   settle(): void {
     this.#from = this.offers.length - 1;
     this.#onTold(this.legal);
   }
 
-  /** Whether a restart may find this. */
   allows(contents: string, { from, to }: Legal = this.legal): boolean {
     return this.offers.slice(from, to + 1).includes(contents);
   }
 
-  /** Something that the product may try again after the disk has refused, and then carries out or refuses again. */
+  /** Runs an operation, and retries it after a StorageError until `triesMax` attempts have failed. */
   step(run: () => void): void {
     for (let tries = 1; ; tries++) {
       try {
@@ -92,7 +91,7 @@ export class Story {
   }
 }
 
-/** What is not right with the contents found, in words; undefined when they are legal. */
+/** Describes what is wrong with the recovered contents, or returns undefined if they are legal. */
 export function judge(story: Story, legal: Legal, found: string): string | undefined {
   if (story.allows(found, legal)) return undefined;
   const place = story.offers.lastIndexOf(found);

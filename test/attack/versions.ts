@@ -1,4 +1,4 @@
-/** Versions for the attacks: what puts them into an engine, and all that an engine holds, as text. */
+/** Writes test versions to an engine, and formats the contents of an engine as text for comparison. */
 import { crc32 } from '../../src/lib/crc32.ts';
 import { fromLatin1 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -11,7 +11,7 @@ function shown({ key, revision, sub, created, version, lease, value }: Version):
   return `${key}@${revision}.${sub}/${created}.${version}.${lease}=${value.length}:${crc32(fromLatin1(value))}`;
 }
 
-/** All that an engine answers from `horizon` on. */
+/** Formats the results of all reads at or above `horizon`. */
 export function answersOf(engine: VersionEngine, horizon: number): string {
   const rows = Array.from(engine.scan(ALL, Math.max(horizon, 0)), shown);
   const changes = Array.from(engine.changes(ALL, horizon, Number.MAX_SAFE_INTEGER), shown);
@@ -19,13 +19,13 @@ export function answersOf(engine: VersionEngine, horizon: number): string {
   return [...rows, '|', ...changes, '|', ...now].join(' ');
 }
 
-/** All that a store holds, when its newest checkpoint is this one. The first line of its state is the horizon, if any. */
+/** Formats the contents of a store whose newest checkpoint is `newest`. The checkpoint's first state line holds the horizon. */
 export function contentsOf(store: CheckpointStore, newest: Checkpoint | undefined = store.newest): string {
   const horizon = Number(newest?.state[0] ?? '0');
   return `${JSON.stringify(newest ?? 'nothing')} ${answersOf(store.engine, horizon)}`;
 }
 
-/** Writes a round of versions, each revision above those of the rounds before. */
+/** Writes one round of random versions, whose revisions are above those of all earlier rounds. */
 export function scribble(engine: VersionEngine, round: number, count = 12): void {
   const random = new Random(`round ${round}`);
   const alive = new Map<string, { readonly created: number; readonly version: number }>();
