@@ -1,4 +1,4 @@
-/** Files of bbolt: what is written is read again, and is laid out as bbolt's own check demands. */
+/** Tests that bbolt files can be read back, and that their structure meets the rules of bbolt's own consistency check. */
 import { describe, expect, test } from 'vitest';
 import { concatBytes, fromLatin1, latin1 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -7,7 +7,7 @@ import { BoltReader } from '../../src/storage/bolt-reader.ts';
 
 const PAGE = 4096;
 
-/** The parts, whose memory is used again. */
+/** Copies the parts, because the generator reuses their memory. */
 function copied(parts: Iterable<BoltPart | undefined>): readonly BoltPart[] {
   return Array.from(parts, (part) => part && { ...part, bytes: part.bytes.slice() }).filter(
     (part) => part !== undefined,
@@ -49,7 +49,7 @@ function rowsOf(
     .map((key) => ({ key: fromLatin1(key), value: new Uint8Array(random.int(0, valueBytesMax)).fill(120) }));
 }
 
-/** Looks at a page and all below it as bbolt does, and notes which pages there are. @returns its first key */
+/** Checks a page and its descendants as bbolt does, and adds their numbers to `seen`. Returns the page's first key. */
 function check(file: Buffer, page: number, seen: Set<number>): string | undefined {
   const start = page * PAGE;
   expect(file.readBigUInt64LE(start)).toBe(BigInt(page));
@@ -106,7 +106,7 @@ describe('boltFile()', () => {
   });
 });
 
-test('BoltReader never reads more than there is, whatever a file says', () => {
+test('BoltReader never reads past the end of a damaged file', () => {
   const random = new Random('damage');
   const rows = rowsOf(random, 400, 300, 20);
   const file = written([{ name: 'key', rows: () => rows }]);

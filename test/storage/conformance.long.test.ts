@@ -1,4 +1,6 @@
-/** Both stores keep the contract of checkpoints, and a tree that compacts elsewhere keeps that of engines. */
+/**
+ * Runs the checkpoint conformance tests on both stores, and the engine conformance tests on a tree with a background compactor.
+ */
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { checkpointStoreConformance } from '../conformance/checkpoint-store.ts';

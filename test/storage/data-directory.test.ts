@@ -28,7 +28,7 @@ function open(fs: FileSystem, changes: Partial<DataDirectoryOptions> = {}): Data
   });
 }
 
-/** The text of a sealed file that says this. */
+/** Returns the text of a checksummed JSON file with these fields. */
 function sealed(fields: Readonly<Record<string, unknown>>): string {
   const fs = new CrashFileSystem();
   writeSealedJson(fs, '.', 'file', fields);
@@ -40,7 +40,7 @@ function worst(fs: CrashFileSystem): CrashFileSystem {
 }
 
 describe('DataDirectory', () => {
-  test('open() creates the layout with its parents, durably', () => {
+  test('open() durably creates the directory, its parents and its subdirectories', () => {
     const fs = new CrashFileSystem();
     const directory = open(fs);
     expect(directory).toMatchObject({ path: PATH, cluster: 'demo', incarnation: 'first', fresh: true });
@@ -51,7 +51,7 @@ describe('DataDirectory', () => {
     );
   });
 
-  test.each(['memory', 'lsm'] as const)('open() remembers the engine %s, and refuses the other', (engine) => {
+  test.each(['memory', 'lsm'] as const)('open() remembers the engine %s, and rejects the other', (engine) => {
     const fs = new CrashFileSystem();
     open(fs, { engine });
     const again = open(worst(fs));
@@ -70,7 +70,7 @@ describe('DataDirectory', () => {
     expect(open(fs).fresh).toBe(true);
   });
 
-  test('open() again keeps the incarnation', () => {
+  test('open() keeps the incarnation when it reopens a directory', () => {
     const fs = new CrashFileSystem();
     open(fs);
     const again = open(fs, { newIncarnation: () => expect.fail('asked for another incarnation') });
@@ -87,7 +87,7 @@ describe('DataDirectory', () => {
     rmSync(root, { recursive: true });
   });
 
-  test('open() without a cluster name takes the one that is there', () => {
+  test('open() without a cluster name uses the stored name', () => {
     const fs = new CrashFileSystem();
     open(fs);
     expect(open(fs, { cluster: undefined }).cluster).toBe('demo');
@@ -96,7 +96,7 @@ describe('DataDirectory', () => {
     expect(open(fs, { path: '/nameless', cluster: 'demo' }).cluster).toBeUndefined();
   });
 
-  test('open() refuses the directory of another node or cluster and changes nothing', () => {
+  test('open() rejects the directory of another node or cluster and changes nothing', () => {
     const fs = new CrashFileSystem();
     open(fs);
     const before = fs.list(PATH);
@@ -111,7 +111,7 @@ describe('DataDirectory', () => {
     expect(fs.list(PATH)).toEqual(before);
   });
 
-  test('open() refuses a node.json that is newer, damaged or incomplete, and never overwrites it', () => {
+  test('open() rejects a node.json that is newer, damaged or incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
       [
         '{"format":4,"anything":true}',
@@ -146,7 +146,7 @@ describe('DataDirectory', () => {
     }
   });
 
-  test('open() refuses a directory that holds something else, and leaves no trace there', () => {
+  test('open() rejects a directory with unrelated files, and writes nothing to it', () => {
     for (const name of ['photo.jpg', 'wal', '.bashrc', 'LOCK']) {
       const fs = new CrashFileSystem();
       fs.makeDirectory(PATH);
@@ -160,7 +160,7 @@ describe('DataDirectory', () => {
     expect(() => open(fs, { path: 'file' })).toThrow(StorageError);
   });
 
-  test('open() names the directory of a node where that of a whole cluster was given', () => {
+  test('open() suggests a node directory when it is given the directory of a whole cluster', () => {
     const fs = new CrashFileSystem();
     for (const name of ['node-2', 'node-1']) fs.makeDirectory(`${PATH}/${name}`);
     expect(() => open(fs)).toThrow(
@@ -175,7 +175,7 @@ describe('DataDirectory', () => {
     expect(open(fs).fresh).toBe(true);
   });
 
-  test('open() notices a single bit of node.json that flips, and changes nothing', () => {
+  test('open() detects a single flipped bit in node.json, and changes nothing', () => {
     const fs = new CrashFileSystem();
     open(fs);
     const path = `${PATH}/node.json`;
@@ -193,7 +193,7 @@ describe('DataDirectory', () => {
     expect(open(fs).incarnation).toBe('first');
   });
 
-  test('readIdentity() tells whose a directory is without locking it', () => {
+  test('readIdentity() returns the owner of a directory without locking it', () => {
     const fs = new CrashFileSystem();
     expect(readIdentity(fs, PATH)).toBeUndefined();
     open(fs);
@@ -207,7 +207,7 @@ describe('DataDirectory', () => {
     expect(fs.list(PATH)).toEqual(calls);
   });
 
-  test('creation cut off at every call opens afterwards, with one incarnation once it was told', () => {
+  test('a directory opens after a power cut at any call of its creation, and keeps an incarnation that was returned', () => {
     let cuts = 0;
     for (let n = 1; ; n++) {
       let isDone = false;
@@ -232,7 +232,7 @@ describe('DataDirectory', () => {
     expect(cuts).toBeGreaterThan(12 * 15);
   });
 
-  test('creation with any failing call throws and works the next time', () => {
+  test('creation throws when any call fails, and succeeds on the next attempt', () => {
     for (let n = 1; ; n++) {
       const fs = new CrashFileSystem();
       fs.intercept = nthCall(n, { kind: 'error', errno: 'EIO' });

@@ -31,7 +31,7 @@ function temporaryDirectory(): { readonly root: string; readonly dispose: () => 
 
 fileSystemConformance('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),
-  // Elsewhere every system has its own, if any.
+  // Other systems have no well-known directory that cannot be synced.
   unsyncable: process.platform === 'linux' ? '/proc/self' : '.',
   ...temporaryDirectory(),
 }));
@@ -45,7 +45,7 @@ fileSystemConformance('CrashFileSystem', () => {
 });
 
 describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
-  test('makes files and directories for the owner alone', () => {
+  test('creates files and directories that only the owner can access', () => {
     const { root, dispose } = temporaryDirectory();
     const fs = new NodeFileSystem();
     fs.makeDirectory(`${root}/x/y`);
@@ -56,7 +56,7 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
     dispose();
   });
 
-  test('open() refuses symbolic links, dangling ones too, and does not hang on a pipe', () => {
+  test('open() rejects symbolic links, including dangling ones, and does not hang on a pipe', () => {
     const { root, dispose } = temporaryDirectory();
     const fs = new NodeFileSystem();
     writeFileSync(`${root}/target`, 'secret');
@@ -72,7 +72,7 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
     dispose();
   });
 
-  test('remove() leaves a file whole for whoever reads it, as another program may', () => {
+  test('remove() leaves a file intact for readers that have it open', () => {
     const { root, dispose } = temporaryDirectory();
     const fs = new NodeFileSystem();
     const bytes = new Uint8Array(5 * 2 ** 20).fill(7);
@@ -85,7 +85,7 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
     dispose();
   });
 
-  test('errors keep the words of the system and say action and path once', () => {
+  test("errors keep the system's message, and name the action and the path only once", () => {
     const { root, dispose } = temporaryDirectory();
     const path = `${root}/${'n'.repeat(300)}`;
     expect(() => new NodeFileSystem().open(path, 'create')).toThrow(
@@ -95,12 +95,12 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
   });
 });
 
-/** The disk as the worst power cut leaves it: only what is durable. */
+/** Returns the disk after a worst-case power cut, which keeps only durable data. */
 function worst(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
-/** A disk whose file `f` durably holds "old". */
+/** Creates a disk whose file `f` durably holds "old". */
 function withFile(): { readonly fs: CrashFileSystem; readonly file: File } {
   const fs = new CrashFileSystem();
   const file = fs.open('f', 'create');
@@ -111,7 +111,7 @@ function withFile(): { readonly fs: CrashFileSystem; readonly file: File } {
   return { fs, file };
 }
 
-/** What a power cut leaves of many writes. */
+/** Makes many writes, cuts the power, and returns what is left. */
 function imageAfterCut(seed: string): string {
   const { fs, file } = withFile();
   for (let i = 0; i < 20; i++) file.write(new Uint8Array(700).fill(i + 65), i * 700);
@@ -132,7 +132,7 @@ describe('CrashFileSystem', () => {
     }
   });
 
-  test('a file whose name was never synced is gone although its data was', () => {
+  test('a file is lost if its data was synced but its directory was not', () => {
     const fs = new CrashFileSystem();
     const file = fs.open('f', 'create');
     file.write(utf8('x'), 0);
@@ -140,7 +140,7 @@ describe('CrashFileSystem', () => {
     expect(worst(fs).list('.')).toEqual([]);
   });
 
-  test('a renamed file has the old name, the new one, and never none or both', () => {
+  test('a renamed file has either the old name or the new one after a power cut', () => {
     const seen = new Set<string>();
     for (let seed = 0; seed < 50; seed++) {
       const { fs } = withFile();
@@ -169,7 +169,7 @@ describe('CrashFileSystem', () => {
     for (const image of seen) expect(image).toMatch(/^(A|\.)?(B|\.)?(C|\.)?(D|\.)?$/);
   });
 
-  test('what is synced survives every cut', () => {
+  test('synced data survives every power cut', () => {
     for (let seed = 0; seed < 50; seed++) {
       const { fs, file } = withFile();
       file.write(utf8('++'), 3);
@@ -200,7 +200,7 @@ describe('CrashFileSystem', () => {
     expect(worst(fs).peek('f')).toEqual(utf8('old'));
   });
 
-  test('a failed sync forgets: reads show the new bytes, the next sync succeeds, the disk has the old ones', () => {
+  test('after a failed sync, reads show the new bytes and the next sync succeeds, but the disk keeps the old bytes', () => {
     const { fs, file } = withFile();
     fs.intercept = nthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
     file.write(utf8('NEW'), 0);
@@ -210,13 +210,13 @@ describe('CrashFileSystem', () => {
     expect(fs.crash(new Random(0), 'best').peek('f')).toEqual(utf8('old'));
   });
 
-  test('a file that grows ahead takes space only for what is written into it', () => {
+  test('a file that is extended in advance takes space only for the bytes written to it', () => {
     const { fs, file } = withFile();
     file.truncate(1000);
     expect([file.size(), fs.usedBytes, fs.copy().usedBytes, worst(fs).usedBytes]).toEqual([1000, 3, 3, 3]);
   });
 
-  test('a full disk takes part of a write into the hole that ends a file', () => {
+  test('a full disk accepts part of a write into the hole at the end of a file', () => {
     const { fs, file } = withFile();
     file.truncate(1000);
     fs.capacityBytes = 5;
@@ -228,7 +228,7 @@ describe('CrashFileSystem', () => {
     expect(fs.usedBytes).toBe(5);
   });
 
-  test('a power cut leaves of a file that grew ahead its old size or the new, and in it any of the writes', () => {
+  test('after a power cut, a file that was extended in advance has its old or its new size, and any of the writes', () => {
     const seen = new Set<string>();
     for (let seed = 0; seed < 400; seed++) {
       const fs = new CrashFileSystem({ sectorBytes: 2 });
@@ -244,7 +244,7 @@ describe('CrashFileSystem', () => {
       expect(seen).toContain(image);
   });
 
-  test('a truncation that a failed sync has forgotten is not made by another to the same size', () => {
+  test('a truncation that a failed sync has dropped is not redone by truncating to the same size again', () => {
     for (const sizes of [[1], [2, 1]]) {
       const { fs, file } = withFile();
       fs.intercept = nthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
@@ -257,7 +257,7 @@ describe('CrashFileSystem', () => {
     }
   });
 
-  test('a full disk takes part of a write; truncation gives room again', () => {
+  test('a full disk accepts part of a write, and truncation frees space', () => {
     const { fs, file } = withFile();
     fs.capacityBytes = 5;
     expect(() => file.write(utf8('12345'), 3)).toThrow(/ENOSPC/);
@@ -272,7 +272,7 @@ describe('CrashFileSystem', () => {
 });
 
 describe('files', () => {
-  test('replaceFile() cut off at any call leaves the old file or the new one', () => {
+  test('replaceFile() leaves the old file or the new one after a power cut at any call', () => {
     let cuts = 0;
     for (let n = 1; ; n++) {
       let fs = new CrashFileSystem();
@@ -291,7 +291,7 @@ describe('files', () => {
       }
       fs = fs.crash(new Random(n));
       expect(done ? ['brand new'] : ['old', 'brand new']).toContain(readTextFile(fs, 'd/f'));
-      // The leftover does not stand in the way.
+      // A leftover temporary file does not block the next replacement.
       replaceFile(fs, 'd', 'f', [utf8('third')]);
       expect(readTextFile(worst(fs), 'd/f')).toBe('third');
       if (done) break;
@@ -309,13 +309,13 @@ describe('files', () => {
     expect(fs.openFiles).toBe(0);
   });
 
-  test('readTextFile() refuses what is not UTF-8', () => {
+  test('readTextFile() rejects a file that is not UTF-8', () => {
     const fs = new CrashFileSystem();
     fs.poke('f', Uint8Array.of(0xff));
     expect(() => readTextFile(fs, 'f')).toThrow(CorruptionError);
   });
 
-  test('parentOf() names the directory above', () => {
+  test('parentOf() returns the parent directory', () => {
     const parents = ['a', 'a/b', '/a', '/a/b/', '/', '', 'a/b//c'].map(parentOf);
     expect(parents).toEqual(['.', 'a', '/', '/a', '/', '.', 'a/b/']);
   });
@@ -323,7 +323,7 @@ describe('files', () => {
 
 // Node's own recursive mkdir never returns here.
 test(
-  '`NodeFileSystem.makeDirectory()` fails, and ends, on a file system that makes nothing',
+  '`NodeFileSystem.makeDirectory()` fails instead of hanging on a file system that cannot create directories',
   { ...requireLinux(), timeout: 2000 },
   () => {
     expect(() => new NodeFileSystem().makeDirectory('/proc/oxide-kv/data')).toThrow(StorageError);

@@ -1,4 +1,4 @@
-/** What arrives in parts is on disk as it was sent, whatever was lost on the way and whatever became of the process. */
+/** Tests that a snapshot received in parts ends up on disk as it was sent, despite lost parts and crashes. */
 import { describe, expect, test } from 'vitest';
 import { equalBytes } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
@@ -19,7 +19,7 @@ function newDisk(): CrashFileSystem {
   return fs;
 }
 
-/** A snapshot of about so many bytes. */
+/** Returns a snapshot of about `length` bytes. */
 function bytesOf(length: number): Uint8Array {
   const lines = Array.from({ length: Math.ceil(length / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
   return snapshotBytes(POSITION, lines);
@@ -37,7 +37,7 @@ function verified(incoming: IncomingSnapshot): string {
 }
 
 describe('IncomingSnapshot', () => {
-  test('takes what goes on behind what is there, and nothing else', () => {
+  test('writes only the bytes that continue those already received', () => {
     const bytes = bytesOf(4 * SNAPSHOT_SLICE_BYTES);
     const fs = newDisk();
     const incoming = open(fs, bytes);
@@ -57,7 +57,7 @@ describe('IncomingSnapshot', () => {
   });
 
   test.each(['size', 'truncate'] as const)(
-    'leaves no file open when going on with an earlier attempt fails at %s',
+    'leaves no file open when resuming an earlier attempt fails at %s',
     (kind) => {
       const bytes = bytesOf(4 * SNAPSHOT_SLICE_BYTES);
       const fs = newDisk();
@@ -68,8 +68,8 @@ describe('IncomingSnapshot', () => {
     },
   );
 
-  test('goes on after a restart, and after a power cut, with nothing that was not sent', () => {
-    // Little more than what is not believed after a crash, so that each run ends where some is.
+  test('resumes after a restart or a power cut, and keeps only bytes that were sent', () => {
+    // The snapshot is a little larger than the tail that is discarded after a crash, so that some bytes can be kept.
     const bytes = bytesOf(1.3 * UNSYNCED_BYTES_MAX);
     const slices = slicesOf(bytes);
     const random = new Random('arrival');
@@ -92,7 +92,7 @@ describe('IncomingSnapshot', () => {
     expect(resumed).toBeGreaterThan(1);
   });
 
-  test('finds every single damaged byte of a small snapshot, and a snapshot of another position', () => {
+  test('detects any damaged byte of a small snapshot, and a snapshot with another index or term', () => {
     const bytes = bytesOf(50);
     for (let i = 0; i < bytes.length; i++) {
       const damaged = bytes.slice();
@@ -111,7 +111,7 @@ describe('IncomingSnapshot', () => {
     }
   });
 
-  test('finds that all together are not what was offered, whole as they may be', () => {
+  test('rejects a valid snapshot whose checksum differs from the announced one', () => {
     const bytes = bytesOf(50);
     const identity = { ...identityOf(POSITION, bytes), crc32: 7 };
     const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, identity);
@@ -119,7 +119,7 @@ describe('IncomingSnapshot', () => {
     expect(verified(incoming)).toBe('damaged');
   });
 
-  test('says of a later format that it is one', () => {
+  test('reports a newer format as such', () => {
     const bytes = snapshotBytes({ ...POSITION, format: 3 }, []);
     const incoming = open(newDisk(), bytes);
     incoming.write(0, bytes);
@@ -129,7 +129,7 @@ describe('IncomingSnapshot', () => {
     });
   });
 
-  test('leaves its file on close, and removes it on discard, once', () => {
+  test('keeps its file on close(), and removes it once on discard()', () => {
     const fs = newDisk();
     const bytes = bytesOf(100);
     open(fs, bytes).close();

@@ -1,4 +1,4 @@
-/** Every kind of file of a later format is refused in one sentence that says what was found, what is known, and what to do. */
+/** Tests that every kind of file with a newer format is rejected with an error that names both formats and the remedy. */
 import { describe, expect, test } from 'vitest';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,7 +13,7 @@ import { readSealedJson, writeSealedJson } from '../../src/storage/sealed-json.t
 import { encodeSegmentHeader } from '../../src/storage/wal/segment.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 
-/** Opens a cluster whose record is of this format. */
+/** Opens a cluster whose cluster.json has this format. */
 function openCluster(format: number): void {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-format-'));
   try {
@@ -24,8 +24,8 @@ function openCluster(format: number): void {
   }
 }
 
-describe('a later format', () => {
-  test('of node.json or peers.json', () => {
+describe('a newer format', () => {
+  test('is rejected in node.json and peers.json', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory('data');
     writeSealedJson(fs, 'data', 'node.json', { format: 9 });
@@ -36,7 +36,7 @@ describe('a later format', () => {
     );
   });
 
-  test('of a log segment, which is not called damaged', () => {
+  test('is rejected in a log segment, and is not reported as damage', () => {
     const header = encodeSegmentHeader(1, 0);
     const view = new DataView(header.buffer);
     view.setUint32(8, 9, true);
@@ -51,7 +51,7 @@ describe('a later format', () => {
     );
   });
 
-  test('of cluster.json', () => {
+  test('is rejected in cluster.json', () => {
     expect(() => openCluster(9)).toThrow(
       /^Cannot read ".*\/cluster.json": its format is 9, this program reads up to 2; start a later version of it$/,
     );

@@ -24,7 +24,7 @@ function newEngine(): EngineSubject {
   return { engine, disturb: () => {}, close: () => engine.clear() };
 }
 
-/** Replaces its whole content by itself, from time to time, and forgets no answer by it. */
+/** Creates a subject that occasionally reloads the engine from its own content, which must not change any read result. */
 function reloading(random: Random): EngineSubject {
   const engine = new MemoryEngine();
   let horizon = 0;
@@ -62,7 +62,7 @@ function reloading(random: Random): EngineSubject {
 versionEngineConformance('MemoryEngine', newEngine, { stories: 200, steps: 400 });
 sameAnswers('MemoryEngine and one that is reloaded', { a: newEngine, b: reloading });
 
-/** A written engine, and all that was written. */
+/** Creates an engine with random versions, and a model with the same versions. */
 function written(seed: string, count: number): { engine: MemoryEngine; model: ModelEngine } {
   const engine = new MemoryEngine();
   const model = new ModelEngine();
@@ -77,14 +77,14 @@ function written(seed: string, count: number): { engine: MemoryEngine; model: Mo
   return { engine, model };
 }
 
-/** What compaction to `horizon` must leave of all versions, in the order of a run. */
+/** Returns the versions that a compaction to `horizon` must keep, in the order of a run. */
 function retained(model: ModelEngine, horizon: number): readonly string[] {
   return held(model, horizon)
     .filter(({ revision, version }) => revision > horizon || version > 0)
     .map(shown);
 }
 
-/** The same with the tombstones that stay until what came after them is old, too. */
+/** Works like `retained`, but includes the tombstones that stay until their successor is below the horizon too. */
 function held(model: ModelEngine, horizon: number): readonly Version[] {
   const kept: Version[] = [];
   let newer: Version | undefined;
@@ -99,7 +99,7 @@ function held(model: ModelEngine, horizon: number): readonly Version[] {
 }
 
 describe('MemoryEngine', () => {
-  test('put() refuses what is not above all before', () => {
+  test('put() rejects a version that is not newer than all earlier ones', () => {
     const { engine } = written('order', 10);
     const version = { key: 'x', revision: 20, sub: 3, created: 20, version: 1, lease: 0n, value: '' };
     engine.put(version);
@@ -114,7 +114,7 @@ describe('MemoryEngine', () => {
     expect(engine.get('y', NOW)).toBeUndefined();
   });
 
-  test('work() lets go exactly what compact() allows, and counts what is left', () => {
+  test('work() drops exactly the versions that compact() allows, and counts the remaining ones', () => {
     for (const horizon of [0, 1, 100, 777, 2000]) {
       const { engine, model } = written('drop', 2000);
       engine.compact(horizon);
@@ -147,7 +147,7 @@ describe('MemoryEngine', () => {
     expect(engine.work()).toBe(false);
   });
 
-  test('an open iterator holds work() up no longer than it is open', () => {
+  test('an open iterator blocks work() only until it ends', () => {
     const { engine, model } = written('held', 1000);
     const scan = engine.scan(EVERYTHING, 400);
     scan.next();
@@ -159,7 +159,7 @@ describe('MemoryEngine', () => {
     expect(engine.versions).toBe(held(model, 900).length);
   });
 
-  test('a key whose last version went is not listed any more', () => {
+  test('a key is no longer listed once its last version is dropped', () => {
     const { engine, model } = written('gone', 500);
     const writer = new VersionWriter([engine, model], 500);
     for (let key = 0; key < 100; key++) {
@@ -175,7 +175,7 @@ describe('MemoryEngine', () => {
     expect([...engine.scan(EVERYTHING, NOW)].map(shown)).toEqual([shown(model.get('5', NOW))]);
   });
 
-  test('frozen() is what compaction would leave, whatever is put and dropped while it is read', () => {
+  test('frozen() yields what a compaction would keep, despite puts and drops while it is read', () => {
     for (const horizon of [0, 3000, 10_000]) {
       const { engine, model } = written('frozen', 10_000);
       const expected = retained(model, horizon);
@@ -193,7 +193,7 @@ describe('MemoryEngine', () => {
     }
   });
 
-  test('frozen() takes nothing of a revision that goes on', () => {
+  test('frozen() excludes versions that are added to the current revision later', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     writer.next();
@@ -204,7 +204,7 @@ describe('MemoryEngine', () => {
     expect([...frozen].flat().map(shown)).toEqual([shown(engine.get('b', 1))]);
   });
 
-  test('frozen() gives empty pieces where it finds nothing for long', () => {
+  test('frozen() yields empty pieces while it skips many versions', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     const frozen = engine.frozen();
@@ -215,7 +215,7 @@ describe('MemoryEngine', () => {
     expect([...frozen]).toEqual([[], [], [], [], []]);
   });
 
-  test('replace() goes on where the other engine was', () => {
+  test('replace() continues from the state of the other engine', () => {
     const { engine, model } = written('replace', 1000);
     const copy = new MemoryEngine();
     copy.put({ key: 'old', revision: 5000, sub: 0, created: 5000, version: 1, lease: 0n, value: '' });
@@ -233,7 +233,7 @@ describe('MemoryEngine', () => {
     );
   });
 
-  test('keeps nothing of the versions that it has dropped', () => {
+  test('frees the memory of dropped versions', () => {
     setFlagsFromString('--expose-gc');
     const collect: unknown = runInNewContext('gc');
     if (typeof collect !== 'function') throw new Error('There is no collector');
@@ -244,11 +244,11 @@ describe('MemoryEngine', () => {
     };
     const engine = new MemoryEngine();
     for (let revision = 1; revision <= 100; revision++) {
-      // Not by `repeat`, which would share memory.
+      // `repeat` is avoided, because its strings would share memory.
       const value = Buffer.alloc(1_000_000, revision).toString('latin1');
       engine.put({ key: 'k', revision, sub: 0, created: 1, version: revision, lease: 0n, value });
     }
-    // Only what goes is measured: garbage of other tests may go at any time.
+    // Only the decrease is measured, because the garbage of other tests may be collected at any time.
     const fullMb = usedMb();
     engine.compact(100);
     workOut(engine);
@@ -256,7 +256,7 @@ describe('MemoryEngine', () => {
     expect(engine.versions).toBe(1);
   });
 
-  test('revisionFor() names the revision whose compaction leaves no more history than that', () => {
+  test('revisionFor() returns the revision whose compaction keeps the history within the limit', () => {
     const engine = new MemoryEngine();
     const put = (revision: number, bytes: number): void => {
       const value = 'x'.repeat(bytes);
@@ -267,7 +267,7 @@ describe('MemoryEngine', () => {
     const revision = engine.revisionFor(450_000);
     engine.compact(revision);
     workOut(engine);
-    // The present value, and four before it.
+    // The current version and the four before it remain.
     expect([revision, engine.versions]).toEqual([2996, 5]);
     expect(engine.revisionFor(450_000)).toBe(0);
   });

@@ -19,7 +19,7 @@ function pathOf(index: number): string {
   return `${DIRECTORY}/snapshot-${String(index).padStart(20, '0')}.jsonl`;
 }
 
-/** A disk with one checkpoint of these lines. */
+/** Creates a disk with one checkpoint that consists of these lines. */
 function diskOf(index: number, lines: readonly string[], header: object = {}): CrashFileSystem {
   const fs = newDisk();
   fs.poke(pathOf(index), snapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines));
@@ -31,7 +31,7 @@ function line(key: string, revision: number): string {
 }
 
 describe('MemoryStore', () => {
-  test('writes what people can read', () => {
+  test('writes a human-readable file', () => {
     const fs = newDisk();
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
@@ -57,7 +57,7 @@ describe('MemoryStore', () => {
     ]);
   });
 
-  test('the same history gives the same bytes, however much of it is gone already', () => {
+  test('writes the same bytes for the same history, however far compaction has progressed', () => {
     const files = [false, true].map((isWorkedOut) => {
       const fs = newDisk();
       const store = open(fs);
@@ -70,7 +70,7 @@ describe('MemoryStore', () => {
     expect(files[0]).toBe(files[1]);
   });
 
-  test('refuses versions that are out of order or double, and a header that does not fit the lines', () => {
+  test('rejects versions that are out of order or duplicated, and a header that does not match the lines', () => {
     for (const lines of [
       [line('b', 1), line('a', 2)],
       [line('a', 1), line('a', 2)],
@@ -81,7 +81,7 @@ describe('MemoryStore', () => {
       expect(() => open(diskOf(4, [line('a', 1)], header))).toThrow(/how many lines are state$/);
   });
 
-  test('a checkpoint is written though nothing of it is found for long', () => {
+  test('completes a checkpoint even if many steps find no version to write', () => {
     const fs = newDisk();
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
@@ -96,7 +96,7 @@ describe('MemoryStore', () => {
     expect(contentsOf(open(fs)).answers).toEqual([]);
   });
 
-  test('a checkpoint that cannot begin for want of room holds no history', () => {
+  test('a checkpoint that cannot begin on a full disk does not block compaction', () => {
     const fs = newDisk();
     const store = open(fs);
     scribble(new VersionWriter([store.engine]), new Random('full'), 100);
@@ -109,7 +109,7 @@ describe('MemoryStore', () => {
     save(store, { index: 1, term: 1 });
   });
 
-  test('a checkpoint that is done, given up or failed holds no history any more', () => {
+  test('a checkpoint no longer blocks compaction once it is done, aborted or failed', () => {
     const fs = newDisk();
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
@@ -137,7 +137,7 @@ describe('MemoryStore', () => {
     }
   });
 
-  test('checkpoints only go forward, one at a time, and say nothing of their layout', () => {
+  test('begin() rejects an older index, a concurrent checkpoint, and reserved header fields', () => {
     const store = open(newDisk());
     save(store, { index: 5, term: 1 });
     expect(() => store.begin({ index: 5, term: 2 }, [])).toThrow('only go forward');
@@ -151,7 +151,7 @@ describe('MemoryStore', () => {
     store.close();
   });
 
-  test('close() gives up what is being written, and leaves no file open', () => {
+  test('close() aborts the checkpoint in progress, and leaves no file open', () => {
     const fs = newDisk();
     const store = open(fs);
     const steps = store.begin({ index: 6, term: 2 }, ['x']);

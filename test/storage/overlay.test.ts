@@ -1,4 +1,4 @@
-/** The overlay: a file system like any other, and the one below it never changes. */
+/** Tests that the overlay behaves like any other file system, and never changes its base. */
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -19,7 +19,7 @@ fileSystemConformance('OverlayFileSystem', () => {
 });
 
 describe('OverlayFileSystem', () => {
-  test('shows what is below until it is changed, and never changes it', () => {
+  test('shows the files of the base until they are changed, and never writes to the base', () => {
     const base = new CrashFileSystem();
     base.makeDirectory('d');
     for (const name of ['a', 'b', 'c']) base.poke(`d/${name}`, utf8(`old ${name}`));

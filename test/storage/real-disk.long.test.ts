@@ -1,6 +1,6 @@
 /**
- * The log on a real ext4 in a file, whose power is cut and which is full. It needs root, to mount it, and Python, to shut it down as
- * a power cut would: what was not synced is lost, the journal of the file system included.
+ * Tests the log on a real ext4 image, with power cuts and a full disk. The tests need root to mount the image, and Python to shut
+ * it down as a power cut would. The shutdown loses everything that was not synced, including the journal of the file system.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -13,11 +13,11 @@ import { Wal } from '../../src/storage/wal/wal.ts';
 import { put, texts } from './wal/support.ts';
 import { requireKernel } from '../support/requirements.ts';
 
-/** EXT4_IOC_SHUTDOWN without flushing the journal. */
+/** This script calls EXT4_IOC_SHUTDOWN without flushing the journal. */
 const SHUT_DOWN = `import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))`;
 
-// In memory if possible: a busy disk takes a minute.
+// The image is kept in memory if possible, because the tests take a minute on a busy disk.
 const directory = mkdtempSync(`${existsSync('/dev/shm') ? '/dev/shm' : tmpdir()}/oxide-kv-disk-`);
 const root = `${directory}/mounted`;
 const image = `${directory}/image`;
@@ -27,7 +27,7 @@ function mount(): void {
   execFileSync('mount', ['-o', 'loop', image, root], { stdio: 'pipe' });
 }
 
-/** Makes the image, and throws unless it can be mounted. */
+/** Creates the image, and throws if it cannot be mounted. */
 function probeLoopDevice(): void {
   fs.makeDirectory(root);
   execFileSync('truncate', ['-s', '24M', image], { stdio: 'pipe' });
@@ -87,11 +87,11 @@ describe('Wal on a real disk', needsDisk, () => {
       execFileSync('umount', [root]);
       mount();
     }
-    // Unless something is lost, nothing was cut.
+    // If no record was ever lost, the simulated power cuts did not work.
     expect(lost).toBeGreaterThan(0);
   });
 
-  test('goes on when a full disk has room again', () => {
+  test('continues when a full disk has space again', () => {
     const { wal } = open('full');
     put(wal, 'before');
     wal.sync();

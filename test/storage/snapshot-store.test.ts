@@ -24,13 +24,12 @@ function openStore(fs: CrashFileSystem): SnapshotStore {
   return new SnapshotStore({ fs, directory: DIRECTORY });
 }
 
-/** Writes a snapshot to its end. */
 function save(store: SnapshotStore, meta: SnapshotFields, lines: readonly string[]): void {
   const writer = new CheckpointSteps(store.save(meta, lines));
   while (!writer.advance());
 }
 
-/** What the newest snapshot says, wholly verified; undefined when there is none. */
+/** Verifies and reads the newest snapshot, or returns undefined if there is none. */
 function newest(
   store: SnapshotStore,
 ): { readonly meta: SnapshotFields; readonly lines: readonly string[] } | undefined {
@@ -68,7 +67,7 @@ describe('SnapshotStore', () => {
     expect(fs.openFiles).toBe(0);
   });
 
-  test('save() is durable, readable, and comes back whole', () => {
+  test('save() writes a durable, human-readable file that reads back unchanged', () => {
     const fs = newDisk();
     const lines = ['{"key":"é\u2028\\n"}', '', '  ', '{"end":true,"lines":0,"crc32":"00000000"}'];
     save(openStore(fs), { index: 12, term: 3, sessions: [1, { id: 2 }] }, lines);
@@ -83,7 +82,7 @@ describe('SnapshotStore', () => {
     );
   });
 
-  test('save() takes no lines, and many, in chunks', () => {
+  test('save() handles zero lines, and writes many lines in chunks', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, []);
@@ -100,7 +99,7 @@ describe('SnapshotStore', () => {
     expect(writes).toBe(Math.ceil(size / 65_536) + 1);
   });
 
-  test('save() writes a slice at a time, changes nothing before the last, and can be given up', () => {
+  test('save() writes in steps, changes nothing before the last step, and can be aborted', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, ['old']);
@@ -117,7 +116,7 @@ describe('SnapshotStore', () => {
     expect(newest(openStore(worst(fs)))?.lines.length).toBe(30_000);
   });
 
-  test('save() refuses lines that would not come back', () => {
+  test('save() rejects lines that could not be read back', () => {
     const store = openStore(newDisk());
     for (const line of ['a\nb', '\ud800']) {
       expect(() => save(store, { index: 1, term: 1 }, [line])).toThrow(/snapshot line/);
@@ -125,7 +124,7 @@ describe('SnapshotStore', () => {
     expect(newest(store)).toBeUndefined();
   });
 
-  test('save() keeps the newest, by number and not by name length', () => {
+  test('save() keeps the snapshot with the numerically highest index', () => {
     const fs = newDisk();
     const store = openStore(fs);
     for (const index of [9, 10, 100, 1_000_000]) save(store, { index, term: 1 }, [`at ${index}`]);
@@ -135,7 +134,7 @@ describe('SnapshotStore', () => {
     expect(newest(store)).toEqual({ meta: { index: 1_000_000, term: 2 }, lines: ['again'] });
   });
 
-  test('save() cut off at every call leaves the old snapshot or the new one', () => {
+  test('save() leaves the old snapshot or the new one after a power cut at any call', () => {
     let cuts = 0;
     for (let n = 1; ; n++) {
       let isDone = false;
@@ -157,7 +156,7 @@ describe('SnapshotStore', () => {
         const index = newest(openStore(after))?.meta.index;
         expect(saved ? [9] : [5, 9]).toContain(index);
         expect(after.list(DIRECTORY).filter((name) => name.endsWith('.tmp'))).toEqual([]);
-        // What was shown stays, and another can be saved.
+        // The recovered snapshot is durable, and another can be saved.
         expect(newest(openStore(worst(after)))?.meta.index).toBe(index);
       }
       if (isDone) break;
@@ -165,7 +164,7 @@ describe('SnapshotStore', () => {
     expect(cuts).toBeGreaterThan(12 * 7);
   });
 
-  test('save() with any failing call throws, and the old snapshot or the new one is there', () => {
+  test('save() throws when any call fails, and leaves the old snapshot or the new one', () => {
     for (let n = 1; ; n++) {
       const fs = newDisk();
       const store = openStore(fs);
@@ -182,7 +181,7 @@ describe('SnapshotStore', () => {
       expect(fs.openFiles).toBe(0);
       const shown = newest(openStore(fs));
       expect(saved ? [9] : [5, 9]).toContain(shown?.meta.index);
-      // What a store shows is durable, also when the save that wrote it failed on the last call.
+      // The snapshot that a store returns is durable, even if the save that wrote it failed at its last call.
       const after = worst(fs);
       expect(newest(openStore(after))).toEqual(shown);
       save(openStore(after), { index: 10, term: 2 }, ['later']);
@@ -214,7 +213,7 @@ describe('SnapshotStore', () => {
     expect(() => newest(store)).toThrow(CorruptionError);
   });
 
-  test('a snapshot under the name of another, and a foreign file, are refused', () => {
+  test('rejects a snapshot under the name of another, and a foreign file', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['x']);
@@ -232,7 +231,7 @@ describe('SnapshotStore', () => {
     expect(fs.list(DIRECTORY)).toEqual([]);
   });
 
-  test('install() takes what came from another store, durably, with fields of the header that it does not know', () => {
+  test('install() durably installs a snapshot from another store, and preserves unknown header fields', () => {
     const bytes = snapshotBytes({ index: 9, term: 2, config: [1, 2, 3] }, ['a', 'b']);
     const fs = newDisk();
     const store = openStore(fs);
@@ -245,7 +244,7 @@ describe('SnapshotStore', () => {
     expect(fs.openFiles).toBe(0);
   });
 
-  test('install() takes nothing that is not verified to its end', () => {
+  test('install() rejects a snapshot that is not completely verified', () => {
     const bytes = snapshotBytes({ index: 9, term: 2 }, ['a', 'b']).slice();
     bytes[20] = (bytes[20] ?? 0) ^ 1;
     const store = openStore(newDisk());
@@ -254,7 +253,7 @@ describe('SnapshotStore', () => {
     expect(newest(store)).toBeUndefined();
   });
 
-  test('install() cut off or failing at every call leaves the old snapshot or the new one', () => {
+  test('install() leaves the old snapshot or the new one after a power cut or an error at any call', () => {
     const bytes = snapshotBytes({ index: 9, term: 2 }, ['n'.repeat(100_000), 'e', 'w']);
     for (const fault of [{ kind: 'powerCut' }, { kind: 'error', errno: 'EIO' }] as const) {
       let failures = 0;
@@ -278,7 +277,7 @@ describe('SnapshotStore', () => {
     }
   });
 
-  test('install() that had no room is done by the next try', () => {
+  test('install() can be retried after the disk was full', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
@@ -291,7 +290,7 @@ describe('SnapshotStore', () => {
     expect(newest(openStore(worst(fs)))?.lines).toEqual(['new']);
   });
 
-  test('an old snapshot that cannot be removed goes with the next', () => {
+  test('an old snapshot that cannot be removed is removed when the next one is saved', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
@@ -303,7 +302,7 @@ describe('SnapshotStore', () => {
     expect(store.indexes()).toEqual([10]);
   });
 
-  test('refuses a snapshot of a later format in a sentence that says so', () => {
+  test('rejects a snapshot with a newer format with a clear error', () => {
     const fs = newDisk();
     const store = openStore(fs);
     fs.poke(pathOf(9), snapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']));
@@ -313,7 +312,7 @@ describe('SnapshotStore', () => {
     );
   });
 
-  test('a new store keeps what is arriving, unless it is older than what is there', () => {
+  test('a new store keeps an incoming snapshot, unless it is older than the newest snapshot', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const names = [3, 7].map((index) => incomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));
@@ -327,7 +326,7 @@ describe('SnapshotStore', () => {
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.part'))).toEqual([]);
   });
 
-  test('receive() removes what else was on its way', () => {
+  test('receive() removes other incoming snapshots', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const identity = { index: 3, term: 1, totalBytes: 9, crc32: 1 };

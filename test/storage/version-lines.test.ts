@@ -19,7 +19,7 @@ const VERSION: Version = {
 const TOMBSTONE: Version = { ...VERSION, created: 0, version: 0, value: '' };
 
 describe('versionLine() and parseVersion()', () => {
-  test('bring back every version', () => {
+  test('round-trip every version', () => {
     const random = new Random('lines');
     const text = (max: number): string =>
       String.fromCharCode(...Array.from({ length: random.int(0, max) }, () => random.int(0, 255)));
@@ -42,14 +42,14 @@ describe('versionLine() and parseVersion()', () => {
     }
   });
 
-  test('the ends of all ranges come back', () => {
+  test('round-trip the extreme values of all fields', () => {
     for (const lease of [-(2n ** 63n), 2n ** 63n - 1n, 1n]) {
       const version = { ...VERSION, revision: 2 ** 53 - 1, created: 2 ** 53 - 1, lease };
       expect(shown(parseVersion(versionLine(version), 1))).toBe(shown(version));
     }
   });
 
-  test('one form only is read', () => {
+  test('accept only the canonical form', () => {
     const line = '{"key":"a","value":"x","revision":5,"sub":2,"created":3,"version":2,"lease":"7"}';
     expect(versionLine({ ...VERSION, lease: 7n })).toBe(line);
     const gone = '{"key":"a","deleted":true,"revision":5,"sub":2}';

@@ -1,4 +1,4 @@
-/** The tree keeps the contract of every engine. ../conformance.long.test.ts has its other form, and the contract of checkpoints. */
+/** Runs the engine conformance tests on the tree. ../conformance.long.test.ts covers background compaction and checkpoints. */
 import { versionEngineConformance } from '../../conformance/version-engine.ts';
 import { createSubject } from './lsm-subject.ts';
 

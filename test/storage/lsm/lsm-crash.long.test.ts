@@ -1,4 +1,4 @@
-/** The tree on disks that lose power, fail and fill up, at every call: what is found is one of the states that were promised. */
+/** Tests that the tree recovers a legal state after a power cut, a disk error or a full disk at any file system call. */
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 
@@ -42,7 +42,7 @@ const OPTIONS: LsmOptions = {
   openTablesMax: 50,
 };
 const REVISIONS = 40;
-/** Calls from one failing call to the next, on average: failures differ less from call to call than power cuts do. */
+/** The average distance between the calls that are made to fail. Failures vary less from call to call than power cuts do. */
 const STRIDE = 8;
 
 function play(engine: ConstructorParameters<typeof VersionWriter>[0], round: number): void {
@@ -50,7 +50,9 @@ function play(engine: ConstructorParameters<typeof VersionWriter>[0], round: num
   scatter(writer, new Random(`round ${round}`), { count: REVISIONS, keys: 25 });
 }
 
-/** The files of a store with a checkpoint at index 1, some compacted, and level 0 one table short of a compaction. */
+/**
+ * The files of a store with a checkpoint at index 1. Some tables are compacted, and level 0 is one table short of a compaction.
+ */
 const BASE: ReadonlyMap<string, string> = (() => {
   const fs = newDisk();
   const store = openStore(fs, OPTIONS);
@@ -63,7 +65,7 @@ const BASE: ReadonlyMap<string, string> = (() => {
   return imageOf(fs);
 })();
 
-/** A disk with the files of {@link BASE}. */
+/** Creates a disk with the files of {@link BASE}. */
 function prepared(): CrashFileSystem {
   const fs = newDisk();
   fs.makeDirectory(DIRECTORY);
@@ -72,7 +74,7 @@ function prepared(): CrashFileSystem {
   return fs;
 }
 
-/** The files as a process finds them that starts again without a power cut. */
+/** Copies the files as a process would find them after a restart without a power cut. */
 function copyOf(fs: CrashFileSystem): CrashFileSystem {
   const copy = newDisk();
   copy.makeDirectory(DIRECTORY);
@@ -122,7 +124,10 @@ const SCENARIOS: readonly Scenario[] = [
 
 const RECOVERED: Map<string, Contents> = new Map();
 
-/** What a restart finds. That depends on the files alone, and most calls leave the same files as their neighbours. */
+/**
+ * Returns the contents that a restart finds. The result is cached by the files, since most calls leave the same files as the
+ * previous one.
+ */
 function found(fs: CrashFileSystem): Contents {
   const files = createHash('sha256')
     .update(JSON.stringify([...imageOf(fs)]))
@@ -132,7 +137,7 @@ function found(fs: CrashFileSystem): Contents {
   return contents;
 }
 
-/** Opens the store twice, and checks that this leaves the directory as it should be. */
+/** Opens the store twice, and checks that no file is missing or left over. */
 function recover(fs: CrashFileSystem): Contents {
   const store = openStore(fs, OPTIONS);
   const contents = contentsOf(store);
@@ -162,14 +167,14 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     return { contents, calls: fs.calls };
   })();
 
-  /** What a flush begins with: everything is put, and nothing of it durable. */
+  /** The state at the start of a flush, when all versions are put and none of them is durable. */
   const put = (() => {
     const store = openStore(prepared(), OPTIONS);
     play([store.engine], 3);
     return contentsOf(store);
   })();
 
-  test('a power cut at every call leaves the old state or the new one, and no file too many or too few', () => {
+  test('a power cut at any call leaves the old state or the new one, with no missing or leftover files', () => {
     const seen = { old: 0, new: 0 };
     for (let n = 1; n <= after.calls; n++) {
       const fs = prepared();
@@ -202,7 +207,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     ] as const,
   ]);
 
-  test.each(errors)('%s: no wrong answer, then or after a restart', (name, interceptFrom) => {
+  test.each(errors)('%s: reads stay correct, both immediately and after a restart', (name, interceptFrom) => {
     let failures = 0;
     const random = new Random(name);
     for (let n = random.int(1, STRIDE); n <= after.calls; n += random.int(1, 2 * STRIDE)) {
@@ -220,7 +225,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       }
       fs.intercept = undefined;
       if (store !== undefined) {
-        // Flushed or not, compacted or not: what was put is there; installed or not, it is one or the other.
+        // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
         const answers = answersOf(store.engine).join();
         const isRight = [old, put, after.contents].some((state) => state.answers.join() === answers);
         if (!isRight || (isDone && answers !== after.contents.answers.join()))
@@ -240,7 +245,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
   });
 });
 
-/** A tree that flushes, compacts here or elsewhere, opens again, loses power and is replaced, against a list of all versions. */
+/** Runs random flushes, compactions, restarts, power cuts and installations on a tree, and compares it with a model. */
 function life(seed: string): {
   readonly restarts: number;
   readonly installs: number;
@@ -270,7 +275,7 @@ function life(seed: string): {
     model = new ModelEngine();
     model.all.push(...kept);
     expect(store.newest?.meta.index ?? 0, seed).toBe(durable.index);
-    // Which keys live is what the writer has to know; it tells the model again what that knows.
+    // The writer tracks which keys exist, so it is recreated for the restored model.
     writer = new VersionWriter([store.engine, model], durable.revision);
     count.restarts += 1;
     check();
@@ -310,11 +315,11 @@ function life(seed: string): {
   return count;
 }
 
-test('a tree that is closed before it has taken what was merged elsewhere leaves nothing behind', () => {
+test('a tree that is closed before it commits a background compaction leaves no files behind', () => {
   life('fresh/481922');
 });
 
-test('random lives of a tree answer as a list of all versions does', () => {
+test('a tree answers reads like the model throughout random operations', () => {
   const fresh = Date.now() % 1_000_000;
   const total = { restarts: 0, installs: 0, checks: 0 };
   const lives = often(80);

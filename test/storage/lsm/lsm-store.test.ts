@@ -1,4 +1,4 @@
-/** The tree as a whole: what lies on disk, what goes when, and what is said when something is wrong. */
+/** Tests the tree as a whole: which files it keeps, when it deletes them, and which errors it reports. */
 import { describe, expect, test } from 'vitest';
 import { EVERYTHING } from '../../../src/lib/key-range.ts';
 import { utf8 } from '../../../src/lib/bytes.ts';
@@ -27,7 +27,7 @@ import {
 } from './lsm-support.ts';
 
 describe('LsmStore', () => {
-  test('data sinks through the levels, and each is within its size when all is quiet', () => {
+  test('data moves down the levels, and each level is within its size limit once compaction is done', () => {
     const { store, model } = grown(TINY, { rounds: 20, keys: 1000 });
     const levels = tablesOf(store);
     expect(levels.filter((count) => count > 0).length).toBeGreaterThan(2);
@@ -45,7 +45,7 @@ describe('LsmStore', () => {
     }
   });
 
-  test('after opening, the directory is what the manifest says; closing and opening again changes nothing', () => {
+  test('the directory matches the manifest, and reopening changes nothing', () => {
     const { fs, store } = grown();
     const before = contentsOf(store);
     store.close();
@@ -60,7 +60,7 @@ describe('LsmStore', () => {
     expect(fs.openFiles).toBe(0);
   });
 
-  test('orphans and leftovers go when it is opened, and what does not belong there is refused', () => {
+  test('opening removes orphans and temporary files, and rejects foreign files', () => {
     const { fs, store } = grown();
     store.close();
     const image = imageOf(fs);
@@ -91,7 +91,7 @@ describe('LsmStore', () => {
         store.close();
       },
     ],
-  ])('what a manifest no longer names stays until %s', (_, act) => {
+  ])('files that the manifest no longer names are kept until %s', (_, act) => {
     const fs = newDisk();
     const store = openStore(fs, { ...TINY, level0Tables: 100, level0TablesMax: 200 });
     const writer = new VersionWriter([store.engine]);
@@ -104,7 +104,7 @@ describe('LsmStore', () => {
     const path = `${DIRECTORY}/${manifestName(number)}`;
     const files = fs.list(DIRECTORY).filter((name) => /sst|state/.test(name));
     expect(files.length).toBeGreaterThan(3);
-    // In itself it is sound: a tree that was never saved.
+    // The truncated manifest is valid, and describes a tree that was never saved.
     fs.poke(path, fs.peek(path).slice(0, baseBytes));
     openUntidied(fs).close();
     expect(fs.list(DIRECTORY)).toEqual(expect.arrayContaining(files));
@@ -113,7 +113,7 @@ describe('LsmStore', () => {
     expect(fs.list(DIRECTORY)).not.toContain(files[0]);
   });
 
-  test('a table or state file that is missing is damage', () => {
+  test('reports a missing table or state file as corruption', () => {
     const { fs, store } = grown();
     store.close();
     for (const name of fs.list(DIRECTORY).filter((file) => /sst|state/.test(file))) {
@@ -137,13 +137,13 @@ describe('LsmStore', () => {
       'data/lsm/CURRENT',
       'data/lsm/MANIFEST-n',
       'data/lsm/MANIFEST-n',
-      // For its descriptor alone.
+      // The manifest is opened here only to reserve a file descriptor.
       'data/lsm/MANIFEST-n',
       'data/lsm/n.state',
     ]);
   });
 
-  test('a flipped bit of a state file is found', () => {
+  test('detects a flipped bit in a state file', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 7, term: 2 }, ['{"a":1}', 'é']);
@@ -162,7 +162,7 @@ describe('LsmStore', () => {
     }
   });
 
-  test('a state file that is whole, but another one, is found', () => {
+  test('detects a valid state file that belongs to another checkpoint', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 7, term: 2 }, ['first']);
@@ -178,7 +178,7 @@ describe('LsmStore', () => {
   });
 });
 
-/** Puts and deletes, all flushed, and a horizon above everything. */
+/** Creates a store whose puts and deletes are all flushed, and compacts it to its last revision. */
 function finished(shouldSave: boolean) {
   const { store, writer, model, fs, index } = grown(TINY, { keys: 30 });
   for (let key = 0; key < 30; key += 2) {
@@ -195,9 +195,9 @@ function finished(shouldSave: boolean) {
 }
 
 describe('history', () => {
-  test('goes by itself when the horizon has passed it, with deleted keys', () => {
+  test('is dropped in the background once it is below the horizon, along with deleted keys', () => {
     const { store, writer, model, versions, fs } = finished(true);
-    // What is in level 0 goes with the next compaction of it.
+    // History in level 0 is dropped by the next compaction of that level.
     for (let i = 0; i < TINY.level0Tables; i++) {
       writer.next();
       writer.put(`zz${i}`, utf8('x'));
@@ -211,7 +211,7 @@ describe('history', () => {
     expectTidy(fs);
   });
 
-  test('stays as long as the checkpoint that knows of the horizon is not durable: a restart may read it again', () => {
+  test('is kept until a checkpoint with the new horizon is durable, because a restart may read it again', () => {
     const { store, fs, before, versions } = finished(false);
     expect(versions()).toBe(before);
     const answers = answersOf(store.engine);
@@ -219,7 +219,7 @@ describe('history', () => {
     expect(answersOf(openStore(fs).engine)).toEqual(answers);
   });
 
-  test('is not kept by a memtable that is flushed under a horizon', () => {
+  test('is dropped from a memtable during its flush if it is below the horizon', () => {
     const fs = newDisk();
     const store = openStore(fs, { ...TINY, memtableBytesMax: 1_000_000 });
     const writer = new VersionWriter([store.engine]);
@@ -234,8 +234,8 @@ describe('history', () => {
   });
 });
 
-describe('pressure', () => {
-  test('a full memtable is due; one of twice the size stalls, and so does level 0, after slowing down', () => {
+describe('back-pressure', () => {
+  test('a full memtable makes a checkpoint due, and writes slow down and then stall as the memtable or level 0 grows', () => {
     const store = openStore(newDisk());
     const writer = new VersionWriter([store.engine]);
     const fill = (bytes: number): void => {
@@ -270,7 +270,7 @@ describe('pressure', () => {
     expect(store.engine.pressurePercent).toBe(0);
   });
 
-  test('a put beyond that takes the time that the flush needs', () => {
+  test('a put beyond the memtable limit blocks until the flush is done', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const model = new ModelEngine();
@@ -288,7 +288,7 @@ describe('pressure', () => {
     expect(answersOf(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(atBegin);
   });
 
-  test('when the disk refuses that flush, the put succeeds and the writer of the checkpoint is told', () => {
+  test('when a flush that a put forced fails, the put succeeds and the checkpoint writer throws the error', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const model = new ModelEngine();
@@ -307,7 +307,7 @@ describe('pressure', () => {
     expect(answersOf(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(answersOf(model));
   });
 
-  test('puts come in the order of their revisions, across flushes and restarts', () => {
+  test('puts must come in revision order, even across flushes and restarts', () => {
     const { fs, store, writer } = grown();
     const late = { key: 'x', sub: 0, created: 1, version: 1, lease: 0n, value: '' };
     expect(() => store.engine.put({ ...late, revision: writer.revision - 1 })).toThrow(
@@ -322,7 +322,7 @@ describe('pressure', () => {
 });
 
 describe('compaction', () => {
-  test('on a full disk it is given up and tried again later; nothing is lost and nothing is left over', () => {
+  test('is aborted on a full disk and retried later, without losing data or leaving files', () => {
     const { fs, store, model, writer, index } = grown({ ...TINY, level0Tables: 5 }, { rounds: 4 });
     scatter(writer, new Random('more'), { count: 60 });
     save(store, { index: index + 1, term: 1 });
@@ -335,7 +335,7 @@ describe('compaction', () => {
     }
     expect(fs.list(DIRECTORY)).toEqual(before);
     for (let i = 0; i < 63; i++) expect(store.engine.work()).toBe(false);
-    // The answers have the history in the order of revisions, which is sorted on disk.
+    // Reading the history sorts it on disk, which needs free space.
     fs.capacityBytes = Infinity;
     expect(answersOf(store.engine)).toEqual(answersOf(model));
     const done = statsOf(store).compactionsDone;
@@ -347,7 +347,7 @@ describe('compaction', () => {
     expectTidy(fs);
   });
 
-  test('a damaged table is named, and stays', () => {
+  test('names a damaged table in its error, and keeps the file', () => {
     const { fs, store, index, writer } = grown({ ...TINY, level0Tables: 3, cacheBytesMax: 0 }, { rounds: 2 });
     const victim = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
     const bytes = fs.peek(`${DIRECTORY}/${victim}`);
@@ -386,7 +386,7 @@ describe('compaction', () => {
     expectTidy(fs);
   });
 
-  test('while a checkpoint is sent, what comes and goes meanwhile takes no space', () => {
+  test('deletes files that are created and replaced while a checkpoint is being sent', () => {
     const { fs, store, writer, random, index } = grown();
     const atFirst = fs.list(DIRECTORY);
     const source = store.openSource();
@@ -397,7 +397,7 @@ describe('compaction', () => {
     }
     const tables = tablesOf(store).reduce((sum, count) => sum + count, 0);
     const added = fs.list(DIRECTORY).filter((name) => !atFirst.includes(name));
-    // The tables of now, the state of now, and a manifest that was written anew.
+    // The only new files are the current tables, the current state file, and a rewritten manifest.
     expect(added.length).toBeLessThanOrEqual(tables + 2);
     for (let offset = 0; offset < source.totalBytes;) offset += source.read(offset).length;
     source.close();
@@ -405,7 +405,7 @@ describe('compaction', () => {
     expectTidy(fs);
   });
 
-  test('elsewhere: work() says that there is nothing to do here, and takes the result when it is there', () => {
+  test('in the background: work() returns false while the job runs, and then commits its result', () => {
     const fs = newDisk();
     const compactor = new LateCompactor(fs);
     const store = openStore(fs, TINY, compactor);
@@ -425,7 +425,7 @@ describe('compaction', () => {
     expectTidy(fs);
   });
 
-  test('elsewhere: what ends after the tree was replaced or closed changes nothing, and leaves nothing', () => {
+  test('in the background: a job that ends after the tree was replaced or closed changes nothing and leaves no files', () => {
     for (const kind of ['install', 'close'] as const) {
       const fs = newDisk();
       const compactor = new LateCompactor(fs);
@@ -449,7 +449,7 @@ describe('compaction', () => {
     }
   });
 
-  test('elsewhere: the numbers of a job are not given out again by the next process', () => {
+  test('in the background: the file numbers of a job are not reused after a restart', () => {
     const fs = newDisk();
     const compactor = new LateCompactor(fs);
     let store = openStore(fs, TINY, compactor);
@@ -459,7 +459,7 @@ describe('compaction', () => {
       save(store, { index, term: 1 });
     }
     store.engine.work();
-    // The job is still running when the process starts again, and ends while the new one works.
+    // The job is still running when the store is reopened, and finishes while the new store is in use.
     const revision = writer.revision;
     store = openStore(fs);
     const before = fs.list(DIRECTORY).length;

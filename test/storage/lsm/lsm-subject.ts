@@ -1,10 +1,10 @@
-/** The tree as a subject of the contract that every engine keeps. */
+/** Adapts the tree to the engine conformance tests. */
 import type { Random } from '../../../src/lib/random.ts';
 import type { CheckpointWriter } from '../../../src/storage/checkpoint.ts';
 import type { EngineSubject } from '../../support/version-model.ts';
 import { LateCompactor, newDisk, openStore, randomOptions } from './lsm-support.ts';
 
-/** Flushes, compacts, stops in the middle of both and gives up flushes, here or elsewhere. */
+/** Creates a subject that randomly flushes and compacts, pauses both midway, and aborts flushes. */
 export function createSubject(random: Random, isElsewhere: boolean): EngineSubject {
   const fs = newDisk();
   const compactor = isElsewhere ? new LateCompactor(fs) : undefined;

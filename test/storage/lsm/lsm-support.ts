@@ -1,4 +1,4 @@
-/** Shared by the tests of the tree: odd sizes, and what must be true of its directory. */
+/** Helpers for the tests of the tree, including unusual size options and checks of its directory. */
 import { expect } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -20,7 +20,7 @@ import { ModelEngine, VersionWriter, workOut } from '../../support/version-model
 
 export const DIRECTORY = 'data/lsm';
 
-/** Everything is small, so that little data makes many tables on many levels. */
+/** With these sizes, a little data fills many tables on many levels. */
 export const TINY: LsmOptions = {
   ...LSM_OPTIONS,
   memtableBytesMax: 4000,
@@ -34,7 +34,7 @@ export const TINY: LsmOptions = {
   openTablesMax: 3,
 };
 
-/** Sizes that no sane person would choose, and some that one would. */
+/** Generates sizes that range from extreme to realistic. */
 export function randomOptions(random: Random): LsmOptions {
   const level0Tables = random.int(1, 4);
   return {
@@ -62,7 +62,7 @@ export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY, compa
   return tidied(openUntidied(fs, options, compactor));
 }
 
-/** Opened, and nobody knows yet whether it fits to the log. */
+/** Opens a store without removing its orphans, as a node does before it has checked the store against the log. */
 export function openUntidied(
   fs: CrashFileSystem,
   options: LsmOptions = TINY,
@@ -77,14 +77,13 @@ export function openUntidied(
   });
 }
 
-/** All files of a directory with their bytes. */
 export function imageOf(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(
     fs.list(DIRECTORY).map((name) => [name, Buffer.from(fs.peek(`${DIRECTORY}/${name}`)).toString('latin1')]),
   );
 }
 
-/** The files that a tree may have, from its manifest alone: I22. Closed stores only. */
+/** Lists the files that the manifest allows in the directory. The store must be closed. */
 export function expectedFiles(fs: CrashFileSystem): readonly string[] {
   const manifest = new Manifest({ fs, directory: DIRECTORY });
   const { state, name } = manifest;
@@ -95,7 +94,7 @@ export function expectedFiles(fs: CrashFileSystem): readonly string[] {
   return files.toSorted();
 }
 
-/** What must be true of a directory right after an open and a close: nothing is missing, nothing is left over. */
+/** Asserts that no file is missing or left over after the store was opened and closed. */
 export function expectTidy(fs: CrashFileSystem): void {
   const present = fs.list(DIRECTORY).filter((name) => !name.startsWith('incoming-'));
   const expected = expectedFiles(fs);
@@ -104,7 +103,7 @@ export function expectTidy(fs: CrashFileSystem): void {
   else for (const name of expected) expect(present).toContain(name);
 }
 
-/** Ascending revisions over some keys, with deletes. */
+/** Writes random puts and deletes to some keys, with ascending revisions. */
 export function scatter(
   writer: VersionWriter,
   random: Random,
@@ -119,7 +118,7 @@ export function scatter(
   }
 }
 
-/** Does jobs when told to, like a thread elsewhere. */
+/** Simulates a compaction thread, whose jobs run only when the test says so. */
 export class LateCompactor implements Compactor {
   readonly #fs: CrashFileSystem;
   #waiting: (() => void)[] = [];
@@ -143,7 +142,7 @@ export class LateCompactor implements Compactor {
   }
 }
 
-/** A description of a table for tests without files. */
+/** Creates the description of a table, for tests that need no files. */
 export function metaOf(number: number, more: Partial<TableMeta> = {}): TableMeta {
   return {
     number,
@@ -174,7 +173,7 @@ export function tablesOf(store: LsmStore): readonly number[] {
   return statsOf(store).levels.map((level) => level.tables);
 }
 
-/** A store with tables on some levels, and a model of it. */
+/** Creates a store with tables on several levels, and a model with the same versions. */
 export function grown(
   options: LsmOptions = TINY,
   how: { readonly fs?: CrashFileSystem; readonly rounds?: number; readonly keys?: number } = {},

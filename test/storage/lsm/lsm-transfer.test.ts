@@ -1,4 +1,4 @@
-/** Checkpoints of the tree on their way from one disk to another. */
+/** Tests sending checkpoints of the tree from one disk to another. */
 import { describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -16,7 +16,7 @@ import { DIRECTORY, TINY, expectTidy, grown, newDisk, openStore, scatter, tables
 import { nthCall } from '../../support/disk-faults.ts';
 
 describe('sending and receiving', () => {
-  test('files go into their places: installing copies and renames nothing but CURRENT', () => {
+  test('files are received under their final names, so installing copies nothing and renames only CURRENT', () => {
     const from = grown(TINY, { rounds: 12, keys: 1000 }).store;
     const { fs, store } = grown(TINY, { rounds: 5 });
     const source = openSource(from);
@@ -42,7 +42,7 @@ describe('sending and receiving', () => {
     expectTidy(fs);
   });
 
-  test('a source needs no reading before it begins, and finds damage before the bytes go out', () => {
+  test('a source reads nothing up front, and detects damage before it sends the bytes', () => {
     const { fs, store } = grown();
     const right = openSource(store);
     const whole = Buffer.concat(partsOf(right).map(([, bytes]) => bytes));
@@ -75,7 +75,7 @@ describe('sending and receiving', () => {
     expect(sent).toBeLessThan(whole.length);
   });
 
-  test('a source reads each file once on the way, and gives the same bytes again from anywhere', () => {
+  test('a source reads each file once when sending in order, and returns the same bytes again from any offset', () => {
     const { fs, store } = grown(TINY, { rounds: 12, keys: 1000 });
     const source = openSource(store);
     const reads: string[] = [];
@@ -98,7 +98,7 @@ describe('sending and receiving', () => {
     store.close();
   });
 
-  test('bytes that must be read again, and have changed since they were compared, do not go out', () => {
+  test('a source does not send bytes that have changed since they were verified', () => {
     const { fs, store } = grown(TINY, { rounds: 12, keys: 1000 });
     const source = openSource(store);
     partsOf(source);
@@ -114,7 +114,7 @@ describe('sending and receiving', () => {
     store.close();
   });
 
-  test('takes a header that comes in pieces', () => {
+  test('accepts a header that arrives in pieces', () => {
     const from = grown(TINY, { rounds: 12, keys: 1000 }).store;
     const source = openSource(from);
     const fs = newDisk();
@@ -138,7 +138,7 @@ describe('sending and receiving', () => {
     ['nothing but zeros', (bytes: Uint8Array) => bytes.fill(0)],
     ['a header that claims to be huge', (bytes: Uint8Array) => bytes.fill(0xff, 12, 16)],
     ['a header that claims to be empty', (bytes: Uint8Array) => bytes.fill(0, 12, 16)],
-  ])('%s is found out without a file', (_name, spoil) => {
+  ])('%s is rejected, and leaves no files', (_name, spoil) => {
     const from = grown().store;
     const source = openSource(from);
     const fs = newDisk();
@@ -155,7 +155,7 @@ describe('sending and receiving', () => {
     expect(fs.list(DIRECTORY)).toEqual(before);
   });
 
-  test('what has arrived counts as damage on disk when it rots there before it is verified', () => {
+  test('received files that are damaged on disk before verification are reported as damaged', () => {
     const from = grown().store;
     const { fs, store } = grown(TINY, { rounds: 2 });
     const source = openSource(from);
@@ -173,7 +173,7 @@ describe('sending and receiving', () => {
     expect(new Set(fs.list(DIRECTORY))).toEqual(before);
   });
 
-  test('a whole arrival survives a restart, and only its last file is received again', () => {
+  test('a complete transfer survives a restart, and only its last file is received again', () => {
     const from = grown(TINY, { rounds: 12, keys: 1000 }).store;
     const source = openSource(from);
     const identity = identityOf(from, source);
@@ -185,7 +185,7 @@ describe('sending and receiving', () => {
     const numbered = (): number => fs.list(DIRECTORY).filter((name) => name.endsWith('.sst')).length;
     const arrived = numbered();
     store = openStore(fs);
-    // Numbers of the arrival are not given to anything else meanwhile.
+    // The file numbers of the incoming checkpoint must not be reused in the meantime.
     scatter(new VersionWriter([store.engine]), new Random('own'), { count: 50 });
     save(store, { index: 1, term: 1 });
     expect(numbered()).toBe(arrived + 1);
@@ -199,7 +199,7 @@ describe('sending and receiving', () => {
     expectTidy(fs);
   });
 
-  test('an arrival that is not newer than what is there goes when the store is opened', () => {
+  test('opening the store removes an incoming checkpoint that is not newer than its own', () => {
     const { store: from, fs: fromDisk } = grown(TINY, { rounds: 5 });
     const source = openSource(from);
     const { fs, store } = grown(TINY, { rounds: 4 });
@@ -230,7 +230,7 @@ describe('sending and receiving', () => {
     expectTidy(fs);
   });
 
-  test('a source that is closed after its store leaves the rest to the next opening', () => {
+  test('a source that is closed after its store leaves its files for the next opening to remove', () => {
     const { fs, store, writer, random, index } = grown();
     const source = openSource(store);
     scatter(writer, random, { count: 60 });
@@ -248,11 +248,11 @@ describe('sending and receiving', () => {
     expectTidy(fs);
   });
 
-  test('when installing fails, the old tree can be read, and a restart finds it or the new one, whole', () => {
+  test('after a failed installation the old tree is readable, and a restart finds the complete old or new tree', () => {
     const from = grown(TINY, { rounds: 12 }).store;
     for (let n = 1; n < 14; n++) {
       const { fs, store, model, index } = grown(TINY, { rounds: 3 });
-      // What is in no checkpoint is gone with the process.
+      // Versions that are not in a checkpoint would be lost in the restart.
       save(store, { index: index + 1, term: 1 });
       const source = openSource(from);
       const incoming = store.receive(identityOf(from, source));

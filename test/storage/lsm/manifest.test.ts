@@ -1,4 +1,4 @@
-/** The manifest: what it says is what was told, or it says what is wrong. */
+/** Tests that the manifest returns exactly the edits that were appended, or reports what is wrong. */
 import { beforeAll, describe, expect, test } from 'vitest';
 
 import { utf8 } from '../../../src/lib/bytes.ts';
@@ -32,7 +32,7 @@ function open(fs: CrashFileSystem, editBytesMax = 1_000_000): Manifest {
   return new Manifest({ fs, directory: DIRECTORY, editBytesMax });
 }
 
-/** Edit number `n` of a life: a flush each time, and now and then something goes down. */
+/** Returns the nth edit of the test sequence. Each edit is a flush, and the third also compacts into level 1. */
 function edit(n: number): TreeEdit {
   const level0 = { level: 0, meta: metaOf(2 * n, { first: '\0', last: '\xff' }), horizon: 0 };
   const deeper = { level: 1, meta: metaOf(2 * n - 2, { first: '\0', last: '\xff' }), horizon: 3 };
@@ -45,7 +45,7 @@ function edit(n: number): TreeEdit {
   };
 }
 
-/** At k: the state after the first k edits. */
+/** Element k of the result is the state after the first k edits. */
 function statesOf(count: number): readonly TreeState[] {
   const states = [EMPTY_STATE];
   for (let n = 1; n <= count; n++) {
@@ -83,13 +83,13 @@ function stateAt(fs: CrashFileSystem): TreeState {
   return state;
 }
 
-/** After how many edits its state is; -1 if after none. */
+/** Returns the number of edits that lead to the state on disk, or -1 if no prefix of the edits does. */
 function editsAt(fs: CrashFileSystem): number {
   return TEXTS.indexOf(JSON.stringify(stateAt(fs)));
 }
 
 describe('Manifest', () => {
-  test('gives back what was appended, in one file or in many', () => {
+  test('returns the appended edits, whether they span one file or many', () => {
     for (const editBytesMax of [1, 700, 1_000_000]) {
       let fs = newDirectory();
       for (let n = 1; n <= 6; n++) {
@@ -104,14 +104,14 @@ describe('Manifest', () => {
     }
   });
 
-  test('a manifest that grew large is replaced by one, and only that is left', () => {
+  test('replaces a large manifest with a new one, and removes the old file', () => {
     const fs = written(6, 700);
     const names = fs.list(DIRECTORY);
     expect(names).toEqual([CURRENT, expect.stringMatching(/^MANIFEST-00000[2-9]$/)]);
     expect(stateAt(fs)).toEqual(STATES[6]);
   });
 
-  test('opening it again changes nothing', () => {
+  test('reopening changes nothing', () => {
     for (const mode of ['best', 'worst', 'any'] as const) {
       const fs = written(4).crash(new Random(mode), mode);
       stateAt(fs);
@@ -121,7 +121,7 @@ describe('Manifest', () => {
     }
   });
 
-  test('an edit that makes no sense is a bug, and is not written', () => {
+  test('an invalid edit fails an assertion, and is not written', () => {
     const manifest = open(newDirectory());
     manifest.append(edit(1));
     expect(() => manifest.append({ added: [], removed: [77], nextNumber: 9 })).toThrow('removes table 77');
@@ -136,7 +136,7 @@ describe('Manifest', () => {
     expect(manifest.state).toEqual(STATES[2]);
   });
 
-  test('a later format is refused in words', () => {
+  test('rejects a newer format with a clear error', () => {
     const files = new Map(filesOf(written(0)));
     const text = formatEdit(editOf(EMPTY_STATE)).replace('"format":1', '"format":2');
     expect(text).toContain('"format":2');
@@ -151,7 +151,7 @@ describe('Manifest', () => {
     );
   });
 
-  test('a first start that was cut off is a first start again; a lost CURRENT is damage', () => {
+  test('starts over after an interrupted first start, but reports a lost CURRENT as corruption', () => {
     const files = filesOf(written(0));
     const manifest = files.get('MANIFEST-000001') ?? expect.fail();
     const torn = new Map([
@@ -166,13 +166,13 @@ describe('Manifest', () => {
     }
   });
 
-  test('a manifest that CURRENT names and that is not there is damage', () => {
+  test('reports corruption when the manifest that CURRENT names is missing', () => {
     const files = new Map(filesOf(written(2)));
     files.delete('MANIFEST-000001');
     expect(() => stateAt(copyOf(files))).toThrow('MANIFEST-000001": it is missing');
   });
 
-  test('CURRENT with a sound checksum and nonsense in it is damage', () => {
+  test('reports corruption when CURRENT has a valid checksum but invalid content', () => {
     const files = new Map(filesOf(written(2)));
     const text = 'MANIFEST-1 5';
     files.set(CURRENT, utf8(`${text} ${hex32(crc32(utf8(text)))}\n`));
@@ -188,7 +188,7 @@ describe('parseEdit()', () => {
     }
   });
 
-  test('refuses an edit in which any field is missing or of another kind', () => {
+  test('rejects an edit in which any field is missing or has the wrong type', () => {
     const whole: unknown = JSON.parse(formatEdit(edit(3)));
     const wrongs: readonly unknown[] = [undefined, null, -1, 0.5, 'x', '\u0100', {}, [], 2 ** 53, 2 ** 32, 7];
     let refused = 0;
@@ -203,7 +203,7 @@ describe('parseEdit()', () => {
           const parsed = parseEdit(JSON.stringify(put(wrong)));
           if (parsed.kind !== 'edit') refused += 1;
           else {
-            // What is taken is taken as it is, and is of the right kind.
+            // An edit that is accepted must survive a round trip unchanged.
             expect(parseEdit(formatEdit(parsed.edit))).toEqual(parsed);
           }
         }
@@ -221,7 +221,7 @@ describe('Manifest, damaged', () => {
     files = filesOf(written(2));
   });
 
-  test('a flipped bit is found wherever it is, or shows nothing wrong', () => {
+  test('every flipped bit is either detected or harmless', () => {
     let found = 0;
     let harmless = 0;
     for (const [name, bytes] of files) {
@@ -239,12 +239,12 @@ describe('Manifest, damaged', () => {
         }
       }
     }
-    // The last mark vouches for the edit before it, and nothing for the mark.
+    // The last mark proves that the edit before it was durable, but nothing proves that for the mark itself.
     expect(harmless).toBeLessThanOrEqual(often(15 * 8));
     expect(found).toBeGreaterThan(often(5000));
   });
 
-  test('wherever the manifest is cut off, an earlier state is found whole or it is called damaged', () => {
+  test('a manifest truncated at any length yields a complete earlier state, or is reported as damaged', () => {
     const name = 'MANIFEST-000001';
     const bytes = files.get(name) ?? expect.fail();
     let found = 0;
@@ -264,7 +264,7 @@ describe('Manifest, damaged', () => {
     expect(found).toBeGreaterThan(30);
   });
 
-  test('wherever CURRENT is cut off, that is found', () => {
+  test('detects a CURRENT that is truncated at any length', () => {
     const bytes = files.get(CURRENT) ?? expect.fail();
     for (let length = 0; length < bytes.length; length++) {
       const fs = copyOf(new Map([...files, [CURRENT, bytes.slice(0, length)]]));
@@ -273,7 +273,7 @@ describe('Manifest, damaged', () => {
   });
 });
 
-/** Runs a life of edits; each fault stops it. @returns how many edits were durable for certain */
+/** Appends edits until a fault stops it. Returns how many edits are certainly durable. */
 function live(fs: CrashFileSystem, editBytesMax: number, from = 1): number {
   let done = from - 1;
   try {
@@ -297,42 +297,45 @@ describe('Manifest, power cuts and failures', () => {
     { kind: 'dropPages', errno: 'EIO' },
   ];
 
-  test.each(FAULTS)('%o at every call leaves the last edit or the one under way, and stays so', (fault) => {
-    for (const editBytesMax of [1, 700, 1_000_000]) {
-      for (let n = 1, calls = Infinity; n <= calls; n++) {
-        for (let seed = 0; seed < 4; seed++) {
-          const fs = newDirectory();
-          const start = fs.calls;
-          const nth = nthCall(start + n, fault);
-          fs.intercept = (call) => {
-            if (fault.kind === 'shortWrite' && call.kind !== 'write') return undefined;
-            if (fault.kind === 'dropPages' && call.kind !== 'sync') return undefined;
-            return nth(call);
-          };
-          const done = live(fs, editBytesMax);
-          if (done === 6) calls = Math.min(calls, fs.calls - start);
-          fs.intercept = undefined;
-          const random = new Random(`${n}/${seed}`);
-          const isRestart = seed === 2 && fault.kind !== 'powerCut';
-          const mode = seed === 0 ? 'worst' : seed === 1 ? 'best' : 'any';
-          const after = isRestart ? fs : fs.crash(random, mode);
-          const at = editsAt(after);
-          if (at !== done && at !== done + 1) expect.fail(`call ${n}, seed ${seed}: ${at} after ${done}`);
-          // What was found is durable, and life goes on from there.
-          const again = after.crash(random, 'worst');
-          const kept = [
-            editsAt(again),
-            live(again, editBytesMax, at + 1),
-            editsAt(again.crash(random, 'worst')),
-          ];
-          if (kept.join(' ') !== `${at} 6 6`)
-            expect.fail(`call ${n}, seed ${seed}: ${kept.join(' ')} after ${at}`);
+  test.each(FAULTS)(
+    '%o at any call leaves the last completed edit or the one in progress, and the result is durable',
+    (fault) => {
+      for (const editBytesMax of [1, 700, 1_000_000]) {
+        for (let n = 1, calls = Infinity; n <= calls; n++) {
+          for (let seed = 0; seed < 4; seed++) {
+            const fs = newDirectory();
+            const start = fs.calls;
+            const nth = nthCall(start + n, fault);
+            fs.intercept = (call) => {
+              if (fault.kind === 'shortWrite' && call.kind !== 'write') return undefined;
+              if (fault.kind === 'dropPages' && call.kind !== 'sync') return undefined;
+              return nth(call);
+            };
+            const done = live(fs, editBytesMax);
+            if (done === 6) calls = Math.min(calls, fs.calls - start);
+            fs.intercept = undefined;
+            const random = new Random(`${n}/${seed}`);
+            const isRestart = seed === 2 && fault.kind !== 'powerCut';
+            const mode = seed === 0 ? 'worst' : seed === 1 ? 'best' : 'any';
+            const after = isRestart ? fs : fs.crash(random, mode);
+            const at = editsAt(after);
+            if (at !== done && at !== done + 1) expect.fail(`call ${n}, seed ${seed}: ${at} after ${done}`);
+            // The recovered state must be durable, and must accept further edits.
+            const again = after.crash(random, 'worst');
+            const kept = [
+              editsAt(again),
+              live(again, editBytesMax, at + 1),
+              editsAt(again.crash(random, 'worst')),
+            ];
+            if (kept.join(' ') !== `${at} 6 6`)
+              expect.fail(`call ${n}, seed ${seed}: ${kept.join(' ')} after ${at}`);
+          }
         }
       }
-    }
-  });
+    },
+  );
 
-  test('after a failure the next edit goes into a new manifest, whatever became of the last', () => {
+  test('after a failure the next edit goes into a new manifest, whether or not the failed edit reached the disk', () => {
     for (const fault of FAULTS.slice(1)) {
       for (let n = 1; n < 12; n++) {
         const fs = newDirectory();

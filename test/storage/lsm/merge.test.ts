@@ -1,4 +1,4 @@
-/** Merging, visibility and what a compaction keeps, against naive answers over all versions at once. */
+/** Compares merging, visibility and compaction filtering with naive implementations that see all versions at once. */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -32,7 +32,7 @@ class Watched implements Run {
   }
 }
 
-/** Many versions of few keys, dealt out to a few runs, some into two of them. */
+/** Generates many versions of a few keys, and distributes them over a few runs. Some versions go into two runs. */
 function deal(random: Random): {
   readonly all: readonly Version[];
   readonly hands: readonly (readonly Version[])[];
@@ -75,14 +75,14 @@ function naiveKept(all: readonly Version[], horizon: number, isDeepest: boolean)
 }
 
 describe('mergeRuns()', () => {
-  test('gives the versions of all runs in order, each once', () => {
+  test('yields the versions of all runs in order, each once', () => {
     for (let seed = 1; seed <= 600; seed++) {
       const { all, hands } = deal(new Random(seed));
       expect([...mergeRuns(hands.map((hand) => hand.values()))], `seed ${seed}`).toEqual(all);
     }
   });
 
-  test('takes a version that several runs have from the first of them', () => {
+  test('takes a duplicate version from the first run that has it', () => {
     const [newer, older] = [put('a', 1, 'newer'), put('a', 1, 'older')];
     expect([...mergeRuns([[newer].values(), [older].values()])]).toEqual([newer]);
     expect([...mergeRuns([[older].values(), [newer].values()])]).toEqual([older]);
@@ -120,7 +120,7 @@ describe('mergeRuns()', () => {
 });
 
 describe('visibleAt()', () => {
-  test('gives of each key the newest version that is not too new and no tombstone', () => {
+  test("yields each key's newest version at or below the revision, unless it is a tombstone", () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
       const { all } = deal(random);
@@ -140,7 +140,7 @@ describe('visibleAt()', () => {
 });
 
 describe('withinHorizon()', () => {
-  test('keeps what is above the horizon and the newest at or below it, and tombstones only while they hide something', () => {
+  test('keeps versions above the horizon and the newest at or below it, and keeps tombstones only while they hide older versions', () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
       const { all } = deal(random);

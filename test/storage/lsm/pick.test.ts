@@ -1,4 +1,4 @@
-/** Which compaction is due, and what lies where: levels drawn as text, answers as text. */
+/** Tests the choice of compactions and the arrangement of levels. The levels and the expected choices are written as text. */
 import { describe, expect, test } from 'vitest';
 
 import { Random } from '../../../src/lib/random.ts';
@@ -25,12 +25,13 @@ const OPTIONS: LsmOptions = {
   levelFactor: 10,
 };
 
-/** Bytes of a full table. */
+/** The size of a full table, in bytes. */
 const TABLE = OPTIONS.tableBytesMax;
 
 /**
- * One line a level, "L1: 4[a-f] 5[g-k 900 1..7 o5 h3]": number, keys, then bytes (100), revisions (the number), obsolete of 10
- * versions (0), and the horizon under which it was written (0).
+ * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 h3]". Each table has its number and key
+ * range. Optional fields follow: its bytes (default 100), its revisions (default: its number), how many of its 10 versions are
+ * obsolete (default 0), and the horizon at which it was written (default 0).
  */
 function draw(picture: string): Levels {
   const added: PlacedTable[] = [];
@@ -238,7 +239,7 @@ describe('pickCompaction()', () => {
     );
   });
 
-  test('a tree that is left alone comes to rest, whatever it looks like', () => {
+  test('any tree eventually needs no more compactions if nothing is written', () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(`rest/${seed}`);
       let levels = randomLevels(random);
@@ -263,7 +264,7 @@ describe('pickCompaction()', () => {
   });
 });
 
-/** What a compaction might give: fewer versions, never more; all that may go has gone where nothing is below. */
+/** Simulates the output of a compaction. It never adds versions, and at the deepest level it drops all that it may. */
 function outcome(pick: Pick, random: Random, horizon: number, next: () => number): readonly PlacedTable[] {
   if (pick.isMove) return pick.inputs.map((table) => ({ ...table, level: pick.toLevel }));
   if (random.chance(0.1)) return [];
@@ -271,7 +272,7 @@ function outcome(pick: Pick, random: Random, horizon: number, next: () => number
   const metas = pick.inputs.map(({ meta }) => meta);
   const versions = metas.reduce((sum, meta) => sum + meta.versions, 0);
   const revisionMax = Math.max(...metas.map((meta) => meta.revisionMax));
-  // Whatever is left above the horizon may be obsolete one day.
+  // Versions above the horizon may still become obsolete later.
   const isGone = pick.isDeepest && revisionMax <= horizon;
   const meta = metaOf(next(), {
     ...keys,
@@ -331,18 +332,18 @@ describe('editLevels()', () => {
     ],
     ['a number twice', 'L1: 9[a-c]', { level: 2, first: 'x' }, 'twice'],
     ['a level that there is not', '', { level: LEVELS_MAX }, 'into level'],
-  ])('refuses %s', (_name, picture, { level, ...more }, why) => {
+  ])('rejects %s', (_name, picture, { level, ...more }, why) => {
     const added = [{ level, meta: metaOf(9, more), horizon: 0 }];
     expect(editLevels(draw(picture), { added, removed: [] })).toContain(why);
   });
 
-  test('refuses to remove what is not there, or twice', () => {
+  test('rejects removing a table that does not exist, or removing one twice', () => {
     const levels = draw('L1: 1[a-c]');
     expect(editLevels(levels, { added: [], removed: [2] })).toContain('not there');
     expect(editLevels(levels, { added: [], removed: [1, 1] })).toContain('twice');
   });
 
-  test('a table may take the place of those that it came from, under a number of its own', () => {
+  test('a table with a new number may replace the tables that it was merged from', () => {
     const levels = draw('L1: 1[a-c] 2[d-f]\nL2: 3[a-z]');
     const added = [{ level: 2, meta: metaOf(4), horizon: 0 }];
     const after = editLevels(levels, { added, removed: [1, 2, 3] });
@@ -353,7 +354,7 @@ describe('editLevels()', () => {
 });
 
 describe('finding tables', () => {
-  test('tableWith(), overlapping() and withinBounds() find what a look at every table finds', () => {
+  test('tableWith(), overlapping() and withinBounds() agree with a linear search', () => {
     const letters = 'abcdefghijklmnopqrstuvwxyz'.split('');
     const wrong: string[] = [];
     for (let seed = 0; seed < 50; seed++) {

@@ -1,4 +1,4 @@
-/** Which files stay for whom. */
+/** Tests which files are kept for which readers. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { Retention, type Unused } from '../../../src/storage/lsm/retention.ts';
@@ -8,7 +8,7 @@ function fileNamed(name: string, since: number, gone: string[]): Unused {
 }
 
 describe('Retention', () => {
-  test('keeps a file for those who began while it was part of the tree', () => {
+  test('keeps a file for readers that began while it was part of the tree', () => {
     const retention = new Retention();
     const gone: string[] = [];
     const held = retention.hold();
@@ -20,7 +20,7 @@ describe('Retention', () => {
     expect(gone).toEqual(['old']);
   });
 
-  test('keeps no file that came and went while one reads what was before it', () => {
+  test('does not keep a file for a reader that began before the file was added', () => {
     const retention = new Retention();
     const gone: string[] = [];
     const held = retention.hold();
@@ -34,7 +34,7 @@ describe('Retention', () => {
     expect(gone).toEqual(['between', 'old']);
   });
 
-  test('keeps exactly what somebody may read, whoever begins and ends when', () => {
+  test('keeps exactly the files that some reader may use, in any order of holds and releases', () => {
     const random = new Random('retention');
     const retention = new Retention();
     const present = new Set<string>();

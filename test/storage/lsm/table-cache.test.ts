@@ -1,4 +1,4 @@
-/** What is shared by tables: the filter's odds, the cache of blocks, open files and the life of a file. */
+/** Tests the Bloom filter, the block cache, and the table cache with its limit for open files. */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -12,7 +12,6 @@ import type { Version } from '../../../src/storage/version-engine.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { below, newDirectory, openTable, plain, put, writeVersions } from './table-support.ts';
 
-/** Makes tables known. */
 function added(cache: TableCache, metas: readonly TableMeta[]): readonly Table[] {
   return metas.map((meta) => {
     cache.add(meta);
@@ -20,14 +19,14 @@ function added(cache: TableCache, metas: readonly TableMeta[]): readonly Table[]
   });
 }
 
-/** `count` keys of one version each. */
+/** Returns `count` keys with one version each. */
 function rows(count: number, prefix = 'k'): readonly Version[] {
   return Array.from({ length: count }, (_, i) =>
     put(`${prefix}${String(i).padStart(5, '0')}`, i + 1, `${prefix}${i}`.repeat(20)),
   );
 }
 
-/** Several tables in one directory, table n with keys that begin with n. */
+/** Writes several tables to one directory. The keys of table n begin with n. */
 function tables(count: number): { readonly fs: CrashFileSystem; readonly metas: readonly TableMeta[] } {
   const fs = newDirectory();
   const metas = Array.from({ length: count }, (_, i) =>
@@ -43,7 +42,7 @@ function cacheOf(fs: CrashFileSystem, openTablesMax: number, blocks = new BlockC
 }
 
 describe('a Bloom filter', () => {
-  test('holds every key, and one stranger in a hundred passes at ten bits a key', () => {
+  test('contains every added key, and has about 1% false positives at ten bits per key', () => {
     for (const [name, keyOf] of [
       ['counted', (i: number) => `key-${i}`],
       ['padded', (i: number) => `/registry/pods/${String(i).padStart(10, '0')}`],
@@ -62,7 +61,7 @@ describe('a Bloom filter', () => {
     }
   });
 
-  test('of no bits lets everything pass, and an empty one of some bits nothing', () => {
+  test('matches every key at zero bits per key, and otherwise matches no key when it is empty', () => {
     const none = new BloomBuilder(0);
     none.add('a');
     expect(none.finish()).toHaveLength(0);
@@ -70,7 +69,7 @@ describe('a Bloom filter', () => {
     expect(mayContain(new BloomBuilder(10).finish(), 'b')).toBe(false);
   });
 
-  test('is told from other bytes', () => {
+  test('can be distinguished from other bytes', () => {
     expect(isFilter(new BloomBuilder(10).finish())).toBe(true);
     expect(isFilter(new Uint8Array(65))).toBe(false);
     expect(isFilter(new Uint8Array(64).fill(6))).toBe(false);
@@ -94,7 +93,7 @@ describe('the block cache', () => {
     expect(fs.calls - calls).toBeGreaterThan(100);
   });
 
-  test('answers from memory what was read before', () => {
+  test('serves repeated reads from memory', () => {
     const { fs, metas } = tables(1);
     const cache = new BlockCache(2 ** 20);
     const table = openTable(fs, at(metas, 0), cache);
@@ -105,7 +104,7 @@ describe('the block cache', () => {
     expect(fs.calls).toBe(calls);
   });
 
-  test('keeps what is used rather than what a long scan reads', () => {
+  test('keeps blocks that are in use rather than those of a long scan', () => {
     const fs = newDirectory();
     const table = openTable(fs, writeVersions(fs, rows(2000)), new BlockCache(10_000));
     table.get('k00500', 9999);
@@ -116,7 +115,7 @@ describe('the block cache', () => {
     expect(fs.calls).toBe(calls);
   });
 
-  test('gives back the blocks of a table that is closed', () => {
+  test('frees the blocks of a closed table', () => {
     const { fs, metas } = tables(2);
     const cache = new BlockCache(2 ** 20);
     const open = metas.map((meta) => openTable(fs, meta, cache));
@@ -128,7 +127,7 @@ describe('the block cache', () => {
     expect(cache.bytes).toBe(0);
   });
 
-  test('changes nothing that was given out when its memory is used again', () => {
+  test('does not change returned versions when it reuses a buffer', () => {
     const fs = newDirectory();
     const versions = rows(600);
     const table = openTable(fs, writeVersions(fs, versions), new BlockCache(3000));
@@ -150,7 +149,7 @@ describe('the block cache', () => {
 });
 
 describe('the table cache', () => {
-  test('keeps no more files open than it may, and reads all tables all the same', () => {
+  test('reads all tables without exceeding its limit for open files', () => {
     const { fs, metas } = tables(6);
     const cache = cacheOf(fs, 2);
     const held = added(cache, metas);
@@ -164,7 +163,7 @@ describe('the table cache', () => {
     cache.close();
   });
 
-  test('reads a table where no file descriptor is free, at the cost of one that it has', () => {
+  test('closes one of its own files to read a table when no file descriptor is free', () => {
     const { fs, metas } = tables(3);
     const cache = cacheOf(fs, 9);
     const held = added(cache, metas);
@@ -176,7 +175,7 @@ describe('the table cache', () => {
       expect(table.get(key, 99)?.key).toBe(key);
       expect(fs.openFiles).toBe(filesMax);
     }
-    // The next who needs one finds one, though no table is left.
+    // The cache keeps a descriptor in reserve even when no table is left.
     for (const { number } of metas) cache.remove(number);
     expect(fs.openFiles).toBe(filesMax);
     cache.close();
@@ -195,7 +194,7 @@ describe('the table cache', () => {
     expect(() => table?.get('000007', 99)).toThrow('The table is closed');
   });
 
-  test('closing it closes files and removes none', () => {
+  test('close() closes all files and removes none', () => {
     const { fs, metas } = tables(2);
     const cache = cacheOf(fs, 9);
     for (const table of added(cache, metas)) table.get('000007', 99);

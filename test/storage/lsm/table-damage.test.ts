@@ -1,4 +1,4 @@
-/** Whatever happens to the bytes of a table: it is noticed, and nobody is given a wrong answer. */
+/** Tests that any damage to a table is detected, and never causes a wrong read result. */
 import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
@@ -18,7 +18,7 @@ function refuse(): never {
   throw new Error('a reader does not do that');
 }
 
-/** A disk with one file, of bytes that can be changed under whoever reads it. */
+/** Creates a disk with one file, whose bytes the test can change while the file is open. */
 function diskOf(bytes: Uint8Array): FileSystem {
   const file: File = {
     read: (offset, length) => bytes.slice(offset, offset + length),
@@ -46,7 +46,7 @@ interface Example {
   readonly meta: TableMeta;
 }
 
-/** A table of about 4 KiB in several blocks. */
+/** Creates a table of about 4 KiB with several blocks. */
 function example(seed: number): Example {
   const fs = newDirectory();
   const random = new Random(seed);
@@ -61,7 +61,7 @@ function tableOf(bytes: Uint8Array, meta: TableMeta): Table {
   return new Table({ fs: diskOf(bytes), directory: 'tables', meta, cache: new BlockCache(2 ** 20) });
 }
 
-/** What a call throws; undefined when it throws nothing. */
+/** Returns the error that a call throws, or undefined if it does not throw. */
 function thrownBy(call: () => void): unknown {
   try {
     call();
@@ -103,7 +103,7 @@ function answersHonestly({ versions, meta }: Example, bytes: Uint8Array, probe: 
 }
 
 describe('a damaged table', () => {
-  // Tens of thousands of errors are thrown here, and most of the time would go into stacks that nobody reads.
+  // Tens of thousands of errors are thrown here, and capturing their stack traces would take most of the time.
   const { stackTraceLimit } = Error;
   beforeAll(() => {
     Error.stackTraceLimit = 0;
@@ -112,7 +112,7 @@ describe('a damaged table', () => {
     Error.stackTraceLimit = stackTraceLimit;
   });
 
-  test('verify() notices a flipped bit wherever it is, and reads never give a wrong answer', () => {
+  test('verify() detects any flipped bit, and reads never return a wrong result', () => {
     const whole = example(7);
     expect(whole.bytes.length).toBeGreaterThan(3000);
     tableOf(whole.bytes, whole.meta).verify();
@@ -130,7 +130,7 @@ describe('a damaged table', () => {
     expect(lies).toEqual([]);
   }, 120_000);
 
-  test('is noticed at every length but its own', () => {
+  test('is detected when the file has any other length', () => {
     const { bytes, meta } = example(8);
     const missed: number[] = [];
     for (let length = 0; length < bytes.length; length++) {
@@ -145,7 +145,7 @@ describe('a damaged table', () => {
     expect(thrownBy(() => tableOf(longer, meta).forward().next())).toBeInstanceOf(CorruptionError);
   });
 
-  test('is noticed when blocks have changed places or bytes are overwritten', () => {
+  test('is detected when blocks are swapped or bytes are overwritten', () => {
     const random = new Random(9);
     const whole = example(9);
     for (let i = 0; i < 300; i++) {
@@ -160,7 +160,7 @@ describe('a damaged table', () => {
     }
   });
 
-  test('is noticed when a block of equal size stands in the place of another', () => {
+  test('is detected when a block is replaced by another of equal size', () => {
     const versions = Array.from({ length: 4 }, (_, i) => put('same', 9 - i, `${i}`.repeat(300)));
     const fs = newDirectory();
     const meta = writeVersions(fs, versions, { blockBytes: 300 });
@@ -172,7 +172,7 @@ describe('a damaged table', () => {
     );
   });
 
-  test('is noticed when a whole table of equal size stands in its place', () => {
+  test('is detected when the whole file is replaced by another table of equal size', () => {
     const [fs, other] = [newDirectory(), newDirectory()];
     const meta = writeVersions(fs, [put('a', 1, 'mine')]);
     writeVersions(other, [put('a', 2, 'your')]);
@@ -181,7 +181,7 @@ describe('a damaged table', () => {
     expect(() => tableOf(bytes, meta).get('a', 9)).toThrow(/revisionMin is 2, expected 1$/);
   });
 
-  test('rotted while it was open: what is in memory does not hide it from verify()', () => {
+  test('is detected by verify() even if the damage happened after the table was loaded', () => {
     const { bytes, meta, versions } = example(10);
     const table = tableOf(bytes, meta);
     expect([...table.forward()]).toHaveLength(versions.length);
@@ -189,7 +189,7 @@ describe('a damaged table', () => {
     expect(() => table.verify()).toThrow(CorruptionError);
   });
 
-  test('a table of a later format is refused by name, and not called damaged', () => {
+  test('a table with a newer format is rejected as such, and is not reported as damaged', () => {
     const { bytes, meta } = example(11);
     const footer = bytes.subarray(bytes.length - FOOTER_BYTES);
     const view = new DataView(footer.buffer, footer.byteOffset);

@@ -1,4 +1,4 @@
-/** Shared by the tests of tables: versions in short form, random runs, and the naive answers to compare with. */
+/** Helpers for the tests of tables, which create versions and random runs, and compute the expected results naively. */
 import type { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';
@@ -7,7 +7,7 @@ import { TableFileWriter } from '../../../src/storage/lsm/table-writer.ts';
 import { Table } from '../../../src/storage/lsm/table.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
 
-/** A put: the first of its life unless said otherwise. */
+/** Creates the version of a put. By default it is the put that created the key. */
 export function put(
   key: string,
   revision: number,
@@ -30,13 +30,13 @@ export function tombstone(key: string, revision: number, sub = 0): Version {
   return { key, revision, sub, created: 0, version: 0, lease: 0n, value: '' };
 }
 
-/** The order of a run: by key, and of one key the newest first. */
+/** Sorts versions like a run: by key, and the newest version of each key first. */
 export function byOrder(a: Version, b: Version): number {
   if (a.key !== b.key) return a.key < b.key ? -1 : 1;
   return b.revision - a.revision;
 }
 
-/** Values as numbers, so that versions from different buffers compare equal. */
+/** Converts values to numbers, so that versions from different buffers compare equal. */
 export function plain(
   versions: Iterable<Version>,
 ): readonly (Omit<Version, 'value'> & { readonly value: string })[] {
@@ -46,12 +46,12 @@ export function plain(
   }));
 }
 
-/** A natural number below `limit`. */
+/** Returns a random natural number below `limit`. */
 export function below(random: Random, limit: number): number {
   return random.int(0, limit - 1);
 }
 
-/** Keys that are alike in many ways: shared beginnings, one the beginning of another, bytes from 0x00 to 0xff. */
+/** Generates keys that often share a prefix or are prefixes of each other, with bytes from 0x00 to 0xff. */
 export function randomKey(random: Random): string {
   const letters = ['\u0000', 'a', 'b', '\u007f', '\u0080', '\u00ff'];
   const common = random.chance(0.5) ? 'a-long-beginning-of-many-keys/' : '';
@@ -61,7 +61,7 @@ export function randomKey(random: Random): string {
   return key;
 }
 
-/** About `count` versions of random keys, in the order of a run. */
+/** Generates about `count` versions of random keys, in the order of a run. */
 export function randomVersions(random: Random, count: number): readonly Version[] {
   const versions: Version[] = [];
   for (let i = 0; i < count; i++) {
@@ -98,7 +98,7 @@ export function newDirectory(): CrashFileSystem {
   return fs;
 }
 
-/** A table of these versions, in their order. */
+/** Writes a table with these versions, in the given order. */
 export function writeVersions(
   fs: CrashFileSystem,
   versions: readonly Version[],
@@ -118,7 +118,7 @@ export function openTable(
   return new Table({ fs, directory: 'tables', meta, cache });
 }
 
-/** What a table should answer, found without one. */
+/** Computes the expected result of `Table.get` with a linear search. */
 export function naiveGet(versions: readonly Version[], key: string, revision: number): Version | undefined {
   return versions.find((version) => version.key === key && version.revision <= revision);
 }

@@ -1,4 +1,4 @@
-/** What a writer does to the disk, and what it refuses. */
+/** Tests how the table writer uses the disk, and which input it rejects. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { StorageError } from '../../../src/lib/errors.ts';
@@ -12,7 +12,7 @@ function writer(fs: CrashFileSystem): TableFileWriter {
   return new TableFileWriter({ fs, directory: 'tables', number: 1, blockBytes: 512, bloomBitsPerKey: 10 });
 }
 
-/** Adds versions one after another and gives the table up. */
+/** Returns a function that adds the versions to a new table and then aborts it. */
 function adding(...versions: readonly Version[]): () => void {
   return () => {
     const table = writer(newDirectory());
@@ -20,7 +20,7 @@ function adding(...versions: readonly Version[]): () => void {
   };
 }
 
-/** Values of 16 KiB, `count` of them. */
+/** Returns `count` versions with values of 16 KiB. */
 function large(count: number): readonly Version[] {
   return Array.from({ length: count }, (_, i) =>
     put(`k${String(i).padStart(4, '0')}`, 1, 'v'.repeat(16_384)),
@@ -28,7 +28,7 @@ function large(count: number): readonly Version[] {
 }
 
 describe('a table writer', () => {
-  test('writes in large pieces and syncs on the way, so that the last sync is short', () => {
+  test('writes in large pieces and syncs periodically, so that the last sync is short', () => {
     const fs = newDirectory();
     const calls: Call['kind'][] = [];
     fs.intercept = (call) => {
@@ -53,7 +53,7 @@ describe('a table writer', () => {
     expect(plain(openTable(after, meta).forward())).toEqual(plain(versions));
   });
 
-  test('says why the disk refuses, and can be given up then', () => {
+  test('reports the cause of a disk error, and can then be aborted', () => {
     for (const kind of ['write', 'sync'] as const) {
       const fs = newDirectory();
       fs.intercept = (call) =>
@@ -69,7 +69,7 @@ describe('a table writer', () => {
     }
   });
 
-  test('removes the file when it is given up', () => {
+  test('removes the file when it is aborted', () => {
     const fs = newDirectory();
     const table = writer(fs);
     table.add(put('a', 1));
@@ -78,7 +78,7 @@ describe('a table writer', () => {
     expect(fs.list('tables')).toEqual([]);
   });
 
-  test('does not touch a table that is there already', () => {
+  test('does not overwrite an existing table', () => {
     const fs = newDirectory();
     writeVersions(fs, [put('a', 1)]);
     const before = fs.peek('tables/000001.sst');
@@ -86,7 +86,7 @@ describe('a table writer', () => {
     expect(fs.peek('tables/000001.sst')).toEqual(before);
   });
 
-  test('says about how large the table will be', () => {
+  test('estimates the size of the table', () => {
     const table = writer(newDirectory());
     for (let i = 0; i < 2000; i++) table.add(put(`key${String(i).padStart(6, '0')}`, 1 + i));
     const estimate = table.bytes;
@@ -94,7 +94,7 @@ describe('a table writer', () => {
     expect(Math.abs(bytes - estimate)).toBeLessThan(bytes / 50);
   });
 
-  test('shares the beginnings of keys, and writes a first put of a life in few bytes', () => {
+  test('compresses shared key prefixes, and encodes the put that creates a key in few bytes', () => {
     const fs = newDirectory();
     const long = 'a-long-common-beginning/'.repeat(10);
     const versions = Array.from({ length: 1000 }, (_, i) =>
@@ -103,13 +103,13 @@ describe('a table writer', () => {
     expect(writeVersions(fs, versions, { blockBytes: 8192 }).bytes / 1000).toBeLessThan(35);
   });
 
-  test('refuses what is not in order', () => {
+  test('rejects versions that are out of order', () => {
     expect(adding(put('b', 1), put('a', 2))).toThrow('Versions come in the order of a run');
     expect(adding(put('a', 1), put('a', 2))).toThrow('Versions come in the order of a run');
     expect(adding(put('a', 2), put('a', 2))).toThrow('Versions come in the order of a run');
   });
 
-  test('refuses what is no version', () => {
+  test('rejects invalid versions', () => {
     expect(adding(put('a', 0))).toThrow('A version is created at or before its revision');
     expect(adding(put('a', 1, 'v', { created: 2 }))).toThrow(
       'A version is created at or before its revision',
@@ -118,7 +118,7 @@ describe('a table writer', () => {
     expect(adding(put('\u0100', 1))).toThrow('A key is a latin-1 string');
   });
 
-  test('refuses a table without versions, and more than one end', () => {
+  test('rejects finishing an empty table, and finishing twice', () => {
     expect(() => writer(newDirectory()).finish()).toThrow('A table has at least one version');
     const table = writer(newDirectory());
     table.add(put('a', 1));
@@ -127,7 +127,7 @@ describe('a table writer', () => {
     expect(() => table.finish()).toThrow('The table is finished');
   });
 
-  test('keeps extreme versions as they are', () => {
+  test('preserves versions with extreme field values', () => {
     const fs = newDirectory();
     const most = Number.MAX_SAFE_INTEGER;
     const versions = [

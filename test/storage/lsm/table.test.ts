@@ -1,4 +1,4 @@
-/** Tables are read as they were written, from every place and in both directions. */
+/** Tests that lookups and scans of a table return the versions that were written. */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -17,10 +17,10 @@ import {
 } from './table-support.ts';
 
 describe('a table', () => {
-  test('larger than what is read ahead gives in one pass what it gives block by block', () => {
+  test('that is larger than the read-ahead yields the same versions with and without read-ahead', () => {
     const random = new Random(1);
     const versions = Array.from({ length: 300 }, (_, i) => {
-      // Blocks of a few hundred bytes, of some kilobytes, and some that are larger than a piece.
+      // Most blocks have a few hundred bytes or a few kilobytes, and some are larger than the read-ahead.
       const bytes = at([100, 3000, 10_000, 100_000], random.chance(0.02) ? 3 : below(random, 3));
       return put(`key-${String(i).padStart(5, '0')}`, i + 1, String.fromCharCode(i % 256).repeat(bytes));
     });
@@ -33,7 +33,7 @@ describe('a table', () => {
     table.close();
   });
 
-  test('gives back random versions by key and in order, like a naive search', () => {
+  test('returns the same random versions as a naive search, both by key and in order', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const random = new Random(seed);
       const versions = randomVersions(random, 1 + below(random, 400));
@@ -63,7 +63,7 @@ describe('a table', () => {
     }
   });
 
-  test('describes itself like its writer did', () => {
+  test('has the properties that its writer reported', () => {
     const fs = newDirectory();
     const versions = [put('a', 9), put('a', 4), tombstone('b', 7), put('c', 3), tombstone('c', 2)];
     const meta = writeVersions(fs, versions, { number: 42 });

@@ -1,4 +1,4 @@
-/** Power cuts: at every call of short scenarios, and at random calls of long random ones. */
+/** Tests power cuts at every call of short scenarios, and at random calls of long random scenarios. */
 import { describe, expect, test } from 'vitest';
 
 import { StorageError, codeOf } from '../../../src/lib/errors.ts';
@@ -34,7 +34,7 @@ function cutEverywhere(
   }
 }
 
-/** One segment, two synced batches. */
+/** Creates a log with one segment and two synced batches. */
 function twoBatches(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
@@ -45,7 +45,7 @@ function twoBatches(): CrashFileSystem {
   return fs.crash(new Random(0), 'best');
 }
 
-/** A record in each of five segments. */
+/** Creates a log with five segments of one record each. */
 function fiveSegments(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
@@ -76,7 +76,7 @@ describe('Wal, power cut at every call', () => {
     expect(cuts).toBeGreaterThan(6);
   });
 
-  test('roll(), restating and removeBefore() never lose what was synced', () => {
+  test('roll(), rewriting the state and removeBefore() never lose synced data', () => {
     const whole = ['a', 'b', 'c', 'restated a+b+c'];
     const cuts = cutEverywhere(
       twoBatches,
@@ -107,7 +107,7 @@ describe('Wal, power cut at every call', () => {
   });
 
   test.each([1, 40, 110])(
-    'a record that a full disk tore after %i bytes does not come back before a new segment',
+    'a record that a full disk tore after %i bytes does not reappear before a new segment',
     (bytes) => {
       for (const before of [[], ['c']]) {
         cutEverywhere(
@@ -154,7 +154,7 @@ describe('Wal, power cut at every call', () => {
     );
   });
 
-  test('a segment torn at creation, once removed, does not come back behind new records', () => {
+  test('a segment that was torn at creation and removed does not reappear after new records', () => {
     for (let seed = 0; seed < 100; seed++) {
       const before = fiveSegments();
       before.poke('wal/000006.wal', new Uint8Array(3));
@@ -168,7 +168,7 @@ describe('Wal, power cut at every call', () => {
     }
   });
 
-  test('a new segment whose first sync failed is opened again, also after further cuts', () => {
+  test('a new segment whose first sync failed can be reopened, even after further power cuts', () => {
     const cuts = cutEverywhere(
       () => {
         const fs = twoBatches();
@@ -184,7 +184,7 @@ describe('Wal, power cut at every call', () => {
     expect(cuts).toBeGreaterThan(6);
   });
 
-  test('recovery that is itself cut off finds the same the next time', () => {
+  test('an interrupted recovery finds the same records the next time', () => {
     for (let seed = 0; seed < often(50); seed++) {
       const torn = (): CrashFileSystem => {
         const fs = twoBatches();
@@ -203,16 +203,16 @@ describe('Wal, power cut at every call', () => {
   });
 });
 
-/** Drives one log through cuts and failed syncs, and knows what must be in it. */
+/** Drives one log through power cuts and failed syncs, and tracks which records it must contain. */
 class Torture {
   readonly #random: Random;
   #fs = newDisk();
   #wal: Wal;
-  /** Records that may be in the log, oldest first; the first `#removed` went with their segments, or may have. */
+  /** The records that may be in the log, oldest first. */
   #expected: string[] = [];
-  /** How many of them are durable. */
+  /** The number of expected records that are durable. */
   #durable = 0;
-  /** How many of the oldest may be missing. */
+  /** The number of oldest records that may be missing, because their segments may have been removed. */
   #removable = 0;
   /** For each segment on disk, how many records of `#expected` came before it. */
   #starts = new Map<number, number>([[1, 0]]);
@@ -266,7 +266,7 @@ class Torture {
     const at = this.#fs.calls + this.#random.int(1, 80);
     if (this.#random.chance(0.7)) return nthCall(at, { kind: 'powerCut' });
     if (this.#random.chance(0.4)) {
-      // A full disk, which may take a part of a record, and may not even cut the file.
+      // A full disk may accept part of a record, and may even fail to truncate the file.
       const bytes = this.#random.int(0, 60);
       const kinds = this.#random.pick([['write'], ['truncate'], ['write', 'truncate']]);
       return (call) => {
@@ -280,7 +280,7 @@ class Torture {
       call.number >= at && call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined;
   }
 
-  /** While a log opens, too, the power may fail, or a sync. */
+  /** The power or a sync may also fail while the log is being opened. */
   #nextFaultOfOpening(): Intercept | undefined {
     if (this.#random.chance(0.7)) return undefined;
     if (this.#random.chance(0.7))
@@ -288,13 +288,13 @@ class Torture {
     return (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
   }
 
-  /** The disk failed, and the power stays on: the process ends, and another starts on what the system shows. */
+  /** Simulates a restart after a disk error without a power cut, so that the new process still sees the page cache. */
   #afterFailure(): void {
     this.#fs.intercept = undefined;
     try {
       this.#wal.close();
     } catch {
-      // Nothing more is expected of it.
+      // The log has already failed, so this error does not matter.
     }
   }
 
@@ -327,7 +327,7 @@ class Torture {
     expect(
       found.length === 0 ? this.#durable <= this.#removable : missing + found.length >= this.#durable,
     ).toBe(true);
-    // All that was shown is now durable; what was not shown must never come back.
+    // All recovered records are now durable, and the others must never reappear.
     this.#expected = [...found];
     this.#durable = found.length;
     this.#removable = 0;
@@ -340,7 +340,7 @@ class Torture {
 }
 
 describe('Wal, random power cuts and failed syncs', () => {
-  test('everything synced is there after every recovery, in order, and nothing cut comes back', () => {
+  test('every recovery finds all synced records in order, and truncated records never reappear', () => {
     let cuts = 0;
     let torn = 0;
     const lives = often(300);
@@ -350,7 +350,7 @@ describe('Wal, random power cuts and failed syncs', () => {
       cuts += torture.cuts;
       torn += torture.torn;
     }
-    // The test tests nothing unless cuts happen, and leave torn tails.
+    // The test is meaningless unless power cuts happen and leave torn tails.
     expect(cuts).toBeGreaterThan(10 * lives);
     expect(torn).toBeGreaterThan(lives / 2);
   });

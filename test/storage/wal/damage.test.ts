@@ -1,4 +1,4 @@
-/** What can still be told of a damaged log, and how it is cut so that it opens again. */
+/** Tests which records can be salvaged from a damaged log, and how the log is truncated so that it opens again. */
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -10,7 +10,7 @@ import type { WalPlace } from '../../../src/storage/wal/damage.ts';
 import { newDisk, openWal, put, recovered, texts, worst } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
-/** Three segments with the records a1 b1 c1, a2 b2 c2, a3 b3 c3; and where each record begins. */
+/** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. `at` has the offset of each record. */
 function threeSegments(): { readonly fs: CrashFileSystem; readonly at: ReadonlyMap<string, number> } {
   const fs = newDisk();
   const { wal } = openWal(fs);
@@ -37,7 +37,7 @@ function flip(fs: CrashFileSystem, path: string, offset: number): void {
   fs.poke(path, bytes);
 }
 
-/** The records before and behind the damage in short; undefined when it cannot be told. */
+/** Summarizes the records before and after the damage, or returns undefined if the log cannot be salvaged. */
 function found(fs: CrashFileSystem): unknown {
   const damage = findDamage(fs, 'wal');
   return damage === undefined ? undefined : [damage.place, texts(damage.before), texts(damage.newest)];
@@ -52,7 +52,7 @@ const log = (
 });
 
 describe('findDamage()', () => {
-  test('tells what is before a damaged record and what is behind it, within a segment and across segments', () => {
+  test('returns the records before and after a damaged record, within a segment and across segments', () => {
     const { fs, at } = threeSegments();
     const offset = at.get('b2') ?? 0;
     flip(fs, 'wal/000002.wal', offset + 15);
@@ -60,7 +60,7 @@ describe('findDamage()', () => {
     expect(found(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2'], ['c2', 'a3', 'b3', 'c3']]);
   });
 
-  test('names the newest records behind the last of several gaps', () => {
+  test('returns the records after the last of several gaps as the newest', () => {
     const { fs, at } = threeSegments();
     const offset = at.get('b1') ?? 0;
     flip(fs, 'wal/000001.wal', offset + 15);
@@ -68,7 +68,7 @@ describe('findDamage()', () => {
     expect(found(fs)).toEqual([{ segment: 1, offset }, ['a1'], ['b3', 'c3']]);
   });
 
-  test('goes on behind a damaged header, and counts its records as lost', () => {
+  test('continues after a damaged header, and counts the records of that segment as lost', () => {
     const { fs } = threeSegments();
     flip(fs, 'wal/000002.wal', 3);
     expect(found(fs)).toEqual([
@@ -85,7 +85,7 @@ describe('findDamage()', () => {
     expect(found(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2', 'b2'], ['a3', 'b3', 'c3']]);
   });
 
-  test('says nothing when the newest record may be damaged', () => {
+  test('returns undefined when the newest record may be damaged', () => {
     for (const broken of ['end', 'tail', 'bare']) {
       const { fs, at } = threeSegments();
       flip(fs, 'wal/000003.wal', (at.get('a3') ?? 0) + 15);
@@ -101,7 +101,7 @@ describe('findDamage()', () => {
     }
   });
 
-  test('says nothing of a log that is whole, or merely torn', () => {
+  test('returns undefined for a log that is intact or only has a torn tail', () => {
     const { fs, at } = threeSegments();
     expect(found(fs)).toBeUndefined();
     flip(fs, 'wal/000003.wal', (at.get('c3') ?? 0) + 15);
@@ -109,7 +109,7 @@ describe('findDamage()', () => {
     expect(recovered(fs)).toHaveLength(8);
   });
 
-  test('every flipped bit before the last record: the log is cut right there and opens, or nothing is said', () => {
+  test('for any flipped bit before the last record, the log opens after truncation at that point, or no damage is returned', () => {
     const { fs: sound, at } = threeSegments();
     const all = recovered(sound);
     for (const name of ['000001.wal', '000002.wal', '000003.wal']) {
@@ -120,7 +120,7 @@ describe('findDamage()', () => {
         flip(fs, `wal/${name}`, offset);
         const damage = findDamage(fs, 'wal');
         if (damage === undefined) {
-          // Only what belongs to another format or segment, or a size that nothing can have made.
+          // Only a header can prevent salvaging, by naming another format or segment, or an impossible size.
           expect(offset, `${name} at ${offset}`).toBeLessThan(SEGMENT_HEADER_BYTES);
           continue;
         }
@@ -135,7 +135,7 @@ describe('findDamage()', () => {
 });
 
 describe('setDamageAside()', () => {
-  test('keeps what it cuts for people, at most eight segments', () => {
+  test('keeps at most eight removed segments for inspection', () => {
     const { fs } = threeSegments();
     fs.makeDirectory('damaged');
     for (let number = 1; number <= 9; number++) fs.poke(`damaged/00000${number}.wal`, new Uint8Array(1));
@@ -147,14 +147,14 @@ describe('setDamageAside()', () => {
     expect(fs.peek('damaged/000002.wal')).toEqual(whole);
   });
 
-  test('needs no room for the copy', () => {
+  test('works when there is no space for the copy', () => {
     const { fs } = threeSegments();
     fs.capacityBytes = fs.usedBytes;
     setDamageAside(fs, log({ segment: 2, offset: 41 }));
     expect(fs.peek('wal/000002.wal')).toHaveLength(41);
   });
 
-  test('a power cut at any call of it is completed by the next', () => {
+  test('can be completed by a second call after a power cut at any point', () => {
     const place = { segment: 2, offset: 41 };
     for (const offset of [0, 41]) {
       for (let n = 1; ; n++) {

@@ -1,4 +1,4 @@
-/** The file of a log grows ahead of its records, so that zeros end it. */
+/** Tests that a segment file is extended in advance of its records, so that it ends with zeros. */
 import { describe, expect, test } from 'vitest';
 
 import { concatBytes } from '../../../src/lib/bytes.ts';
@@ -20,8 +20,8 @@ import {
 
 const FIRST = 'wal/000001.wal';
 
-describe('a log that grows ahead', () => {
-  test('the file grows ahead of its records, and ends with the last when the log rolls or closes', () => {
+describe('a log that is extended in advance', () => {
+  test('the file is longer than its records, and is truncated after the last one when the log rolls or closes', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     const sizes = new Set<number>();
@@ -39,7 +39,7 @@ describe('a log that grows ahead', () => {
     expect(worst(fs).peek(FIRST)).toHaveLength(bytes);
   });
 
-  test('an older copy in the place of the log is noticed, whatever its size, and also before the first write', () => {
+  test('detects that the file was replaced by an older copy of any size, even before the first write', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'a');
@@ -54,7 +54,7 @@ describe('a log that grows ahead', () => {
     expect(again.isInPlace).toBe(false);
   });
 
-  test('where a file cannot grow ahead, it grows with each record', () => {
+  test('the file grows with each record if it cannot be extended in advance', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     fs.intercept = ({ kind }) => (kind === 'truncate' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
@@ -67,7 +67,7 @@ describe('a log that grows ahead', () => {
     expect(recovered(worst(fs))).toEqual(['a', 'b', 'c']);
   });
 
-  test('Wal.open() takes zeros behind the last record for the unused rest, and cuts garbage', () => {
+  test('Wal.open() treats zeros after the last record as unused space, and truncates garbage', () => {
     const whole = segmentOf([['a'], ['b']]);
     const garbage = Uint8Array.from({ length: 5000 }, (_, i) => (i * 167) & 0xff);
     for (const tail of [new Uint8Array(1), new Uint8Array(4096), garbage]) {
@@ -83,7 +83,7 @@ describe('a log that grows ahead', () => {
     }
   });
 
-  test('zeros in place of the last records of a segment are corruption if another follows; behind them they are unused', () => {
+  test('in a finished segment, zeros in place of the last records are corruption, but zeros after them are unused space', () => {
     const fs = threeSegments();
     const whole = fs.peek('wal/000002.wal');
     const secondRecord = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a2'.length;
@@ -97,7 +97,7 @@ describe('a log that grows ahead', () => {
     expect(recovered(fs)).toHaveLength(6);
   });
 
-  test('findDamage() looks behind the zeros that end a segment, and not among them for the newest record', () => {
+  test('findDamage() continues past the trailing zeros of a segment, and does not take them for the newest record', () => {
     const fs = threeSegments();
     for (const name of ['000002.wal', '000003.wal'])
       fs.poke(`wal/${name}`, concatBytes([fs.peek(`wal/${name}`), new Uint8Array(100)]));

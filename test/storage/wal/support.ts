@@ -1,4 +1,4 @@
-/** Shared by the tests of the log: a disk with an empty directory, records in short form. */
+/** Helpers for the tests of the log, which create disks and treat records as short texts. */
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
@@ -27,26 +27,26 @@ export function texts(records: readonly WalRecord[]): readonly string[] {
   return records.map((record) => Buffer.from(record.payload).toString());
 }
 
-/** The texts found after opening, and the log closed again. */
+/** Opens and closes the log, and returns the texts of its records. */
 export function recovered(fs: FileSystem): readonly string[] {
   const { wal, records } = openWal(fs);
   wal.close();
   return texts(records);
 }
 
-/** The disk as the worst power cut leaves it: only what is durable. */
+/** Returns the disk after a worst-case power cut, which keeps only durable data. */
 export function worst(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
-/** A disk with one durable segment file of these bytes, for each given name. */
+/** Creates a disk with a durable segment file for each given name and its bytes. */
 export function diskWith(segments: Readonly<Record<string, Uint8Array>>): CrashFileSystem {
   const fs = newDisk();
   for (const [name, bytes] of Object.entries(segments)) fs.poke(`wal/${name}`, bytes);
   return fs;
 }
 
-/** One segment, with a sync after each of the groups. */
+/** Returns the bytes of a segment that was synced after each group of records. */
 export function segmentOf(groups: readonly (readonly string[])[]): Uint8Array {
   const fs = newDisk();
   const { wal } = openWal(fs);
@@ -58,7 +58,7 @@ export function segmentOf(groups: readonly (readonly string[])[]): Uint8Array {
   return fs.peek('wal/000001.wal');
 }
 
-/** Three segments with two records each: a1 b1, a2 b2, a3 b3. */
+/** Creates three segments with two records each: a1 b1, a2 b2, a3 b3. */
 export function threeSegments(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);

@@ -28,7 +28,7 @@ function flipped(bytes: Uint8Array, bit: number): Uint8Array {
   return copy;
 }
 
-/** Every method refuses, naming the first failure. */
+/** Asserts that every method throws an error that names the first failure. */
 function poisoned(wal: Wal): void {
   for (const call of [() => put(wal, 'x'), () => wal.sync(), () => wal.roll(), () => wal.removeBefore(1)]) {
     expect(call).toThrow(StorageError);
@@ -50,7 +50,7 @@ describe('Wal', () => {
     expect(worst(fs).list('wal')).toEqual(['000001.wal']);
   });
 
-  test('append() keeps type, shard and parts, in one write call a record', () => {
+  test('append() preserves type, shard and parts, with one write call per record', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     let writes = 0;
@@ -140,7 +140,7 @@ describe('Wal', () => {
     let { wal } = openWal(fs);
     put(wal, 'old');
     wal.close();
-    // A log whose first million segments are gone, as after years.
+    // This simulates a log that has run for years, and whose first million segments are gone.
     fs.remove(FIRST);
     fs.poke('wal/999999.wal', encodeSegmentHeader(999_999, 0));
     ({ wal } = openWal(fs));
@@ -154,7 +154,7 @@ describe('Wal', () => {
 });
 
 describe('Wal.open() and torn tails', () => {
-  test('Wal.open() cuts a torn tail at every byte of the last record', () => {
+  test('Wal.open() truncates a tail that is torn at any byte of the last record', () => {
     const whole = segmentOf([['first', 'second'], ['the last one']]);
     const start = whole.length - RECORD_HEADER_BYTES - 'the last one'.length;
     for (let length = start + 1; length < whole.length; length++) {
@@ -169,7 +169,7 @@ describe('Wal.open() and torn tails', () => {
     }
   });
 
-  test('Wal.open() of a last segment cut at any length keeps a prefix of the records', () => {
+  test('Wal.open() keeps a prefix of the records when the last segment is truncated at any length', () => {
     const whole = segmentOf([['a'], ['bb'], ['ccc']]);
     const ends = [SEGMENT_HEADER_BYTES];
     for (const text of ['a', 'bb', 'ccc']) ends.push((ends.at(-1) ?? 0) + RECORD_HEADER_BYTES + text.length);
@@ -185,7 +185,7 @@ describe('Wal.open() and torn tails', () => {
     }
   });
 
-  test('Wal.open() cuts at a hole in the unsynced tail although a later record survived (etcd 6378)', () => {
+  test('Wal.open() truncates at a hole in the unsynced tail although a later record survived (etcd 6378)', () => {
     const whole = segmentOf([['synced'], ['lost one', 'survivor']]);
     const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
     const holed = whole.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
@@ -193,13 +193,13 @@ describe('Wal.open() and torn tails', () => {
     const { wal, records, cut } = openWal(fs);
     expect(texts(records)).toEqual(['synced']);
     expect(cut).toEqual({ segment: 1, offset: hole, bytes: whole.length - hole });
-    // The survivor must not come back behind a new record of the lost one's length.
+    // The surviving record must not reappear after a new record that has the length of the lost one.
     put(wal, 'new one!');
     wal.sync();
     expect(recovered(worst(fs))).toEqual(['synced', 'new one!']);
   });
 
-  test('Wal.open() finds the same hole to be damage when a later record says it was durable', () => {
+  test('Wal.open() reports a hole as damage when a later record proves that it was durable', () => {
     const whole = segmentOf([['synced'], ['lost one', 'survivor'], ['witness']]);
     const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
     const holed = whole.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
@@ -214,7 +214,7 @@ describe('Wal.open() and torn tails', () => {
     expect(fs.peek(FIRST)).toEqual(holed);
   });
 
-  test('records inside a payload are payload, also when the record around them is torn', () => {
+  test('records inside a payload are not taken for log records, even when the outer record is torn', () => {
     // A client stores a copy of a segment whose records claim durability at matching offsets.
     const inner = segmentOf([['x'], ['y'], ['z']]);
     const fs = newDisk();
@@ -226,7 +226,7 @@ describe('Wal.open() and torn tails', () => {
     wal.close();
     const bytes = fs.peek(FIRST);
     const damaged = bytes.slice();
-    damaged[SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 1] = 0; // the length of the outer record
+    damaged[SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 1] = 0; // This damages the length of the outer record.
     expect(texts(openWal(diskWith({ '000001.wal': damaged })).records)).toEqual(['a']);
   });
 
@@ -263,7 +263,7 @@ describe('Wal.open() and torn tails', () => {
 });
 
 describe('Wal.open() and damage', () => {
-  test('every single-bit flip before the last record is corruption; in the last record it cuts at worst', () => {
+  test('every single-bit flip before the last record is corruption, and one in the last record at worst drops that record', () => {
     const all = ['one', 'two', 'three', 'four', 'last'];
     const whole = segmentOf([['one', 'two'], ['three'], ['four'], ['last']]);
     const lastStart = whole.length - RECORD_HEADER_BYTES - 'last'.length;
@@ -322,7 +322,7 @@ describe('Wal.open() and damage', () => {
     expect(() => openWal(fs)).toThrow(/"wal\/000004.wal": damaged at offset 0: its header names segment 3/);
   });
 
-  test('a record in the place of one of another segment is not a record', () => {
+  test('a record copied from another segment is invalid', () => {
     const fs = threeSegments();
     const bytes = fs.peek('wal/000003.wal');
     bytes.set(fs.peek('wal/000002.wal').subarray(SEGMENT_HEADER_BYTES), SEGMENT_HEADER_BYTES);
@@ -336,13 +336,13 @@ describe('Wal.open() and damage', () => {
     });
   });
 
-  test('a header torn on the only segment above 1 is corruption: its predecessor went only after it had records', () => {
+  test('a torn header on the only segment is corruption unless it is segment 1, because its predecessor would still exist', () => {
     const fs = diskWith({ '000005.wal': new Uint8Array(3) });
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(fs.list('wal')).toEqual(['000005.wal']);
   });
 
-  test('a newer format and a foreign file are refused by name', () => {
+  test('a newer format and a foreign file are rejected with specific errors', () => {
     const header = encodeSegmentHeader(1, 0);
     const view = new DataView(header.buffer);
     view.setUint32(8, 2, true);
@@ -369,7 +369,7 @@ describe('Wal.open() and damage', () => {
 });
 
 describe('Wal and a failing disk', () => {
-  test('a failed sync is final: nothing is tried again', () => {
+  test('a failed sync is permanent, and is never retried', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'durable');
@@ -385,7 +385,7 @@ describe('Wal and a failing disk', () => {
     expect(fs.openFiles).toBe(0);
   });
 
-  test('after a failed sync a reopened log makes durable what it shows, although the system dropped the pages', () => {
+  test('after a failed sync, reopening makes the recovered records durable although the system dropped the pages', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'durable');
@@ -401,7 +401,7 @@ describe('Wal and a failing disk', () => {
     expect(recovered(worst(fs))).toEqual(['durable', 'dropped', 'later']);
   });
 
-  test('append() that finds no room cuts what it wrote, and the log goes on when there is room', () => {
+  test('append() on a full disk removes its partial record, and the log continues when there is space', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'synced');
@@ -418,7 +418,7 @@ describe('Wal and a failing disk', () => {
     expect(recovered(worst(fs))).toEqual(['synced', 'not synced']);
   });
 
-  test('a record that found no room is there after its second try, and nothing else', () => {
+  test('an append that is retried after a full disk leaves exactly one record', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'fits');
@@ -431,7 +431,7 @@ describe('Wal and a failing disk', () => {
   });
 
   test.each(['append', 'roll', 'close'] as const)(
-    'a part of a record that cannot be cut off at once is cut off later: %s',
+    'a partial record that cannot be truncated at once is truncated later: %s',
     (next) => {
       const fs = newDisk();
       const { wal } = openWal(fs);
@@ -450,7 +450,7 @@ describe('Wal and a failing disk', () => {
     },
   );
 
-  test('a full disk is final when a sync meets it', () => {
+  test('a full disk during a sync is a permanent failure', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'a');
@@ -461,7 +461,7 @@ describe('Wal and a failing disk', () => {
     poisoned(wal);
   });
 
-  test('roll() that finds no room leaves the log as it was, and is made again', () => {
+  test('roll() on a full disk leaves the log unchanged, and can be retried', () => {
     for (const kind of ['create', 'write'] as const) {
       const fs = newDisk();
       const { wal } = openWal(fs);
@@ -480,7 +480,7 @@ describe('Wal and a failing disk', () => {
   });
 
   test.each([['create', 'syncDirectory'], ['syncDirectory']] as const)(
-    'roll() without a file descriptor for %s is made again, and leaves nothing that a power cut could bring back',
+    'roll() without a file descriptor for %s can be retried, and leaves nothing that a power cut could bring back',
     (...kinds) => {
       const fs = newDisk();
       const { wal } = openWal(fs);
@@ -488,7 +488,7 @@ describe('Wal and a failing disk', () => {
       fs.intercept = ({ kind }) =>
         kinds.some((one) => one === kind) ? { kind: 'error', errno: 'EMFILE' } : undefined;
       expect(() => wal.roll()).toThrow(expect.objectContaining({ isShortage: true }));
-      // The name of the next segment cannot be settled: nothing may follow in this one.
+      // The removal of the next segment cannot be made durable, so nothing may be appended to this one.
       expect(() => put(wal, 'too early')).toThrow(/EMFILE/);
       expect(wal.hasFailed).toBe(false);
       fs.intercept = undefined;
@@ -498,7 +498,7 @@ describe('Wal and a failing disk', () => {
     },
   );
 
-  test('removeBefore() without a file descriptor is made again', () => {
+  test('removeBefore() can be retried when no file descriptor was free', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     for (const text of ['a', 'b', 'c']) {
@@ -515,7 +515,7 @@ describe('Wal and a failing disk', () => {
     expect(recovered(worst(fs))).toEqual(['c', 'd']);
   });
 
-  test('any other failure of roll() is final, and the log reopens', () => {
+  test('any other failure of roll() is permanent, and the log can be reopened', () => {
     for (const kind of ['create', 'write', 'sync', 'syncDirectory'] as const) {
       const fs = newDisk();
       const { wal } = openWal(fs);
@@ -535,7 +535,7 @@ describe('Wal and a failing disk', () => {
     }
   });
 
-  test('close() reports a failed sync and closes all the same', () => {
+  test('close() reports a failed sync, and still closes the file', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'a');
@@ -546,7 +546,7 @@ describe('Wal and a failing disk', () => {
     expect(() => put(wal, 'b')).toThrow(/closed/);
   });
 
-  test('Wal.open() that fails at any call leaves no file open and opens later', () => {
+  test('Wal.open() leaves no file open when any call fails, and succeeds later', () => {
     const whole = segmentOf([['a'], ['b']]).slice(0, -1);
     for (let n = 1; ; n++) {
       const fs = diskWith({ '000001.wal': whole });
