@@ -1,12 +1,12 @@
 /** The public API for programs that only connect to a remote store. It loads neither worker threads nor the terminal UI. */
 export type {
-  Change,
+  KeyChange,
   ClusterClient,
   Data,
   FencedClient,
   LockOptions,
-  LockWork,
-  Row,
+  LockCallback,
+  KeyValue,
   Scan,
   ScanOptions,
   SetOptions,

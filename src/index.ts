@@ -2,21 +2,21 @@
 export { Cluster } from './cluster/cluster.ts';
 export type {
   AddNodeOptions,
-  ChangeOptions,
+  MemberChangeOptions,
   ClusterHandle,
   ClusterNode,
   ClusterOptions,
   ClientPortOptions,
   RemoveNodeOptions,
 } from './cluster/api.ts';
-export type { ClientOptions, LogClient, Read, Written } from './client/api.ts';
+export type { ClientOptions, LogClient, ReadResult, WriteResult } from './client/api.ts';
 export type {
   ClusterEvent,
   ClusterView,
   EventDetail,
   Hardware,
   LinkView,
-  NodeStanding,
+  NodeMemberRole,
   NodeState,
   NodeStatus,
   NodeView,

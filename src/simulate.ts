@@ -9,5 +9,5 @@ export type {
   SimulationReport,
   SpawnOptions,
 } from './sim/harness/api.ts';
-export { Cluster, type StillClusterOptions } from './sim/harness/cluster.ts';
+export { SimulatedCluster, type SimulatedClusterOptions } from './sim/harness/cluster.ts';
 export { simulate } from './sim/harness/simulate.ts';

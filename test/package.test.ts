@@ -83,12 +83,12 @@ function typedConsumer(value: string): string {
   return `
       import { Cluster, OxideError, type ClusterClient, type ClusterOptions, connect } from 'oxide-kv';
       const options: ClusterOptions = { nodes: 3, clientPorts: true };
-      import { Cluster as StillCluster, simulate } from 'oxide-kv/simulate';
+      import { SimulatedCluster, simulate } from 'oxide-kv/simulate';
       export const story = () => simulate({ seeds: 5 }, async ({ spawn, client }) => {
         await spawn('anna', ({ client: own }) => own.set('a', '1')).done;
         await client.get('a');
       });
-      export const pass = async (): Promise<void> => (await StillCluster.start({ nodes: 1 })).advance(1000);
+      export const pass = async (): Promise<void> => (await SimulatedCluster.start({ nodes: 1 })).advance(1000);
       // Declarations of a library name the types of what it exports.
       export const local = (cluster: Cluster) => cluster.client();
       export const methodsOf = ({ lock, scan, set, transaction, watch }: ClusterClient) =>

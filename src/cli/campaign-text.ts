@@ -68,7 +68,7 @@ export function describeFailure(
     `  at ${(atMs / 1000).toFixed(3)} s, event ${event}`,
   ];
   const of = shrunk === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrunk.runs} runs`;
-  lines.push(`Script (${script.length} disturbances${of}):`);
+  lines.push(`Script (${script.length} faults${of}):`);
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
   const options = [
     `--profile ${campaign.profile}`,
@@ -82,13 +82,13 @@ export function describeFailure(
 /** The totals as JSON. */
 export function jsonTotals(totals: Totals): Readonly<Record<string, unknown>> {
   return {
-    ran: totals.seeds,
+    seedsRun: totals.seeds,
     clusterHours: totals.simulatedMs / 3_600_000,
     events: totals.events,
     operations: { ok: totals.ok, failed: totals.failed, unknown: totals.unknown },
     faults: [...totals.faults],
     paths: [...totals.paths],
-    doubled: totals.doubled,
+    seedsRunTwice: totals.doubled,
     vacuous: totals.vacuous,
     failures: totals.failures,
   };

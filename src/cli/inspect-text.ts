@@ -15,12 +15,13 @@ export function inspectionLines(report: NodeReport, holder: Holder | undefined):
   ];
   if (holder !== undefined)
     rows.push(['in use', `by ${holderText(holder)}; this shows the data that were durable a moment ago`]);
-  if (report.founders !== undefined) rows.push(['founders', report.founders.map((id) => `n${id}`).join(' ')]);
+  if (report.initialMembers !== undefined)
+    rows.push(['initially', report.initialMembers.map((id) => `n${id}`).join(' ')]);
   if (report.members !== undefined)
     rows.push(['members', `${report.members.text} (as of index ${report.members.index})`]);
   const { log } = report;
-  if (log?.hard !== undefined) {
-    const { term, vote, commit } = log.hard;
+  if (log?.hardState !== undefined) {
+    const { term, vote, commit } = log.hardState;
     rows.push(['hard state', `term ${term}, vote ${vote === 0 ? 'none' : `n${vote}`}, commit ${commit}`]);
   }
   return [
@@ -49,7 +50,7 @@ export function inspectionJson(report: NodeReport, holder: Holder | undefined): 
     ...rest,
     ...(tree === undefined ? {} : { tree: { ...tree, levels } }),
     usedBy: holder?.pid ?? null,
-    sound: report.findings.length === 0,
+    valid: report.findings.length === 0,
   };
 }
 
@@ -88,8 +89,8 @@ function termsText(first: number, last: number): string {
   return first === last ? `term ${first}` : `terms ${first} to ${last}`;
 }
 
-function snapshotText({ name, bytes, format, index, term, rows }: SnapshotReport): string {
-  const held = rows === undefined ? '' : `, ${counted(rows, 'row')}`;
+function snapshotText({ name, bytes, format, index, term, versions }: SnapshotReport): string {
+  const held = versions === undefined ? '' : `, ${counted(versions, 'version')}`;
   return `${name}: index ${index}, term ${term}${held}, ${bytesText(bytes)}, format ${format}`;
 }
 
@@ -119,8 +120,8 @@ function keyText(key: string): string {
 
 function verdictText({ findings, verified, files, bytes }: NodeReport): string {
   const size = `${counted(files, 'file')}, ${bytesText(bytes)}`;
-  if (findings.length > 0) return `Not sound: ${counted(findings.length, 'problem')} in ${size}`;
+  if (findings.length > 0) return `Not valid: ${counted(findings.length, 'problem')} in ${size}`;
   return verified
-    ? `Sound: ${size}, every byte read`
+    ? `Valid: ${size}, every byte read`
     : `No damage seen in ${size}; --verify reads every byte`;
 }

@@ -1,5 +1,5 @@
 /** The interface of a client of the store, in this process or elsewhere. */
-import type { RowFacts } from '../kv/operation.ts';
+import type { KeyMetadata } from '../kv/operation.ts';
 
 export interface ClientOptions {
   /**
@@ -10,7 +10,7 @@ export interface ClientOptions {
   /** Always send requests to this node instead of the leader. */
   readonly node?: number;
   /** Never retry a write that may have happened: it fails with `unknown`. Default false. */
-  readonly once?: boolean;
+  readonly atMostOnce?: boolean;
 }
 
 /**
@@ -18,13 +18,13 @@ export interface ClientOptions {
  */
 export type Data = string | Uint8Array;
 
-export interface Row extends RowFacts {
+export interface KeyValue extends KeyMetadata {
   readonly key: Buffer;
   readonly value: Buffer;
 }
 
 /** Rows at one revision. `await` returns all of them; `for await` yields them one by one, and fetches them in pages. */
-export interface Scan extends Promise<readonly Row[]>, AsyncIterable<Row> {}
+export interface Scan extends Promise<readonly KeyValue[]>, AsyncIterable<KeyValue> {}
 
 export interface SetOptions {
   /**
@@ -39,7 +39,7 @@ export interface Transaction {
   get(key: Data): Promise<Buffer | undefined>;
   getText(key: Data): Promise<string | undefined>;
   /** All keys with a prefix, in byte order. */
-  scan(prefix: Data): Promise<readonly Pick<Row, 'key' | 'value'>[]>;
+  scan(prefix: Data): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]>;
   set(key: Data, value: Data, options?: SetOptions): void;
   delete(key: Data): void;
 }
@@ -52,7 +52,7 @@ export interface ScanOptions {
 }
 
 /** A change of a key, as its new row. For a deletion `value` is undefined, and `created` and `version` are 0. */
-export interface Change extends Omit<Row, 'value'> {
+export interface KeyChange extends Omit<KeyValue, 'value'> {
   readonly value: Buffer | undefined;
   /**
    * The revision of this change. Pass it as `after` to resume a watch. All changes of a transaction share one revision: if you
@@ -105,7 +105,7 @@ export interface ClusterClient {
    * @throws OxideError `unavailable` when the next changes were compacted, or `after` is a revision of another store. If `after`
    * is 0 or absent, also when the store is unreachable at the start
    */
-  watch(prefix: Data, options?: WatchOptions): AsyncIterable<Change>;
+  watch(prefix: Data, options?: WatchOptions): AsyncIterable<KeyChange>;
   /**
    * Runs `run`, which reads one revision of the store, and commits its writes atomically. If a key that it read has changed
    * meanwhile, `run` is called again, so it should have no side effects. After a conflict, this client retries its transactions
@@ -129,7 +129,7 @@ export interface ClusterClient {
    *
    * @throws OxideError `bad_request` when `run` requests the same lock again: locks are not reentrant
    */
-  lock<T>(name: Data, run: LockWork<T>, options?: LockOptions): Promise<T>;
+  lock<T>(name: Data, run: LockCallback<T>, options?: LockOptions): Promise<T>;
   /**
    * Releases the client's locks and aborts their signals. Pending requests fail: writes that were already sent with `unknown`,
    * all others with `closed`. Idempotent.
@@ -139,13 +139,13 @@ export interface ClusterClient {
 }
 
 /** A committed write: its `revision` in the store, and the `index` of its entry in the Raft log. */
-export interface Written {
+export interface WriteResult {
   readonly revision: number;
   readonly index: number;
 }
 
 /** The result of a read: the `revision` of the store, and the `modRevision` that set the value, which is 0 for an absent key. */
-export interface Read {
+export interface ReadResult {
   readonly value: string | undefined;
   readonly revision: number;
   readonly modRevision: number;
@@ -154,9 +154,9 @@ export interface Read {
 /** A client that also reports the position of a write in the Raft log, and the revision of a read. */
 export interface LogClient extends ClusterClient {
   /** {@link ClusterClient.set}, which also returns the index of the write in the log. */
-  write(key: Data, value: Data): Promise<Written>;
+  write(key: Data, value: Data): Promise<WriteResult>;
   /** {@link ClusterClient.getText}, which also returns revisions. */
-  read(key: Data): Promise<Read>;
+  read(key: Data): Promise<ReadResult>;
 }
 
 /**
@@ -166,7 +166,7 @@ export interface LogClient extends ClusterClient {
  * @param token a fencing token, higher than those of all earlier holders
  * @param store the same client, but once the lock is lost, the store refuses its writes with `compare_failed`
  */
-export type LockWork<T> = (signal: AbortSignal, token: number, store: FencedClient) => T | Promise<T>;
+export type LockCallback<T> = (signal: AbortSignal, token: number, store: FencedClient) => T | Promise<T>;
 
 /** The client that a lock's function gets. Its writes also check the lock, so its transactions may use one key fewer. */
 export type FencedClient = Omit<ClusterClient, 'lock' | 'close' | typeof Symbol.asyncDispose>;

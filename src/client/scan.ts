@@ -4,7 +4,7 @@ import { keysWith } from '../lib/key-range.ts';
 import { type OptionShapes, checkOptions } from '../lib/options.ts';
 import { natural } from '../lib/validate.ts';
 import {
-  type KeyValue,
+  type KeyValue as StoredKeyValue,
   PAGE_ROWS_MAX,
   type PageQuery,
   type Query,
@@ -12,13 +12,13 @@ import {
   factsOf,
 } from '../kv/operation.ts';
 import { refusal } from '../net/rejection.ts';
-import type { Data, Row, Scan, ScanOptions } from './api.ts';
+import type { Data, KeyValue, Scan, ScanOptions } from './api.ts';
 import { latin1Of } from './data.ts';
 
 export interface StorePage {
   /** All pages of a scan have the same revision. */
   readonly revision: number;
-  readonly rows: readonly KeyValue[];
+  readonly rows: readonly StoredKeyValue[];
 }
 
 /** The part of a scan that reads one cluster. */
@@ -61,7 +61,7 @@ export async function* readPages(
   }
 }
 
-export async function* rowsOf(pages: AsyncIterable<StorePage>): AsyncGenerator<KeyValue, void> {
+export async function* rowsOf(pages: AsyncIterable<StorePage>): AsyncGenerator<StoredKeyValue, void> {
   for await (const { rows } of pages) yield* rows;
 }
 
@@ -90,7 +90,7 @@ export function scanned(
 }
 
 /** Converts a key-value to its public type. The buffers of the result share no memory with others. */
-export function rowOf(row: KeyValue): Row {
+export function rowOf(row: StoredKeyValue): KeyValue {
   return { key: ownLatin1(row.key), value: ownBytes(row.value), ...factsOf(row) };
 }
 
@@ -98,40 +98,42 @@ export function rowOf(row: KeyValue): Row {
 export class PagedScan implements Scan {
   readonly [Symbol.toStringTag] = 'Scan';
   readonly #pages: () => AsyncGenerator<StorePage, void>;
-  #all: Promise<readonly Row[]> | undefined;
+  #all: Promise<readonly KeyValue[]> | undefined;
 
   /** @param pages starts the scan */
   constructor(pages: () => AsyncGenerator<StorePage, void>) {
     this.#pages = pages;
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<Row, void> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<KeyValue, void> {
     for await (const { rows } of this.#pages()) for (const row of rows) yield rowOf(row);
   }
 
   // oxlint-disable-next-line no-thenable -- it is a promise of all rows
-  then<A = readonly Row[], B = never>(
-    resolved?: ((rows: readonly Row[]) => A | PromiseLike<A>) | null,
+  then<A = readonly KeyValue[], B = never>(
+    resolved?: ((rows: readonly KeyValue[]) => A | PromiseLike<A>) | null,
     rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
     return this.#rows().then(resolved, rejected);
   }
 
-  catch<B = never>(rejected?: ((reason: unknown) => B | PromiseLike<B>) | null): Promise<readonly Row[] | B> {
+  catch<B = never>(
+    rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
+  ): Promise<readonly KeyValue[] | B> {
     return this.#rows().catch(rejected);
   }
 
-  finally(ended?: (() => void) | null): Promise<readonly Row[]> {
+  finally(ended?: (() => void) | null): Promise<readonly KeyValue[]> {
     return this.#rows().finally(ended);
   }
 
-  #rows(): Promise<readonly Row[]> {
+  #rows(): Promise<readonly KeyValue[]> {
     this.#all ??= this.#collect();
     return this.#all;
   }
 
-  async #collect(): Promise<readonly Row[]> {
-    const rows: Row[] = [];
+  async #collect(): Promise<readonly KeyValue[]> {
+    const rows: KeyValue[] = [];
     for await (const row of this) rows.push(row);
     return rows;
   }

@@ -6,14 +6,14 @@ import type { MemberStatus } from '../net/protocol.ts';
 export type StatusDocument = Readonly<Record<string, unknown>>;
 
 /** A member as listed in a status. Its role may be any string, because another version of the server may have more roles. */
-export interface MemberEntry extends Omit<MemberStatus, 'standing'> {
-  readonly standing: string;
+export interface MemberEntry extends Omit<MemberStatus, 'role'> {
+  readonly role: string;
 }
 
 export function membersIn({ members }: StatusDocument): readonly MemberEntry[] {
   return (Array.isArray(members) ? members : []).filter(isObject).map((member) => ({
     id: Number(member['id']),
-    standing: textIn(member['standing']),
+    role: textIn(member['role']),
     address: textIn(member['address']),
     client: textIn(member['client']),
   }));

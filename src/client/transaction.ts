@@ -4,7 +4,7 @@
  * This file has the code shared by transactions on one cluster, which read one revision, and on several (two-phase.ts).
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Data, Row, SetOptions, Transaction } from './api.ts';
+import type { Data, KeyValue, SetOptions, Transaction } from './api.ts';
 import { displayText, fromLatin1, isBytes, latin1, ownBytes, ownLatin1 } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 import { contains, keyOnly, type KeyRange, keysWith } from '../lib/key-range.ts';
@@ -14,7 +14,7 @@ import {
   ALL_ROWS,
   type Compare,
   type DeleteRange,
-  type KeyValue,
+  type KeyValue as StoredKeyValue,
   type Operation,
   type OperationResult,
   type Put,
@@ -242,11 +242,11 @@ export class Attempt implements Transaction {
     return (await this.#row(key))?.modRevision ?? 0;
   }
 
-  scan(prefix: Data, options?: NoOptions): Promise<readonly Pick<Row, 'key' | 'value'>[]> {
+  scan(prefix: Data, options?: NoOptions): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
     return this.#answer('scan()', ['prefix', prefix], options, (start) => this.#rowsWith(start));
   }
 
-  async #rowsWith(start: string): Promise<readonly Pick<Row, 'key' | 'value'>[]> {
+  async #rowsWith(start: string): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
     const rows = new Map<string, Buffer>();
     const { revision, rows: found } = await this.#look(keysWith(start));
     for (const row of found) {
@@ -315,7 +315,7 @@ export class Attempt implements Transaction {
     return this.#view.commit({ reads: this.#reads, prefixes: this.#prefixes, writes: this.#writes });
   }
 
-  async #row(key: string): Promise<KeyValue | undefined> {
+  async #row(key: string): Promise<StoredKeyValue | undefined> {
     const [row] = (await this.#look(keyOnly(key))).rows;
     this.#see(key, row?.modRevision ?? 0);
     return row;

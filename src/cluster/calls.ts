@@ -5,7 +5,7 @@ import { NEWEST_REVISION } from '../kv/operation.ts';
 import { OxideError, refuse } from '../lib/errors.ts';
 import { EVERYTHING } from '../lib/key-range.ts';
 import { checkOptions } from '../lib/options.ts';
-import type { ChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
+import type { MemberChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
 import { WAIT_RULES } from './options.ts';
 
 const LEADER_TIMEOUT_MS = 10_000;
@@ -14,7 +14,7 @@ const LEADER_LOOK_MS = 5;
 /** See `ClusterHandle.leader`. @param find the present leader; 0 for none */
 export async function awaitLeader(
   cluster: Pick<ClusterHandle, 'node'>,
-  options: ChangeOptions,
+  options: MemberChangeOptions,
   clock: Clock,
   find: () => number,
 ): Promise<ClusterNode> {
@@ -38,7 +38,7 @@ export async function resetCluster(
   const stalled = new Set<number>();
   for (const { id, hardware, status } of cluster.view().nodes) {
     if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
-    if (hardware.clock !== 'right') cluster.node(id).setClock('right');
+    if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
     // The status may be too old to show that the disk has failed, or that the node refuses writes.
     if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed')
       stalled.add(id);
@@ -51,9 +51,9 @@ export async function resetCluster(
   );
   await Promise.all(down.map((node) => node.restart()));
   for (const { id } of lost) {
-    const standing = cluster.view().nodes.find((node) => node.id === id)?.standing;
+    const memberRole = cluster.view().nodes.find((node) => node.id === id)?.memberRole;
     await cluster.removeNode(id, { keepData: false });
-    await cluster.addNode({ learner: standing === 'learner' });
+    await cluster.addNode({ learner: memberRole === 'learner' });
   }
   // Not clear(), which keeps the keys by which a cluster is known as a shard.
   await Promise.all([cleaner.deleteRange(EVERYTHING, { keepsMark: false }), cleaner.endLeases()]);

@@ -3,26 +3,26 @@ import { majority } from '../raft/quorum.ts';
 import type { ClusterView, NodeView } from './view.ts';
 
 /** The voters of the new configuration. */
-const VOTING: ReadonlySet<NodeView['standing']> = new Set(['voter', 'joining']);
+const VOTING: ReadonlySet<NodeView['memberRole']> = new Set(['voter', 'joining']);
 
 /** The view of these nodes, with their standing in the newest configuration. */
 export function viewOf(
-  nodes: readonly Omit<NodeView, 'standing'>[],
+  nodes: readonly Omit<NodeView, 'memberRole'>[],
   { atMs, leader, links }: Pick<ClusterView, 'atMs' | 'leader' | 'links'>,
 ): ClusterView {
   const members = newestMembers(nodes)?.members;
   // Before the first status every node counts as a founder.
-  const standingOf = (id: number): NodeView['standing'] =>
-    members === undefined ? 'voter' : (members.find((member) => member.id === id)?.standing ?? 'none');
-  const views = nodes.map((node): NodeView => ({ ...node, standing: standingOf(node.id) }));
+  const getMemberRole = (id: number): NodeView['memberRole'] =>
+    members === undefined ? 'voter' : (members.find((member) => member.id === id)?.role ?? 'none');
+  const views = nodes.map((node): NodeView => ({ ...node, memberRole: getMemberRole(node.id) }));
   return {
     atMs,
     nodes: views,
     links,
     leader,
     term: Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0)),
-    isJoint: views.some(({ standing }) => standing === 'joining' || standing === 'leaving'),
-    quorum: majority(views.filter(({ standing }) => VOTING.has(standing)).length),
+    isJoint: views.some(({ memberRole }) => memberRole === 'joining' || memberRole === 'leaving'),
+    quorum: majority(views.filter(({ memberRole }) => VOTING.has(memberRole)).length),
     runningCount: nodes.filter(({ state }) => state === 'running').length,
   };
 }

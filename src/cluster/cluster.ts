@@ -19,7 +19,7 @@ import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import type {
   AddNodeOptions,
-  ChangeOptions,
+  MemberChangeOptions,
   ClusterHandle,
   ClusterNode,
   ClusterOptions,
@@ -138,7 +138,7 @@ export class Cluster implements ClusterHandle {
     return node;
   }
 
-  leader(options: ChangeOptions = {}): Promise<ClusterNode> {
+  leader(options: MemberChangeOptions = {}): Promise<ClusterNode> {
     return awaitLeader(this, options, WORLD_CLOCK, () => {
       this.#checkRunning();
       return this.#leader;
@@ -159,12 +159,12 @@ export class Cluster implements ClusterHandle {
     return this.node(await this.#members.replace(this.node(id).id, given));
   }
 
-  async promoteNode(id: number, options: ChangeOptions = {}): Promise<void> {
+  async promoteNode(id: number, options: MemberChangeOptions = {}): Promise<void> {
     const given = checkOptions('promoteNode()', options, WAIT_RULES);
     await this.#members.promote(this.node(id).id, given);
   }
 
-  async transferLeader(to?: number, options: ChangeOptions = {}): Promise<ClusterNode> {
+  async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
     const given = checkOptions('transferLeader()', options, WAIT_RULES);
     return this.node(await this.#members.transfer(to === undefined ? 0 : this.node(to).id, given));
   }
@@ -271,7 +271,7 @@ export class Cluster implements ClusterHandle {
   view(): ClusterView {
     const nodes = this.#nodes.map((node) => ({
       ...node.view(performance.now()),
-      cut: this.#network.isIsolated(node.id),
+      isIsolated: this.#network.isIsolated(node.id),
       group: this.#network.groupOf(node.id),
     }));
     const view = viewOf(nodes, {

@@ -11,7 +11,7 @@ const SILENT_CHECKS = 10;
 /** Events kept for later listeners. */
 const HISTORY_MAX = 200;
 /** Events that a node without a majority repeats. */
-const REPEATED: ReadonlySet<string> = new Set(['vote', 'unelected']);
+const REPEATED: ReadonlySet<string> = new Set(['vote', 'noQuorum']);
 /** Limit of the texts whose repetitions are counted; beyond it all counts restart. */
 const COUNTED_MAX = 1000;
 
@@ -107,7 +107,7 @@ export class EventStream {
     }
     if (!REPEATED.has(kind)) return event;
     // Nodes in one minority partition repeat it in turn: it counts for the group.
-    const shown = kind === 'unelected' ? { ...event, node: 0 } : event;
+    const shown = kind === 'noQuorum' ? { ...event, node: 0 } : event;
     const key = `${shown.node} ${text}`;
     const earlier = this.#repeated.get(key);
     if (earlier === undefined) {

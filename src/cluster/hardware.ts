@@ -9,7 +9,7 @@ export const SLOW_SYNC_MS = 120;
 
 /** The rates of clocks, relative to true time. Leases and locks tolerate the last two. */
 export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
-  right: 1,
+  normal: 1,
   fast: 10,
   slow: 0.1,
   gaining: 1.05,
@@ -17,7 +17,7 @@ export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
 };
 
 const DISK_STATES = ['healthy', 'slow', 'full', 'failing'] as const;
-const CLOCK_STATES = ['right', 'fast', 'slow', 'gaining', 'losing'] as const;
+const CLOCK_STATES = ['normal', 'fast', 'slow', 'gaining', 'losing'] as const;
 
 /** @throws OxideError `bad_request` unless the value is a state of a disk */
 export function checkDiskState(value: unknown): Hardware['disk'] {

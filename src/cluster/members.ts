@@ -2,9 +2,9 @@
 import { type Clock, pause } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
-import type { MemberStanding, NodeStatus } from '../net/protocol.ts';
+import type { MemberRole, NodeStatus } from '../net/protocol.ts';
 import type { MemberChange } from '../raft/membership.ts';
-import type { AddNodeOptions, ChangeOptions, ClusterNode, RemoveNodeOptions } from './api.ts';
+import type { AddNodeOptions, MemberChangeOptions, ClusterNode, RemoveNodeOptions } from './api.ts';
 import type { LogAct } from './network-faults.ts';
 
 const TIMEOUT_MS = 30_000;
@@ -46,9 +46,12 @@ export class Members {
       const id = await this.#start();
       const kind = learner ? 'addLearner' : 'add';
       try {
-        await change.make([{ kind, node: id, address: '' }], (status) => standing(status, id) !== undefined);
+        await change.make(
+          [{ kind, node: id, address: '' }],
+          (status) => findMemberRole(status, id) !== undefined,
+        );
         if (!learner)
-          await change.until(`node ${id} could vote`, (status) => standing(status, id) === 'voter');
+          await change.until(`node ${id} could vote`, (status) => findMemberRole(status, id) === 'voter');
       } catch (error) {
         await this.#undo(id);
         throw error;
@@ -61,7 +64,7 @@ export class Members {
     return this.#inTurn(timeoutMs, async (change) => {
       this.#host.logAct(id, { kind: 'remove' }, 'is taken out of the cluster');
       await change.handOverFrom(id);
-      await change.make([{ kind: 'remove', node: id }], (status) => standing(status, id) === undefined);
+      await change.make([{ kind: 'remove', node: id }], (status) => findMemberRole(status, id) === undefined);
       await this.#host.forgetNode(id, keepData);
     });
   }
@@ -74,14 +77,14 @@ export class Members {
       try {
         await change.make(
           [{ kind: 'addLearner', node: id, address: '' }],
-          (status) => standing(status, id) !== undefined,
+          (status) => findMemberRole(status, id) !== undefined,
         );
         await change.caughtUp(id);
         await change.handOverFrom(old);
-        const isMember = standing(await change.status(), old) !== undefined;
+        const isMember = findMemberRole(await change.status(), old) !== undefined;
         await change.make(
           [{ kind: 'promote', node: id }, ...(isMember ? [{ kind: 'remove', node: old } as const] : [])],
-          (status) => standing(status, id) === 'voter' && standing(status, old) === undefined,
+          (status) => findMemberRole(status, id) === 'voter' && findMemberRole(status, old) === undefined,
         );
       } catch (error) {
         await this.#undo(id);
@@ -92,14 +95,14 @@ export class Members {
     });
   }
 
-  promote(id: number, { timeoutMs }: ChangeOptions = {}): Promise<void> {
+  promote(id: number, { timeoutMs }: MemberChangeOptions = {}): Promise<void> {
     return this.#inTurn(timeoutMs, (change) =>
-      change.make([{ kind: 'promote', node: id }], (status) => standing(status, id) === 'voter'),
+      change.make([{ kind: 'promote', node: id }], (status) => findMemberRole(status, id) === 'voter'),
     );
   }
 
   /** See `ClusterHandle.transferLeader`. @returns the new leader */
-  transfer(to: number, { timeoutMs }: ChangeOptions = {}): Promise<number> {
+  transfer(to: number, { timeoutMs }: MemberChangeOptions = {}): Promise<number> {
     return this.#inTurn(timeoutMs, (change) => change.transfer(to));
   }
 
@@ -114,7 +117,7 @@ export class Members {
     const timeoutMs = UNDO_MS + UNDO_MESSAGES * (this.#host.baseDelayMs?.() ?? 0);
     const client = this.#host.client(timeoutMs);
     try {
-      const isGone = (status: NodeStatus): boolean => standing(status, id) === undefined;
+      const isGone = (status: NodeStatus): boolean => findMemberRole(status, id) === undefined;
       await new Change(client, timeoutMs, this.#host.clock).make([{ kind: 'remove', node: id }], isGone);
     } catch {
       return this.#host.logAct(
@@ -253,6 +256,6 @@ class Change {
   }
 }
 
-function standing({ members }: NodeStatus, id: number): MemberStanding | undefined {
-  return members.find((member) => member.id === id)?.standing;
+function findMemberRole({ members }: NodeStatus, id: number): MemberRole | undefined {
+  return members.find((member) => member.id === id)?.role;
 }

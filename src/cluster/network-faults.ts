@@ -84,7 +84,7 @@ export class NetworkFaults {
   isolate(id: number): void {
     this.#isolated.add(id);
     this.#write();
-    this.#logAct(id, { kind: 'cut' }, 'is cut off from every other node');
+    this.#logAct(id, { kind: 'isolate' }, 'is cut off from every other node');
   }
 
   rejoin(id: number): void {

@@ -26,7 +26,7 @@ export const HARDWARE_NEWS = {
     failing: 'has a disk that will fail at the next write',
   },
   clock: {
-    right: 'has a clock that is right again',
+    normal: 'has a clock that is right again',
     fast: 'has a clock that goes ten times too fast',
     slow: 'has a clock that goes ten times too slowly',
     gaining: 'has a clock that gains three minutes an hour',

@@ -4,7 +4,7 @@ import { type OptionShapes, checkOptions, given } from '../lib/options.ts';
 import { flag, misfit, natural, number, oneOf, shown, text } from '../lib/validate.ts';
 import type {
   AddNodeOptions,
-  ChangeOptions,
+  MemberChangeOptions,
   ClusterOptions,
   ClientPortOptions,
   RemoveNodeOptions,
@@ -68,11 +68,11 @@ const CLIENT_PORTS: OptionShapes<ClientPortOptions> = {
 export const CLIENT_RULES: OptionShapes<ClientOptions> = {
   timeoutMs: TIMEOUT,
   node: natural(1),
-  once: flag,
+  atMostOnce: flag,
 };
 
 /** For calls with only a timeout. */
-export const WAIT_RULES: OptionShapes<ChangeOptions> = { timeoutMs: TIMEOUT };
+export const WAIT_RULES: OptionShapes<MemberChangeOptions> = { timeoutMs: TIMEOUT };
 
 /** For adding a node. */
 export const ADD_RULES: OptionShapes<AddNodeOptions> = { ...WAIT_RULES, learner: flag };

@@ -281,7 +281,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   /** The view of the node. The network adds `cut` and `group`, the leader's status `standing`. */
-  view(nowMs: number): Omit<NodeView, 'cut' | 'group' | 'standing'> {
+  view(nowMs: number): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     return {
       id: this.id,
       state: this.#state,

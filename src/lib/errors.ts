@@ -23,7 +23,7 @@ export const ERROR_CODES = [
   'storage_full', // no majority can write: disks are full, or directories were deleted; reads still work
   'paused', // the cluster's virtual time is stopped until its user resumes it
   'other_cluster', // the node belongs to another cluster than the client
-  'untried', // a simulation ran out of time before it had tried everything
+  'simulation_incomplete', // a simulation ran out of time before it had tried everything
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];

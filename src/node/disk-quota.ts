@@ -174,9 +174,9 @@ export class DiskRoom {
     if (isLow)
       this.#logEvent(
         `refuses writes, ${this.describe('space')}: the rest is kept for its next snapshot and for elections; make room`,
-        { kind: 'diskSpace', isShort: true },
+        { kind: 'diskSpace', isLow: true },
       );
-    else this.#logEvent('has room on its disk again', { kind: 'diskSpace', isShort: false });
+    else this.#logEvent('has room on its disk again', { kind: 'diskSpace', isLow: false });
   }
 
   /**
@@ -242,7 +242,7 @@ export class DiskRoom {
       const { what, remedy } = SHORTAGES[this.#obstacle];
       this.#logEvent(
         `cannot write, ${what}: it acknowledges nothing until it can, and serves reads; ${remedy}`,
-        this.#obstacle === 'space' ? { kind: 'diskSpace', isShort: true } : undefined,
+        this.#obstacle === 'space' ? { kind: 'diskSpace', isLow: true } : undefined,
       );
     }
     // A later hard state replaces an earlier one.
@@ -291,7 +291,7 @@ export class DiskRoom {
     this.#retryAtMs = Infinity;
     this.#logEvent(
       'can write again: the waiting writes are on disk',
-      this.#obstacle === 'space' ? { kind: 'diskSpace', isShort: false } : undefined,
+      this.#obstacle === 'space' ? { kind: 'diskSpace', isLow: false } : undefined,
     );
     return last.seq;
   }

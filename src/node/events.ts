@@ -1,6 +1,6 @@
 /** The events of a node as data for programs, and as sentences for people. */
 import { unreachable } from '../lib/assert.ts';
-import type { Event, Role, VoteRefusal } from '../raft/messages.ts';
+import type { Event, Role, VoteRejection } from '../raft/messages.ts';
 import type { RoleCause } from '../raft/role-cause.ts';
 
 /** 0: user actions. 1: roles, terms and crashes. 2: commits and truncations. 3: pre-votes, rejections and dropped messages. */
@@ -23,7 +23,7 @@ export type NodeEventDetail =
       readonly candidate: number;
       readonly term: number;
       readonly isPreVote: boolean;
-      readonly refusal: VoteRefusal | undefined;
+      readonly rejection: VoteRejection | undefined;
     }
   /** A pre-vote timed out with only these `votes`. `needed`: the size of a majority; in a joint configuration, of each half. */
   | { readonly kind: 'noQuorum'; readonly votes: readonly number[]; readonly needed: readonly number[] }
@@ -55,7 +55,7 @@ export type NodeEventDetail =
   /** The node no longer votes or acknowledges, because a write failed or its data are damaged. */
   | { readonly kind: 'storageFailed'; readonly reason: string }
   /** The node's disk has run out of space, or has space again. */
-  | { readonly kind: 'diskSpace'; readonly isShort: boolean }
+  | { readonly kind: 'diskSpace'; readonly isLow: boolean }
   /** A diagnostic for people, such as a refused connection. Its text is all there is. */
   | { readonly kind: 'notice' };
 
@@ -110,16 +110,16 @@ const ROLE_WORDS: Readonly<Record<Role, string>> = {
 const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
   role: 1,
   term: 1,
-  unelected: 1,
+  noQuorum: 1,
   vote: 1,
   commit: 2,
   config: 2,
   transfer: 1,
   quiesce: 2,
   stall: 1,
-  loss: 1,
-  contradiction: 1,
-  whole: 1,
+  logLoss: 1,
+  corruption: 1,
+  logRestored: 1,
   truncate: 2,
   reject: 3,
   snapshot: 2,
@@ -144,10 +144,10 @@ export function toDetail(event: Event): NodeEventDetail {
     case 'term':
       return { kind: 'term', term: event.term, cause: event.cause };
     case 'vote': {
-      const { candidate, term, pre, refusal } = event;
-      return { kind: 'vote', candidate, term, isPreVote: pre, refusal };
+      const { candidate, term, pre, rejection } = event;
+      return { kind: 'vote', candidate, term, isPreVote: pre, rejection };
     }
-    case 'unelected':
+    case 'noQuorum':
       return { kind: 'noQuorum', votes: event.by, needed: event.needed };
     case 'commit':
       return { kind: 'commit', index: event.index };
@@ -165,9 +165,9 @@ export function toDetail(event: Event): NodeEventDetail {
         : NOTICE;
     case 'quiesce':
     case 'stall':
-    case 'contradiction':
-    case 'loss':
-    case 'whole':
+    case 'corruption':
+    case 'logLoss':
+    case 'logRestored':
     case 'reject':
     case 'drop':
       return NOTICE;
@@ -183,7 +183,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
       return `${ROLE_WORDS[event.from]} ⇒ ${ROLE_WORDS[event.to]} in term ${event.term}: ${event.why}`;
     case 'term':
       return `moves to term ${event.term}: ${event.why}`;
-    case 'unelected':
+    case 'noQuorum':
       return `${namesOf(event.by)} cannot elect anybody: ${event.why}`;
     case 'vote': {
       const verb = event.granted ? 'grants' : 'refuses';
@@ -199,13 +199,13 @@ export function describeEvent(event: Event, isLeader: boolean): string {
     case 'quiesce':
       return `${event.isQuiesced ? 'falls asleep' : 'wakes'}: ${event.why}`;
     case 'stall':
-    case 'contradiction':
+    case 'corruption':
       return event.why;
-    case 'loss': {
+    case 'logLoss': {
       const who = isLeader ? `finds that n${event.node} ` : '';
       return `${who}has lost log entries up to ${event.index} that it had acknowledged: ${event.why}`;
     }
-    case 'whole':
+    case 'logRestored':
       return `votes again: ${event.why}`;
     case 'truncate':
       return `drops its log after ${event.after}: ${event.why}`;

@@ -50,7 +50,7 @@ export class Peers {
       machine: node.machine,
       members: () => membersOf(this.config),
       send: (to, audit) => node.outbox.add(to, audit),
-      report: (text) => node.logEvent(1, 'audit', text),
+      report: (text) => node.logEvent(1, 'corruptionCheck', text),
     });
   }
 
@@ -142,7 +142,8 @@ export class Peers {
   #receive(from: NodeId, hello: EnvelopeOf<'hello'>): void {
     const { refusal, isAccepted, isNews } = this.#node.handshakes.receive(from, hello);
     if (refusal !== undefined) this.#node.outbox.add(from, refusal);
-    if (refusal !== undefined && isNews) this.#node.logEvent(1, 'refuse', `refuses n${from}: ${refusal.why}`);
+    if (refusal !== undefined && isNews)
+      this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${refusal.why}`);
     if (isAccepted && hello.yours > 0) this.#node.raft.step(this.#node.nowMs, { kind: 'removedBefore' });
     if (isAccepted && !hello.settled) this.#sendHello([from]);
     this.#reportRefusal();
@@ -151,7 +152,7 @@ export class Peers {
   /** A peer refuses this node. */
   refused(from: NodeId, refusal: EnvelopeOf<'refusal'>): void {
     if (this.#node.handshakes.refusedBy(from, refusal))
-      this.#node.logEvent(1, 'refused', `is refused by n${from}: ${refusal.why}`);
+      this.#node.logEvent(1, 'rejectedByPeer', `is refused by n${from}: ${refusal.why}`);
     this.#reportRefusal();
   }
 
@@ -176,7 +177,7 @@ export class Peers {
   /** A duplicate process connects as a peer that is alive. @returns the refusal for it */
   refuseDuplicate(peer: NodeId, run: number, nowMs: number): Envelope {
     const { refusal, isNews } = this.#node.handshakes.refuseDuplicate(peer, run, nowMs);
-    if (isNews) this.#node.logEvent(1, 'refuse', `refuses a second n${peer}: ${refusal.why}`);
+    if (isNews) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${refusal.why}`);
     return refusal;
   }
 
@@ -184,7 +185,7 @@ export class Peers {
   refuseConnection(text: string, nowMs: number): void {
     const isNews = nowMs - this.#refusedConnection.atMs > REFUSED_CONNECTION_MS;
     this.#refusedConnection = { text, atMs: nowMs };
-    if (isNews) this.#node.logEvent(1, 'refuse', `refuses ${text}`);
+    if (isNews) this.#node.logEvent(1, 'rejectPeer', `refuses ${text}`);
   }
 
   #sendHello(ids: readonly NodeId[]): void {

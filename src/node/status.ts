@@ -3,7 +3,7 @@ import { displayText, fromLatin1, isAscii } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
-import type { LogCell, MemberStanding, MemberStatus, NodeStatus } from '../net/protocol.ts';
+import type { LogEntrySummary, MemberRole, MemberStatus, NodeStatus } from '../net/protocol.ts';
 import type { Entry, NodeId } from '../raft/entry.ts';
 import {
   type Config,
@@ -65,22 +65,22 @@ export function statusOf(node: StatusContext): NodeStatus {
 /** The status including its `local` part. `timerTotalMs`: the duration for which the node's timer was set. */
 export function localStatusOf(node: StatusContext, timerTotalMs: number): Required<NodeStatus> {
   // This comes first: a row that cannot be read stops the node, and the status must report that.
-  const rows = recentRows(node);
+  const recentKeys = recentRows(node);
   const status = statusOf(node);
   const local = {
     failure: node.room.failure,
     timerTotalMs,
     log: cellsOf(node),
     terms: node.raft.log.findTermStarts(TERMS_MAX),
-    rows,
+    recentKeys,
   };
   return { ...status, local };
 }
 
 /** The cells of the last status: the screen refreshes many times a second, and a command of a megabyte takes milliseconds to decode. */
-const shownCells: WeakMap<StatusContext, readonly LogCell[]> = new WeakMap();
+const shownCells: WeakMap<StatusContext, readonly LogEntrySummary[]> = new WeakMap();
 
-function cellsOf(node: StatusContext): readonly LogCell[] {
+function cellsOf(node: StatusContext): readonly LogEntrySummary[] {
   const shown = shownCells.get(node) ?? [];
   const cells = node.raft.tail(CELLS_MAX).map((entry) => {
     const { index, term } = entry;
@@ -102,7 +102,7 @@ function problemsOf({ raft, room, peers, env }: StatusContext): readonly string[
 }
 
 /** The keys written last and their values, as text. If the disk is damaged, they may be unreadable. */
-function recentRows(node: StatusContext): Required<NodeStatus>['local']['rows'] {
+function recentRows(node: StatusContext): Required<NodeStatus>['local']['recentKeys'] {
   const { machine, room } = node;
   if (room.failure !== undefined) return [];
   try {
@@ -120,14 +120,14 @@ function membersIn({ raft, peers }: StatusContext): readonly MemberStatus[] {
   const { config } = raft.log;
   return membersOf(config).map((id) => ({
     id,
-    standing: standingOf(config, id),
+    role: getMemberRole(config, id),
     address: config.addresses.get(id) ?? '',
     client: peers.clientOf(id),
   }));
 }
 
 /** The standing of a member. */
-export function standingOf(config: Config, id: NodeId): MemberStanding {
+export function getMemberRole(config: Config, id: NodeId): MemberRole {
   const isNew = config.voters.includes(id);
   const isOld = config.outgoing.includes(id);
   if (!isNew && !isOld) return config.promoting.includes(id) ? 'promoting' : 'learner';

@@ -81,7 +81,7 @@ export class Candidate implements RoleState {
       return `${count} ${count === 1 ? 'vote' : 'votes'}, ${majority(voters.length)} needed`;
     });
     const needed = quorums.map((voters) => majority(voters.length));
-    this.#core.event({ kind: 'unelected', by, needed, why: counts.join(' and ') });
+    this.#core.event({ kind: 'noQuorum', by, needed, why: counts.join(' and ') });
   }
 
   #count(message: MessageOf<'voteReply'>): void {

@@ -259,7 +259,7 @@ export class Core {
     this.#lost = undefined;
     if (!isVoter(this.log.config, this.id)) return;
     this.#events.push({
-      kind: 'whole',
+      kind: 'logRestored',
       why: `the lost entries are restored, its log ends at ${this.log.last.index}`,
     });
   }
@@ -389,7 +389,7 @@ export class Core {
    * The log of `leader` contradicts committed entries, so acknowledged writes are lost. This replica stops, and keeps its data.
    */
   contradict(leader: NodeId, why: string): void {
-    this.event({ kind: 'contradiction', leader, why });
+    this.event({ kind: 'corruption', leader, why });
     this.fail();
   }
 

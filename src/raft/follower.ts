@@ -200,7 +200,7 @@ export class Follower implements RoleState {
     if (accTerm === term && verified >= index) return core.drop(message, 'it has these entries again');
     if (core.lose({ index, term }))
       core.event({
-        kind: 'loss',
+        kind: 'logLoss',
         node: core.id,
         index,
         why: `reported by n${from}, which sends them again; until then it does not vote`,

@@ -275,7 +275,7 @@ export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
  * Why a vote is refused. `logBehind`: the candidate's log is not up-to-date (§5.4.1). `leaderAlive`: the voter has heard from a
  * leader within the election timeout (thesis §4.2.3). `lostEntries`: the voter's disk has lost a part of its log.
  */
-export type VoteRefusal = 'alreadyVoted' | 'logBehind' | 'leaderAlive' | 'staleTerm' | 'lostEntries';
+export type VoteRejection = 'alreadyVoted' | 'logBehind' | 'leaderAlive' | 'staleTerm' | 'lostEntries';
 
 /** A decision of the core with its reason, for traces, the screen and lessons. `why` is shown to users unchanged. */
 export type Event =
@@ -293,13 +293,13 @@ export type Event =
       readonly candidate: NodeId;
       readonly pre: boolean;
       readonly granted: boolean;
-      readonly refusal: VoteRefusal | undefined;
+      readonly rejection: VoteRejection | undefined;
       readonly term: Term;
       readonly why: string;
     }
   /** A pre-vote found no majority. `by`: the voters that would vote for this node, itself included. `needed`: the size of each majority. */
   | {
-      readonly kind: 'unelected';
+      readonly kind: 'noQuorum';
       readonly by: readonly NodeId[];
       readonly needed: readonly number[];
       readonly why: string;
@@ -328,14 +328,14 @@ export type Event =
   /** Heartbeats and election timers stop because the cluster is idle, or start again. */
   | { readonly kind: 'quiesce'; readonly isQuiesced: boolean; readonly why: string }
   /** The disk of `node` has lost entries up to `index` that it had acknowledged. */
-  | { readonly kind: 'loss'; readonly node: NodeId; readonly index: LogIndex; readonly why: string }
+  | { readonly kind: 'logLoss'; readonly node: NodeId; readonly index: LogIndex; readonly why: string }
   /**
    * The leader's log contradicts entries that are committed here, or that leader cannot have won its election: acknowledged
    * writes are lost, either here or in the leader's log. This node stops for good, and keeps its data for a repair.
    */
-  | { readonly kind: 'contradiction'; readonly leader: NodeId; readonly why: string }
+  | { readonly kind: 'corruption'; readonly leader: NodeId; readonly why: string }
   /** This node has restored the part of its log that it had lost, and votes again. */
-  | { readonly kind: 'whole'; readonly why: string }
+  | { readonly kind: 'logRestored'; readonly why: string }
   /** The disk is slow: this node lets others stand for election first. */
   | { readonly kind: 'stall'; readonly why: string }
   | { readonly kind: 'truncate'; readonly after: LogIndex; readonly why: string }

@@ -1,6 +1,6 @@
 /** Answers to RequestVote and pre-vote (§5.2, §5.4.1; thesis §9.6). The same in every role. */
 import type { Core, MessageOf } from './core.ts';
-import type { VoteRefusal } from './messages.ts';
+import type { VoteRejection } from './messages.ts';
 
 /**
  * Answers a vote request of the current term, or a pre-vote for a later one. A pre-vote changes no state here: it only finds out
@@ -9,17 +9,17 @@ import type { VoteRefusal } from './messages.ts';
  * @param heardMs when this replica last had proof of a live leader
  */
 export function answerVote(core: Core, message: MessageOf<'vote'>, heardMs: number): void {
-  const refusal = findRefusal(core, message, heardMs);
-  const granted = refusal === undefined;
+  const rejection = findRefusal(core, message, heardMs);
+  const granted = rejection === undefined;
   core.event({
     kind: 'vote',
     candidate: message.from,
     pre: message.pre,
     granted,
-    refusal: refusal?.kind,
+    rejection: rejection?.kind,
     term: message.term,
     why:
-      refusal?.why ??
+      rejection?.why ??
       (message.pre ? 'no leader heard, and its log is no older' : `first to ask in term ${message.term}`),
   });
   if (message.pre) {
@@ -38,7 +38,7 @@ function findRefusal(
   core: Core,
   message: MessageOf<'vote'>,
   heardMs: number,
-): { readonly kind: VoteRefusal; readonly why: string } | undefined {
+): { readonly kind: VoteRejection; readonly why: string } | undefined {
   const { rules, config, log, lossObstacle } = core;
   if (lossObstacle !== undefined) return { kind: 'lostEntries', why: lossObstacle };
   if (message.pre && message.term <= core.term)

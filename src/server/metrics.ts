@@ -36,12 +36,12 @@ export function metricsText(
 }
 
 function raftLines({ raft, leader, members, version }: NodeStatus): readonly string[] {
-  const standing = members.find(({ id }) => id === raft.id)?.standing;
+  const memberRole = members.find(({ id }) => id === raft.id)?.role;
   const lags = raft.peers.map(({ id, match }): Sample => [{ To: id }, raft.last.index - match]);
   return [
     ...gauge('etcd_server_has_leader', 'Whether the node knows a leader', Number(leader !== undefined)),
     ...gauge('etcd_server_is_leader', 'Whether the node leads', Number(raft.role === 'leader')),
-    ...gauge('etcd_server_is_learner', 'Whether the node is a learner', Number(isLearner(standing))),
+    ...gauge('etcd_server_is_learner', 'Whether the node is a learner', Number(isLearner(memberRole))),
     ...gauge('etcd_server_proposals_committed_total', 'Last committed entry of the log', raft.commit),
     ...gauge('etcd_server_proposals_applied_total', 'Last entry that the node has applied', raft.applied),
     ...family('etcd_server_id', 'gauge', 'The id of the node', [[{ server_id: raft.id }, 1]]),

@@ -83,7 +83,7 @@ describe('oxide-kv check', () => {
       operations: 3,
       keys: ['k'],
       reason: 'No order fits. The longest is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
-      story: formatHistory(STALE)
+      explanation: formatHistory(STALE)
         .trimEnd()
         .split('\n')
         .map((line, index) => ({

@@ -37,7 +37,7 @@ describe('oxide-kv inspect', () => {
         `Data directory ${path}`,
         '  owner       node 1 of cluster "test", incarnation first-life',
         '  format      3, engine memory',
-        '  founders    n1 n2 n3',
+        '  initially   n1 n2 n3',
         '  members     n1 n2 n3 (as of index 4)',
         '  hard state  term 2, vote n3, commit 6',
         '  log         entries 1 to 10, terms 1 to 2, 2 segments, 657 B',
@@ -45,8 +45,8 @@ describe('oxide-kv inspect', () => {
         '      7 entries, 1 to 6, terms 1 to 2',
         '    wal/000002.wal  249 B, 2 records',
         '      4 entries, 7 to 10, term 2',
-        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 rows, 461 B, format 2',
-        '  Sound: 5 files, 1.3 KiB, every byte read',
+        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 461 B, format 2',
+        '  Valid: 5 files, 1.3 KiB, every byte read',
         '',
       ].join('\n'),
       err: '',
@@ -65,7 +65,7 @@ describe('oxide-kv inspect', () => {
     const json = await inspect([path, '--verify', '--json']);
     expect(json.err).toBe('');
     expect(JSON.parse(json.out)).toMatchObject({
-      sound: true,
+      valid: true,
       nodes: [
         {
           path,
@@ -89,11 +89,11 @@ describe('oxide-kv inspect', () => {
     const { code, out } = await inspect([path]);
     expect(code).toBe(1);
     expect(out).toMatch(/ {2}DAMAGE {6}wal\/000001\.wal: offset 24: checksum is \w{8}, expected \w{8}; more/);
-    expect(out).toMatch(/ {2}Not sound: 1 problem in 5 files, [\d.]+ KiB\n$/);
+    expect(out).toMatch(/ {2}Not valid: 1 problem in 5 files, [\d.]+ KiB\n$/);
     const json = await inspect([path, '--json']);
     expect(json.code).toBe(1);
     expect(JSON.parse(json.out)).toMatchObject({
-      sound: false,
+      valid: false,
       nodes: [{ findings: [{ file: 'wal/000001.wal', kind: 'damaged' }] }],
     });
   });

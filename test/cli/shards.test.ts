@@ -86,7 +86,7 @@ describe('commands on two clusters', () => {
     expect((await cli(['scan', '--keys-only'])).out).toBe(`extra\n${KEYS.join('\n')}\n`);
     // Within one cluster a transaction by name is not to happen twice, also after this.
     expect((await cli(['import', file, '--json'], c)).out).toBe(
-      `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"leftOut":1,"set":${Number(deleted) + 1}}\n`,
+      `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );
   });
 

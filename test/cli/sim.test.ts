@@ -23,7 +23,7 @@ describe('sim', () => {
       const { code, out } = await runWords(
         '--seeds',
         '16..21',
-        '--double',
+        '--rerun-every',
         '3',
         '--jobs',
         '2',
@@ -33,10 +33,10 @@ describe('sim', () => {
       );
       expect(code, out).toBe(0);
       const result: unknown = JSON.parse(out);
-      expect(result).toMatchObject({ profile: 'core', ran: 6, doubled: 2, failures: [] });
+      expect(result).toMatchObject({ profile: 'core', seedsRun: 6, seedsRunTwice: 2, failures: [] });
       expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({
         kind: 'sim',
-        ran: 6,
+        seedsRun: 6,
         node: process.version,
       });
     } finally {
@@ -54,7 +54,7 @@ describe('sim', () => {
       '1',
     );
     expect(code).toBe(1);
-    expect(out).toMatch(/^Seed \d+ violates I\d+ /m);
+    expect(out).toMatch(/^Seed \d+ violates [a-z]+/m);
     const again = /^Again: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
     expect(again).toContain('--broken lets-match-go-back');
     expect(again).toMatch(/ --omit \d/);
@@ -75,7 +75,7 @@ describe('sim', () => {
     };
     const words = ['sim', '--broken', 'lets-match-go-back', '--seeds', '1..2000', '--jobs', '1'];
     expect(await run(words, context)).toBe(130);
-    expect(context.outSink.text).toMatch(/^Seed \d+ violates I\d+ [^]*^Script \(\d+ disturbances\):$/m);
+    expect(context.outSink.text).toMatch(/^Seed \d+ violates [a-z]+[^]*^Script \(\d+ faults\):$/m);
   }, 120_000);
 
   test('traces one seed, the same every time', async () => {

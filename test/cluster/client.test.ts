@@ -1,6 +1,6 @@
 /** The client of a cluster in this process: its five operations, hostile keys, and linearizable reads on every node. */
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { Cluster as StillCluster } from '../../src/sim/harness/cluster.ts';
+import { SimulatedCluster } from '../../src/sim/harness/cluster.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import type { Ending } from '../../src/client/link.ts';
 import { TalkConnection } from '../../src/client/grpc-connection.ts';
@@ -68,14 +68,14 @@ describe('Cluster.reset()', () => {
 
   test.each([
     ['on threads', () => started()],
-    ['in virtual time', () => StillCluster.start()],
+    ['in virtual time', () => SimulatedCluster.start()],
   ])('puts a new node in the place of a wiped one, so that any other may fail: %s', async (_where, start) => {
     const cluster = await start();
     const client = cluster.client();
     await client.set('a', '1');
     await cluster.node(1).wipe();
     await cluster.reset();
-    expect(cluster.view().nodes.map(({ standing }) => standing)).toEqual(['voter', 'voter', 'voter']);
+    expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
     await (await cluster.leader()).crash();
     await client.set('a', '2');
     await cluster.stop();

@@ -102,10 +102,12 @@ describe('ClusterNode.wipe()', () => {
     await client.set('a', '2');
     await victim.restart();
     await until('every other node refuses it', () => {
-      const refusals = events.filter(({ kind, text }) => kind === 'refuse' && text.includes(`n${victim.id}`));
+      const refusals = events.filter(
+        ({ kind, text }) => kind === 'rejectPeer' && text.includes(`n${victim.id}`),
+      );
       return new Set(refusals.map(({ node }) => node)).size === 2;
     });
-    const refusal = events.find(({ kind }) => kind === 'refuse')?.text;
+    const refusal = events.find(({ kind }) => kind === 'rejectPeer')?.text;
     expect(refusal).toBe(
       `refuses n${victim.id}: n${victim.id} is on a new data directory, so it has lost its votes and acknowledgements: remove n${victim.id} and add it again, with "oxide-kv member remove ${victim.id}" and "oxide-kv member add ${victim.id} ADDR"`,
     );

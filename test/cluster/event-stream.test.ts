@@ -43,11 +43,11 @@ describe('EventStream', () => {
   it('counts what a group without a majority asks again and again, until a role changes there', () => {
     const { stream, told } = listened();
     const text = 'n1 n2 cannot elect anybody: 2 votes, 3 needed';
-    for (let i = 0; i < 37; i++) add(stream, 1 + (i % 2), i, text, 'unelected');
+    for (let i = 0; i < 37; i++) add(stream, 1 + (i % 2), i, text, 'noQuorum');
     add(stream, 4, 40, 'follower ⇒ candidate', 'role');
-    add(stream, 1, 41, text, 'unelected');
+    add(stream, 1, 41, text, 'noQuorum');
     add(stream, 2, 42, 'pre-vote ⇒ follower', 'role');
-    add(stream, 2, 43, text, 'unelected');
+    add(stream, 2, 43, text, 'noQuorum');
     stream.end();
     expect(told.slice(0, 37).every(({ node }) => node === 0)).toBe(true);
     expect(texts(told).slice(36)).toEqual([

@@ -13,7 +13,7 @@ import {
   until,
 } from './support.ts';
 
-const SOUND = { disk: 'healthy', clock: 'right' };
+const SOUND = { disk: 'healthy', clock: 'normal' };
 
 function hardware(cluster: Cluster): readonly unknown[] {
   return cluster.view().nodes.map((node) => node.hardware);

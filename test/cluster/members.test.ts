@@ -10,7 +10,7 @@ import {
   say,
   sharedCluster,
   started,
-  standings,
+  memberRoles,
   temporaryDirectory,
   until,
   voters,
@@ -50,7 +50,7 @@ describe('Cluster.addNode()', () => {
     const client = cluster.client();
     await client.set('a', '1');
     const learner = await cluster.addNode({ learner: true });
-    await until('the view shows the learner', () => standings(cluster)[1]?.[1] === 'learner');
+    await until('the view shows the learner', () => memberRoles(cluster)[1]?.[1] === 'learner');
     expect(cluster.view().quorum).toBe(1);
     await until('it holds everything', () => cluster.view().nodes[1]?.status?.keys === 1);
     await learner.crash();
@@ -112,7 +112,7 @@ describe('Cluster.removeNode()', () => {
       const reply = await say(leader.client, { RemoveNode: { node_id: other } });
       return JSON.stringify(reply).startsWith('{"status":"ok"');
     });
-    await until('the view shows it', () => cluster.view().nodes[other - 1]?.standing === 'none');
+    await until('the view shows it', () => cluster.view().nodes[other - 1]?.memberRole === 'none');
     expect(cluster.view().quorum).toBe(2);
     await cluster.removeNode(other);
     expect(cluster.nodes).toHaveLength(2);

@@ -236,7 +236,7 @@ describe('Cluster.isolate()', () => {
     const events = eventsOf(cluster);
     const [id] = twoFollowers(cluster);
     cluster.isolate(id);
-    expect(cluster.view().nodes[id - 1]?.cut).toBe(true);
+    expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(true);
     await until('it asks for votes', () =>
       events.some(({ node, kind, text }) => node === id && kind === 'role' && text.includes('⇒ pre-vote')),
     );
@@ -251,7 +251,7 @@ describe('Cluster.isolate()', () => {
     await sleep(600);
     expect(cluster.view().term).toBe(before.term);
     expect(cluster.view().leader).toBe(before.leader);
-    expect(cluster.view().nodes[id - 1]?.cut).toBe(false);
+    expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(false);
   });
 
   test('of the leader: it steps down by itself, another leads, and it follows after rejoin()', async () => {

@@ -8,7 +8,7 @@ import { afterAll, expect, onTestFinished } from 'vitest';
 import { StoreClient } from '../../src/client/store-client.ts';
 import type { ClusterOptions, ClusterNode } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import type { ClusterEvent, NodeStanding, NodeStatus } from '../../src/cluster/view.ts';
+import type { ClusterEvent, NodeMemberRole, NodeStatus } from '../../src/cluster/view.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 
 const POLL_MS = 10;
@@ -151,12 +151,12 @@ export function runProgram(
 }
 
 /** What each node is in the view: voter, learner… */
-export function standings(cluster: Cluster): readonly (readonly [number, NodeStanding])[] {
-  return cluster.view().nodes.map(({ id, standing }) => [id, standing]);
+export function memberRoles(cluster: Cluster): readonly (readonly [number, NodeMemberRole])[] {
+  return cluster.view().nodes.map(({ id, memberRole }) => [id, memberRole]);
 }
 
 /** Waits until the view shows these voters and nobody else. */
 export async function voters(cluster: Cluster, ids: readonly number[]): Promise<void> {
   const wanted = JSON.stringify(ids.map((id) => [id, 'voter']));
-  await until(`the voters are ${ids.join(' ')}`, () => JSON.stringify(standings(cluster)) === wanted);
+  await until(`the voters are ${ids.join(' ')}`, () => JSON.stringify(memberRoles(cluster)) === wanted);
 }

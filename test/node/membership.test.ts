@@ -100,7 +100,7 @@ describe('a change of members', () => {
     settle(made, [1, 2, 3, 4]);
     set(made, 4, 'after');
     expect(valueIn(get(made, 4, 'before'))).toBe('of before');
-    const members = statusOf(made, 4).members.map(({ id, standing, address }) => [id, standing, address]);
+    const members = statusOf(made, 4).members.map(({ id, role, address }) => [id, role, address]);
     expect(members).toEqual([
       [1, 'voter', ''],
       [2, 'voter', ''],
@@ -207,7 +207,7 @@ describe('a change of members', () => {
     const made = network(9, 1);
     expect(change(made, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
     expect(made.runUntil(() => statusOf(made, 4).raft.commit > 1, 5000)).toBe(true);
-    expect(statusOf(made, made.elected().id).members[3]).toMatchObject({ id: 4, standing: 'learner' });
+    expect(statusOf(made, made.elected().id).members[3]).toMatchObject({ id: 4, role: 'learner' });
     expect(change(made, 1, { kind: 'promote', node: 4 }, remove(2)).kind).toBe('ok');
     settle(made, [1, 3, 4]);
   });

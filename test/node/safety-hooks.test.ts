@@ -5,20 +5,20 @@ import { DUTIES } from '../../src/node/safety-hooks.ts';
 import { type Catch, catchOf, differing } from '../support/breaking.ts';
 
 const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
-  ['snapshot-without-sessions', { script: 'node/sessions/retry-behind-a-snapshot', by: 'I8 equal states' }],
+  ['snapshot-without-sessions', { script: 'node/sessions/retry-behind-a-snapshot', by: 'equal states' }],
   ['looks-at-the-clock-once', { script: 'node/lease/clock-is-read-behind-the-value', by: 'expectation' }],
   [
     'gives-up-without-a-descriptor',
     { script: 'node/storage/no-descriptor-for-a-new-segment', by: 'expectation' },
   ],
   ['repeats-retries', { script: 'node/sessions/retry-at-the-next-leader', by: 'expectation' }],
-  ['ignores-a-failed-sync', { script: 'node/durable-state/fsync-fails-once', by: 'I9 committed is durable' }],
+  ['ignores-a-failed-sync', { script: 'node/durable-state/fsync-fails-once', by: 'committed is durable' }],
   ['never-syncs', { script: 'node/durable-state/vote-survives-a-power-cut', by: 'expectation' }],
-  ['log-without-sync', { script: 'node/durable-state/vote-survives-a-power-cut', by: 'I12 monotonic' }],
+  ['log-without-sync', { script: 'node/durable-state/vote-survives-a-power-cut', by: 'monotonic state' }],
   ['snapshot-without-sync', { script: 'node/snapshots/named-when-it-is-whole', by: 'expectation' }],
-  ['forgets-the-directory', { script: 'node/durable-state/new-segment-has-a-name', by: 'I12 monotonic' }],
-  ['cuts-at-damage', { script: 'node/durable-state/damage-costs-the-vote', by: 'I9 committed is durable' }],
-  ['cuts-only-in-memory', { script: 'node/durable-state/cut-stays-cut', by: 'I5 log matching' }],
+  ['forgets-the-directory', { script: 'node/durable-state/new-segment-has-a-name', by: 'monotonic state' }],
+  ['cuts-at-damage', { script: 'node/durable-state/damage-costs-the-vote', by: 'committed is durable' }],
+  ['cuts-only-in-memory', { script: 'node/durable-state/cut-stays-cut', by: 'log matching' }],
   ['welcomes-old-copies', { script: 'node/durable-state/old-copy-is-refused', by: 'expectation' }],
   ['welcomes-the-wiped', { script: 'node/durable-state/wiped-directory-is-refused', by: 'expectation' }],
 ]);

@@ -81,8 +81,8 @@ describe('step() never throws for what a peer sent', () => {
     };
     raft.step(0, { kind: 'message', message });
     const events = drainAll(raft).flatMap((output) => output.events);
-    expect(events.filter(({ kind }) => kind === 'contradiction')).toEqual([
-      { kind: 'contradiction', leader: 2, why },
+    expect(events.filter(({ kind }) => kind === 'corruption')).toEqual([
+      { kind: 'corruption', leader: 2, why },
     ]);
     expect(raft.status.last).toEqual({ index: 3, term: 1 });
     expect(raft.deadlineMs).toBe(Infinity);

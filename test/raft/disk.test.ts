@@ -82,9 +82,9 @@ function stopsFor(raft: Raft, term: number): string | undefined {
     if (output.write !== undefined) raft.step(5000, { kind: 'persisted', seq: output.write.seq });
   const message = { kind: 'heartbeat', from: 2, to: 1, term, commit: 0, round: 1 } as const;
   raft.step(5000, { kind: 'message', message });
-  const found = raft.drain()?.events.find(({ kind }) => kind === 'contradiction');
+  const found = raft.drain()?.events.find(({ kind }) => kind === 'corruption');
   expect(raft.deadlineMs === Infinity).toBe(found !== undefined);
-  return found?.kind === 'contradiction' ? found.why : undefined;
+  return found?.kind === 'corruption' ? found.why : undefined;
 }
 
 describe('a leader that cannot have been elected', () => {

@@ -47,9 +47,9 @@ describe('a lease', () => {
   it('is safe as long as clocks drift apart by no more than it allows, and not further (P48)', () => {
     expect(readOfSlowLeader(1, 0.1)).toBe('asks');
     expect(readOfSlowLeader(0.91, 0.1)).toBe('asks');
-    expect(readOfSlowLeader(0.89, 0.1)).toBe('I25 linearizable read');
+    expect(readOfSlowLeader(0.89, 0.1)).toBe('linearizable read');
     expect(readOfSlowLeader(0.89, 0.2)).toBe('asks');
-    expect(readOfSlowLeader(0.75, 0.2)).toBe('I25 linearizable read');
+    expect(readOfSlowLeader(0.75, 0.2)).toBe('linearizable read');
   });
 
   it('is never there without being asked for, nor while the followers may sleep', () => {

@@ -208,7 +208,7 @@ describe('§5.2 leader election', () => {
     core.timeOut();
     for (const from of [3, 3, 2]) core.receive(from, 1, { kind: 'voteReply', pre: true, granted: true });
     const told = core.outputs.flatMap(({ events }) => events);
-    expect(told).toContainEqual({ kind: 'unelected', by: [1, 2], needed: [3], why: '2 votes, 3 needed' });
+    expect(told).toContainEqual({ kind: 'noQuorum', by: [1, 2], needed: [3], why: '2 votes, 3 needed' });
     expect(told.at(-1)).toMatchObject({ to: 'candidate', why: 'would win term 1: votes of n1 n3 n2 of 5' });
   });
 

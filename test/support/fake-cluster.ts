@@ -4,15 +4,15 @@
  */
 import { PagedScan } from '../../src/client/scan.ts';
 import type { AddNodeOptions, ClusterHandle, ClusterNode } from '../../src/cluster/api.ts';
-import type { Data, LogClient, Written } from '../../src/client/api.ts';
+import type { Data, LogClient, WriteResult } from '../../src/client/api.ts';
 import type {
   ClusterEvent,
   EngineStats,
   EventLevel,
   LinkView,
-  LogCell,
+  LogEntrySummary,
   NodeStatus,
-  NodeStanding,
+  NodeMemberRole,
   NodeState,
   NodeView,
   LinkFaults,
@@ -48,12 +48,12 @@ export const TREE: Extract<EngineStats, { readonly kind: 'lsm' }> = {
 
 interface FakeNode {
   readonly id: number;
-  standing: NodeStanding;
+  memberRole: NodeMemberRole;
   state: NodeState;
   sinceMs: number;
-  cut: boolean;
+  isIsolated: boolean;
   group: string;
-  log: LogCell[];
+  log: LogEntrySummary[];
   commit: number;
   term: number;
   keys: { key: string; value: string }[];
@@ -160,15 +160,17 @@ export class FakeCluster implements ClusterHandle {
   }
 
   view(): ShownView {
-    const standings = this.#nodes.map(({ standing }) => standing);
-    const voterCount = standings.filter((standing) => standing === 'voter' || standing === 'joining').length;
+    const memberRoles = this.#nodes.map(({ memberRole }) => memberRole);
+    const voterCount = memberRoles.filter(
+      (memberRole) => memberRole === 'voter' || memberRole === 'joining',
+    ).length;
     return {
       atMs: this.#atMs,
       nodes: this.#nodes.map((node) => this.#nodeView(node)),
       links: this.#nodes.flatMap((from) => this.#linksFrom(from)),
       leader: this.#leader,
       term: this.#term,
-      isJoint: standings.some((standing) => standing === 'joining' || standing === 'leaving'),
+      isJoint: memberRoles.some((memberRole) => memberRole === 'joining' || memberRole === 'leaving'),
       quorum: Math.floor(voterCount / 2) + 1,
       runningCount: this.#nodes.filter((node) => node.state === 'running').length,
     };
@@ -187,19 +189,19 @@ export class FakeCluster implements ClusterHandle {
   }
 
   /** What a node is to the cluster from now on. */
-  setStanding(id: number, standing: NodeStanding): void {
-    this.#find(id).standing = standing;
+  setMemberRole(id: number, memberRole: NodeMemberRole): void {
+    this.#find(id).memberRole = memberRole;
     this.publish();
   }
 
   async addNode({ learner = false }: AddNodeOptions = {}): Promise<ClusterNode> {
     const id = 1 + Math.max(...this.#nodes.map((node) => node.id));
     this.calls.push(`${learner ? 'learner' : 'add'} ${id}`);
-    this.#nodes = [...this.#nodes, { ...this.#newNode(id), standing: 'none' }];
+    this.#nodes = [...this.#nodes, { ...this.#newNode(id), memberRole: 'none' }];
     this.emit(0, id, 'add', 'starts, and waits to be added');
     this.publish();
     await this.#change();
-    this.setStanding(id, learner ? 'learner' : 'voter');
+    this.setMemberRole(id, learner ? 'learner' : 'voter');
     return this.node(id);
   }
 
@@ -220,7 +222,7 @@ export class FakeCluster implements ClusterHandle {
   async promoteNode(id: number): Promise<void> {
     this.calls.push(`promote ${id}`);
     await this.#change();
-    this.setStanding(id, 'voter');
+    this.setMemberRole(id, 'voter');
   }
 
   async transferLeader(to = this.#leader): Promise<ClusterNode> {
@@ -244,12 +246,12 @@ export class FakeCluster implements ClusterHandle {
 
   isolate(id: number): void {
     this.calls.push(`isolate ${id}`);
-    this.#find(id).cut = true;
+    this.#find(id).isIsolated = true;
   }
 
   rejoin(id: number): void {
     this.calls.push(`rejoin ${id}`);
-    this.#find(id).cut = false;
+    this.#find(id).isIsolated = false;
   }
 
   link(from: number, to: number, { blocked = false, loss = 0, delayMs = 0 }: LinkFaults): void {
@@ -262,7 +264,7 @@ export class FakeCluster implements ClusterHandle {
     this.calls.push('heal');
     this.#links = [];
     for (const node of this.#nodes) {
-      node.cut = false;
+      node.isIsolated = false;
       node.group = 'A';
     }
   }
@@ -280,7 +282,7 @@ export class FakeCluster implements ClusterHandle {
     };
     const read = (key: Data): string | undefined =>
       this.#find(this.#leader).keys.find((pair) => pair.key === String(key))?.value;
-    const write = (key: Data, value: Data): Promise<Written> => {
+    const write = (key: Data, value: Data): Promise<WriteResult> => {
       if (this.failure === undefined) this.write(String(key), String(value));
       const index = this.#find(this.#leader).log.length;
       return answer(`set ${String(key)} ${String(value)}`, { revision: index + 1, index });
@@ -381,10 +383,10 @@ export class FakeCluster implements ClusterHandle {
   #newNode(id: number): FakeNode {
     return {
       id,
-      standing: 'voter',
+      memberRole: 'voter',
       state: 'running',
       sinceMs: 0,
-      cut: false,
+      isIsolated: false,
       group: 'A',
       log: [],
       commit: 0,
@@ -427,7 +429,7 @@ export class FakeCluster implements ClusterHandle {
   #linksFrom(from: FakeNode): readonly LinkView[] {
     return this.#nodes.flatMap((to) => {
       const link = this.#links.find((each) => each.from === from.id && each.to === to.id);
-      const isApart = from !== to && (from.cut || to.cut || from.group !== to.group);
+      const isApart = from !== to && (from.isIsolated || to.isIsolated || from.group !== to.group);
       if (isApart) return [{ loss: 0, delayMs: 0, ...link, from: from.id, to: to.id, blocked: true }];
       return link === undefined ? [] : [link];
     });
@@ -436,14 +438,14 @@ export class FakeCluster implements ClusterHandle {
   #nodeView(node: FakeNode): NodeView {
     return {
       id: node.id,
-      standing: node.standing,
+      memberRole: node.memberRole,
       state: node.state,
       reason: node.state === 'crashed' ? 'crashed by the user: memory gone, disk stays' : '',
       stateMs: this.#atMs - node.sinceMs,
-      hardware: { disk: 'healthy', clock: 'right' },
+      hardware: { disk: 'healthy', clock: 'normal' },
       threadId: undefined,
       client: `127.0.0.1:${9000 + node.id}`,
-      cut: node.cut,
+      isIsolated: node.isIsolated,
       group: node.group,
       status: this.#status(node),
     };
@@ -481,8 +483,8 @@ export class FakeCluster implements ClusterHandle {
           : [],
         transferTo: isLeader ? this.transferTo : 0,
       },
-      members: this.#nodes.flatMap(({ id, standing }) =>
-        standing === 'none' ? [] : [{ id, standing, address: '', client: '' }],
+      members: this.#nodes.flatMap(({ id, memberRole }) =>
+        memberRole === 'none' ? [] : [{ id, role: memberRole, address: '', client: '' }],
       ),
       keys: node.keys.length,
       walBytes: 512 + 61 * log.length,
@@ -497,7 +499,7 @@ export class FakeCluster implements ClusterHandle {
         timerTotalMs: totalMs,
         terms: [],
         log: log.slice(-16),
-        rows: node.keys,
+        recentKeys: node.keys,
       },
     };
   }

@@ -96,7 +96,7 @@ function jsonOf(verdict: Verdict, history: readonly Operation[]): object {
         const fields: unknown = JSON.parse(formatOperation(operation));
         return { text, operation: fields };
       });
-      return { result: 'violation', operations, keys, reason: explanation.reason, story: told };
+      return { result: 'violation', operations, keys, reason: explanation.reason, explanation: told };
     }
     default:
       return unreachable(verdict);

@@ -25,7 +25,7 @@ export const command: CliCommand = {
     'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
     'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Damage is reported with its file and offset.',
     'If the log is damaged, --keys prints the state before the damage, and the exit code is 1.',
-    'Exit codes: 0 sound, 1 damaged or in a newer format, 2 not a data directory.',
+    'Exit codes: 0 valid, 1 damaged or in a newer format, 2 not a data directory.',
   ],
   options: {
     '--verify': 'Read every byte',
@@ -37,7 +37,7 @@ export const command: CliCommand = {
     'oxide-kv inspect oxide-kv-data': 'The nodes of `oxide-kv serve`',
     'oxide-kv inspect oxide-kv-data/node-1 --keys user/': 'The keys of all users',
     'oxide-kv inspect oxide-kv-data/node-1 --verify': 'Verify all checksums',
-    'oxide-kv inspect /backup/node-1 --verify --json | jq .sound': 'For a script',
+    'oxide-kv inspect /backup/node-1 --verify --json | jq .valid': 'For a script',
   },
   async run(args, context) {
     const path = args.positional(0).replace(/(?<=.)\/+$/, '');
@@ -53,12 +53,12 @@ export const command: CliCommand = {
     if (args.has('keys')) return printKeys(paths, args, context);
     const inspected: Inspected[] = [];
     for (const each of paths) inspected.push(await inspectOne(each, args, context));
-    const isSound = inspected.every(({ report }) => report.findings.length === 0);
+    const isValid = inspected.every(({ report }) => report.findings.length === 0);
     if (args.has('json')) {
       const nodes = inspected.map(({ report, holder }) => inspectionJson(report, holder));
-      context.out.json({ sound: isSound, nodes });
+      context.out.json({ valid: isValid, nodes });
     }
-    return isSound ? EXIT.ok : EXIT.failed;
+    return isValid ? EXIT.ok : EXIT.failed;
   },
 };
 

@@ -98,10 +98,10 @@ async function list(args: Args, context: Context): Promise<number> {
     return EXIT.ok;
   }
   const rows = [
-    ['NODE', 'STANDING', 'ADDRESS', 'CLIENTS', ''],
-    ...members.map(({ id, standing, address, client }) => [
+    ['NODE', 'ROLE', 'ADDRESS', 'CLIENTS', ''],
+    ...members.map(({ id, role, address, client }) => [
       String(id),
-      standing,
+      role,
       address === '' ? '-' : address,
       client === '' ? '-' : client,
       id === leader ? 'leader' : '',

@@ -1,7 +1,7 @@
 /** `oxide-kv scan`: lists the keys with a prefix. */
 import { inOrder } from '../../client/merge.ts';
 import type { StoreScan } from '../../client/scan.ts';
-import { type RowFacts, factsOf } from '../../kv/operation.ts';
+import { type KeyMetadata, factsOf } from '../../kv/operation.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
 import { keysWith } from '../../lib/key-range.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
@@ -12,7 +12,7 @@ import { withStore } from '../store.ts';
 import { counted } from '../../lib/units.ts';
 
 /** A key, or with `--watch` a change of one. Without a value, it was deleted. */
-interface Found extends RowFacts {
+interface Found extends KeyMetadata {
   readonly key: Uint8Array;
   readonly value: Uint8Array | undefined;
   /** The remaining time of a key that expires. */

@@ -55,7 +55,7 @@ export const command: CliCommand = {
     '--broken NAME': 'Break this rule of Raft or duty of a node; "list" prints all',
     '--omit LIST': 'With --seed: skip the faults with these numbers',
     '--trace': 'With --seed: print every event',
-    '--double N': `Run every Nth seed twice, and compare the runs (default ${DOUBLED_EVERY}, 0: none)`,
+    '--rerun-every N': `Run every Nth seed twice, and compare the runs (default ${DOUBLED_EVERY}, 0: none)`,
     '--results FILE': 'Append the totals to this file as one line of JSON',
     '--json': 'Print one JSON object at the end',
   },
@@ -68,7 +68,7 @@ export const command: CliCommand = {
   async run(args, context) {
     if (args.text('broken') === 'list') {
       for (const { name, what } of BREAKABLE)
-        if (args.has('json')) context.out.json({ name, what });
+        if (args.has('json')) context.out.json({ name, description: what });
         else context.out.line(`${name.padEnd(32)} ${what}`);
       return EXIT.ok;
     }
@@ -110,7 +110,7 @@ function readCampaign(args: Args): Campaign {
     broken,
     omit,
     jobs: args.integer('jobs', { min: 1, max: 256 }, availableParallelism()),
-    doubledEvery: args.integer('double', { min: 0, max: 1_000_000 }, DOUBLED_EVERY),
+    doubledEvery: args.integer('rerun-every', { min: 0, max: 1_000_000 }, DOUBLED_EVERY),
   };
 }
 

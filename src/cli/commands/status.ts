@@ -264,7 +264,7 @@ function roleOf(row: Row): string {
   if (role !== 'follower' || !Array.isArray(row.status?.['members'])) return role;
   const self = membersIn(row.status).find(({ id }) => id === numberAt(row, 'raft', 'id'));
   if (self === undefined) return 'no member';
-  return self.standing === 'learner' || self.standing === 'promoting' ? 'learner' : role;
+  return self.role === 'learner' || self.role === 'promoting' ? 'learner' : role;
 }
 
 /** For a leader, the target of a transfer, or `(lease)` if it has one that outlasts the next heartbeat. */

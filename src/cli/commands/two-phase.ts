@@ -1,5 +1,5 @@
 /** `oxide-kv two-phase`: explains two-phase commit, step by step, on two real clusters. */
-import type { Row } from '../../client/api.ts';
+import type { KeyValue } from '../../client/api.ts';
 import { WORLD_CLOCK } from '../../client/clock.ts';
 import { lockIn } from '../../client/sharding/key-locks.ts';
 import { storesOf } from '../../client/sharding/sharded.ts';
@@ -153,7 +153,7 @@ function pay(sum: number): (tx: Attempt) => Promise<void> {
   };
 }
 
-function rowText({ key, value }: Row): string {
+function rowText({ key, value }: KeyValue): string {
   const [, kind, name = latin1(key)] = /^\0(\w+)\0(.*)$/.exec(latin1(key)) ?? [];
   if (kind !== 'lock') return `${kind === undefined ? '' : 'record of '}${name} = ${latin1(value)}`;
   const lock = lockIn(0, latin1(key), latin1(value), 0);

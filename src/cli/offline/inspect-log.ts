@@ -67,7 +67,7 @@ export function* inspectLog(
   const { hard, entries } = reading.replay;
   const report = {
     segments: reading.segments,
-    hard: reading.hasRecords ? hard : undefined,
+    hardState: reading.hasRecords ? hard : undefined,
     ...findRange(entries),
   };
   return { report, replay: reading.replay };

@@ -132,9 +132,9 @@ function peek(
       how.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
     return undefined;
   }
-  const rows = format === SNAPSHOT_FORMAT && isNatural(stateLines) ? lines - stateLines : undefined;
+  const versions = format === SNAPSHOT_FORMAT && isNatural(stateLines) ? lines - stateLines : undefined;
   return {
-    report: { name, bytes, format, index, term, rows, verified: how.verify },
+    report: { name, bytes, format, index, term, versions, verified: how.verify },
     meta: { ...head, index, term },
   };
 }

@@ -75,7 +75,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
     format: identity === undefined ? undefined : SEALED_FORMAT,
     identity,
     engine: identity?.engine,
-    founders: peers?.founders,
+    initialMembers: peers?.founders,
     members: membersOf(log, newestConfig(tree, snapshots)),
     log: log.report,
     snapshots: snapshots.reports,

@@ -32,7 +32,7 @@ export interface SegmentReport extends EntryRange {
 export interface LogReport extends EntryRange {
   readonly segments: readonly SegmentReport[];
   /** Term, vote and commit index in the last record; undefined without a record. */
-  readonly hard: { readonly term: number; readonly vote: number; readonly commit: number } | undefined;
+  readonly hardState: { readonly term: number; readonly vote: number; readonly commit: number } | undefined;
 }
 
 /** One snapshot file, or the checkpoint of an LSM tree. */
@@ -43,7 +43,7 @@ export interface SnapshotReport {
   readonly index: number;
   readonly term: number;
   /** Number of versions of keys; undefined for a later format. */
-  readonly rows: number | undefined;
+  readonly versions: number | undefined;
   /** Whether the checksum of the whole file was compared. */
   readonly verified: boolean;
 }
@@ -92,7 +92,7 @@ export interface NodeReport {
     | undefined;
   /** Undefined when `node.json` cannot be read. */
   readonly engine: EngineKind | undefined;
-  readonly founders: readonly number[] | undefined;
+  readonly initialMembers: readonly number[] | undefined;
   readonly members: MembersReport | undefined;
   readonly log: LogReport | undefined;
   readonly snapshots: readonly SnapshotReport[];

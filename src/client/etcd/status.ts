@@ -12,7 +12,7 @@ export function documentOf(
   const numberOf = (id = 0n): number => ids.indexOf(id) + 1;
   const all = members.map(({ ID, isLearner, peerURLs, clientURLs }) => ({
     id: numberOf(ID),
-    standing: isLearner ? 'learner' : 'voter',
+    role: isLearner ? 'learner' : 'voter',
     address: hostIn(peerURLs),
     client: hostIn(clientURLs),
   }));

@@ -1,11 +1,11 @@
 /** A client for several clusters, called shards. Each key is on one shard, and transactions may span shards (two-phase.ts). */
 import type {
-  Change,
+  KeyChange,
   ClusterClient,
   Data,
   FencedClient,
   LockOptions,
-  LockWork,
+  LockCallback,
   Scan,
   ScanOptions,
   SetOptions,
@@ -310,8 +310,8 @@ class ShardedKeys implements FencedClient {
     return (await Promise.all(scans)).flat();
   }
 
-  watch(prefix: Data, options: WatchOptions = {}): AsyncIterable<Change> {
-    const begin = async (): Promise<readonly AsyncIterator<Change>[]> => {
+  watch(prefix: Data, options: WatchOptions = {}): AsyncIterable<KeyChange> {
+    const begin = async (): Promise<readonly AsyncIterator<KeyChange>[]> => {
       checkWatch(options);
       const name = latin1Of(prefix, 'prefix');
       const [start, range] = [fromLatin1(name), forUsers(keysWith(name))];
@@ -323,7 +323,7 @@ class ShardedKeys implements FencedClient {
       return among.map((shard) => this.#shards.storeOf(shard).watch(start, options)[Symbol.asyncIterator]());
     };
     const changes = asTheyCome(begin(), ({ key }) => key[0] !== 0);
-    const settled: AsyncIterableIterator<Change> = {
+    const settled: AsyncIterableIterator<KeyChange> = {
       ...changes,
       next: () => this.#shards.settleWhile(changes.next()),
     };
@@ -365,7 +365,7 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
     await (await this.#shards.open()).protocol.sweep();
   }
 
-  lock<T>(name: Data, run: LockWork<T>, options: LockOptions = {}): Promise<T> {
+  lock<T>(name: Data, run: LockCallback<T>, options: LockOptions = {}): Promise<T> {
     return this.#locks.hold(name, run, options);
   }
 

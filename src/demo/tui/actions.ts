@@ -57,7 +57,7 @@ export const MENU: readonly Action[] = [
   defineAction('d', 'Repair the disk', 'writes succeed again', 'disk $node healthy'),
   defineAction('+', 'Fast clock', 'its timeouts fire ten times too soon', 'clock $node fast'),
   defineAction('-', 'Slow clock', 'its timeouts fire ten times too late', 'clock $node slow'),
-  defineAction('=', 'Repair the clock', 'it runs at the right rate again', 'clock $node right'),
+  defineAction('=', 'Repair the clock', 'it runs at the right rate again', 'clock $node normal'),
   defineAction('t', 'Transfer leadership', 'it becomes the leader', 'transfer $node'),
   defineAction('n', 'Snapshot', 'it compacts its log', 'snapshot $node'),
   defineAction('a', 'Add a member', 'a new node catches up, then votes', 'add'),

@@ -2,7 +2,7 @@
 import { isWorthALine } from '../../cluster/event-stream.ts';
 import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
-import type { VoteRefusal } from '../../raft/messages.ts';
+import type { VoteRejection } from '../../raft/messages.ts';
 
 /** The mood of a text, which the theme turns into a colour. `action` marks what the user did. */
 export type Tone = 'good' | 'warning' | 'bad' | 'action' | 'plain' | 'muted';
@@ -14,7 +14,7 @@ export interface EventText {
 
 type Detail<Kind extends EventDetail['kind']> = Extract<EventDetail, { readonly kind: Kind }>;
 
-const REFUSALS: Readonly<Record<VoteRefusal, string>> = {
+const REFUSALS: Readonly<Record<VoteRejection, string>> = {
   alreadyVoted: 'already voted',
   logBehind: 'log not up-to-date',
   leaderAlive: 'the leader is alive',
@@ -37,8 +37,8 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'role':
       return describeRoleChange(detail);
     case 'vote':
-      if (detail.isPreVote || detail.refusal === undefined) return undefined;
-      return plain(`refuses n${detail.candidate} its vote: ${REFUSALS[detail.refusal]}`);
+      if (detail.isPreVote || detail.rejection === undefined) return undefined;
+      return plain(`refuses n${detail.candidate} its vote: ${REFUSALS[detail.rejection]}`);
     case 'noQuorum':
       return describeNoQuorum(detail);
     case 'truncate':
@@ -63,7 +63,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'storageFailed':
       return bad(`storage failed: ${detail.reason}`);
     case 'diskSpace':
-      return detail.isShort ? bad('cannot write: disk full') : good('can write again');
+      return detail.isLow ? bad('cannot write: disk full') : good('can write again');
     case 'down':
       return detail.isRequested ? undefined : bad(`is down: ${detail.reason}`);
     case 'restart':
@@ -73,7 +73,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'thaw':
     case 'wipe':
     case 'partition':
-    case 'cut':
+    case 'isolate':
     case 'rejoin':
     case 'link':
     case 'heal':

@@ -14,8 +14,8 @@ export function findTerm(terms: readonly LogPosition[], index: number): number |
 }
 
 /** Whether a node is isolated, or on a side of a partition that has no majority of the voters. */
-export function isInMinority({ nodes, quorum }: ClusterView, { cut, group }: NodeView): boolean {
-  const voters = nodes.filter(({ standing }) => standing !== 'none' && !isLearner(standing));
+export function isInMinority({ nodes, quorum }: ClusterView, { isIsolated, group }: NodeView): boolean {
+  const voters = nodes.filter(({ memberRole }) => memberRole !== 'none' && !isLearner(memberRole));
   const isPartitioned = nodes.some((other) => other.group !== group);
-  return cut || (isPartitioned && voters.filter((other) => other.group === group).length < quorum);
+  return isIsolated || (isPartitioned && voters.filter((other) => other.group === group).length < quorum);
 }

@@ -92,7 +92,8 @@ export function summarizeCluster(view: ShownView, stage: Stage): Summary {
     term,
     runningCount,
     quorum,
-    clientAddress: view.nodes.find(({ state, cut }) => state === 'running' && !cut)?.client ?? '',
+    clientAddress:
+      view.nodes.find(({ state, isIsolated }) => state === 'running' && !isIsolated)?.client ?? '',
     loadRate: stage.workload.rate,
     baseDelayMs: stage.cluster.baseDelayMs,
     transport: view.transport,
@@ -103,7 +104,7 @@ export function summarizeCluster(view: ShownView, stage: Stage): Summary {
 /** Summarizes the members of a cluster. Nodes that were removed are left out. */
 export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
   const leader = findNode(view, view.leader)?.status?.raft;
-  const members = view.nodes.filter(({ standing, state }) => standing !== 'none' || state !== 'stopped');
+  const members = view.nodes.filter(({ memberRole, state }) => memberRole !== 'none' || state !== 'stopped');
   return members.map((node) => {
     const { id, state, threadId, status } = node;
     const raft = status?.raft;
@@ -130,28 +131,28 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
   });
 }
 
-function findRole({ state, standing, status }: NodeView): NodeSummary['role'] {
+function findRole({ state, memberRole, status }: NodeView): NodeSummary['role'] {
   if (state === 'crashed' || state === 'stopped') return 'down';
-  return isLearner(standing) ? 'learner' : (status?.raft.role ?? 'follower');
+  return isLearner(memberRole) ? 'learner' : (status?.raft.role ?? 'follower');
 }
 
 function listFaults(node: NodeView, view: ClusterView): readonly string[] {
-  const { id, state, cut, group, hardware, status } = node;
+  const { id, state, isIsolated, group, hardware, status } = node;
   const { nodes, links } = view;
   const outgoing = links.filter(({ from }) => from === id);
   const isLinkCut = outgoing.some(
     ({ to, blocked }) =>
-      blocked && nodes.some((other) => other.id === to && other.group === group && !other.cut),
+      blocked && nodes.some((other) => other.id === to && other.group === group && !other.isIsolated),
   );
   const { disk, clock } = hardware;
   return [
     state !== 'running' && state,
-    cut ? 'isolated' : isInMinority(view, node) && 'minority',
+    isIsolated ? 'isolated' : isInMinority(view, node) && 'minority',
     disk === 'healthy'
       ? status !== undefined && status.storage !== 'ok' && `disk ${status.storage}`
       : `disk ${disk}`,
-    clock !== 'right' && `clock ${clock}`,
-    !cut && isLinkCut && 'link cut',
+    clock !== 'normal' && `clock ${clock}`,
+    !isIsolated && isLinkCut && 'link cut',
     outgoing.some(({ loss }) => loss > 0) && 'lossy link',
     outgoing.some(({ delayMs }) => delayMs > 0) && 'slow link',
   ].filter((fault) => fault !== false);

@@ -19,7 +19,7 @@ export interface Prompt {
 
 /** The voters of the newest configuration, running or not. */
 export function listVoters(view: ShownView): readonly NodeView[] {
-  return view.nodes.filter(({ standing }) => standing === 'voter' || standing === 'joining');
+  return view.nodes.filter(({ memberRole }) => memberRole === 'voter' || memberRole === 'joining');
 }
 
 /** The voters that are neither down, nor starting, nor frozen. */
@@ -65,13 +65,13 @@ export function checkFaults(
       keys: 'h',
     };
   const wiped = stage.cluster.nodes.find(
-    ({ id, isWiped }) => isWiped && findNode(view, id)?.standing === 'voter',
+    ({ id, isWiped }) => isWiped && findNode(view, id)?.memberRole === 'voter',
   );
   for (const { id, state, hardware } of listVoters(view).filter((node) => node.id !== wiped?.id)) {
     if (hardware.disk !== 'healthy')
       return { text: `The disk of n${id} is ${hardware.disk}. Repair it.`, command: `disk n${id} healthy` };
-    if (hardware.clock !== 'right')
-      return { text: `The clock of n${id} is wrong. Set it right.`, command: `clock n${id} right` };
+    if (hardware.clock !== 'normal')
+      return { text: `The clock of n${id} is wrong. Set it right.`, command: `clock n${id} normal` };
     if (state === 'frozen') return askOnNode(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
     if ((state === 'crashed' || state === 'stopped') && !mayBeDown.some((node) => node.id === id))
       return askOnNode(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
@@ -87,7 +87,7 @@ export function checkHealth(input: TourInput, mayBeDown: readonly NodeView[] = [
   const leader = findLeader(view)?.raft;
   if (leader === undefined) return { text: 'Waiting for the nodes to elect a leader.' };
   const voters = listVoters(view);
-  const isGrowing = view.nodes.some(({ standing }) => standing === 'none' || standing === 'promoting');
+  const isGrowing = view.nodes.some(({ memberRole }) => memberRole === 'none' || memberRole === 'promoting');
   if (view.isJoint || (voters.length < 3 && isGrowing))
     return { text: 'Waiting for a change of members to end.' };
   if (voters.length < 3)

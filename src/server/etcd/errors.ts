@@ -89,7 +89,7 @@ export function failureOf({ code, message }: ErrorReply): EtcdError {
     case 'closed':
     case 'compare_failed':
     case 'other_cluster':
-    case 'untried':
+    case 'simulation_incomplete':
     case 'paused':
     case 'session_expired':
     case 'storage_failed':

@@ -95,7 +95,7 @@ function membersOf(context: Context, caller: Caller, done: (members: readonly Me
   statusOf(context, caller, ({ members }) => done(members.map((member) => memberOf(context, member))));
 }
 
-function memberOf(context: Context, { id, standing, address, client }: MemberStatus): Member {
+function memberOf(context: Context, { id, role, address, client }: MemberStatus): Member {
   // All nodes of the test server share its address. A member that a client has added by a peer URL has no node there.
   const tests = address === '' ? context.service.tests : undefined;
   const ownUrls = client === '' ? [] : [context.urlOf(client)];
@@ -107,7 +107,7 @@ function memberOf(context: Context, { id, standing, address, client }: MemberSta
     // Threads of one process have no address for each other, and clients want one.
     peerURLs: [`http://${address === '' ? `n${id}` : address}`],
     clientURLs: sharedUrls?.length === 0 ? [context.dialledUrl] : (sharedUrls ?? ownUrls),
-    isLearner: isLearner(standing),
+    isLearner: isLearner(role),
   };
 }
 

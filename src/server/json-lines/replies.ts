@@ -16,7 +16,7 @@ export function encodeReply(reply: Reply): string {
     case 'leader':
       return `{"status":"ok","leader":${reply.leader}}`;
     case 'status':
-      return JSON.stringify({ status: 'ok', data: documentOf(reply.status) });
+      return JSON.stringify({ status: 'ok', data: toJsonLinesStatus(reply.status) });
     case 'error':
       return reply.code === 'not_leader'
         ? JSON.stringify({ error: reply.message, code: reply.code, leader: reply.leader ?? null })
@@ -69,6 +69,17 @@ export function documentOf({ raft, ...status }: NodeStatus): Readonly<Record<str
 function snakeCased(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(snakeCased);
   return typeof value === 'object' && value !== null ? allSnakeCased(value) : (value ?? null);
+}
+
+/** Builds the status document of the JSON-lines protocol, in which the role of a member is called `standing`. */
+function toJsonLinesStatus(status: NodeStatus): object {
+  const members = status.members.map(({ id, role, address, client }) => ({
+    id,
+    standing: role,
+    address,
+    client,
+  }));
+  return { ...documentOf(status), members };
 }
 
 function allSnakeCased(object: object): Readonly<Record<string, unknown>> {

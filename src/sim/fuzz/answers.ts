@@ -47,22 +47,22 @@ export class Answers {
   /** A node answered. */
   replied(id: number, reply: Reply): void {
     const request = this.#requests.get(id);
-    if (request === undefined) fail('I30 one answer', `request ${id} was answered twice, or was never sent`);
+    if (request === undefined) fail('one response', `request ${id} was answered twice, or was never sent`);
     this.#requests.delete(id);
     if (reply.kind === 'error') {
       if (!isErrorCode(reply.code))
-        fail('I30 classified errors', `request ${id} ended with "${String(reply.code)}": ${reply.message}`);
+        fail('classified errors', `request ${id} ended with "${String(reply.code)}": ${reply.message}`);
       return;
     }
     const command = operationIn(request);
     const kind = command?.kind ?? request.kind;
-    if (reply.kind !== RESPONSES[kind]) fail('I30 one answer', `a ${kind} was answered with ${reply.kind}`);
+    if (reply.kind !== RESPONSES[kind]) fail('one response', `a ${kind} was answered with ${reply.kind}`);
     if (reply.kind !== 'done') return;
     const session = command?.session;
     const write = session === undefined ? `request ${id}` : nameOf(session);
     const other = this.#indexes.get(reply.index);
     if (other !== undefined && other !== write)
-      fail('I18 exactly once', `${write} was acknowledged with index ${reply.index}, like ${other} before`);
+      fail('exactly once', `${write} was acknowledged with index ${reply.index}, like ${other} before`);
     this.#indexes.set(reply.index, write);
     if (session !== undefined) this.#compare(session, reply);
   }
@@ -77,7 +77,7 @@ export class Answers {
     const known = answers.get(session.seq);
     if (known === undefined) answers.set(session.seq, text);
     else if (known !== text)
-      fail('I18 exactly once', `${nameOf(session)} was answered with ${known}, then with ${text}`);
+      fail('exactly once', `${nameOf(session)} was answered with ${known}, then with ${text}`);
   }
 }
 

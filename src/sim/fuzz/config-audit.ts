@@ -62,10 +62,7 @@ export class ConfigAudit {
     const known = this.#positions.get(position);
     if (known === undefined) this.#positions.set(position, text);
     else if (known !== text)
-      fail(
-        'I13 configuration safety',
-        `n${id} has the members ${text} at ${configIndex}, another has ${known}`,
-      );
+      fail('configuration safety', `n${id} has the members ${text} at ${configIndex}, another has ${known}`);
   }
 
   #compareWithLast(seen: Observation, last: Observation, commit: LogIndex): void {
@@ -74,7 +71,7 @@ export class ConfigAudit {
     if (now.configIndex <= before.configIndex || !isKept(last, seen)) return;
     if (before.configIndex > commit)
       fail(
-        'I13 configuration safety',
+        'configuration safety',
         `n${now.id} has the configurations ${before.configIndex} and ${now.configIndex} uncommitted at once`,
       );
     // Checked only for a leader, and only if there can be no other configuration between the two.
@@ -82,7 +79,7 @@ export class ConfigAudit {
     const isSameLeader = now.role === 'leader' && before.role === 'leader' && now.term === before.term;
     if (!isSameLeader || !isNext || mayFollow(before.config, now.config)) return;
     fail(
-      'I13 configuration safety',
+      'configuration safety',
       `n${now.id} goes from the members ${textOf(before.config)} to ${textOf(now.config)} at ${now.configIndex}`,
     );
   }

@@ -25,7 +25,7 @@ export class Elections {
     const known = votes.find((vote) => vote.id === id && vote.directory === directory);
     if (known === undefined) votes.push({ id, directory, candidate });
     else if (known.candidate !== candidate)
-      fail('I2 one vote a term', `n${id} votes for n${known.candidate} and n${candidate} in term ${term}`);
+      fail('one vote per term', `n${id} votes for n${known.candidate} and n${candidate} in term ${term}`);
   }
 
   /** A node leads. @param configs the configurations that may have been in effect at its election */
@@ -37,12 +37,12 @@ export class Elections {
     const who = `n${id}, life ${life}`;
     const other = this.#leaders.get(term);
     if (other !== undefined && other !== who)
-      fail('I1 election safety', `term ${term} is led by ${other} and by ${who}`);
+      fail('election safety', `term ${term} is led by ${other} and by ${who}`);
     this.#leaders.set(term, who);
     const voters = new Set<NodeId>();
     for (const vote of this.#votes.get(term) ?? []) if (vote.candidate === id) voters.add(vote.id);
     if (configs.some((config) => isQuorum(config, (voter) => voters.has(voter)))) return;
-    fail('I1 election safety', `n${id} leads term ${term} with the votes of ${namesOf(voters)}`);
+    fail('election safety', `n${id} leads term ${term} with the votes of ${namesOf(voters)}`);
   }
 }
 

@@ -76,7 +76,7 @@ export class ExpiringKeys {
       if (answer === 'lost' || answer.kind !== 'read') return;
       if (answer.result.kind !== 'row' || answer.result.row !== undefined) return;
       const earlyMs = it.untilMs - this.#options.nowMs();
-      if (earlyMs > 0) fail('I32 time to live', `${it.key} expired ${Math.ceil(earlyMs)} ms early`);
+      if (earlyMs > 0) fail('time to live', `${it.key} expired ${Math.ceil(earlyMs)} ms early`);
     };
     this.#options.ask(node, { kind: 'query', query: { kind: 'row', key: it.key } }, done, { forward: true });
   }

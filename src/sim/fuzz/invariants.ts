@@ -84,7 +84,7 @@ export class Invariants {
     for (const { term, candidate } of granted) this.#elections.voted(tracked, term, candidate);
     tracked.seen = undefined;
     tracked.mayHoldMore ||= inTurn;
-    if (cause === 'bug') fail('I30 assertion', `n${node} died: ${reason}`);
+    if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
   }
 
   /** The directory of a node was deleted, with its log and votes. */
@@ -137,7 +137,7 @@ export class Invariants {
       this.#elections.voted(tracked, term, candidate);
       if (term > raft.term || (term === raft.term && raft.vote !== candidate))
         fail(
-          'I3 durable before reply',
+          'durable before reply',
           `n${tracked.id} announced its vote for n${candidate} in term ${term} but has voted for n${raft.vote} in term ${raft.term}`,
         );
     }
@@ -146,7 +146,7 @@ export class Invariants {
   /** The disk of a node failed. Its contents are seen at the next start. */
   #observedFailed(tracked: Tracked, seen: Observation): void {
     if (seen.raft.role === 'leader')
-      fail('I3 durable before reply', `n${tracked.id} leads with a disk that failed`);
+      fail('durable before reply', `n${tracked.id} leads with a disk that failed`);
     tracked.mayHoldMore = true;
     tracked.seen = undefined;
   }
@@ -165,7 +165,7 @@ export class Invariants {
       raft.last.term <= raft.term;
     if (isOrdered) return;
     fail(
-      'I11 order',
+      'index order',
       `n${tracked.id} has first ${raft.first}, snapshot ${snapshotIndex}, applied ${raft.applied}, commit ${raft.commit}, ` +
         `durable ${raft.durable}, last ${raft.last.index}@${raft.last.term}, term ${raft.term}`,
     );
@@ -186,7 +186,7 @@ export class Invariants {
     this.#append(tracked, seen);
     const isHeld = held !== undefined && held === this.#committed.get(index)?.hash;
     if (isHeld && !seen.isAbstaining && seen.base.index <= index && log.at(index) !== held)
-      fail('I9 committed is durable', `n${tracked.id} lost entry ${index}, which it had on its disk`);
+      fail('committed is durable', `n${tracked.id} lost entry ${index}, which it had on its disk`);
   }
 
   #followLog(tracked: Tracked, seen: Observation): void {
@@ -200,7 +200,7 @@ export class Invariants {
       else if (base.index < log.first || log.last <= base.index) log.reset(base.index, hash);
       else
         fail(
-          'I5 log matching',
+          'log matching',
           `n${tracked.id} keeps entries after a snapshot at ${base.index} that contradicts them`,
         );
     }
@@ -211,11 +211,11 @@ export class Invariants {
   #baseHash({ id }: Tracked, { base }: Observation): number {
     const hash = this.#positions.get(keyOf(base.term, base.index));
     if (hash === undefined)
-      fail('I5 log matching', `n${id} begins its log after a position that no log ever had`);
+      fail('log matching', `n${id} begins its log after a position that no log ever had`);
     const known = this.#committed.get(base.index)?.hash;
     if (known !== undefined && known !== hash)
       fail(
-        'I10 committed is immutable',
+        'committed is immutable',
         `the log of n${id} begins after an entry ${base.index} that is not the committed one`,
       );
     return hash;
@@ -230,7 +230,7 @@ export class Invariants {
       const known = this.#positions.get(position);
       if (known === undefined) this.#positions.set(position, hash);
       else if (known !== hash)
-        fail('I5 log matching', `the logs up to ${index}@${term} differ, as n${id} shows`);
+        fail('log matching', `the logs up to ${index}@${term} differ, as n${id} shows`);
     }
     assert(
       log.last === raft.last.index && (appended.at(-1)?.term ?? raft.last.term) === raft.last.term,
@@ -241,7 +241,7 @@ export class Invariants {
   /** I4: a leader never truncates its log. */
   #checkAppendOnly({ id, log }: Tracked, { cutAfter, raft }: Observation): void {
     if (cutAfter !== undefined && cutAfter < log.last)
-      fail('I4 leader append-only', `n${id} cut its log after ${cutAfter} as leader of term ${raft.term}`);
+      fail('leader append-only', `n${id} cut its log after ${cutAfter} as leader of term ${raft.term}`);
   }
 
   /** I1 and I6. */
@@ -255,7 +255,7 @@ export class Invariants {
     const known = this.#committed.get(index);
     if (known === undefined || index < log.first) return;
     if (log.at(index) !== known.hash)
-      fail('I6 leader completeness', `n${id} leads term ${term} without entry ${index}`);
+      fail('leader completeness', `n${id} leads term ${term} without entry ${index}`);
   }
 
   /** I3: acknowledged entries are on the follower's disk, unless a later leader has changed its log. */
@@ -268,7 +268,7 @@ export class Invariants {
       if (termOf(follower) > term || match <= follower.log.first || match <= log.first) continue;
       if (follower.durable >= match && follower.log.at(match) === log.at(match)) continue;
       fail(
-        'I3 durable before reply',
+        'durable before reply',
         `n${id} believes that n${peer} has its entry ${match} on disk, which has ${follower.durable} entries`,
       );
     }
@@ -285,7 +285,7 @@ export class Invariants {
       if (known === undefined) this.#committed.set(index, { hash, term });
       else if (known.hash !== hash)
         fail(
-          'I10 committed is immutable',
+          'committed is immutable',
           `n${id} commits an entry ${index} that differs from the one committed before`,
         );
     }
@@ -309,7 +309,7 @@ export class Invariants {
     const settled = isReplaced ? { ...committed.config, outgoing: [] } : committed.config;
     if (isQuorum(settled, isHolder) || isQuorum(leaders.config, isHolder)) return;
     fail(
-      'I9 committed is durable',
+      'committed is durable',
       `entry ${this.#commit} is committed and on the disk of ${namesOf(holders)} only`,
     );
   }
@@ -323,7 +323,7 @@ export class Invariants {
     // It may have committed them first, and then appended a new configuration in the same turn.
     if (raft.configIndex !== last.raft.configIndex && isQuorum(last.raft.config, isHolder)) return;
     fail(
-      'I9 committed is durable',
+      'committed is durable',
       `n${raft.id} commits entry ${raft.commit}, which is on the disk of ${namesOf(holders)} only`,
     );
   }
@@ -344,10 +344,7 @@ export class Invariants {
     const known = this.#states.get(applied);
     if (known === undefined) this.#states.set(applied, seen.stateHash);
     else if (known !== seen.stateHash)
-      fail(
-        'I8 equal states',
-        `n${tracked.id} at ${applied} has state ${seen.stateHash}, another had ${known}`,
-      );
+      fail('equal states', `n${tracked.id} at ${applied} has state ${seen.stateHash}, another had ${known}`);
   }
 }
 
@@ -360,7 +357,7 @@ function newcomer(id: NodeId, directory: number): Tracked {
 /** I12: term, commit and applied index never decrease, and a vote does not change in its term. */
 export function checkMonotonic(before: Progress, now: Progress): void {
   const went = (what: string, from: number, to: number): never =>
-    fail('I12 monotonic', `the ${what} of n${now.id} went from ${from} to ${to}`);
+    fail('monotonic state', `the ${what} of n${now.id} went from ${from} to ${to}`);
   if (now.term < before.term) went('term', before.term, now.term);
   if (now.commit < before.commit) went('commit index', before.commit, now.commit);
   if (now.applied < before.applied) went('applied index', before.applied, now.applied);

@@ -48,7 +48,7 @@ export class Leadership {
     if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appended === 0) return;
     if (seen?.raft.config.voters.every((voter) => voter === id) === true) return;
     fail(
-      'I28 availability',
+      'availability',
       `n${id} is still the leader, although its disk took ${Math.round(turn.diskMs)} ms for a write, and the limit is ${Math.round(this.#storageStallMs)} ms`,
     );
   }
@@ -62,7 +62,7 @@ export function checkLease(
 ): void {
   if (other?.role !== 'leader' || other.term >= term || other.leaseUntilMs <= nowMs) return;
   fail(
-    'I25 linearizable read',
+    'linearizable read',
     `n${winner} leads term ${term}, and n${other.id} may read by its lease of term ${other.term} for ${Math.round(other.leaseUntilMs - nowMs)} ms more`,
   );
 }

@@ -183,7 +183,7 @@ function elect(run: RunState, { core, slow }: Healthy): void {
   };
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
   const nodes = core.map((id) => scheduler.node(id));
-  fail('I27 liveness', `a healthy majority has no leader after ${withinMs} ms: ${describe(nodes)}`);
+  fail('liveness', `a healthy majority has no leader after ${withinMs} ms: ${describe(nodes)}`);
 }
 
 function follows({ seen }: ScheduledNode, leader: NodeId, term: number): boolean {
@@ -234,7 +234,7 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
   const nodes = core.map((id) => scheduler.node(id));
   fail(
-    'I27 liveness',
+    'liveness',
     `a healthy majority did ${done} of ${OPERATIONS} writes in ${withinMs} ms: ${describe(nodes)}`,
   );
 }
@@ -256,8 +256,7 @@ function bringBack(run: RunState): void {
   workload.finalReads();
   run.act();
   const hashes = new Set(settle(run, 'clients get no response').map(({ seen }) => seen?.stateHash));
-  if (hashes.size > 1)
-    fail('I8 equal states', `after the recovery, the states are ${[...hashes].join(', ')}`);
+  if (hashes.size > 1) fail('equal states', `after the recovery, the states are ${[...hashes].join(', ')}`);
 }
 
 /** Runs until all members have applied the same log, and no change of members or request is pending. @returns the members */
@@ -273,8 +272,7 @@ function settle(run: RunState, complaint: string): readonly ScheduledNode[] {
   const isDone = scheduler.run(untilMs, isSettled);
   const members = membersIn(run, run.sound);
   const why = workload.isIdle ? '' : '; clients wait';
-  if (!isDone || members === undefined)
-    fail('I27 liveness', `${complaint}: ${describe(scheduler.nodes)}${why}`);
+  if (!isDone || members === undefined) fail('liveness', `${complaint}: ${describe(scheduler.nodes)}${why}`);
   return members;
 }
 

@@ -128,7 +128,7 @@ export function resultOf(
   try {
     isJudged = go();
   } catch (error) {
-    const invariant = error instanceof InvariantViolation ? error.invariant : 'I30 assertion';
+    const invariant = error instanceof InvariantViolation ? error.invariant : 'assertion';
     const { nowMs: atMs, events: event } = time;
     failure = { invariant, message: messageOf(error), atMs, event, script: disturbances.script };
   }

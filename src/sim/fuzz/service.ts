@@ -58,7 +58,7 @@ export class TrafficMeter {
     const needed = 4 * this.#copies + (this.#members - 1) * 2 * (this.#reads + heartbeats);
     if (this.#messages <= TRAFFIC_FACTOR * needed) return;
     fail(
-      'I26 bounded traffic',
+      'bounded traffic',
       `${this.#messages} messages for ${this.#copies} entries in logs, ${this.#reads} reads and ` +
         `${Math.round(durationMs)} ms of ${this.#members} members, where ${needed} are needed`,
     );
@@ -86,7 +86,7 @@ export class Availability {
   check(nowMs: number): void {
     if (nowMs - this.#lastMs <= this.#gapMsMax) return;
     fail(
-      'I28 availability',
+      'availability',
       `no write was acknowledged for ${Math.round(nowMs - this.#lastMs)} ms with a healthy majority`,
     );
   }

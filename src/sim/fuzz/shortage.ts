@@ -12,7 +12,7 @@ import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { fail } from './violation.ts';
 import { writeOf } from '../../net/request-kinds.ts';
 
-const NAME = 'I28 availability';
+const NAME = 'availability';
 /** Duration of a shortage, and limit for each answer, in election timeouts. */
 const SHORTAGE_ELECTIONS = 12;
 const ANSWER_ELECTIONS = 4;

@@ -39,9 +39,9 @@ const IDLE_MS = 1;
 
 /** Events of nodes that prove a violation, with the invariant. */
 const PROOFS: ReadonlyMap<string, InvariantName> = new Map([
-  ['loss', 'I3 durable before reply'],
-  ['contradiction', 'I10 committed is immutable'],
-  ['audit', 'I8 equal states'],
+  ['logLoss', 'durable before reply'],
+  ['corruption', 'committed is immutable'],
+  ['corruptionCheck', 'equal states'],
 ]);
 
 type Up = Extract<HostResult, { readonly kind: 'up' }>;
@@ -201,7 +201,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.#invariants.observed(node, result);
     for (const { kind, text } of result.events) {
       const broken = PROOFS.get(kind);
-      if (broken === undefined || (kind === 'loss' && this.#hasLostData)) continue;
+      if (broken === undefined || (kind === 'logLoss' && this.#hasLostData)) continue;
       fail(broken, `n${node} ${text}`);
     }
     const { scheduler, nemesis } = this;
@@ -214,9 +214,9 @@ class Simulation implements RunState, SchedulerObserver {
     const { cause, reason } = result;
     const isDamaged = this.nemesis.disks.damaged.has(node);
     if (cause === 'corruption' && !isDamaged)
-      fail('I19 durability', `n${node} reports corruption on an undamaged disk: ${reason}`);
+      fail('durability', `n${node} reports corruption on an undamaged disk: ${reason}`);
     if (this.#counts(node)) this.#invariants.wentDown(node, result, inTurn);
-    else if (cause === 'bug') fail('I30 assertion', `n${node} died: ${reason}`);
+    else if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
     this.#paths.add(`is down: ${cause}${inTurn ? ' in a turn' : ''}`);
     if (cause === 'corruption') this.supervisor.givenUp.add(node);
     else this.supervisor.wentDown(node);
@@ -244,7 +244,7 @@ class Simulation implements RunState, SchedulerObserver {
     const founders = plan.node.voters.map((id) => scheduler.node(id));
     const isReady = (): boolean => founders.every(({ seen }) => (seen?.raft.applied ?? 0) >= 1);
     if (!scheduler.run(untilMs, isReady))
-      fail('I27 liveness', `no leader in the first ${untilMs} ms, although there were no faults`);
+      fail('liveness', `no leader in the first ${untilMs} ms, although there were no faults`);
   }
 
   #disturb(): void {

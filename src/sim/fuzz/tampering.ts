@@ -47,7 +47,7 @@ export function rotDeposedLeader(run: RunState): void {
     scheduler.submit(id, writeOf(putOf('tampered', `never committed ${i}`)));
   const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
-    fail('I27 liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
+    fail('liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
   scheduler.network.heal(plan.calm);
   write(run);
   awaitConvergence(run, `n${id} was deposed`);
@@ -57,10 +57,7 @@ export function rotDeposedLeader(run: RunState): void {
   const { commit } = leaderOf(run).raft;
   const hasCaughtUp = (): boolean => (scheduler.node(id).seen?.raft.applied ?? 0) >= commit;
   if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp))
-    fail(
-      'I27 liveness',
-      `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`,
-    );
+    fail('liveness', `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`);
 }
 
 function restoreOldCopy(run: RunState, id: NodeId): void {
@@ -82,7 +79,7 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   scheduler.start(id);
   write(run);
   if (matchOf(run, id) !== acknowledged)
-    fail('I19 durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
+    fail('durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
   scheduler.crash(id);
   scheduler.tamper(id, { kind: 'swap' });
   run.distrusted.delete(id);
@@ -99,7 +96,7 @@ function cutLog(run: RunState, id: NodeId, random: Random): void {
   scheduler.start(id);
   awaitConvergence(run, `n${id} has lost the end of its log`);
   if (leaderOf(run).raft.term !== leader.raft.term)
-    fail('I28 availability', `n${id} lost the end of its log, and that caused a new election`);
+    fail('availability', `n${id} lost the end of its log, and that caused a new election`);
   const others = random.shuffled(plan.nodes.filter((other) => other !== id));
   const spare = Math.floor((plan.nodes.length - 1) / 2);
   for (const other of others.slice(0, spare)) scheduler.crash(other);
@@ -119,7 +116,7 @@ function awaitConvergence({ scheduler, plan }: RunState, why: string): void {
   };
   const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, isEqual))
-    fail('I27 liveness', `${why}, and after ${withinMs} ms the nodes have not converged`);
+    fail('liveness', `${why}, and after ${withinMs} ms the nodes have not converged`);
 }
 
 /** Some writes, one after the other, at the leader. */
@@ -137,7 +134,7 @@ function write({ scheduler, plan }: RunState): void {
   next();
   const withinMs = ELECTIONS_MAX * 2 * plan.electionMs + 2 * plan.node.requestTimeoutMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => done === WRITES))
-    fail('I27 liveness', `only ${done} of ${WRITES} writes were answered in ${withinMs} ms`);
+    fail('liveness', `only ${done} of ${WRITES} writes were answered in ${withinMs} ms`);
 }
 
 function leaderOf({ scheduler }: RunState): NonNullable<ScheduledNode['seen']> {

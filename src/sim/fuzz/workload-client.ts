@@ -211,7 +211,7 @@ export class WorkloadClient {
       this.#saw(task, plan.key, result.previous);
       if (this.#lastSeen.get(plan.key) !== plan.expected) return;
       fail(
-        'I7 state machine safety',
+        'state machine safety',
         `a compare-and-set of ${plan.key} was refused, although the key had the expected value`,
       );
     }

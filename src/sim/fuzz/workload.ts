@@ -84,7 +84,7 @@ export class Workload implements ClientContext {
     const verdict = judgeHistory(this.history);
     if (verdict.kind !== 'violation') return verdict.kind === 'linearizable';
     const { lines, reason } = verdict.explanation;
-    return fail('I25 linearizable read', `${lines.map(({ text }) => text).join('; ')}: ${reason}`);
+    return fail('linearizable read', `${lines.map(({ text }) => text).join('; ')}: ${reason}`);
   }
 
   /** Sends a request of a client. Only a reply updates {@link nowMs}. */

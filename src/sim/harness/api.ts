@@ -10,7 +10,7 @@ export interface SimulateOptions {
   readonly seeds?: number;
   /**
    * The test's timeout in real time; ignored with `seeds`. If some places are still untried shortly before it, the simulation
-   * rejects with the code `untried`. Default 5000, as in test runners.
+   * rejects with the code `simulation_incomplete`. Default 5000, as in test runners.
    */
   readonly timeoutMs?: number;
   /** Nodes of the store, 1 to 9. Default 3. */
@@ -18,7 +18,7 @@ export interface SimulateOptions {
   /** Whether to inject faults. Default true. */
   readonly faults?: boolean;
   /** How long the body may wait without progress, in virtual time, before the run fails as hanging. Default ten minutes. */
-  readonly limitMs?: number;
+  readonly hangTimeoutMs?: number;
   /** Aborts the simulation. Pass the test runner's timeout signal: `({ signal }) => simulate({ signal }, …)`. */
   readonly signal?: AbortSignal;
 }

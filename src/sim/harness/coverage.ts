@@ -21,7 +21,7 @@ const AMPLE = 1.5;
 const MORE = 4;
 
 /** Creates the error that says what was not covered, how much time the simulation needs, and how to set the timeout. */
-export function untried({ spentMs, tried, places, isLoading, lines }: Progress): OxideError {
+export function createIncompleteError({ spentMs, tried, places, isLoading, lines }: Progress): OxideError {
   const factor = places === undefined ? MORE : (AMPLE * (places + BEGINNING)) / (tried + BEGINNING);
   const seconds = 5 * Math.ceil((factor * spentMs) / 5000);
   const spent = `${spentMs / 1000} s`;
@@ -34,7 +34,7 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) it may take up to that long. R
         ? `A module was still loading after ${spent}. Give the test ${seconds} s.`
         : `A run does not end in time: its test still waits after ${spent}. Does it wait for a server that never returns? If not, give the test ${seconds} s.`;
   const log = places === undefined && lines.length > 0 ? `So far:\n\n${lines.join('\n')}\n\n` : '';
-  return new OxideError('untried', `${why}\n\n${log}${advice}\n`);
+  return new OxideError('simulation_incomplete', `${why}\n\n${log}${advice}\n`);
 }
 
 /** Returns the warning for a test that has passed without waiting for these processes. */

@@ -21,7 +21,7 @@ export interface RunChoice {
   readonly nodes: number;
   readonly faults: FaultPlan;
   /** See `SimulateOptions`. */
-  readonly limitMs: number;
+  readonly hangTimeoutMs: number;
   /** Aborts the run, which then throws the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /** Makes the random ids of this run differ from those of all other runs. */
@@ -168,12 +168,12 @@ class Run {
   get #endMs(): number {
     const { timerCount, lastStepMs } = this.#test;
     if (timerCount > 0) return RUN_MS_MAX;
-    return Math.min(RUN_MS_MAX, lastStepMs + this.#choice.limitMs + this.#faults.totalMs);
+    return Math.min(RUN_MS_MAX, lastStepMs + this.#choice.hangTimeoutMs + this.#faults.totalMs);
   }
 
   get #timeoutText(): string {
-    const seconds = this.#choice.limitMs / 1000;
-    return `The test hangs: it has waited for ${seconds} s of virtual time without any progress. If it may wait that long, set limitMs`;
+    const seconds = this.#choice.hangTimeoutMs / 1000;
+    return `The test hangs: it has waited for ${seconds} s of virtual time without any progress. If it may wait that long, set hangTimeoutMs`;
   }
 
   get isLoading(): boolean {

@@ -13,14 +13,14 @@ import { RealResources } from './real-resources.ts';
 import { type Body, NODES, NODES_UNHARMED, type RunResult, play } from './run.ts';
 import { EventLog } from './event-log.ts';
 import { Story } from './story.ts';
-import { describeAbandoned, untried } from './coverage.ts';
+import { describeAbandoned, createIncompleteError } from './coverage.ts';
 
 const RULES: OptionShapes<SimulateOptions> = {
   seeds: natural(1),
   timeoutMs: number(1, 86_400_000),
   nodes: natural(1, 9),
   faults: flag,
-  limitMs: number(1, 86_400_000),
+  hangTimeoutMs: number(1, 86_400_000),
   signal: abortSignal,
 };
 /** The default timeout of a test in common test runners. */
@@ -32,7 +32,7 @@ const RUNS = 200;
 const SPARE_MS = 3000;
 /** The abort reason of a search that runs out of time. */
 const OUT_OF_TIME = new Error('The time is up');
-const LIMIT_MS = 600_000;
+const HANG_TIMEOUT_MS = 600_000;
 /** How often the first run may be retried until two runs in a row are identical. */
 const REPEATS_MAX = 2;
 
@@ -120,7 +120,7 @@ class Search {
       const places = this.#faultless && this.#plans.length - 1;
       const isLoading = this.#resources?.modules.areLoading === true;
       if (places === undefined || tried < places)
-        throw untried({
+        throw createIncompleteError({
           spentMs: VERDICT * timeoutMs,
           tried,
           places,
@@ -256,7 +256,7 @@ class Search {
   }
 
   #play(seed: number, only?: ReadonlySet<string>, isLogged = false): Promise<RunResult> {
-    const { limitMs = LIMIT_MS } = this.#options;
+    const { hangTimeoutMs = HANG_TIMEOUT_MS } = this.#options;
     const { signal } = this.#stop;
     signal.throwIfAborted();
     const faults = this.#planOf(seed, only);
@@ -270,7 +270,7 @@ class Search {
         mark: newMark(),
         nodes,
         faults,
-        limitMs,
+        hangTimeoutMs,
         log: new EventLog(),
         story: this.#story,
         signal,

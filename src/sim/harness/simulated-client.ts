@@ -65,10 +65,10 @@ function newClientAt(
   options: ConnectOptions,
 ): RemoteCluster {
   const link = new PortLink();
-  const { timeoutMs = TIMEOUT_MS_DEFAULT, once = false } = options;
+  const { timeoutMs = TIMEOUT_MS_DEFAULT, atMostOnce = false } = options;
   const client = new RemoteCluster(link, {
     timeoutMs,
-    once,
+    atMostOnce,
     clock: process,
     onClose: () => clients.disconnect(link),
   });

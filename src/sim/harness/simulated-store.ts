@@ -12,7 +12,7 @@ import { VirtualTime } from '../time-travel/virtual-time.ts';
 import { runSeed } from '../time-travel/run-settings.ts';
 
 /** Idle nodes quiesce at once, because heartbeats would take most of the time of a run, and no program can observe them. */
-const SLEEP_AFTER_MS = 1;
+const QUIESCE_AFTER_MS = 1;
 /**
  * Processes start when the store has had a leader for a while, as in production. A new leader logs the lease clock more often.
  */
@@ -53,7 +53,7 @@ export class SimulatedStore {
         run: 1,
         eager: [],
         broken: undefined,
-        sleepAfterMs: SLEEP_AFTER_MS,
+        quiesceAfterMs: QUIESCE_AFTER_MS,
       },
       host,
       observer: {
@@ -142,7 +142,7 @@ export class SimulatedStore {
       nodes: this.nodes.length,
       eager: [],
       engine: 'memory',
-      sleepAfterMs: SLEEP_AFTER_MS,
+      quiesceAfterMs: QUIESCE_AFTER_MS,
       acts: this.#run.actsBefore(position),
       position,
     });

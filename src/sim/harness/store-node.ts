@@ -59,7 +59,7 @@ export class StoreNode implements SimulatedNode, Target {
   }
 
   adjust(): void {
-    this.#store.act({ kind: 'clock', node: this.id, clock: 'right' });
+    this.#store.act({ kind: 'clock', node: this.id, clock: 'normal' });
   }
 
   /** Injects a fault, unless the node is down. */

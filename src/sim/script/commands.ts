@@ -40,7 +40,7 @@ export const COMMANDS: readonly StageCommand[] = [
   onHardware('disk n1 healthy', 'repair the disk', { kind: 'disk', disk: 'healthy' }),
   onHardware('clock n1 fast', 'make the clock ten times too fast', { kind: 'clock', clock: 'fast' }),
   onHardware('clock n1 slow', 'make the clock ten times too slow', { kind: 'clock', clock: 'slow' }),
-  onHardware('clock n1 right', 'restore the clock rate', { kind: 'clock', clock: 'right' }),
+  onHardware('clock n1 normal', 'restore the clock rate', { kind: 'clock', clock: 'normal' }),
   {
     form: 'partition n1 n2 | n3 n4 n5',
     does: 'partition into groups',

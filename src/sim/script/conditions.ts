@@ -388,7 +388,7 @@ function valueAt(key: string, value: string, node: number): Condition {
     if (id === 0) return 'no leader';
     const status = nodes.find((each) => each.id === id)?.status;
     if (status === undefined) return `no data of n${id}`;
-    const found = status.local.rows.find((row) => row.key === key)?.value;
+    const found = status.local.recentKeys.find((row) => row.key === key)?.value;
     if (found === value) return undefined;
     return found === undefined ? `no ${key} on n${id}` : `${key} = ${found} on n${id}`;
   };

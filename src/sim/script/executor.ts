@@ -268,13 +268,13 @@ export class Stage implements ActContext {
    * then retried only while it certainly had no effect.
    */
   #clientOf(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
-    const once = node !== 0 || (kind === 'set' && isTraced(this.cluster));
-    const key = `${node} ${once}`;
+    const atMostOnce = node !== 0 || (kind === 'set' && isTraced(this.cluster));
+    const key = `${node} ${atMostOnce}`;
     const client =
       this.#clients.get(key) ??
       this.cluster.client({
         timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, this.cluster),
-        once,
+        atMostOnce,
         ...(node === 0 ? {} : { node }),
       });
     this.#clients.set(key, client);

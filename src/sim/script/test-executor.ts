@@ -164,7 +164,7 @@ export class TestExecutor implements TestServerContext {
   /** Whether the first nodes are the only members, all vote, and none has lost its data. */
   #hasInitialMembers(): boolean {
     const { nodes } = this.#initial;
-    const isInitial = (id: number, standing: string): boolean => id <= nodes && standing === 'voter';
+    const isInitial = (id: number, role: string): boolean => id <= nodes && role === 'voter';
     const views = this.#cluster.view().nodes;
     return (
       views.length === nodes &&
@@ -172,7 +172,7 @@ export class TestExecutor implements TestServerContext {
         ({ id, status }) =>
           !this.#cluster.node(id).isWiped &&
           status?.members.length === nodes &&
-          status.members.every((member) => isInitial(member.id, member.standing)),
+          status.members.every((member) => isInitial(member.id, member.role)),
       )
     );
   }

@@ -49,7 +49,7 @@ export class TestStore {
     const cluster = await VirtualCluster.start({
       nodes,
       seed,
-      sleepAfterMs: 1,
+      quiesceAfterMs: 1,
       answersAtOnce: true,
       isInstant: true,
     });

@@ -2,7 +2,7 @@
  * Finds out what becomes of an unanswered write, from the logs of the nodes. Pure: each view of the cluster adds its entries. Nodes show
  * only the ends of their logs, so entries that come and go between two views are missed.
  */
-import type { LogCell, NodeView } from '../../cluster/view.ts';
+import type { LogEntrySummary, NodeView } from '../../cluster/view.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import type { ClientRequest } from './client-request.ts';
@@ -11,7 +11,7 @@ import type { ClientRequest } from './client-request.ts';
 type Fate = 'logged' | 'committed' | 'dropped';
 
 /** Index and term identify an entry (Log Matching, Raft §5.3). */
-type EntryId = Pick<LogCell, 'index' | 'term'>;
+type EntryId = Pick<LogEntrySummary, 'index' | 'term'>;
 
 /** A write that is tracked through the logs. */
 export interface FollowedWrite {

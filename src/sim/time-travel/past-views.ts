@@ -103,8 +103,8 @@ function keepSame(last: NodeView | undefined, node: NodeView): NodeView {
   const engine = same(before.engine, status.engine);
   const log = same(before.local.log, local.log);
   const terms = same(before.local.terms, local.terms);
-  const rows = same(before.local.rows, local.rows);
-  const parts = { raft: { ...raft, peers }, members, engine, local: { ...local, log, terms, rows } };
+  const recentKeys = same(before.local.recentKeys, local.recentKeys);
+  const parts = { raft: { ...raft, peers }, members, engine, local: { ...local, log, terms, recentKeys } };
   return { ...node, status: { ...status, ...parts } };
 }
 

@@ -85,7 +85,7 @@ const anyAct: Layout<VirtualAct> = variants({
     },
   ],
   disk: [14, { node, disk: oneOf('healthy', 'slow', 'full', 'failing') }],
-  clock: [15, { node, clock: oneOf('right', 'fast', 'slow', 'gaining', 'losing') }],
+  clock: [15, { node, clock: oneOf('normal', 'fast', 'slow', 'gaining', 'losing') }],
   command: [16, { text: words }],
   request: [17, { node, id: natural(1), forward: flag, repeat: optional(mark), request }],
   cutPower: [18, { node }],

@@ -25,7 +25,7 @@ export interface RunSettings extends Pick<Beginning, 'seed' | 'eager' | 'isTrace
   /** Counts the runs on the same data, from 1. */
   readonly run: number;
   /** See `ClusterOptions`. */
-  readonly sleepAfterMs?: number | undefined;
+  readonly quiesceAfterMs?: number | undefined;
   /** See `VirtualClusterOptions`. */
   readonly isInstant?: boolean | undefined;
 }
@@ -116,7 +116,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
     broken,
     singleEntries,
     extensions = EXTENSIONS,
-    sleepAfterMs = 0,
+    quiesceAfterMs = 0,
     isInstant = false,
   } = choice;
   return {
@@ -128,7 +128,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
         electionMs: ELECTION_MS,
         // As in etcd. While a node is down the others never quiesce, and heartbeats are all that an idle server or a leap costs.
         heartbeatMs: isInstant ? 100 : 50,
-        quiesceAfterMs: sleepAfterMs,
+        quiesceAfterMs,
         noop: choice.omitsNoop !== true,
         preVote: extensions.includes('pre-vote'),
         checkQuorum: extensions.includes('check-quorum'),

@@ -28,7 +28,7 @@ export interface SharedRun extends Beginning {
   readonly version: string;
   readonly engine: EngineKind;
   /** See `ClusterOptions`. */
-  readonly sleepAfterMs?: number;
+  readonly quiesceAfterMs?: number;
   readonly acts: readonly RecordedAct[];
   /** The end of the run. */
   readonly position: Position;
@@ -54,7 +54,7 @@ const RUN: Codec<SharedRun> = codecOf(
     nodes: natural(1, FOUNDERS_MAX),
     eager: listOf(natural(1, FOUNDERS_MAX), FOUNDERS_MAX),
     engine: oneOf('memory', 'lsm'),
-    sleepAfterMs: optional(natural()),
+    quiesceAfterMs: optional(natural()),
     acts,
     position: objectOf({ step: natural(0, STEPS_MAX), atMs: float(0), actCount: natural(), hash: line }),
     broken: optional(line),

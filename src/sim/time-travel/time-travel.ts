@@ -179,7 +179,7 @@ export class TimeTravel implements TimeControl {
     if (!identity.isNew)
       throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
     const { seed, eager, ...choices } = pickChoices(run.settings);
-    const { nodes, sleepAfterMs } = run.settings;
+    const { nodes, quiesceAfterMs } = run.settings;
     const position = past.position ?? run.position;
     return await textOfRun({
       version: VERSION,
@@ -187,7 +187,7 @@ export class TimeTravel implements TimeControl {
       nodes: nodes.length,
       eager,
       engine: identity.engine,
-      ...given({ ...choices, sleepAfterMs }),
+      ...given({ ...choices, quiesceAfterMs }),
       acts: run.actsBefore(position),
       position,
     });

@@ -1,6 +1,6 @@
 /** Reads the state of each server of a traced run. Whatever has not changed stays the same object. */
 import type { Node } from '../../node/node.ts';
-import { standingOf } from '../../node/status.ts';
+import { getMemberRole } from '../../node/status.ts';
 import { type Config, membersOf } from '../../raft/membership.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
@@ -146,8 +146,8 @@ function share(before: ServerState | undefined, state: ServerState): ServerState
 
 function findMembership(config: Config | undefined, id: number): ServerState['membership'] {
   if (config === undefined || !membersOf(config).includes(id)) return 'none';
-  const standing = standingOf(config, id);
-  return standing === 'promoting' ? 'learner' : standing;
+  const memberRole = getMemberRole(config, id);
+  return memberRole === 'promoting' ? 'learner' : memberRole;
 }
 
 function listFaults({ seen, syncMs, clock }: ScheduledNode): readonly string[] {

@@ -14,7 +14,7 @@ import type { SchedulerObserver } from '../engine/scheduler.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type {
   AddNodeOptions,
-  ChangeOptions,
+  MemberChangeOptions,
   ClusterNode,
   ClusterOptions,
   ClientPortOptions,
@@ -61,7 +61,7 @@ export interface VirtualClusterOptions
     Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
     Pick<Beginning, 'seed' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'> {
   /** See {@link ClusterOptions}. */
-  readonly sleepAfterMs?: number | undefined;
+  readonly quiesceAfterMs?: number | undefined;
   /** See {@link Beginning}. Default: none. */
   readonly eager?: readonly number[];
   /** See {@link Beginning}. It also holds for the replay of a shared run. */
@@ -133,8 +133,8 @@ export class VirtualCluster implements ShownCluster {
 
   private constructor(options: VirtualClusterOptions, data: ClusterData) {
     const { ids, founders, cluster, engine } = data.identity;
-    const { seed, sleepAfterMs, isTraced, isInstant } = options;
-    const chosen = { ...pickChoices(options), sleepAfterMs, isTraced, isInstant };
+    const { seed, quiesceAfterMs, isTraced, isInstant } = options;
+    const chosen = { ...pickChoices(options), quiesceAfterMs, isTraced, isInstant };
     [this.#options, this.#data] = [options, data];
     this.#host = this.#newHost(seed);
     const run = new VirtualRun({
@@ -259,11 +259,11 @@ export class VirtualCluster implements ShownCluster {
     return this.node(await this.#nodes.members.replace(this.node(id).id, options));
   }
 
-  async promoteNode(id: number, options: ChangeOptions = {}): Promise<void> {
+  async promoteNode(id: number, options: MemberChangeOptions = {}): Promise<void> {
     await this.#nodes.members.promote(this.node(id).id, options);
   }
 
-  async transferLeader(to?: number, options: ChangeOptions = {}): Promise<ClusterNode> {
+  async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
     return this.node(await this.#nodes.members.transfer(to === undefined ? 0 : this.node(to).id, options));
   }
 
@@ -341,7 +341,7 @@ export class VirtualCluster implements ShownCluster {
     const { scheduler, network } = this.#run;
     const nodes = this.#nodes.all.map((node) => ({
       ...node.view(),
-      cut: network.isIsolated(node.id),
+      isIsolated: network.isIsolated(node.id),
       group: network.groupOf(node.id),
     }));
     return {

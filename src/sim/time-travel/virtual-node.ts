@@ -37,7 +37,7 @@ export class VirtualNode implements ClusterNode {
   #sinceMs: number;
   /** The last status: stale while it is frozen or crashed. */
   #status: NodeView['status'];
-  #hardware: Hardware = { disk: 'healthy', clock: 'right' };
+  #hardware: Hardware = { disk: 'healthy', clock: 'normal' };
   /** When it was read: it cannot change before the next event. */
   #readAt: { readonly ms: number; readonly eventCount: number } | undefined;
   /** Callers that wait for its start. */
@@ -153,7 +153,7 @@ export class VirtualNode implements ClusterNode {
   }
 
   /** The node's view. The cluster adds `cut`, `group` and `standing`. */
-  view(): Omit<NodeView, 'cut' | 'group' | 'standing'> {
+  view(): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     if (this.#state === 'running') this.#refresh();
     // A failing disk fails one write, and that has happened.
     if (this.#hardware.disk === 'failing' && this.#status?.storage === 'failed')

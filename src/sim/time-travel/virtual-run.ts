@@ -189,9 +189,9 @@ export class VirtualRun {
     this.#options.beforeAct(act);
     this.#perform(act);
     this.#recorder?.recordAct(act);
-    const { sleepAfterMs = 0 } = this.#options.settings;
+    const { quiesceAfterMs = 0 } = this.#options.settings;
     // No node sleeps before its first turn.
-    const canSleep = sleepAfterMs > 0 && this.#scheduler.steps > 0;
+    const canSleep = quiesceAfterMs > 0 && this.#scheduler.steps > 0;
     if (canSleep && act.kind !== 'request' && act.kind !== 'command') this.#wakeNodes();
   }
 

@@ -82,7 +82,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     expect(report.findings).toEqual([]);
     expect(report.identity).toMatchObject({ nodeId: 1 });
     expect(report.engine).toBe(name === 'versions-lsm.json' ? 'lsm' : 'memory');
-    expect(report.founders).toEqual([1]);
+    expect(report.initialMembers).toEqual([1]);
     expect(report.log?.lastIndex).toBeGreaterThan(10);
     expect(imageOf(fs)).toEqual(before);
   });
@@ -94,7 +94,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     const stored = openRows({ fs, path: 'data/node-1', engine: identity?.engine ?? 'memory', prefix: '' });
     // The last write was answered, and its commit was not written down any more.
     expect(stored.index).toBe(log?.lastIndex);
-    expect(stored.committed).toBe(log?.hard?.commit);
+    expect(stored.committed).toBe(log?.hardState?.commit);
     expect(stored.committed).toBe(stored.index - 1);
     expect(Array.from(stored.rows, ({ key, value }) => [key, value])).toEqual(frozen.rows);
     stored.close();

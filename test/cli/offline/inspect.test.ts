@@ -53,7 +53,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
         findings: [],
       });
       expect(report.log).toMatchObject({
-        hard: { term: 2, vote: 3, commit: 6 },
+        hardState: { term: 2, vote: 3, commit: 6 },
         firstIndex: 1,
         lastIndex: 10,
         firstTerm: 1,
@@ -148,7 +148,7 @@ describe('inspect()', () => {
 
   test('counts the rows of a snapshot', () => {
     const { snapshots } = reportOn(directoryOf('memory'), false);
-    expect(snapshots).toMatchObject([{ index: 4, term: 1, rows: 3, format: 2, verified: false }]);
+    expect(snapshots).toMatchObject([{ index: 4, term: 1, versions: 3, format: 2, verified: false }]);
   });
 
   test('tells a torn tail from damage', () => {

@@ -112,7 +112,7 @@ test('waits for a third voter while an added node starts', async () => {
     ...at(view.nodes, 0),
     id: 3,
     state: 'starting',
-    standing: 'none',
+    memberRole: 'none',
     status: undefined,
   } as const;
   const spy = vi

@@ -366,7 +366,7 @@ describe('calls', () => {
   });
 
   test('members are where the client finds them, if they listen on all addresses', async () => {
-    const members = [{ id: 3, standing: 'voter', address: '10.0.0.3:8001', client: '0.0.0.0:9003' }] as const;
+    const members = [{ id: 3, role: 'voter', address: '10.0.0.3:8001', client: '0.0.0.0:9003' }] as const;
     service.intercept = () => ({ kind: 'status', status: { ...STATUS, members } });
     const { answers } = await client.call('/etcdserverpb.Cluster/MemberList', {});
     expect(valueAt(answers[0], 'members')).toEqual([
@@ -399,8 +399,8 @@ describe('calls', () => {
 
   test.each(['learner', 'promoting'] as const)(
     'a member that is %s is a learner in status and list',
-    async (standing) => {
-      const members = [{ id: STATUS.raft.id, standing, address: '', client: '' }];
+    async (role) => {
+      const members = [{ id: STATUS.raft.id, role, address: '', client: '' }];
       service.intercept = () => ({ kind: 'status', status: { ...STATUS, members } });
       expect(await ask(client, 'Status')).toMatchObject({ isLearner: true });
       expect(await ask(client, 'MemberList')).toMatchObject({ members: [{ isLearner: true }] });

@@ -30,49 +30,49 @@ function judgeOf(...exchanges: readonly (readonly [Request, Reply])[]): Answers 
   return judge;
 }
 
-describe('I30 one answer', () => {
+describe('one response', () => {
   test('a second answer is found', () => {
     const judge = judgeOf([set(), wrote(1)]);
-    expectViolation('I30 one answer', () => judge.replied(1, wrote(1)));
+    expectViolation('one response', () => judge.replied(1, wrote(1)));
   });
 
   test('an answer to a request that was lost with its node is found', () => {
     const judge = judgeOf();
     judge.submitted(1, set());
     judge.lost(1);
-    expectViolation('I30 one answer', () => judge.replied(1, wrote(1)));
+    expectViolation('one response', () => judge.replied(1, wrote(1)));
   });
 
   test('an answer to something else is found, a refusal suits all', () => {
     judgeOf([getOf('k'), { kind: 'error', code: 'unavailable', message: '' }]);
-    expectViolation('I30 one answer', () => judgeOf([getOf('k'), wrote(1)]));
-    expectViolation('I30 one answer', () => judgeOf([set(), found(undefined)]));
+    expectViolation('one response', () => judgeOf([getOf('k'), wrote(1)]));
+    expectViolation('one response', () => judgeOf([set(), found(undefined)]));
   });
 });
 
-describe('I30 classified errors', () => {
+describe('classified errors', () => {
   test('a code that is not on the list is found', () => {
     const reply: Reply = JSON.parse('{"kind":"error","code":"EIO","message":"i/o error"}');
-    expectViolation('I30 classified errors', () => judgeOf([set(), reply]));
+    expectViolation('classified errors', () => judgeOf([set(), reply]));
   });
 });
 
-describe('I18 exactly once', () => {
+describe('exactly once', () => {
   test('a command that is asked again has the same answer', () => {
     judgeOf([set([1, 1]), wrote(5)], [set([1, 1]), wrote(5)]);
-    expectViolation('I18 exactly once', () => judgeOf([set([1, 1]), wrote(5)], [set([1, 1]), wrote(6)]));
+    expectViolation('exactly once', () => judgeOf([set([1, 1]), wrote(5)], [set([1, 1]), wrote(6)]));
   });
 
   test('an answer is equal in all its bytes', () => {
     const cas: Request = writeOf(casOf('k', undefined, 'v'), { id: 1, seq: 1, ackedBelow: 0 });
     judgeOf([cas, saw('a')], [cas, saw('a')]);
-    expectViolation('I18 exactly once', () => judgeOf([cas, saw('a')], [cas, saw('b')]));
+    expectViolation('exactly once', () => judgeOf([cas, saw('a')], [cas, saw('b')]));
   });
 
   test('two writes at one index are found', () => {
     judgeOf([set(), wrote(5)], [set(), wrote(6)]);
-    expectViolation('I18 exactly once', () => judgeOf([set(), wrote(5)], [set(), wrote(5)]));
-    expectViolation('I18 exactly once', () => judgeOf([set([1, 1]), wrote(5)], [set([1, 2]), wrote(5)]));
+    expectViolation('exactly once', () => judgeOf([set(), wrote(5)], [set(), wrote(5)]));
+    expectViolation('exactly once', () => judgeOf([set([1, 1]), wrote(5)], [set([1, 2]), wrote(5)]));
   });
 
   test('a snapshot may end where a write stands', () => {

@@ -40,7 +40,7 @@ function follow(story: Story, ...ids: number[]): void {
   }
 }
 
-describe('I13 configuration safety', () => {
+describe('configuration safety', () => {
   test('a change of all voters but one passes through a joint configuration', () => {
     const story = cluster();
     const leader = story.node(1);
@@ -73,7 +73,7 @@ describe('I13 configuration safety', () => {
     story.look(1);
     follow(story, 2, 3);
     leader.commits(leader.entries.length);
-    expectViolation('I9 committed is durable', () => story.look(1));
+    expectViolation('committed is durable', () => story.look(1));
   });
 
   test('the new voters alone have what is committed after a joint configuration, though the leader failed in that turn', () => {
@@ -97,13 +97,13 @@ describe('I13 configuration safety', () => {
   test('voters that change without a joint configuration are found', () => {
     const story = cluster();
     configure(story.node(1), config([1, 2, 3, 4]));
-    expectViolation('I13 configuration safety', () => story.look(1));
+    expectViolation('configuration safety', () => story.look(1));
   });
 
   test('a joint configuration that leaves other voters than it should is found', () => {
     const story = cluster();
     configure(story.node(1), config([1, 4], [1, 2]));
-    expectViolation('I13 configuration safety', () => story.look(1));
+    expectViolation('configuration safety', () => story.look(1));
   });
 
   test('other voters than those of the joint configuration are found', () => {
@@ -115,7 +115,7 @@ describe('I13 configuration safety', () => {
     leader.commits(leader.entries.length);
     story.look(1);
     configure(leader, config([1, 2, 5]));
-    expectViolation('I13 configuration safety', () => story.look(1));
+    expectViolation('configuration safety', () => story.look(1));
   });
 
   test('two uncommitted configurations in one log are found', () => {
@@ -124,7 +124,7 @@ describe('I13 configuration safety', () => {
     configure(leader, { ...config([1, 2, 3]), learners: [4] });
     story.look(1);
     configure(leader, { ...config([1, 2, 3]), learners: [4, 5] });
-    expectViolation('I13 configuration safety', () => story.look(1));
+    expectViolation('configuration safety', () => story.look(1));
   });
 
   test('an uncommitted configuration may be cut and replaced', () => {
@@ -146,7 +146,7 @@ describe('I13 configuration safety', () => {
     story.node(2).copies(leader);
     story.node(2).config = { ...config([1, 2, 3]), learners: [5] };
     story.node(2).configIndex = leader.configIndex;
-    expectViolation('I13 configuration safety', () => story.look(2));
+    expectViolation('configuration safety', () => story.look(2));
   });
 
   test('a leader that only a majority of the new voters elected is found while the change is joint', () => {
@@ -160,6 +160,6 @@ describe('I13 configuration safety', () => {
     story.node(1).votes(2, 4);
     story.look(5, 1);
     story.node(4).leads(2);
-    expectViolation('I1 election safety', () => story.look(4));
+    expectViolation('election safety', () => story.look(4));
   });
 });

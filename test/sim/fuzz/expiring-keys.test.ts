@@ -41,7 +41,7 @@ function run(part: number): ReadonlyMap<string, number> {
 }
 
 test('a key with a time to live that ends early is a violation, whether it was renewed or not', () => {
-  expectViolation('I32 time to live', () => run(0.89));
+  expectViolation('time to live', () => run(0.89));
 });
 
 test('one that ends as early as clocks may run fast is none', () => {

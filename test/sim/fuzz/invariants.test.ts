@@ -10,7 +10,7 @@ function believe(story: Story): void {
   story.node(1).peers = [{ id: 2, mode: 'replicate', match: story.node(1).entries.length, next: 9 }];
 }
 
-describe('I1 election safety', () => {
+describe('election safety', () => {
   test('a second leader of a term is found', () => {
     const story = new Story().elect('a');
     // Without its directory n2 is another voter, and so both have a majority.
@@ -21,7 +21,7 @@ describe('I1 election safety', () => {
     story.look(2);
     story.node(3).vote = 3;
     story.node(3).leads(1);
-    expectViolation('I1 election safety', () => story.look(3));
+    expectViolation('election safety', () => story.look(3));
   });
 
   test('a leader of each term passes', () => {
@@ -37,7 +37,7 @@ describe('I1 election safety', () => {
     story.down(1);
     story.start(1);
     story.node(1).role = 'leader';
-    expectViolation('I1 election safety', () => story.look(1));
+    expectViolation('election safety', () => story.look(1));
   });
 
   test('a leader without the votes of a majority is found', () => {
@@ -45,7 +45,7 @@ describe('I1 election safety', () => {
     story.node(2).votes(1, 1);
     story.look();
     story.node(1).leads(1);
-    expectViolation('I1 election safety', () => story.look(1));
+    expectViolation('election safety', () => story.look(1));
   });
 
   test('votes that left a node before it died count', () => {
@@ -56,7 +56,7 @@ describe('I1 election safety', () => {
   });
 });
 
-describe('I2 one vote a term', () => {
+describe('one vote per term', () => {
   test('the same vote twice passes, another does not, not even in a later life', () => {
     const story = new Story();
     story.node(2).votes(3, 1);
@@ -66,7 +66,7 @@ describe('I2 one vote a term', () => {
     story.down(2);
     story.start(2);
     story.node(2).votes(3, 3);
-    expectViolation('I2 one vote a term', () => story.look(2));
+    expectViolation('one vote per term', () => story.look(2));
   });
 
   test('a vote that left before a death counts', () => {
@@ -74,7 +74,7 @@ describe('I2 one vote a term', () => {
     story.judge.wentDown(2, { ...POWER_CUT, granted: [{ term: 1, candidate: 1 }] }, true);
     story.start(2);
     story.node(2).votes(1, 3);
-    expectViolation('I2 one vote a term', () => story.look(2));
+    expectViolation('one vote per term', () => story.look(2));
   });
 
   test('a leader has voted for itself', () => {
@@ -83,7 +83,7 @@ describe('I2 one vote a term', () => {
     story.look();
     story.node(2).vote = 2;
     story.node(2).role = 'leader';
-    expectViolation('I2 one vote a term', () => story.look(2));
+    expectViolation('one vote per term', () => story.look(2));
   });
 
   test('a candidate that nobody has heard of yet has promised nothing: its vote may wait for room', () => {
@@ -107,12 +107,12 @@ describe('I2 one vote a term', () => {
   });
 });
 
-describe('I3 durable before reply', () => {
+describe('durable before reply', () => {
   test('a vote that the node itself does not stand by is found', () => {
     const story = new Story();
     story.node(2).term = 1;
     story.node(2).granted = [{ term: 1, candidate: 1 }];
-    expectViolation('I3 durable before reply', () => story.look(2));
+    expectViolation('durable before reply', () => story.look(2));
   });
 
   test('what a follower acknowledged is on its disk', () => {
@@ -121,7 +121,7 @@ describe('I3 durable before reply', () => {
     story.look();
     story.node(1).append(1, 'c');
     believe(story);
-    expectViolation('I3 durable before reply', () => story.look(1));
+    expectViolation('durable before reply', () => story.look(1));
   });
 
   test('what a follower acknowledged is what the leader has', () => {
@@ -134,7 +134,7 @@ describe('I3 durable before reply', () => {
     story.look(3);
     story.node(1).leads(2).append(2, 'a');
     believe(story);
-    expectViolation('I3 durable before reply', () => story.look(1));
+    expectViolation('durable before reply', () => story.look(1));
   });
 
   test('an acknowledgement may be older than the loss of the entry, or the sight of it', () => {
@@ -155,11 +155,11 @@ describe('I3 durable before reply', () => {
     story.node(2).storage = 'failed';
     story.look(2, 2);
     story.node(1).storage = 'failed';
-    expectViolation('I3 durable before reply', () => story.look(1));
+    expectViolation('durable before reply', () => story.look(1));
   });
 });
 
-describe('I4 leader append-only', () => {
+describe('leader append-only', () => {
   test('a leader appends, a follower may cut', () => {
     const story = new Story().elect('abc');
     story.node(1).append(1, 'd');
@@ -172,15 +172,15 @@ describe('I4 leader append-only', () => {
     const story = new Story().elect('abc');
     story.node(1).entries.pop();
     story.node(1).append(1, 'd');
-    expectViolation('I4 leader append-only', () => story.look(1));
+    expectViolation('leader append-only', () => story.look(1));
   });
 });
 
-describe('I5 log matching', () => {
+describe('log matching', () => {
   test('the same position with another past is found', () => {
     const story = new Story().elect('abc');
     story.node(3).entries = [{ term: 1, what: '?' }, ...story.node(3).entries.slice(1)];
-    expectViolation('I5 log matching', () => story.look(3));
+    expectViolation('log matching', () => story.look(3));
   });
 
   test('the same index in another term passes', () => {
@@ -207,7 +207,7 @@ describe('I5 log matching', () => {
     story.node(3).snapshotIndex = 2;
     story.node(3).commits(2);
     story.node(3).baseTerm = 2;
-    expectViolation('I5 log matching', () => story.look(3));
+    expectViolation('log matching', () => story.look(3));
   });
 
   test('a snapshot may replace entries that contradict it', () => {
@@ -233,11 +233,11 @@ describe('I5 log matching', () => {
     story.node(3).first = 3;
     story.node(3).snapshotIndex = 2;
     story.node(3).commits(2);
-    expectViolation('I5 log matching', () => story.look(3));
+    expectViolation('log matching', () => story.look(3));
   });
 });
 
-describe('I6 leader completeness', () => {
+describe('leader completeness', () => {
   test('a leader without a committed entry is found', () => {
     const story = new Story(5).elect('ab');
     for (const id of [1, 2, 3]) story.node(id).commits(3);
@@ -247,7 +247,7 @@ describe('I6 leader completeness', () => {
     for (const id of [3, 4]) story.node(id).votes(2, 5);
     story.look();
     story.node(5).leads(2);
-    expectViolation('I6 leader completeness', () => story.look(5));
+    expectViolation('leader completeness', () => story.look(5));
   });
 
   test('a leader of an earlier term, elected late, may lack what a later term has committed', () => {
@@ -270,7 +270,7 @@ describe('I6 leader completeness', () => {
   });
 });
 
-describe('I8 equal states', () => {
+describe('equal states', () => {
   test('another state at the same place is found, also behind a restart', () => {
     const story = new Story().elect('ab').commit();
     story.down(2);
@@ -279,17 +279,17 @@ describe('I8 equal states', () => {
     story.node(2).stateHash = 'bad';
     story.look(2);
     story.node(2).commits(3);
-    expectViolation('I8 equal states', () => story.look(2));
+    expectViolation('equal states', () => story.look(2));
   });
 
   test('a state that changes without an entry is found', () => {
     const story = new Story().elect('ab').commit();
     story.node(2).stateHash = 'bad';
-    expectViolation('I8 equal states', () => story.look(2));
+    expectViolation('equal states', () => story.look(2));
   });
 });
 
-describe('I9 committed is durable', () => {
+describe('committed is durable', () => {
   test('a leader that counts a disk too early is found', () => {
     const story = new Story();
     story.node(2).votes(1, 1);
@@ -300,7 +300,7 @@ describe('I9 committed is durable', () => {
     story.node(2).durable = 1;
     story.look(2);
     story.node(1).commits(2);
-    expectViolation('I9 committed is durable', () => story.look(1));
+    expectViolation('committed is durable', () => story.look(1));
   });
 
   test('a node that died in the middle of its acknowledgement may be counted, until it is back', () => {
@@ -313,7 +313,7 @@ describe('I9 committed is durable', () => {
     story.node(1).commits(2);
     story.look(1);
     story.start(2);
-    expectViolation('I9 committed is durable', () => story.look(2));
+    expectViolation('committed is durable', () => story.look(2));
   });
 
   test('a node that lost a committed entry over a restart is found, though others have it', () => {
@@ -322,7 +322,7 @@ describe('I9 committed is durable', () => {
     story.start(2);
     story.node(2).entries.length = 2;
     story.node(2).commits(2);
-    expectViolation('I9 committed is durable', () => story.look(2));
+    expectViolation('committed is durable', () => story.look(2));
   });
 
   test('a node that abstains may have lost a committed entry, until it ceases to', () => {
@@ -336,7 +336,7 @@ describe('I9 committed is durable', () => {
       story.look(id);
     }
     for (const id of [2, 3]) story.node(id).isAbstaining = false;
-    expectViolation('I9 committed is durable', () => {
+    expectViolation('committed is durable', () => {
       story.look(2, 3);
       story.node(1).append(1, 'c').commits(4);
       story.look(1);
@@ -366,11 +366,11 @@ describe('I9 committed is durable', () => {
     story.start(4);
     story.node(4).entries = [];
     story.node(4).commits(0);
-    expectViolation('I9 committed is durable', () => story.look(4));
+    expectViolation('committed is durable', () => story.look(4));
   });
 });
 
-describe('I10 committed is immutable', () => {
+describe('committed is immutable', () => {
   test('a node that commits something else is found', () => {
     const story = new Story().elect('ab');
     story.node(1).commits(3);
@@ -378,7 +378,7 @@ describe('I10 committed is immutable', () => {
     story.node(3).term = 2;
     story.node(3).entries = [...story.node(3).entries.slice(0, 2), { term: 2, what: 'x' }];
     story.node(3).commits(3);
-    expectViolation('I10 committed is immutable', () => story.look(3));
+    expectViolation('committed is immutable', () => story.look(3));
   });
 
   test('a snapshot of something else is found', () => {
@@ -396,7 +396,7 @@ describe('I10 committed is immutable', () => {
     story.node(3).commits(2);
     story.down(3);
     story.start(3);
-    expectViolation('I10 committed is immutable', () => story.look(3));
+    expectViolation('committed is immutable', () => story.look(3));
   });
 });
 
@@ -410,7 +410,7 @@ function lookBehind(change: Partial<FakeNode>, durable = 1): void {
   story.look(3);
 }
 
-describe('I11 order', () => {
+describe('index order', () => {
   test.each([
     ['first', { first: 3 }],
     ['snapshotIndex', { snapshotIndex: 3 }],
@@ -422,18 +422,18 @@ describe('I11 order', () => {
     const story = new Story().elect('ab');
     story.node(3).commits(2);
     Object.assign(story.node(3), change);
-    expectViolation('I11 order', () => story.look(3));
+    expectViolation('index order', () => story.look(3));
   });
 
   test('the log may begin behind a snapshot that waits for room, as long as nothing more is promised', () => {
     expect(() => lookBehind({ storage: 'full', durable: 2 }, 2)).not.toThrow();
     expect(() => lookBehind({ storage: 'full', durable: 1 })).not.toThrow();
-    expectViolation('I11 order', () => lookBehind({ storage: 'full', durable: 2 }));
-    expectViolation('I11 order', () => lookBehind({ durable: 1 }));
+    expectViolation('index order', () => lookBehind({ storage: 'full', durable: 2 }));
+    expectViolation('index order', () => lookBehind({ durable: 1 }));
   });
 });
 
-describe('I12 monotonic', () => {
+describe('monotonic state', () => {
   test.each([
     ['term', (node: FakeNode): void => void (node.term = 1)],
     ['vote', (node: FakeNode): void => void (node.vote = 3)],
@@ -444,7 +444,7 @@ describe('I12 monotonic', () => {
     story.node(2).votes(2, 2);
     story.look(2);
     change(story.node(2));
-    expectViolation('I12 monotonic', () => story.look(2));
+    expectViolation('monotonic state', () => story.look(2));
   });
 
   test('a new life may begin with less committed and applied, not with an older term or another vote', () => {
@@ -456,12 +456,12 @@ describe('I12 monotonic', () => {
     story.down(2);
     story.start(2);
     story.node(2).vote = 0;
-    expectViolation('I12 monotonic', () => story.look(2));
+    expectViolation('monotonic state', () => story.look(2));
   });
 
   test.each([
     ['full', undefined],
-    ['ok', 'I12 monotonic'],
+    ['ok', 'monotonic state'],
   ] as const)('a term that a disk had no room for goes with the process: disk %s', (storage, violated) => {
     const story = new Story().elect('ab').commit();
     const before = story.node(2).term;
@@ -477,11 +477,11 @@ describe('I12 monotonic', () => {
   });
 });
 
-describe('I30 assertion', () => {
+describe('assertion', () => {
   test('a node that dies of a bug is found, one that is told to die is not', () => {
     const story = new Story();
     story.down(1);
-    expectViolation('I30 assertion', () =>
+    expectViolation('assertion', () =>
       story.judge.wentDown(2, { cause: 'bug', reason: 'Index out of range', granted: [] }, true),
     );
   });

@@ -41,7 +41,7 @@ describe('a lease of an earlier term', () => {
     const judge = new Leadership({ storageStallMs: 100 });
     const winner = leader(2, 5);
     judge.observed(winner, NOTHING, [leader(1, 4, 1000), winner], 1000);
-    expectViolation('I25 linearizable read', () =>
+    expectViolation('linearizable read', () =>
       new Leadership({ storageStallMs: 100 }).observed(winner, NOTHING, [leader(1, 4, 1001), winner], 1000),
     );
   });
@@ -50,7 +50,7 @@ describe('a lease of an earlier term', () => {
     const winner = leader(2, 5);
     const old = leader(1, 4, 1000);
     old.clock.setRate(0.5, 0);
-    expectViolation('I25 linearizable read', () =>
+    expectViolation('linearizable read', () =>
       new Leadership({ storageStallMs: 100 }).observed(winner, NOTHING, [old], 1999),
     );
     new Leadership({ storageStallMs: 100 }).observed(winner, NOTHING, [old], 2000);
@@ -76,7 +76,7 @@ describe('a disk that is too slow for a leader', () => {
   }
 
   test('costs it its place', () => {
-    expectViolation('I28 availability', afterTurn(101, slow));
+    expectViolation('availability', afterTurn(101, slow));
   });
 
   test('does not when it is fast enough, when nothing was written, or when nobody else can lead', () => {

@@ -10,10 +10,10 @@ function meterOf(messages: number, copies = 30): TrafficMeter {
   return meter;
 }
 
-describe('I26 bounded traffic', () => {
+describe('bounded traffic', () => {
   test('what is needed passes, a flood does not; a longer time and more work allow more', () => {
     meterOf(1320).check(100);
-    expectViolation('I26 bounded traffic', () => meterOf(1321).check(100));
+    expectViolation('bounded traffic', () => meterOf(1321).check(100));
     meterOf(2000).check(2000);
     meterOf(2000, 50).check(100);
   });
@@ -25,12 +25,12 @@ describe('I26 bounded traffic', () => {
     meter.worked(1, 40, 0);
     meter.check(1000);
     meter.worked(1, 1, 0);
-    expectViolation('I26 bounded traffic', () => meter.check(1000));
+    expectViolation('bounded traffic', () => meter.check(1000));
     meter.check(1050);
     meter.worked(1, 40, 1);
     meter.check(1050);
     meter.worked(1, 40, 0);
-    expectViolation('I26 bounded traffic', () => meter.check(1050));
+    expectViolation('bounded traffic', () => meter.check(1050));
     meter.readReceived();
     meter.check(1050);
   });
@@ -40,18 +40,18 @@ describe('I26 bounded traffic', () => {
     meter.begin(0);
     meter.started(2);
     meter.worked(2, 41, 100);
-    expectViolation('I26 bounded traffic', () => meter.check(0));
+    expectViolation('bounded traffic', () => meter.check(0));
     meter.worked(2, 0, 100);
     meter.check(0);
   });
 });
 
-describe('I28 availability', () => {
+describe('availability', () => {
   test('writes that keep coming pass, a gap does not', () => {
     const watch = new Availability(100, 0);
     for (let t = 50; t <= 500; t += 50) watch.acknowledged(t);
     watch.check(600);
-    expectViolation('I28 availability', () => watch.check(601));
-    expectViolation('I28 availability', () => watch.acknowledged(700));
+    expectViolation('availability', () => watch.check(601));
+    expectViolation('availability', () => watch.acknowledged(700));
   });
 });

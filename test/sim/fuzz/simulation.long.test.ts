@@ -47,7 +47,7 @@ describe('a run finds out when nodes', () => {
 
   test('do so, and tells which disturbances led there', () => {
     const { failure } = runNodes('full')({ seed: 1, broken: 'commits-one-short' }, breaker);
-    expect(failure).toMatchObject({ invariant: expect.stringMatching(/^I\d+ /), atMs: expect.any(Number) });
+    expect(failure).toMatchObject({ invariant: expect.stringMatching(/^[a-z]+/), atMs: expect.any(Number) });
     const numbers = (failure?.script ?? []).map(({ number }) => number);
     expect(numbers).toEqual(numbers.toSorted((a, b) => a - b));
   });

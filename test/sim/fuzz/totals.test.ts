@@ -24,8 +24,8 @@ describe('add()', () => {
   it('is the same in any order and grouping', () => {
     const [a, b, c] = [
       totalsOf(result(1), false),
-      totalsOf(result(2, 'I1'), true),
-      totalsOf(result(3, 'I2'), false),
+      totalsOf(result(2, 'election safety'), true),
+      totalsOf(result(3, 'one vote per term'), false),
     ];
     const sum = add(add(add(NO_TOTALS, a), b), c);
     expect(add(c, add(b, a))).toEqual({ ...sum, faults: sum.faults, paths: sum.paths });
@@ -49,7 +49,7 @@ describe('add()', () => {
 
   it('keeps a bounded number of failures', () => {
     let sum = NO_TOTALS;
-    for (let seed = 1; seed <= 300; seed++) sum = add(sum, totalsOf(result(seed, 'I1'), false));
+    for (let seed = 1; seed <= 300; seed++) sum = add(sum, totalsOf(result(seed, 'election safety'), false));
     expect(sum.seeds).toBe(300);
     expect(sum.failures.length).toBe(100);
   });

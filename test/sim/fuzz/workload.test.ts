@@ -317,7 +317,7 @@ describe('Workload', () => {
 describe('a store that breaks its word', () => {
   test('by losing an acknowledged write', () => {
     expectViolation(
-      'I25 linearizable read',
+      'linearizable read',
       broken((bench, { request }) => {
         if (valueIn(request) === undefined) return { kind: 'error', code: 'unavailable', message: '' };
         bench.store.index += 1;
@@ -329,7 +329,7 @@ describe('a store that breaks its word', () => {
   test('by reading what is over', () => {
     const old = new Map<string, Uint8Array>();
     expectViolation(
-      'I25 linearizable read',
+      'linearizable read',
       broken((bench, { request }) => {
         if (old.size === 0) for (const [key, value] of bench.store.rows) old.set(key, value);
         if (request.kind !== 'query' || request.query.kind !== 'row') return bench.store.answer(request);
@@ -340,7 +340,7 @@ describe('a store that breaks its word', () => {
 
   test('by doing what it refuses', () => {
     expectViolation(
-      'I25 linearizable read',
+      'linearizable read',
       broken((bench, { request }) => {
         const answer = bench.store.answer(request);
         return valueIn(request) !== undefined ? { kind: 'error', code: 'unavailable', message: '' } : answer;
@@ -350,7 +350,7 @@ describe('a store that breaks its word', () => {
 
   test('by refusing a compare-and-set for what it expected', () => {
     expectViolation(
-      'I7 state machine safety',
+      'state machine safety',
       broken((bench, { request }) => {
         const operation = operationIn(request)?.operation;
         if (operation?.kind !== 'put' || operation.onlyIf === undefined) return bench.store.answer(request);

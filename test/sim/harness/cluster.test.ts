@@ -1,12 +1,12 @@
 /** Tests the virtual-time cluster, whose clock advances only by the milliseconds that a response takes. */
 import { afterEach, expect, test } from 'vitest';
-import { Cluster } from '../../../src/simulate.ts';
+import { SimulatedCluster } from '../../../src/simulate.ts';
 
 const MINUTE_MS = 60_000;
-const clusters: Cluster[] = [];
+const clusters: SimulatedCluster[] = [];
 
-async function start(): Promise<Cluster> {
-  const cluster = await Cluster.start();
+async function start(): Promise<SimulatedCluster> {
+  const cluster = await SimulatedCluster.start();
   clusters.push(cluster);
   return cluster;
 }

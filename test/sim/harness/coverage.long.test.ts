@@ -36,7 +36,7 @@ const jobs =
 
 test('a simulation that runs out of time fails, and says how much time it needs', async () => {
   const error = await failureOf({ timeoutMs: 2000 }, jobs(150, true));
-  expect(error).toMatchObject({ name: 'OxideError', code: 'untried' });
+  expect(error).toMatchObject({ name: 'OxideError', code: 'simulation_incomplete' });
   expect(error.message).toMatch(
     /^No fault found, but only \d+ of \d+ places were tried\. Give the test \d+ s\.\n/,
   );
@@ -61,13 +61,13 @@ test('slow but correct code passes if it has no fault injection points', async (
 });
 
 test('a run that does not end in time is reported with its events', async () => {
-  const error = await failureOf({ timeoutMs: 1000, limitMs: 86_400_000 }, async ({ spawn }) => {
+  const error = await failureOf({ timeoutMs: 1000, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
     const server = spawn('anna', async ({ client }) => {
       for (;;) await client.increment('n').then(() => sleep(1));
     });
     await server.done;
   });
-  expect(error).toMatchObject({ code: 'untried' });
+  expect(error).toMatchObject({ code: 'simulation_incomplete' });
   expect(error.message).toMatch(
     /^A run does not end in time: its test still waits after 0\.9 s[^]*anna +n=\d+/,
   );

@@ -27,7 +27,7 @@ async function run(body: Body, single?: SingleFault): Promise<RunResult> {
   const leave = simulateGlobals(globalThis);
   try {
     const faults = single === undefined ? { kind: 'none' as const } : { kind: 'single' as const, single };
-    return await play({ seed: 1, nodes: 3, faults, limitMs: 600_000, log: new EventLog() }, body);
+    return await play({ seed: 1, nodes: 3, faults, hangTimeoutMs: 600_000, log: new EventLog() }, body);
   } finally {
     leave();
   }

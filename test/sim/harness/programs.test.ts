@@ -135,7 +135,7 @@ test('a deadlock is reported with the events that led to it', async () => {
       }
   };
   type Lock = (key: string, work: () => Promise<unknown>) => Promise<unknown>;
-  const error = await failureOf({ timeoutMs: 1500, limitMs: 86_400_000 }, async ({ spawn }) => {
+  const error = await failureOf({ timeoutMs: 1500, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
     const anna = spawn('anna', ({ client }) => move('a', 'b')(client));
     const ben = spawn('ben', ({ client }) => move('b', 'a')(client));
     await Promise.all([anna.done, ben.done]);

@@ -183,7 +183,7 @@ test('a simulation without the seeds option ends before the default timeout of t
 });
 
 test('a test that awaits a server that never returns fails with a hint before the timeout', async () => {
-  const error = await failureOf({ limitMs: 86_400_000 }, async ({ spawn }) => {
+  const error = await failureOf({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
     await spawn('anna', async () => {
       for (;;) await sleep(1);
     }).done;

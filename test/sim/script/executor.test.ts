@@ -36,7 +36,7 @@ test('all other acts work on a real cluster, under load', async () => {
   for (const line of ['disk n1 slow', 'clock n1 slow', 'isolate n2', 'slow n1>n3 5ms', 'lossy n3>n1 10%'])
     await run(line);
   expect(cluster.view().nodes[0]).toMatchObject({ hardware: { disk: 'slow', clock: 'slow' } });
-  const repairs = ['disk n1 healthy', 'clock n1 right', 'rejoin n2', 'partition n1 | n2 n3', 'heal'];
+  const repairs = ['disk n1 healthy', 'clock n1 normal', 'rejoin n2', 'partition n1 | n2 n3', 'heal'];
   for (const line of [...repairs, 'freeze n1', 'thaw n1', 'crash n2', 'restart all']) await run(line);
   expect(await run('set color red')).toMatch(/^at index/);
   expect(await run('cas color red blue')).toBe('swapped');
@@ -97,7 +97,7 @@ test('a reset of a simulated cluster ends its disk and clock faults, and is no c
   cluster.node(3).setClock('losing');
   await run('reset');
   for (const node of cluster.view().nodes)
-    expect(node).toMatchObject({ state: 'running', hardware: { disk: 'healthy', clock: 'right' } });
+    expect(node).toMatchObject({ state: 'running', hardware: { disk: 'healthy', clock: 'normal' } });
   expect(await run('get color')).toBe('no such key');
   expect(stage.summary.verdict).not.toBe('violated');
 });

@@ -290,10 +290,10 @@ describe('reset', () => {
     await until('the watch has an event', () => watch.answers.some((answer) => 'events' in Object(answer)));
     await run('run 100ms');
     const status = { storage: 'ok', keys: 2, problems: [], members: [{ id: 1 }, { id: 2 }, { id: 3 }] };
-    const hardware = { disk: 'healthy', clock: 'right' };
+    const hardware = { disk: 'healthy', clock: 'normal' };
     expect(store.cluster.view()).toMatchObject({
       links: [],
-      nodes: [1, 2, 3].map((id) => ({ id, state: 'running', standing: 'voter', hardware, status })),
+      nodes: [1, 2, 3].map((id) => ({ id, state: 'running', memberRole: 'voter', hardware, status })),
     });
   });
 

@@ -42,7 +42,7 @@ describe('the data directory of a VirtualCluster', () => {
       await first.client().set('color', 'red');
       const { leader } = first.view();
       const told = await inspect(join(dataDir, `node-${leader}`));
-      expect(told).toMatch(new RegExp(`node ${leader} of cluster "demo"[^]* engine ${engine}[^]*Sound`));
+      expect(told).toMatch(new RegExp(`node ${leader} of cluster "demo"[^]* engine ${engine}[^]*Valid`));
       await first.node(leader).compact();
       await first.client().set('shape', 'round');
       await expect(VirtualCluster.start({ seed: 3, dataDir })).rejects.toThrow(/in use|uses/);

@@ -69,7 +69,7 @@ describe('PastViews', () => {
     past.back('turn');
     const earlier = past.shown?.nodes[0]?.status;
     expect(later?.local.log).toBe(earlier?.local.log);
-    expect(later?.local.rows).toBe(earlier?.local.rows);
+    expect(later?.local.recentKeys).toBe(earlier?.local.recentKeys);
   });
 
   test('lets the oldest go', () => {

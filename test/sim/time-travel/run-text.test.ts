@@ -134,7 +134,7 @@ describe('a run as text', () => {
     expect(run).toMatchObject(beginning);
     const { cluster } = await replay(run);
     expect(cluster.hash).toBe(first.hash);
-    expect(cluster.view().nodes.flatMap(({ status }) => status?.local.rows ?? [])).toEqual([]);
+    expect(cluster.view().nodes.flatMap(({ status }) => status?.local.recentKeys ?? [])).toEqual([]);
     // The next run is sound again.
     await cluster.time.restart({ nodes: 3, seed: 1, eager: [1] });
     expect(await runOfText(await cluster.time.share())).not.toHaveProperty('broken');

@@ -36,7 +36,7 @@ const ACTS =
   `set x V; set y V via A; set x V; get x; get x via A; del x; crash A; crash leader; restart all; restart all; freeze A; thaw A;
   isolate A; isolate leader; heal; heal; slow A>B 60ms; lossy A>B 50%; power cut; snapshot A; snapshot leader; add; remove A; transfer A;
   hold append from A; hold votes from A; release; duplicate next; deliver last; drop next; disk A slow; disk A full; disk A healthy;
-  clock A fast; clock A right; wipe n2`.split(';');
+  clock A fast; clock A normal; wipe n2`.split(';');
 
 /** Plays random requests and faults on five servers. Acts that are impossible at their moment are left out. */
 export async function playRandomly(

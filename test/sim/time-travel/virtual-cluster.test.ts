@@ -93,7 +93,7 @@ async function lesson(student: Student): Promise<void> {
   await student.step('turn');
   await student.type('heal');
   await student.goOnUntil(() =>
-    cluster.view().nodes.every(({ status }) => status?.local.rows[0]?.value === 'blue'),
+    cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'blue'),
   );
   await student.type('add');
   await student.goOnUntil(() => student.isDone('add'));
@@ -102,20 +102,20 @@ async function lesson(student: Student): Promise<void> {
 /** Members come, go and take the place of others, and the leader is crashed and started again meanwhile. */
 async function changes(student: Student): Promise<void> {
   const { cluster } = student;
-  const standings = (): string =>
+  const memberRoles = (): string =>
     cluster
       .view()
-      .nodes.map(({ id, standing }) => `${id} ${standing}`)
+      .nodes.map(({ id, memberRole }) => `${id} ${memberRole}`)
       .join(', ');
   await student.goOnUntil(() => cluster.view().leader !== 0);
   await student.type('add');
   expect(cluster.node(6).state).toBe('starting');
   await student.goOnUntil(() => student.isDone('add'));
-  expect(standings()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
+  expect(memberRoles()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
   expect(cluster.view()).toMatchObject({ quorum: 4, runningCount: 6 });
   await student.type('add learner');
   await student.goOnUntil(() => student.isDone('add learner'));
-  expect(standings()).toContain('6 voter, 7 learner');
+  expect(memberRoles()).toContain('6 voter, 7 learner');
   const first = cluster.view().leader;
   await student.type(`crash n${first}`);
   await student.type(`restart n${first}`);
@@ -127,11 +127,11 @@ async function changes(student: Student): Promise<void> {
   expect(cluster.nodes).toHaveLength(6);
   await student.type('replace leader');
   await student.goOnUntil(() => student.isDone('replace leader'));
-  expect(standings()).toMatch(/^(\d voter, ){5}8 voter$/);
+  expect(memberRoles()).toMatch(/^(\d voter, ){5}8 voter$/);
   await student.type('set color green');
   await student.goOnUntil(() => student.isDone('set color green'));
   await student.goOnUntil(() =>
-    cluster.view().nodes.every(({ status }) => status?.local.rows[0]?.value === 'green'),
+    cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'green'),
   );
 }
 
@@ -247,8 +247,8 @@ describe('by commands,', () => {
     const { student, leader } = await sitDownWithLeader();
     await student.type(`clock n${leader} slow`);
     await student.goOnUntil(() => student.cluster.view().leader !== leader);
-    await student.type(`clock n${leader} right`);
-    expect(student.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'right' });
+    await student.type(`clock n${leader} normal`);
+    expect(student.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'normal' });
   });
 
   test('a node with a fast clock misses heartbeats that come in time', async () => {
@@ -282,7 +282,7 @@ describe('by commands,', () => {
       student.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0,
     );
     await student.type(`disk n${crowded} healthy`);
-    await student.goOnUntil(() => status()?.local.rows[0]?.value === 'red');
+    await student.goOnUntil(() => status()?.local.recentKeys[0]?.value === 'red');
   });
 
   test('a slow disk holds a write up', async () => {

@@ -122,7 +122,7 @@ export class CoreChecker {
     let last = this.committedIndex;
     while (at(this.#committed, last).inTerm >= term) last -= 1;
     if (memory.baseIndex < last && memory.hashAt(last) !== at(this.#committed, last).hash)
-      fail('I6 leader completeness', `n${node.id} leads term ${term} without the committed entry ${last}`);
+      fail('leader completeness', `n${node.id} leads term ${term} without the committed entry ${last}`);
   }
 
   /** A core has output a write: logs with the same index and term at a position are equal up to there (I5). */
@@ -133,14 +133,14 @@ export class CoreChecker {
       const known = this.#hashes.get(position);
       if (known === undefined) this.#hashes.set(position, hash);
       else if (known !== hash)
-        fail('I5 log matching', `two logs up to ${index}@${term} differ, as n${node.id} shows`);
+        fail('log matching', `two logs up to ${index}@${term} differ, as n${node.id} shows`);
       if (kind === 'config' && node.role === 'leader' && node.term === term) this.#checkChange(node, index);
     }
     const { memory } = node;
     const first = memory.entries[0];
     if (first !== undefined && first.term < memory.baseTerm)
       fail(
-        'I5 log matching',
+        'log matching',
         `entry ${first.index}@${first.term} of n${node.id} follows a snapshot of term ${memory.baseTerm}`,
       );
   }
@@ -176,7 +176,7 @@ export class CoreChecker {
   /** A state machine has applied an entry: in order, and the same entry as all other nodes (I7). */
   applied(node: Replica, entry: Entry): void {
     if (entry.index !== node.applied + 1)
-      fail('I7 state machine safety', `n${node.id} applies ${entry.index} after ${node.applied}`);
+      fail('state machine safety', `n${node.id} applies ${entry.index} after ${node.applied}`);
     node.applied = entry.index;
     node.stateHash = hashAfter(node.stateHash, entry);
     if (entry.kind === 'config') node.config = defined(decodeConfig(entry.payload), 'a configuration');
@@ -187,7 +187,7 @@ export class CoreChecker {
   installed(node: Replica, snapshot: ModelSnapshot): void {
     const { index } = snapshot.position;
     if (index < node.applied)
-      fail('I12 monotonic', `a snapshot puts n${node.id} back from ${node.applied} to ${index}`);
+      fail('monotonic state', `a snapshot puts n${node.id} back from ${node.applied} to ${index}`);
     node.applied = index;
     node.stateHash = snapshot.hash;
     node.config = snapshot.config;
@@ -199,9 +199,12 @@ export class CoreChecker {
     const seen = this.#seenOf(node);
     const { hard, log } = node.disk;
     if (hard.term < log.lastTerm)
-      fail('I11 order', `the disk of n${node.id} has an entry of term ${log.lastTerm} before that term`);
+      fail('index order', `the disk of n${node.id} has an entry of term ${log.lastTerm} before that term`);
     if (hard.term < seen.durableTerm)
-      fail('I12 monotonic', `the durable term of n${node.id} went from ${seen.durableTerm} to ${hard.term}`);
+      fail(
+        'monotonic state',
+        `the durable term of n${node.id} went from ${seen.durableTerm} to ${hard.term}`,
+      );
     seen.durableTerm = hard.term;
     if (kept < this.committedIndex) this.#checkDurable();
     // Acknowledged entries stay while the node follows the same leader (§5.3).
@@ -209,7 +212,7 @@ export class CoreChecker {
     if (acked?.term !== hard.term || log.baseIndex > acked.index || node.disk.isIncomplete) return;
     if (log.hashAt(acked.index) !== acked.hash)
       fail(
-        'I3 durable before reply',
+        'durable before reply',
         `n${node.id} has acknowledged ${acked.index} in term ${hard.term} and dropped it`,
       );
   }
@@ -220,18 +223,18 @@ export class CoreChecker {
     const base = status.first - 1;
     if (base > commit || applied > commit || commit > last.index)
       fail(
-        'I11 order',
+        'index order',
         `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`,
       );
     // Up to the base, the index of a configuration is no longer known.
     const { configIndex } = node.memory;
     if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasFailed)
       fail(
-        'I13 configuration safety',
+        'configuration safety',
         `n${node.id} uses the members of entry ${status.configIndex}, but those of ${configIndex} are the newest in its log`,
       );
     if (last.index !== node.memory.lastIndex && !node.hasFailed)
-      fail('I11 order', `the writes of n${node.id} do not describe its log`);
+      fail('index order', `the writes of n${node.id} do not describe its log`);
     node.commit = commit;
     const seen = this.#seenOf(node);
     if (seen.life === node.life && seen.status !== undefined) checkMonotonic(seen.status, status);
@@ -250,13 +253,10 @@ export class CoreChecker {
     const { commit } = node.core.status;
     const before = memory.configBefore(index);
     if (before > commit)
-      fail(
-        'I13 configuration safety',
-        `n${node.id} has the members of ${before} and of ${index} uncommitted`,
-      );
+      fail('configuration safety', `n${node.id} has the members of ${before} and of ${index} uncommitted`);
     if (memory.termAt(commit) !== term)
       fail(
-        'I13 configuration safety',
+        'configuration safety',
         `n${node.id} changes members at ${index}, and has committed nothing of its term ${term}`,
       );
   }
@@ -268,7 +268,7 @@ export class CoreChecker {
     if (known !== undefined && known === node.memory.hashAt(index)) return;
     const why =
       known === undefined ? 'which no leader has committed' : 'where another log was committed before';
-    fail('I10 committed is immutable', `n${node.id} commits ${index}, ${why}`);
+    fail('committed is immutable', `n${node.id} commits ${index}, ${why}`);
   }
 
   #voted(node: Replica, term: Term, candidate: NodeId): void {
@@ -276,7 +276,7 @@ export class CoreChecker {
     const { hard } = node.disk;
     if (hard.term > term || (hard.term === term && hard.vote === candidate)) return;
     fail(
-      'I3 durable before reply',
+      'durable before reply',
       `n${node.id} announces its vote for n${candidate} in term ${term}, but its disk has one for n${hard.vote} in ${hard.term}`,
     );
   }
@@ -291,13 +291,13 @@ export class CoreChecker {
     const isOther = own !== undefined && own !== durable && node.term === term;
     if (hard.term < term || (!isOld && (durable === undefined || isOther)))
       fail(
-        'I3 durable before reply',
+        'durable before reply',
         `n${node.id} acknowledges ${match} in term ${term}, its disk ends at ${log.lastIndex} in term ${hard.term}`,
       );
     const leader = at(this.#nodes, message.to - 1);
     const theirs = leader.role === 'leader' && leader.term === term ? leader.memory.hashAt(match) : undefined;
     if (!isOld && theirs !== undefined && theirs !== durable)
-      fail('I5 log matching', `n${node.id} acknowledges ${match} to n${leader.id}, and holds another log`);
+      fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, and holds another log`);
     const seen = this.#seenOf(node);
     if (durable === undefined || (seen.acked?.term === term && seen.acked.index >= match)) return;
     seen.acked = { term, index: match, hash: durable };
@@ -310,7 +310,7 @@ export class CoreChecker {
     const { led } = seen;
     if (led?.term !== term) seen.matches.clear();
     else if (memory.baseIndex <= led.index && memory.hashAt(led.index) !== led.hash)
-      fail('I4 leader append-only', `n${node.id} changed its log as leader of term ${term}`);
+      fail('leader append-only', `n${node.id} changed its log as leader of term ${term}`);
     seen.led = { term, index: memory.lastIndex, hash: memory.lastHash };
     for (const { id, match } of status.peers) {
       // A member that was removed and added again begins at 0.
@@ -320,23 +320,23 @@ export class CoreChecker {
       const { disk } = at(this.#nodes, id - 1);
       // The leader forgets the entries that a damaged follower reports as lost.
       if (match < before && !disk.isDamaged)
-        fail('I12 monotonic', `the match index of n${id} at n${node.id} went from ${before} to ${match}`);
+        fail('monotonic state', `the match index of n${id} at n${node.id} went from ${before} to ${match}`);
       if (match === known?.match && since === known.since) continue;
       seen.matches.set(id, { match, since });
       if (disk.hard.term > term || match <= disk.log.baseIndex || since < disk.since) continue;
       const ours = memory.hashAt(match);
       if (ours !== undefined && disk.log.hashAt(match) !== ours)
-        fail('I9 committed is durable', `n${node.id} believes that n${id} holds its entry ${match}`);
+        fail('committed is durable', `n${node.id} believes that n${id} holds its entry ${match}`);
     }
   }
 
   #checkState(node: Replica): void {
     const known = this.#committed[node.applied]?.hash;
     if (known === undefined)
-      fail('I7 state machine safety', `n${node.id} applies ${node.applied}, which is not committed`);
+      fail('state machine safety', `n${node.id} applies ${node.applied}, which is not committed`);
     if (known !== node.stateHash)
       fail(
-        'I7 state machine safety',
+        'state machine safety',
         `n${node.id} has a state at ${node.applied} that differs from the committed one`,
       );
   }
@@ -352,7 +352,7 @@ export class CoreChecker {
     if (isQuorum(this.#config, holds)) return;
     const holders = this.#nodes.filter(({ id }) => holds(id)).map(({ id }) => `n${id}`);
     fail(
-      'I9 committed is durable',
+      'committed is durable',
       `entry ${index} is committed and on the disks of ${holders.join(' ')} only: ${describeConfig(this.#config)}`,
     );
   }
@@ -373,7 +373,7 @@ export class CoreChecker {
       };
       if (isQuorum(log.config, votes))
         fail(
-          'I6 leader completeness',
+          'leader completeness',
           `entry ${index}@${at(this.#committed, index).term} is committed, and n${candidate.id} could win without it`,
         );
     }

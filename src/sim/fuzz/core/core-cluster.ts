@@ -455,9 +455,9 @@ export class CoreCluster {
     this.paths.add(node.disk.outstanding > 0 ? `${text}, its disk behind` : text);
     this.#hooks?.event(node, event, text);
     this.#stability.event(node, event, node.clock.read(this.time.nowMs));
-    if (event.kind === 'contradiction') fail('I10 committed is immutable', `n${node.id}: ${event.why}`);
-    if (event.kind === 'loss' && !this.node(event.node).disk.isDamaged)
-      fail('I3 durable before reply', `n${event.node}: ${event.why}`);
+    if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.why}`);
+    if (event.kind === 'logLoss' && !this.node(event.node).disk.isDamaged)
+      fail('durable before reply', `n${event.node}: ${event.why}`);
     if (event.kind === 'config') node.configChanged(event, installed);
     if (event.kind === 'commit')
       this.checker.committed(node, event.index, (id, index) => this.requests.committed(id, index));

@@ -142,10 +142,7 @@ function wait(cluster: CoreCluster, limitMs: number, complaint: () => string, is
   const stepMs = cluster.plan.raft.electionMs / 10;
   while (!isDone()) {
     if (cluster.time.nowMs >= endMs)
-      fail(
-        'I27 liveness',
-        `${complaint()} for ${Math.round(limitMs)} ms after the repair: ${describe(cluster)}`,
-      );
+      fail('liveness', `${complaint()} for ${Math.round(limitMs)} ms after the repair: ${describe(cluster)}`);
     const untilMs = cluster.time.nowMs + stepMs;
     while (cluster.time.next(untilMs));
   }

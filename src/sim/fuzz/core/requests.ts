@@ -60,7 +60,7 @@ export class Requests {
   /** Ends a request. A request must end only once. */
   end(id: number, verdict: Exclude<Verdict, 'open'>): void {
     const request = this.get(id);
-    if (request.verdict !== 'open') fail('I14 honest outcome', `request ${id} was answered twice`);
+    if (request.verdict !== 'open') fail('correct outcome', `request ${id} was answered twice`);
     request.verdict = verdict;
     this.counts.open -= 1;
     this.counts[verdict] += 1;
@@ -70,17 +70,17 @@ export class Requests {
   settle(node: NodeId, outcome: RequestOutcome, proposalAt: (index: LogIndex) => number | undefined): void {
     const request = this.get(outcome.id);
     if (request.node !== node)
-      fail('I14 honest outcome', `n${node} answers request ${outcome.id}, which went to n${request.node}`);
+      fail('correct outcome', `n${node} answers request ${outcome.id}, which went to n${request.node}`);
     request.outcome = outcome;
     if (!outcome.ok) {
       this.end(outcome.id, isCertain(outcome.reason) ? 'failed' : 'unknown');
       if (request.verdict === 'failed' && request.index > 0)
-        fail('I14 honest outcome', `request ${request.id} was refused and is committed at ${request.index}`);
+        fail('correct outcome', `request ${request.id} was refused and is committed at ${request.index}`);
       return;
     }
     this.end(outcome.id, 'ok');
     if (ANSWERS[request.kind] !== outcome.kind)
-      fail('I14 honest outcome', `request ${request.id}, a ${request.kind}, was answered ${outcome.kind}`);
+      fail('correct outcome', `request ${request.id}, a ${request.kind}, was answered ${outcome.kind}`);
     if (outcome.kind === 'readable') this.#checkRead(request, outcome.index);
     else if (
       outcome.kind === 'committed' &&
@@ -88,7 +88,7 @@ export class Requests {
       proposalAt(outcome.index) !== request.id
     )
       fail(
-        'I14 honest outcome',
+        'correct outcome',
         `request ${request.id} is reported as committed at ${outcome.index}, where ${proposalAt(outcome.index) ?? 'nothing'} is committed`,
       );
   }
@@ -98,16 +98,16 @@ export class Requests {
     assert(id >= 1 && id <= this.#all.length, 'An unknown proposal is committed');
     const request = this.get(id);
     if (request.index !== 0)
-      fail('I14 honest outcome', `request ${id} is committed at ${request.index} and again at ${index}`);
+      fail('correct outcome', `request ${id} is committed at ${request.index} and again at ${index}`);
     if (request.verdict === 'failed')
-      fail('I14 honest outcome', `request ${id} was refused and is committed at ${index}`);
+      fail('correct outcome', `request ${id} was refused and is committed at ${index}`);
     request.index = index;
   }
 
   #checkRead(request: Request, index: LogIndex): void {
     if (index >= request.committedBefore) return;
     fail(
-      'I25 linearizable read',
+      'linearizable read',
       `read ${request.id} at n${request.node} sees the log up to ${index}, but ${request.committedBefore} was committed before it began`,
     );
   }

@@ -103,7 +103,7 @@ export class Stability {
       contact.excusedMs = nowMs;
     if (event.kind === 'vote' && event.pre && event.granted && contact.mustRefuse)
       fail(
-        'I28 availability',
+        'availability',
         `n${node.id} helps n${event.candidate} to depose the leader of term ${contact.heardTerm}, which it has just heard from`,
       );
   }
@@ -120,7 +120,7 @@ export class Stability {
       id === node.id || nowMs - Math.max(at(repliedMs, id - 1), excusedMs) <= allowedMs;
     if (isQuorum(node.memory.config, hasReplied)) return;
     fail(
-      'I28 availability',
+      'availability',
       `n${node.id} still leads term ${node.term}, but has no replies from a majority for ${Math.round(allowedMs)} ms`,
     );
   }
@@ -134,7 +134,7 @@ export class Stability {
     const waitedMs = nowMs - Math.max(oldest.givenMs, excusedMs);
     if (waitedMs <= config.storageStallMs + SLACK_HEARTBEATS * (config.heartbeatMs + lateMs)) return;
     fail(
-      'I28 availability',
+      'availability',
       `n${node.id} still leads term ${node.term}, but its disk has not finished a write for ${Math.round(waitedMs)} ms`,
     );
   }

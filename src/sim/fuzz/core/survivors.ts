@@ -28,7 +28,7 @@ export function compareLogs({ id, disk }: Replica, found: Found): void {
   const { term, vote, commit } = found.hard;
   const isEqual = term === model.hard.term && vote === model.hard.vote && commit === model.hard.commit;
   if (isEqual && entries.length === found.entries.length && entries.every(isSame)) return;
-  fail('I19 durability', `the disk of n${id} has ${textOf(model)}, and a restart finds ${textOf(found)}`);
+  fail('durability', `the disk of n${id} has ${textOf(model)}, and a restart finds ${textOf(found)}`);
 }
 
 /**
@@ -50,19 +50,19 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
   for (const entry of entries) {
     log.push(entry);
     if (checker.hashOf(entry.index, entry.term) !== log.lastHash)
-      fail('I5 log matching', `${found}: its entries up to ${entry.index} match no log that ever existed`);
+      fail('log matching', `${found}: its entries up to ${entry.index} match no log that ever existed`);
   }
   if (hard.commit > log.lastIndex || !checker.isCommitted(hard.commit, log.hashAt(hard.commit)))
     fail(
-      'I10 committed is immutable',
+      'committed is immutable',
       `${found}: its commit index is ${hard.commit}, but that entry is not committed`,
     );
   const { term, vote } = disk.hard;
   if (hard.term < term || (hard.term === term && vote !== 0 && hard.vote !== vote))
-    fail('I12 monotonic', `${found}: it was in term ${term} and had voted for n${vote}`);
+    fail('monotonic state', `${found}: it was in term ${term} and had voted for n${vote}`);
   const kept = Math.min(disk.log.lastIndex, ...pending.map(({ write }) => firstChange(write)));
   if (kept > index && log.hashAt(kept) !== disk.log.hashAt(kept))
-    fail('I19 durability', `${found}: entry ${kept} was durable, and nothing has replaced it`);
+    fail('durability', `${found}: entry ${kept} was durable, and nothing has replaced it`);
   Object.assign(disk, { log, hard, lost, snapshot });
   return kept;
 }

@@ -37,7 +37,7 @@ export class Timeline {
     this.nowMs = Math.max(this.nowMs, atMs);
     this.events += 1;
     if (this.events > EVENTS_MAX)
-      fail('I26 bounded traffic', `more than ${EVENTS_MAX} events, and the run is not idle`);
+      fail('bounded traffic', `more than ${EVENTS_MAX} events, and the run is not idle`);
     this.hash.number(Math.floor(atMs * 1024));
     run();
     return true;

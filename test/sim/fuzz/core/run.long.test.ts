@@ -66,14 +66,14 @@ describe('runCore()', () => {
 
 describe('broken rules are found', () => {
   it.each([
-    ['half-is-a-majority', 'I1 election safety'],
-    ['promises-before-the-disk', 'I3 durable before reply'],
-    ['commits-one-short', 'I9 committed is durable'],
-    ['lets-match-go-back', 'I12 monotonic'],
-    ['never-steps-down', 'I28 availability'],
-    ['forgets-its-leader', 'I28 availability'],
-    ['reads-before-its-no-op', 'I25 linearizable read'],
-    ['joint-counts-the-union', 'I9 committed is durable'],
+    ['half-is-a-majority', 'election safety'],
+    ['promises-before-the-disk', 'durable before reply'],
+    ['commits-one-short', 'committed is durable'],
+    ['lets-match-go-back', 'monotonic state'],
+    ['never-steps-down', 'availability'],
+    ['forgets-its-leader', 'availability'],
+    ['reads-before-its-no-op', 'linearizable read'],
+    ['joint-counts-the-union', 'committed is durable'],
   ])(
     '%s: %s',
     (broken, invariant) => {
@@ -117,7 +117,7 @@ describe('lease reads', () => {
     'go wrong where clocks drift further than allowed, and never inside the bound',
     () => {
       const seeds = Array.from({ length: 60 }, (_, i) => i + 1);
-      const unsafe = seeds.find((seed) => failureOf(seed, 0) === 'I25 linearizable read');
+      const unsafe = seeds.find((seed) => failureOf(seed, 0) === 'linearizable read');
       expect(unsafe).toBeDefined();
       // The fastest clock is 1.4 / 0.6 times as fast as the slowest: a lease must be shorter by that.
       const safe = [...seeds.slice(0, 5), unsafe ?? 0];
