@@ -1,28 +1,28 @@
-/** Assertions, also in production. They find bugs, and never check input from outside. */
+/** Assertions, which stay enabled in production. They detect bugs, and are never used to validate outside input. */
 
-/** A broken invariant: the program is wrong, and the node that threw it must stop. */
+/** An invariant was violated. The program has a bug, and the node that threw this error must stop. */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError';
 }
 
-/** Throws an {@link AssertionError} unless `condition` holds. One condition a call, so that the message names it. */
+/** Throws an {@link AssertionError} unless `condition` holds. Check one condition per call, so that the message identifies it. */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionError(message);
 }
 
-/** Ends an exhaustive switch: with a missing variant, the call does not compile. */
+/** Marks the default case of an exhaustive switch. The call does not compile if a variant is unhandled. */
 export function unreachable(value: never): never {
   throw new AssertionError(`Unreachable variant: ${JSON.stringify(value)}`);
 }
 
-/** The element at `index`, which must exist. */
+/** Returns the element at `index`, and asserts that it exists. */
 export function at<T>(list: ArrayLike<T>, index: number): T {
   const value = list[index];
   assert(value !== undefined, 'Index out of range');
   return value;
 }
 
-/** `value`, which must not be undefined. `what` names it in the message. */
+/** Returns `value`, and asserts that it is defined. `what` names the value in the error message. */
 export function defined<T>(value: T | undefined, what: string): T {
   assert(value !== undefined, `Missing ${what}`);
   return value;

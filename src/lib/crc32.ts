@@ -1,10 +1,10 @@
-/** CRC-32, eight bytes a step ("slicing-by-8", Kounavis and Berry 2005). */
+/** Computes CRC-32 eight bytes at a time ("slicing-by-8", Kounavis and Berry 2005). */
 import { at } from './assert.ts';
 
-/** The checksum of `bytes[start..end)`. @param seed the checksum of the bytes before, to continue it; 0 to begin */
+/** Computes the checksum of `bytes[start..end)`. To continue a checksum, pass that of the preceding bytes as `seed`. */
 export type Checksum = (bytes: Uint8Array, start?: number, end?: number, seed?: number) => number;
 
-/** @param polynomial its highest power in the lowest bit */
+/** @param polynomial is bit-reversed, with its highest power in the lowest bit */
 function checksumWith(polynomial: number): Checksum {
   const [t0, t1, t2, t3, t4, t5, t6, t7] = buildTables(polynomial);
   return (bytes, start = 0, end = bytes.length, seed = 0) => {
@@ -29,14 +29,14 @@ function checksumWith(polynomial: number): Checksum {
 }
 
 /**
- * The checksum of two concatenated byte strings from the checksum of each: `first` is multiplied by x^(8 length), modulo the
- * polynomial (Adler, `crc32_combine` of zlib), in time logarithmic in the length.
+ * Computes the checksum of two concatenated byte strings from the checksum of each, in time logarithmic in the length. It
+ * multiplies `first` by x^(8 length), modulo the polynomial (Adler, `crc32_combine` of zlib).
  *
- * @param secondBytes length of the second byte string
+ * @param secondBytes the length of the second byte string
  */
 export function crc32Combine(first: number, second: number, secondBytes: number): number {
   let shift = ONE;
-  let power = 3; // x^(2^3): one byte
+  let power = 3; // x^(2^3) shifts by one byte.
   for (let left = secondBytes; left > 0; left = Math.floor(left / 2)) {
     if (left % 2 === 1) shift = multiply(word(POWERS, power % 32), shift);
     power += 1;
@@ -48,7 +48,7 @@ export function crc32Combine(first: number, second: number, secondBytes: number)
 const ONE = 0x80000000;
 const X = 0x40000000;
 
-/** At k: x^(2^k). The sequence repeats after 32 squarings. */
+/** Element k is x^(2^k). The sequence repeats after 32 squarings. */
 const POWERS: Uint32Array = buildPowers();
 
 function buildPowers(): Uint32Array {
@@ -61,7 +61,7 @@ function buildPowers(): Uint32Array {
   return powers;
 }
 
-/** The product of two polynomials, modulo that of the checksum. */
+/** Multiplies two polynomials, modulo the CRC-32 polynomial. */
 function multiply(a: number, b: number): number {
   let product = 0;
   for (let bit = 31; bit >= 0; bit--) {
@@ -90,7 +90,7 @@ type Tables = readonly [
   Uint32Array,
 ];
 
-/** The effect of each byte on a checksum, at each of eight positions. */
+/** Builds the tables that give the effect of each byte on the checksum, at each of eight positions. */
 function buildTables(polynomial: number): Tables {
   const next = (crc: number): number => (crc & 1 ? (crc >>> 1) ^ polynomial : crc >>> 1);
   const first = Uint32Array.from({ length: 256 }, (_, value) => {

@@ -1,4 +1,4 @@
-/** A bounded first-in first-out queue, on a ring that grows up to the limit. */
+/** A bounded FIFO queue, backed by a ring buffer that grows up to the limit. */
 import { assert } from './assert.ts';
 
 export class Deque<T> {
@@ -16,7 +16,7 @@ export class Deque<T> {
     return this.#length;
   }
 
-  /** Adds at the back. @returns false when the queue is full, and nothing was added */
+  /** Appends a value. Returns false, and adds nothing, if the queue is full. */
   push(value: T): boolean {
     if (this.#length >= this.limit) return false;
     if (this.#length === this.#ring.length) this.#grow();
@@ -25,7 +25,6 @@ export class Deque<T> {
     return true;
   }
 
-  /** Removes from the front; undefined when empty. */
   shift(): T | undefined {
     if (this.#length === 0) return undefined;
     const value = this.#ring[this.#head];

@@ -10,7 +10,10 @@ const UNITS_MS: ReadonlyMap<string, number> = new Map([
 ]);
 const PART = /([0-9]{1,9}(?:\.[0-9]{1,9})?)(ms|[smhdw])/g;
 
-/** Parses `300ms`, `7d`, and `1h30m` or `1.5s` as programs in Go print them. @returns whole milliseconds; undefined for anything else */
+/**
+ * Parses a duration such as `300ms`, `7d`, or Go's `1h30m` and `1.5s`. Returns whole milliseconds, or undefined if the text is
+ * invalid.
+ */
 export function durationOf(text: string): number | undefined {
   const parts = [...text.matchAll(PART)];
   if (parts.length === 0 || parts.map(([part]) => part).join('') !== text) return undefined;

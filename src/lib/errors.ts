@@ -1,39 +1,40 @@
-/** The kinds of errors. A bug is an assertion (assert.ts), an expected failure has a code, and all others stop the node. */
+/**
+ * The error classes. A bug fails an assertion (assert.ts), an expected failure has a code, and any other error stops the node.
+ */
 
 /**
- * The codes of failed requests. Every code but `unknown` means that the request certainly had no effect. Nodes send a code as its
- * position in this list: new ones come last.
+ * The error codes of failed requests. Every code except `unknown` means that the request certainly had no effect. Nodes send a
+ * code as its position in this list, so new codes must be appended.
  */
 export const ERROR_CODES = [
-  'bad_request', // malformed, wrong type, ill-formed UTF-8
-  'too_large', // over a named limit
-  'not_leader', // sent to a follower that does not forward
-  'unavailable', // no leader, never proposed
-  'overloaded', // a bounded queue is full; retry later
-  'compare_failed', // compare-and-set saw another value, or a lock is lost
-  'session_expired', // the session is not in the table any more
-  'storage_failed', // the node's disk failed; it serves nothing
-  'closed', // the client or the cluster was closed
-  'unknown', // the write may or may not have happened
-  'already_member', // the node to add is a member already
-  'not_member', // the node to change or remove is no member
-  'cannot_remove_last_server', // a cluster needs a voter
-  'too_many_members', // the cluster has its maximum of members
-  'change_pending', // another membership change is in progress; retry later
-  'storage_full', // no majority can write: disks are full, or directories were deleted; reads still work
-  'paused', // the cluster's virtual time is stopped until its user resumes it
-  'other_cluster', // the node belongs to another cluster than the client
-  'simulation_incomplete', // a simulation ran out of time before it had tried everything
+  'bad_request', // The request is malformed, has a wrong type, or contains invalid UTF-8.
+  'too_large', // The request exceeds a limit, which the message names.
+  'not_leader', // The request reached a follower that does not forward it.
+  'unavailable', // There is no leader, and the request was never proposed.
+  'overloaded', // A bounded queue is full. Retry later.
+  'compare_failed', // A compare-and-set found another value, or a lock was lost.
+  'session_expired', // The store no longer knows the session.
+  'storage_failed', // The node's disk has failed, and it serves no requests.
+  'closed', // The client or the cluster was closed.
+  'unknown', // The write may or may not have happened.
+  'already_member', // The node to add is already a member.
+  'not_member', // The node to change or remove is not a member.
+  'cannot_remove_last_server', // A cluster needs at least one voter.
+  'too_many_members', // The cluster already has the maximum number of members.
+  'change_pending', // Another membership change is in progress. Retry later.
+  'storage_full', // No majority can write, because disks are full or directories were deleted. Reads still work.
+  'paused', // The cluster's virtual time is stopped until the user resumes it.
+  'other_cluster', // The node belongs to a different cluster than the client.
+  'simulation_incomplete', // A simulation ran out of time before it had tried everything.
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];
 
-/** Whether a value is one of {@link ERROR_CODES}. */
 export function isErrorCode(value: unknown): value is ErrorCode {
   return ERROR_CODES.some((code) => code === value);
 }
 
-/** An expected failure. Text may change; `code` is the API. */
+/** An expected failure. Programs should check `code`, which is stable, and not the message, which may change. */
 export class OxideError extends Error {
   override readonly name = 'OxideError';
   readonly code: ErrorCode;
@@ -44,22 +45,22 @@ export class OxideError extends Error {
   }
 }
 
-/** Whether a request that failed like this certainly had no effect. */
+/** Returns whether a request that failed with this error certainly had no effect. */
 export function hadNoEffect(error: unknown): boolean {
   return error instanceof OxideError && error.code !== 'unknown';
 }
 
-/** Refuses a call. @throws OxideError `bad_request` */
+/** @throws OxideError `bad_request` */
 export function refuse(why: string): never {
   throw new OxideError('bad_request', why);
 }
 
-/** Ignores an expected failure. @throws any other error: it is a bug */
+/** Ignores an expected failure, and rethrows any other error, which indicates a bug. */
 export function unlessExpected(error: unknown): void {
   if (!(error instanceof OxideError)) throw error;
 }
 
-/** Data that are invalid or contradict each other. The node stops, names file and offset, and leaves its files alone. */
+/** Stored data are invalid or inconsistent. The node stops, reports the file and offset, and leaves its files unchanged. */
 export class CorruptionError extends Error {
   override readonly name = 'CorruptionError';
 }
@@ -82,41 +83,42 @@ const SHORTAGES: ReadonlyMap<unknown, Shortage> = new Map([
   ['ENOMEM', 'memory'],
   ['EAGAIN', 'memory'],
   ['EINTR', 'memory'],
-  // A thread could not be started.
+  // A worker thread could not be started.
   ['ERR_WORKER_INIT_FAILED', 'descriptors'],
   ['ERR_WORKER_OUT_OF_MEMORY', 'memory'],
 ]);
 
-/** The shortage that caused an error; undefined for any other failure. */
+/** Returns the exhausted resource that caused an error, or undefined for any other failure. */
 export function shortageOf(error: unknown): Shortage | undefined {
   return error instanceof StorageError ? shortageOf(error.cause) : SHORTAGES.get(codeOf(error));
 }
 
-/** The errors of file systems that cannot sync a directory. With any other error the sync has failed. */
+/** The error codes of file systems that do not support syncing a directory. Any other code means that the sync has failed. */
 export const CANNOT_SYNC: ReadonlySet<unknown> = new Set(['EINVAL', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS']);
 
-/** The file system refused an operation. After a shortage it may work later; any other failure is final. */
+/** A file system operation failed. If a resource was exhausted, a retry may succeed. Any other failure is final. */
 export class StorageError extends Error {
   override readonly name = 'StorageError';
 
-  /** Whether a {@link Shortage} was the cause. */
   get isShortage(): boolean {
     return shortageOf(this) !== undefined;
   }
 }
 
 /**
- * A failure in the middle of a change that can be neither undone nor repeated. The data on disk are intact: if a {@link Shortage}
- * was the cause, the node continues after a restart.
+ * A change failed midway, and can be neither undone nor repeated. The data on disk are intact, so if an exhausted resource was
+ * the cause, the node continues after a restart.
  */
 export class InterruptedError extends StorageError {}
 
-/** Another replica has committed other entries: acknowledged writes are lost. This one stops, and keeps its data. */
+/** Another replica has committed different entries, so acknowledged writes are lost. This replica stops, and keeps its data. */
 export class ContradictionError extends Error {
   override readonly name = 'ContradictionError';
 }
 
-/** Runs an operation that must not be retried: any {@link StorageError} becomes final, even after a shortage. */
+/**
+ * Runs an operation that must not be retried. Any {@link StorageError} becomes final, even one caused by an exhausted resource.
+ */
 export function onlyOnce<T>(run: () => T): T {
   try {
     return run();
@@ -125,14 +127,15 @@ export function onlyOnce<T>(run: () => T): T {
   }
 }
 
-/* System errors are recognized by their fields: a test runner may create them with another class `Error` than the global one. */
+/*
+ * System errors are recognized by their fields, because a test runner may create them with an `Error` class from another realm.
+ */
 
-/** The `code` of anything thrown: `ENOENT`, for one. */
+/** Returns the `code` of any thrown value, such as `ENOENT`. */
 export function codeOf(error: unknown): unknown {
   return typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined;
 }
 
-/** The `message` of anything thrown. */
 export function messageOf(error: unknown): string {
   const hasMessage = typeof error === 'object' && error !== null && 'message' in error;
   return hasMessage ? String(error.message) : String(error);

@@ -1,15 +1,14 @@
-/** A latency histogram: a fixed array of numbers, so that counting is cheap and needs no more memory over time. */
+/** A latency histogram. Its buckets are a fixed array, so recording is cheap and its memory does not grow. */
 
 /** The upper limits of the buckets in seconds: 0.1 ms, doubled up to 13 s. */
 export const BUCKET_SECONDS: readonly number[] = Array.from({ length: 18 }, (_, i) => 0.0001 * 2 ** i);
 
 export class Histogram {
-  /** Counts by bucket, not cumulative. The last bucket has no upper limit. */
+  /** The count of each bucket, which is not cumulative. The last bucket has no upper limit. */
   readonly counts: Float64Array = new Float64Array(BUCKET_SECONDS.length + 1);
-  /** Sum of all durations. */
+  /** The sum of all recorded durations. */
   seconds = 0;
 
-  /** Counts a duration. */
   add(ms: number): void {
     const seconds = ms / 1000;
     let bucket = 0;

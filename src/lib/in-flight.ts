@@ -1,15 +1,15 @@
 /**
- * A Map from numbers for many short-lived items, such as requests in flight. It saves work of the garbage collector: V8 links
- * each table that a Map has outgrown to the next one, so items that pass through an old Map are kept, and copied twice, until
- * the next full collection. Here each number has a slot in a ring, and a deleted item is free at once.
+ * A map from numbers to short-lived items, such as requests in flight, that is cheaper for the garbage collector than a Map. V8
+ * links each table that a Map has outgrown to the next one, so items that pass through an old Map are kept, and copied twice,
+ * until the next full collection. Here each number has a slot in a ring, and a deleted item can be collected at once.
  */
 
 const SLOTS_MIN = 16;
 const FREE = -1;
 
-/** The numbers are safe integers from 0 on. Consecutive ones are fastest. */
+/** The keys must be non-negative safe integers. Consecutive keys are fastest. */
 export class InFlight<T> {
-  /** Number and item in the slot `number % length`. */
+  /** A number and its item are stored in the slot `number % length` of these two arrays. */
   #numbers: number[] = Array.from({ length: SLOTS_MIN }, () => FREE);
   #items: (T | undefined)[] = Array.from({ length: SLOTS_MIN });
   #used = 0;
@@ -29,7 +29,6 @@ export class InFlight<T> {
     return this.#numbers[number & (this.#numbers.length - 1)] === number || this.#longLived.has(number);
   }
 
-  /** Adds or replaces an item. */
   set(number: number, item: T): void {
     if (this.#longLived.has(number)) return void this.#longLived.set(number, item);
     const slot = number & (this.#numbers.length - 1);
@@ -46,7 +45,7 @@ export class InFlight<T> {
     this.#items[slot] = item;
   }
 
-  /** @returns whether it was there */
+  /** @returns whether the item existed */
   delete(number: number): boolean {
     const slot = number & (this.#numbers.length - 1);
     if (this.#numbers[slot] !== number) return this.#longLived.delete(number);
@@ -56,7 +55,7 @@ export class InFlight<T> {
     return true;
   }
 
-  /** The present items, lowest number first, without those deleted during the iteration. */
+  /** Iterates over the items in ascending order of their numbers, skipping those that are deleted during the iteration. */
   *[Symbol.iterator](): IterableIterator<[number, T]> {
     const numbers = [...this.#longLived.keys(), ...this.#numbers.filter((number) => number !== FREE)];
     for (const number of numbers.toSorted((a, b) => a - b)) {

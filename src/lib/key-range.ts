@@ -1,21 +1,19 @@
-/** Ranges of keys. Keys are strings of one character a byte (bytes.ts), which order as bytes do. */
+/** Ranges of keys. Keys are latin-1 strings (see bytes.ts), which sort in the same order as their bytes. */
 import { prefixEnd } from './bytes.ts';
 
-/** Keys with `start <= key < end`; `end` undefined: to the last key. */
+/** The keys with `start <= key < end`. If `end` is undefined, the range has no upper bound. */
 export interface KeyRange {
   readonly start: string;
   readonly end: string | undefined;
 }
 
-/** All keys. */
 export const EVERYTHING: KeyRange = { start: '', end: undefined };
 
-/** The range of one key. */
 export function keyOnly(key: string): KeyRange {
   return { start: key, end: `${key}\0` };
 }
 
-/** The range of all keys with a prefix, or of those that come after the key `after`. */
+/** Returns the range of the keys with a prefix. If `after` is given, the range starts after that key. */
 export function keysWith(prefix: string, after?: string): KeyRange {
   const end = prefixEnd(prefix);
   if (after === undefined || after < prefix) return { start: prefix, end };
@@ -23,19 +21,17 @@ export function keysWith(prefix: string, after?: string): KeyRange {
   return { start: end !== undefined && start > end ? end : start, end };
 }
 
-/** The key of a range of one key; undefined for any other range. */
+/** Returns the key of a single-key range, or undefined for any other range. */
 export function singleKeyOf(range: KeyRange): string | undefined {
   const { start, end } = range;
   if (end === undefined || end.length !== start.length + 1) return undefined;
   return end.endsWith('\0') && end.startsWith(start) ? start : undefined;
 }
 
-/** Whether each range begins before the other ends. */
 export function overlaps(a: KeyRange, b: KeyRange): boolean {
   return (b.end === undefined || a.start < b.end) && (a.end === undefined || b.start < a.end);
 }
 
-/** Whether `key` is in the range. */
 export function contains(range: KeyRange, key: string): boolean {
   return key >= range.start && (range.end === undefined || key < range.end);
 }

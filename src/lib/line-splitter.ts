@@ -1,34 +1,34 @@
-/** Splits a stream of bytes into lines, in linear time for pieces of any size, and with memory for one line at most. */
+/** Splits a byte stream into lines. It takes linear time for chunks of any size, and buffers at most one line. */
 import { assert } from './assert.ts';
 
 const LF = 0x0a;
 const CR = 0x0d;
 const EMPTY = new Uint8Array(0);
-/** A larger buffer is released after its line. */
+/** A buffer larger than this is released when its line is complete. */
 const KEEP_BYTES_MAX = 65_536;
 
-/** Call {@link push} with each piece, then {@link next} until it returns undefined. */
+/** Call {@link push} with each chunk, then {@link next} until it returns undefined. */
 export class LineSplitter {
   readonly #lineBytesMax: number;
   #chunk: Uint8Array = EMPTY;
   #offset = 0;
-  /** The beginning of an unfinished line: the first `#partialBytes` bytes. */
+  /** The first `#partialBytes` bytes of this buffer hold the unfinished line. */
   #partial: Uint8Array = EMPTY;
   #partialBytes = 0;
   #overflowed = false;
 
-  /** @param lineBytesMax the longest line, without its end */
+  /** @param lineBytesMax the maximum length of a line, excluding its terminator */
   constructor(lineBytesMax: number) {
     assert(lineBytesMax > 0, 'A line needs room');
     this.#lineBytesMax = lineBytesMax;
   }
 
-  /** Whether a line has exceeded the limit. Then no more lines are returned. */
+  /** Whether a line has exceeded the limit. After that, no more lines are returned. */
   get overflowed(): boolean {
     return this.#overflowed;
   }
 
-  /** The beginning of an unfinished line, once {@link next} has returned undefined. Valid until the next call. */
+  /** The unfinished line, once {@link next} has returned undefined. The view is valid until the next call. */
   get unfinished(): Uint8Array {
     return this.#partial.subarray(0, this.#partialBytes);
   }
@@ -47,7 +47,9 @@ export class LineSplitter {
     this.#offset = 0;
   }
 
-  /** The next line without its end (LF, or CR LF); undefined when none is complete. Valid until the next call. */
+  /**
+   * Returns the next line without its LF or CR LF, or undefined if no line is complete. The view is valid until the next call.
+   */
   next(): Uint8Array | undefined {
     const end = this.#chunk.indexOf(LF, this.#offset);
     if (end >= 0 && this.#partialBytes === 0 && end - this.#offset <= this.#lineBytesMax) {

@@ -1,7 +1,10 @@
-/** Finds the word that was probably meant, for "did you mean". */
+/** Finds the word that the user probably meant, for "did you mean" hints. */
 import { at } from './assert.ts';
 
-/** The only known word with this prefix, or the nearest one within a third of its letters; undefined if there is none. */
+/**
+ * Returns the only known word that starts with `typed`. Otherwise returns the nearest word whose edit distance is at most a third
+ * of its length, or undefined if there is none.
+ */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const completions = known.filter((word) => typed.length > 0 && word.startsWith(typed));
   if (completions.length === 1) return completions[0];
@@ -19,7 +22,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
   return best;
 }
 
-/** Edits between two words; swapping two neighbours is one edit (optimal string alignment). */
+/** Counts the edits between two words. Swapping two adjacent letters is one edit (optimal string alignment). */
 export function editDistance(a: string, b: string): number {
   let beforePrevious: number[] = [];
   let previous = Array.from({ length: b.length + 1 }, (_, j) => j);

@@ -1,7 +1,6 @@
-/** The clock of a node, whose rate may differ from that of true time. */
+/** The monotonic clock of a node, which may run faster or slower than true time. */
 import { assert } from './assert.ts';
 
-/** A monotonic clock that drifts. */
 export class NodeClock {
   #rate = 1;
   #trueMs = 0;
@@ -22,17 +21,17 @@ export class NodeClock {
     this.#rate = rate;
   }
 
-  /** Relative to true time. */
+  /** The speed of the clock, relative to true time. */
   get rate(): number {
     return this.#rate;
   }
 
-  /** The clock's time at a true time, which must not be before the last change of the rate. */
+  /** Returns what the clock shows at `trueMs`, which must not be before the last change of the rate. */
   read(trueMs: number): number {
     return this.#ownMs + (trueMs - this.#trueMs) * this.#rate;
   }
 
-  /** The true time at which the clock shows `ownMs`, up to rounding; Infinity for Infinity. */
+  /** Returns the true time at which the clock shows `ownMs`, up to rounding. Infinity maps to Infinity. */
   whenItShows(ownMs: number): number {
     return this.#trueMs + (ownMs - this.#ownMs) / this.#rate;
   }

@@ -3,10 +3,10 @@ import { OxideError, messageOf } from './errors.ts';
 import { nearest } from './nearest.ts';
 import { type Shape, shown } from './validate.ts';
 
-/** The shape of each option of `T`. The compiler requires all of them. */
+/** A validator for each option of `T`. The compiler requires all of them. */
 export type OptionShapes<T> = { readonly [Name in keyof T]-?: Shape<Exclude<T[Name], undefined>> };
 
-/** The options that are not undefined. */
+/** Returns a copy of the options without those that are undefined. */
 export function given<T extends object>(
   options: T,
 ): { readonly [Name in keyof T]?: Exclude<T[Name], undefined> };
@@ -23,15 +23,18 @@ export function checkArgument<T>(call: string, name: string, value: unknown, sha
   }
 }
 
-/** The options of a method that takes none. JavaScript would silently ignore what is passed. */
+/** The options type of a method that takes no options. Without a check, JavaScript would silently ignore any that are passed. */
 export type NoOptions = Readonly<Record<string, never>>;
 
-/** Refuses options for a method that takes none. @throws OxideError `bad_request` */
+/** @throws OxideError `bad_request` if any option is passed */
 export function checkNoOptions(call: string, options: NoOptions | undefined): void {
   if (options !== undefined) checkOptions(call, options, {});
 }
 
-/** Checks the arguments of a call. Errors get a stack that begins at the caller: V8 keeps ten frames, which the checks could fill. */
+/**
+ * Runs the argument checks of a call, and makes the stack of an error begin at the caller. V8 keeps only ten frames, which the
+ * checks themselves could fill.
+ */
 export function checked<T>(check: () => T): T {
   try {
     return check();
@@ -41,7 +44,7 @@ export function checked<T>(check: () => T): T {
   }
 }
 
-/** Checks a callback. @throws OxideError `bad_request` for anything but a function */
+/** @throws OxideError `bad_request` if `run` is not a function */
 export function checkFunction(call: string, run: unknown): void {
   if (typeof run !== 'function')
     throw new OxideError('bad_request', `${call} takes a function, and got ${shown(run)}`);
@@ -50,7 +53,7 @@ export function checkFunction(call: string, run: unknown): void {
 /**
  * Checks the options of a call such as `Cluster.start()`, since JavaScript can pass anything, and returns a copy of them.
  *
- * @throws OxideError `bad_request` for the first that is wrong or unknown
+ * @throws OxideError `bad_request` for the first option that is invalid or unknown
  */
 export function checkOptions<T extends object>(call: string, options: T, shapes: OptionShapes<T>): T;
 export function checkOptions(
@@ -62,7 +65,7 @@ export function checkOptions(
     throw new OxideError('bad_request', `${call} takes its options as an object, and got ${shown(options)}`);
   const known = Object.keys(shapes);
   const found: Record<string, unknown> = {};
-  // Inherited ones too: options may be an instance of a class.
+  // Inherited properties are checked too, because the options may be an instance of a class.
   for (const name of new Set([...Object.keys(options), ...known])) {
     const value: unknown = Reflect.get(options, name);
     if (value === undefined) continue;

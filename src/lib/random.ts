@@ -1,19 +1,22 @@
 /**
  * Seeded pseudo-random numbers: xoshiro128** 1.1 (Blackman and Vigna, public domain), seeded by splitmix32.
- * The only randomness of the pure folders, so that a seed repeats a run.
+ * The deterministic parts of the code have no other source of randomness, so a seed reproduces a run.
  */
 import { at } from './assert.ts';
 
-/** Randomness for delays and timeouts. Users can choose its seed, and runs can repeat it, so no ids are drawn from it. */
+/**
+ * Randomness for delays and timeouts. Users can choose the seed and repeat it across runs, so it must not be used to generate
+ * ids.
+ */
 export type Delays = Pick<Random, 'ratio'>;
 
 /**
- * Randomness for ids, which must never repeat: of a node's runs and of requests. It does not depend on a user's
- * seed, except in virtual time: there it depends on the seed of the simulation and on how often the node has started.
+ * Randomness for boot ids and request ids, which must never repeat. It does not depend on a user's seed, except in virtual time,
+ * where it is derived from the seed of the simulation and the number of times that the node has started.
  */
 export type Ids = Pick<Random, 'uint32' | 'next32'>;
 
-/** A stream of pseudo-random numbers. Not for secrets. */
+/** A stream of pseudo-random numbers. It is not cryptographically secure. */
 export class Random {
   #a: number;
   #b: number;
@@ -33,7 +36,7 @@ export class Random {
     this.#a = next();
     this.#b = next();
     this.#c = next();
-    this.#d = next() | 1; // the all-zero state is a fixed point
+    this.#d = next() | 1; // The state must not be all zeros, which is a fixed point.
   }
 
   /** The next result of {@link uint32}, without advancing the stream. */
@@ -53,12 +56,12 @@ export class Random {
     return result;
   }
 
-  /** A number in [0, 1). */
+  /** Returns a number in [0, 1). */
   ratio(): number {
     return this.uint32() / 0x1_0000_0000;
   }
 
-  /** An integer in [min, max], both included. */
+  /** Returns an integer between `min` and `max`, inclusive. */
   int(min: number, max: number): number {
     return min + Math.floor(this.ratio() * (max - min + 1));
   }
@@ -67,7 +70,7 @@ export class Random {
     return this.ratio() < p;
   }
 
-  /** One of the list, which is not empty. */
+  /** Returns a random element of a non-empty list. */
   pick<T>(list: readonly T[]): T {
     return at(list, this.int(0, list.length - 1));
   }
@@ -83,7 +86,7 @@ export class Random {
     return result;
   }
 
-  /** A new, independent stream, so that draws in one place do not change those in another. */
+  /** Creates an independent stream, so that consuming numbers in one place does not change the numbers in another. */
   fork(label: string): Random {
     return new Random(`${this.uint32()}/${label}`);
   }
@@ -93,7 +96,7 @@ function rotate(x: number, by: number): number {
   return (x << by) | (x >>> (32 - by));
 }
 
-/** FNV-1a over UTF-16 code units; good enough to spread seeds. */
+/** Computes FNV-1a over UTF-16 code units, which is good enough to spread seeds. */
 function hash(text: string): number {
   let h = 0x811c9dc5;
   for (let i = 0; i < text.length; i++) h = Math.imul(h ^ text.charCodeAt(i), 0x01000193);

@@ -1,6 +1,6 @@
 /** Formats amounts and tables. */
 
-/** `512 B`, `1.5 KiB`, `12.0 MiB`, `1.2 GiB`. */
+/** Formats a size, such as `512 B`, `1.5 KiB`, `12.0 MiB` or `1.2 GiB`. */
 export function bytesText(bytes: number): string {
   if (bytes < 1024) return `${bytes} B`;
   if (bytes < 1_048_576) return `${(bytes / 1024).toFixed(1)} KiB`;
@@ -8,7 +8,7 @@ export function bytesText(bytes: number): string {
   return `${(bytes / 1_073_741_824).toFixed(1)} GiB`;
 }
 
-/** `1 row`, `1,200 rows`. */
+/** Formats a count with its noun, such as `1 row` or `1,200 rows`. */
 export function counted(count: number, noun: string, plural = `${noun}s`): string {
   return `${count.toLocaleString('en')} ${count === 1 ? noun : plural}`;
 }

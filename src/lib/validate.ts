@@ -1,11 +1,14 @@
 /**
- * Declares the types of untrusted values. A shape checks a result of `JSON.parse` or an argument: it returns the value with its
- * type, or throws an error that says what is wrong. lib/codec/schema.ts does the same for bytes.
+ * Validators for untrusted values, such as arguments and results of `JSON.parse`. A validator returns the value with its type, or
+ * throws an error that says what is wrong. lib/codec/schema.ts does the same for bytes.
  */
 import { CorruptionError } from './errors.ts';
 import { sanitize } from './text.ts';
 
-/** Checks a value. @param name of the value, for the error @throws CorruptionError if it has another shape */
+/**
+ * @param name names the value in the error message
+ * @throws CorruptionError if the value is invalid
+ */
 export type Shape<T> = (value: unknown, name: string) => T;
 
 interface Optional<T> {
@@ -18,19 +21,18 @@ type RecordOf<F extends Fields> = {
   readonly [K in Exclude<keyof F, OptionalName<F>>]: F[K] extends Shape<infer T> ? T : never;
 } & { readonly [K in OptionalName<F>]?: F[K] extends Optional<infer T> ? T : never };
 
-/** Whether a value is a safe integer from 0 on. */
+/** Returns whether a value is a non-negative safe integer. */
 export function isNatural(value: unknown): value is number {
   return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 }
 
-/** A whole number from `min` to `max`. */
+/** Accepts a whole number between `min` and `max`, inclusive. */
 export function natural(min = 0, max: number = Number.MAX_SAFE_INTEGER): Shape<number> {
   const limits = max === Number.MAX_SAFE_INTEGER ? `, ${min} or more` : ` from ${min} to ${max}`;
   return (value, name) =>
     isNatural(value) && value >= min && value <= max ? value : misfit(value, name, `a whole number${limits}`);
 }
 
-/** Any number from `min` to `max`. */
 export function number(min: number, max: number): Shape<number> {
   return (value, name) =>
     typeof value === 'number' && value >= min && value <= max
@@ -38,33 +40,28 @@ export function number(min: number, max: number): Shape<number> {
       : misfit(value, name, `a number from ${min} to ${max}`);
 }
 
-/** A string that matches a pattern. */
 export function text(pattern: RegExp = /(?:)/): Shape<string> {
   return (value, name) =>
     typeof value === 'string' && pattern.test(value) ? value : misfit(value, name, 'text');
 }
 
-/** True or false. */
 export const flag: Shape<boolean> = (value, name) =>
   typeof value === 'boolean' ? value : misfit(value, name, 'true or false');
 
-/** Whether a value is an `AbortSignal`, also one of another realm: jsdom has its own class of that name. */
+/** Returns whether a value is an `AbortSignal`, even from another realm. For example, jsdom has its own class of that name. */
 export function isAbortSignal(value: unknown): value is AbortSignal {
   return Object.prototype.toString.call(value) === '[object AbortSignal]';
 }
 
-/** A signal to cancel a call. */
 export const abortSignal: Shape<AbortSignal> = (value, name) =>
   isAbortSignal(value) ? value : misfit(value, name, 'an AbortSignal');
 
-/** One of some names. */
 export function oneOf<const T extends string>(...names: readonly T[]): Shape<T> {
   const list = names.map((each) => `"${each}"`).join(', ');
   const expected = list.replace(/, ("[^"]*")$/, ' or $1');
   return (value, name) => names.find((each) => each === value) ?? misfit(value, name, expected);
 }
 
-/** A list of at most `max` items. */
 export function listOf<T>(item: Shape<T>, max: number = Number.MAX_SAFE_INTEGER): Shape<readonly T[]> {
   return (value, name) => {
     if (!Array.isArray(value) || value.length > max)
@@ -73,7 +70,6 @@ export function listOf<T>(item: Shape<T>, max: number = Number.MAX_SAFE_INTEGER)
   };
 }
 
-/** A list of two. */
 export function pairOf<A, B>(first: Shape<A>, second: Shape<B>): Shape<readonly [A, B]> {
   return (value, name) => {
     const [a, b, ...others] = listOf((each) => each)(value, name);
@@ -83,26 +79,25 @@ export function pairOf<A, B>(first: Shape<A>, second: Shape<B>): Shape<readonly 
   };
 }
 
-/** A property that may be left out. */
+/** Marks a property of {@link objectOf} as optional. */
 export function optional<T>(shape: Shape<T>): Optional<T> {
   return { optional: shape };
 }
 
-/** Any object but a list. */
+/** Accepts any object except an array. */
 export const object: Shape<Readonly<Record<string, unknown>>> = (value, name) =>
   isObject(value) ? value : misfit(value, name, 'an object');
 
-/** Whether a value is an object, but no list. */
 export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** The value at a path of property names; undefined when there is none. */
+/** Returns the value at a path of property names, or undefined if there is none. */
 export function valueAt(value: unknown, ...path: readonly string[]): unknown {
   return path.reduce((of: unknown, name) => (isObject(of) ? of[name] : undefined), value);
 }
 
-/** An object with these properties and no others. */
+/** Accepts an object with these properties and no others. */
 export function objectOf<F extends Fields>(fields: F): Shape<RecordOf<F>>;
 export function objectOf(fields: Fields): Shape<object> {
   const shapes = Object.entries(fields).map(([name, field]) => {
@@ -127,12 +122,12 @@ export function objectOf(fields: Fields): Shape<object> {
   };
 }
 
-/** Converts a value after checking it. @param back returns undefined for an invalid one */
+/** Converts a value after validating it. `back` returns undefined to reject the value. */
 export function via<T, U>(shape: Shape<U>, back: (form: U) => T | undefined): Shape<T> {
   return (value, name) => back(shape(value, name)) ?? misfit(value, name, 'a valid value');
 }
 
-/** The value of a JSON text; undefined for invalid JSON. */
+/** Returns undefined if the text is not valid JSON. */
 export function parseJson(json: string | undefined): unknown {
   try {
     return json === undefined ? undefined : JSON.parse(json);
@@ -141,7 +136,7 @@ export function parseJson(json: string | undefined): unknown {
   }
 }
 
-/** The value if it is of this shape, else undefined. */
+/** Returns the validated value, or undefined if it is invalid. */
 export function ifValid<T>(shape: Shape<T>, value: unknown): T | undefined {
   try {
     return shape(value, 'it');
@@ -153,14 +148,13 @@ export function ifValid<T>(shape: Shape<T>, value: unknown): T | undefined {
 
 const SHOWN_CHARS_MAX = 40;
 
-/** Throws the error for a value of another shape. */
 export function misfit(value: unknown, name: string, expected: string): never {
   throw new CorruptionError(
     `${name} is ${value === undefined ? 'missing' : shown(value)}, expected ${expected}`,
   );
 }
 
-/** A short text of any value, for messages. */
+/** Describes any value briefly, for use in error messages. */
 export function shown(value: unknown): string {
   if (typeof value === 'string')
     return JSON.stringify(

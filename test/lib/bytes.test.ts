@@ -1,4 +1,4 @@
-/** Bytes, their text, their order and their integers. */
+/** Tests the conversions between bytes, text and integers, and the order of keys. */
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import {
@@ -16,16 +16,19 @@ import {
 import { Random } from '../../src/lib/random.ts';
 
 function randomBytes(random: Random): Uint8Array {
-  // Few values, so that equal bytes and prefixes are common.
+  // Using few distinct values makes equal bytes and common prefixes likely.
   const values = [0, 1, 0x7f, 0x80, 0xfe, 0xff];
   return Uint8Array.from({ length: random.int(0, 6) }, () => values[random.int(0, 5)] ?? 0);
 }
 
 describe('text', () => {
-  test.each(['', 'plain', 'é', '𝄞', '\u0000', '\ufeffmark', '\ufffd'])('%j survives as UTF-8', (text) => {
-    expect(textOf(utf8(text))).toBe(text);
-    expect(displayText(utf8(text))).toBe(text);
-  });
+  test.each(['', 'plain', 'é', '𝄞', '\u0000', '\ufeffmark', '\ufffd'])(
+    '%j survives a round trip through UTF-8',
+    (text) => {
+      expect(textOf(utf8(text))).toBe(text);
+      expect(displayText(utf8(text))).toBe(text);
+    },
+  );
 
   test.each([
     [0xff],
@@ -43,13 +46,13 @@ describe('text', () => {
 });
 
 describe('latin1', () => {
-  test('holds every byte as one character, and gives it back', () => {
+  test('stores every byte as one character, and restores it', () => {
     const bytes = Uint8Array.from({ length: 256 }, (_, i) => i);
     const text = latin1(bytes);
     expect(text).toHaveLength(256);
     for (let i = 0; i < 256; i++) expect(text.charCodeAt(i)).toBe(i);
     expect(fromLatin1(text)).toEqual(bytes);
-    // A view that does not begin where its memory does.
+    // This view has a non-zero offset into its buffer.
     expect(latin1(bytes.subarray(65, 68))).toBe('ABC');
   });
 
@@ -80,7 +83,7 @@ describe('prefixEnd', () => {
     expect(prefixEnd(prefix)).toBe(end);
   });
 
-  test('divides keys with a prefix from all others', () => {
+  test('separates the keys that have the prefix from all other keys', () => {
     const random = new Random(2);
     for (let i = 0; i < 5000; i++) {
       const prefix = latin1(randomBytes(random));
@@ -93,7 +96,7 @@ describe('prefixEnd', () => {
 });
 
 describe('concatBytes', () => {
-  test('joins into memory of its own', () => {
+  test('copies the parts into a new buffer', () => {
     const part = Uint8Array.of(1, 2);
     const joined = concatBytes([part, new Uint8Array(0), Uint8Array.of(3)]);
     part[0] = 9;
@@ -105,7 +108,7 @@ describe('concatBytes', () => {
 
 describe('uint64', () => {
   test.each([0, 1, 255, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 52 + 3, Number.MAX_SAFE_INTEGER])(
-    '%d survives, as eight bytes little-endian',
+    '%d survives a round trip through eight little-endian bytes',
     (value) => {
       const view = new DataView(new ArrayBuffer(10));
       writeUint64(view, 1, value);
@@ -115,11 +118,11 @@ describe('uint64', () => {
     },
   );
 
-  test.each([-1, 0.5, NaN, Infinity, Number.MAX_SAFE_INTEGER + 1])('%d is refused', (value) => {
+  test.each([-1, 0.5, NaN, Infinity, Number.MAX_SAFE_INTEGER + 1])('%d is rejected', (value) => {
     expect(() => writeUint64(new DataView(new ArrayBuffer(8)), 0, value)).toThrow(AssertionError);
   });
 
-  test('what foreign bytes hold above the safe range is not taken for a safe integer', () => {
+  test('does not read bytes above the safe range as a safe integer', () => {
     const view = new DataView(new ArrayBuffer(8));
     view.setBigUint64(0, 2n ** 53n, true);
     expect(Number.isSafeInteger(readUint64(view, 0))).toBe(false);

@@ -1,11 +1,11 @@
-/** CRC-32 as everybody computes it. */
+/** Checks CRC-32 against known values and a reference implementation. */
 import { describe, expect, test } from 'vitest';
 import { crc32, crc32Combine } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
 
 const text = (value: string): Uint8Array => Uint8Array.from(value, (c) => c.charCodeAt(0));
 
-/** Bit by bit, from the polynomial. */
+/** Computes the checksum bit by bit, directly from the polynomial. */
 function slow(bytes: Uint8Array): number {
   let crc = 0xffff_ffff;
   for (const byte of bytes) {
@@ -42,7 +42,7 @@ describe('crc32', () => {
     }
   });
 
-  test('goes on where it stopped, however the bytes are cut', () => {
+  test('continues from a seed, wherever the input is split', () => {
     const random = new Random(2);
     const bytes = randomBytes(random, 70);
     const whole = crc32(bytes);
@@ -50,7 +50,7 @@ describe('crc32', () => {
       expect(crc32(bytes, cut, bytes.length, crc32(bytes, 0, cut))).toBe(whole);
   });
 
-  test('sees every flipped bit', () => {
+  test('detects every flipped bit', () => {
     const bytes = randomBytes(new Random(3), 24);
     const whole = crc32(bytes);
     for (let bit = 0; bit < bytes.length * 8; bit++) {
@@ -62,7 +62,7 @@ describe('crc32', () => {
 });
 
 describe('crc32Combine', () => {
-  test('joins the checksums of two parts, wherever the cut', () => {
+  test('combines the checksums of two parts, wherever the input is split', () => {
     const bytes = randomBytes(new Random(4), 300);
     const whole = crc32(bytes);
     for (let cut = 0; cut <= bytes.length; cut++) {
@@ -71,7 +71,7 @@ describe('crc32Combine', () => {
     }
   });
 
-  test('joins many parts, and more bytes than 32 bits count', () => {
+  test('combines many parts, with a total length that exceeds 32 bits', () => {
     const zeros = new Uint8Array(1 << 16);
     let sum = crc32(text('a'));
     let expected = sum;
@@ -80,7 +80,7 @@ describe('crc32Combine', () => {
       expected = crc32(zeros, 0, zeros.length, expected);
       expect(sum).toBe(expected);
     }
-    // Doubling what is joined 21 times: 2^37 zeros in all, and the same in one go by joining two halves of 2^36.
+    // Doubling the input 21 times gives 2^37 zeros. Combining two halves of 2^36 zeros must give the same checksum.
     let many = crc32(zeros);
     let bytes = zeros.length;
     for (; bytes < 2 ** 36; bytes *= 2) many = crc32Combine(many, many, bytes);

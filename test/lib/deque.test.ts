@@ -1,11 +1,11 @@
-/** A queue is an array that refuses when it is full. */
+/** Checks that a Deque behaves like an array that rejects elements when it is full. */
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import { Deque } from '../../src/lib/deque.ts';
 import { Random } from '../../src/lib/random.ts';
 
 describe('Deque', () => {
-  test('gives back in the order in which it took', () => {
+  test('returns elements in the order in which they were added', () => {
     const deque = new Deque<number>(1000);
     for (let i = 0; i < 100; i++) expect(deque.push(i)).toBe(true);
     expect(deque.length).toBe(100);
@@ -16,7 +16,7 @@ describe('Deque', () => {
     expect([deque.shift(), deque.peek(), deque.length]).toEqual([undefined, undefined, 0]);
   });
 
-  test.each([1, 2, 15, 16, 17, 33])('refuses the element after number %d, its limit', (limit) => {
+  test.each([1, 2, 15, 16, 17, 33])('rejects a further element at its limit of %d', (limit) => {
     const deque = new Deque<number>(limit);
     for (let i = 0; i < limit; i++) expect(deque.push(i)).toBe(true);
     expect(deque.push(-1)).toBe(false);
@@ -29,7 +29,7 @@ describe('Deque', () => {
     );
   });
 
-  test('is an array, for any sequence of calls', () => {
+  test('behaves like an array for any sequence of calls', () => {
     const differences: string[] = [];
     for (let seed = 1; seed <= 50; seed++) {
       const random = new Random(seed);
@@ -54,7 +54,7 @@ describe('Deque', () => {
     expect(differences).toEqual([]);
   });
 
-  test('needs room for one element', () => {
+  test('requires a limit of at least one element', () => {
     expect(() => new Deque(0)).toThrow(AssertionError);
   });
 });

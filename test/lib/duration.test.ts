@@ -6,18 +6,18 @@ test.each([
   ['30s', 30_000],
   ['7d', 604_800_000],
   ['2w', 1_209_600_000],
-  // As Go prints them.
+  // Go prints durations in these forms.
   ['1h30m', 5_400_000],
   ['1h30m0s', 5_400_000],
   ['1.5s', 1500],
   ['2m0.25s', 120_250],
   ['0s', 0],
-])('durationOf() takes %s', (text, ms) => {
+])('durationOf() accepts %s', (text, ms) => {
   expect(durationOf(text)).toBe(ms);
 });
 
 test.each(['', '30', 's', '-1s', '1y', '1h30', '30 s', '1,5s', '1.s', '.5s', '1S', '1s ', '1234567890s'])(
-  'durationOf() refuses "%s"',
+  'durationOf() rejects "%s"',
   (text) => {
     expect(durationOf(text)).toBeUndefined();
   },

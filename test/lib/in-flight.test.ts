@@ -1,4 +1,4 @@
-/** Things by number are a Map, but for what a Map keeps of those that have left. */
+/** Checks that InFlight behaves like a Map, but does not keep deleted items alive. */
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
@@ -6,7 +6,7 @@ import { InFlight } from '../../src/lib/in-flight.ts';
 import { Random } from '../../src/lib/random.ts';
 
 describe('InFlight', () => {
-  test('is a Map in the order of its numbers, for any sequence of calls', () => {
+  test('behaves like a Map sorted by key, for any sequence of calls', () => {
     const differences: string[] = [];
     for (let seed = 1; seed <= 60; seed++) {
       const random = new Random(seed);
@@ -39,7 +39,7 @@ describe('InFlight', () => {
     expect(differences).toEqual([]);
   });
 
-  test('shows what is there when its turn comes, while others leave', () => {
+  test('skips items that are deleted during an iteration', () => {
     const inFlight = new InFlight<string>();
     for (let i = 0; i < 40; i++) inFlight.set(i, `${i}`);
     const seen: number[] = [];
@@ -53,13 +53,13 @@ describe('InFlight', () => {
     expect(inFlight.size).toBe(20);
   });
 
-  test('keeps nothing of what has left, however old it is', () => {
+  test('retains no deleted items, even after it has moved to the old generation', () => {
     setFlagsFromString('--expose-gc');
     const collect: unknown = runInNewContext('gc');
     if (typeof collect !== 'function') throw new Error('There is no collector');
     const inFlight = new InFlight<number[]>();
     inFlight.set(0, []);
-    // From here on a Map, too, would be old, and would keep a large part of what passes through it.
+    // After these collections a Map would be in the old generation, and would retain many of the items that pass through it.
     for (let i = 0; i < 3; i++) collect();
     const before = oldBytes();
     for (let i = 1; i < 300_000; i++) {
@@ -70,7 +70,7 @@ describe('InFlight', () => {
   });
 });
 
-/** Of what has survived young collections. */
+/** Returns the size of the objects that have survived young-generation collections. */
 function oldBytes(): number {
   const old = getHeapSpaceStatistics().find(({ space_name: name }) => name === 'old_space');
   return old?.space_used_size ?? NaN;

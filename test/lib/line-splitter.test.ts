@@ -1,4 +1,4 @@
-/** Lines are the same however the bytes are cut, and one unfinished line is all that is ever held. */
+/** Checks that the lines do not depend on how the stream is chunked, and that at most one unfinished line is buffered. */
 import { describe, expect, test } from 'vitest';
 import { LineSplitter } from '../../src/lib/line-splitter.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -14,7 +14,7 @@ function drain(splitter: LineSplitter): string[] {
 }
 
 describe('LineSplitter', () => {
-  test('takes LF and CR LF, and keeps what has no end', () => {
+  test('splits at LF and CR LF, and keeps an unfinished line', () => {
     const splitter = new LineSplitter(100);
     splitter.push(bytes('a\r\n\nb\r\r\nc\rd'));
     expect(drain(splitter)).toEqual(['a', '', 'b\r']);
@@ -26,7 +26,7 @@ describe('LineSplitter', () => {
     expect(splitter.unfinished.length).toBe(0);
   });
 
-  test('gives the same lines for every way to cut the stream', () => {
+  test('returns the same lines however the stream is chunked', () => {
     for (let seed = 1; seed <= 200; seed++) {
       const random = new Random(seed);
       const lines = Array.from({ length: random.int(0, 12) }, () =>
@@ -39,7 +39,7 @@ describe('LineSplitter', () => {
         const end = at + random.int(1, random.chance(0.5) ? 3 : 900);
         splitter.push(stream.subarray(at, end));
         at = end;
-        // Now and then another push comes before everything was taken.
+        // Sometimes the next chunk is pushed before all lines have been read.
         if (random.chance(0.8)) found.push(...drain(splitter));
         else {
           const line = splitter.next();
@@ -53,7 +53,7 @@ describe('LineSplitter', () => {
   });
 
   test.each([1, 7, 64, 1000])(
-    'cuts a line over the limit in pieces of %d bytes, and says nothing after it',
+    'overflows on a line over the limit in chunks of %d bytes, and returns no lines after it',
     (size) => {
       const splitter = new LineSplitter(100);
       const stream = bytes(`${'a'.repeat(100)}\n${'b'.repeat(101)}\nc\n`);
@@ -68,7 +68,7 @@ describe('LineSplitter', () => {
     },
   );
 
-  test('is linear for an endless line in single bytes', () => {
+  test('takes linear time for an endless line that arrives byte by byte', () => {
     const splitter = new LineSplitter(1_572_864);
     const one = bytes('x');
     const started = performance.now();

@@ -1,8 +1,8 @@
-/** The generator is xoshiro128** as published, so that a seed printed by one build repeats in another. */
+/** Checks that the generator is xoshiro128** as published, so that a seed printed by one build reproduces in another. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 
-/** The authors' C, in BigInt: slow, and plain to compare with https://prng.di.unimi.it/xoshiro128starstar.c */
+/** The authors' C code, ported to BigInt. It is slow, but easy to compare with https://prng.di.unimi.it/xoshiro128starstar.c */
 class Reference {
   readonly s: bigint[];
 
@@ -31,7 +31,7 @@ function rotate(x: bigint, by: bigint): bigint {
   return u32((x << by) | (x >> (32n - by)));
 }
 
-/** The state that a seed stands for: FNV-1a of its text, spread by four steps of splitmix32. */
+/** Derives the initial state from a seed: FNV-1a of its text, spread by four steps of splitmix32. */
 function stateOf(seed: string): readonly bigint[] {
   let h = 0x811c9dc5n;
   for (let i = 0; i < seed.length; i++) h = u32((h ^ BigInt(seed.charCodeAt(i))) * 0x01000193n);
@@ -66,13 +66,13 @@ describe('Random', () => {
     },
   );
 
-  test('a number and its text are the same seed, others are not', () => {
+  test('treats a number and its text as the same seed, and other seeds as different', () => {
     expect(new Random(7).uint32()).toBe(new Random('7').uint32());
     const firsts = new Set(Array.from({ length: 1000 }, (_, seed) => new Random(seed).uint32()));
     expect(firsts.size).toBeGreaterThan(995);
   });
 
-  test('ratio() is in [0, 1) and even', () => {
+  test('ratio() is uniformly distributed in [0, 1)', () => {
     const random = new Random(1);
     const buckets = Array.from({ length: 16 }, () => 0);
     const count = 32_000;
@@ -84,7 +84,7 @@ describe('Random', () => {
     }
     const expected = count / 16;
     const chiSquare = buckets.reduce((sum, n) => sum + (n - expected) ** 2 / expected, 0);
-    expect(chiSquare).toBeLessThan(37.7); // 15 degrees of freedom, one in a thousand
+    expect(chiSquare).toBeLessThan(37.7); // This is p = 0.001 at 15 degrees of freedom.
   });
 
   test('int() includes both ends and nothing beyond them', () => {
@@ -101,12 +101,12 @@ describe('Random', () => {
     expect(new Set(Array.from({ length: 50 }, () => random.pick('abc'.split('')))).size).toBe(3);
   });
 
-  test('chance() is never for 0 and always for 1', () => {
+  test('chance() is never true for 0, and always true for 1', () => {
     const random = new Random(3);
     for (let i = 0; i < 1000; i++) expect([random.chance(0), random.chance(1)]).toEqual([false, true]);
   });
 
-  test('fork() gives a stream of its own, the same for the same place and label', () => {
+  test("fork() returns an independent stream, which is determined by the parent's state and the label", () => {
     expect(fork('a')).toBe(fork('a'));
     expect(fork('a')).not.toBe(fork('b'));
     const parent = new Random(5);

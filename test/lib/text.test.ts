@@ -1,4 +1,4 @@
-/** Nothing that is shown can act on the terminal. */
+/** Checks that sanitized text cannot control the terminal. */
 import { describe, expect, test } from 'vitest';
 import { sanitize } from '../../src/lib/text.ts';
 

@@ -24,8 +24,8 @@ const THING = objectOf({
 });
 const GOOD = { count: 3, ratio: 0.5, pairs: [[0, true]], order: 'up' };
 
-describe('a shape', () => {
-  test('takes what it describes, with and without what may be left out', () => {
+describe('a validator', () => {
+  test('accepts a valid value, with or without its optional fields', () => {
     expect(THING(GOOD, 'it')).toStrictEqual(GOOD);
     expect(THING({ ...GOOD, name: 'a' }, 'it')).toStrictEqual({ ...GOOD, name: 'a' });
   });
@@ -45,19 +45,19 @@ describe('a shape', () => {
     [{ ...GOOD, pairs: [0, 0, 0] }, 'pairs is a list, expected a list of at most 2'],
     [{ ...GOOD, order: 'flat' }, 'order is "flat", expected "up" or "down"'],
     [{ ...GOOD, other: 1 }, 'field other is unknown'],
-  ])('refuses %j', (value, message) => {
+  ])('rejects %j', (value, message) => {
     expect(() => THING(value, 'it')).toThrow(new CorruptionError(message));
     expect(ifValid(THING, value)).toBeUndefined();
   });
 
-  test('can be made of another', () => {
+  test('can be derived from another validator', () => {
     const even = via(natural(), (value) => (value % 2 === 0 ? value / 2 : undefined));
     expect(even(8, 'it')).toBe(4);
     expect(() => even(7, 'it')).toThrow('it is 7');
   });
 });
 
-test('parseJson() gives undefined for what is no JSON', () => {
+test('parseJson() returns undefined for invalid JSON', () => {
   expect(parseJson('{"a":1}')).toEqual({ a: 1 });
   expect([parseJson('{'), parseJson(''), parseJson(undefined)]).toEqual([undefined, undefined, undefined]);
 });

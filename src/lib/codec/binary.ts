@@ -1,4 +1,4 @@
-/** The binary encoding of the log: compiles the declarations of schema.ts to functions. Each value has exactly one encoding. */
+/** Compiles the declarations of schema.ts to the binary encoding that the log uses. Each value has exactly one encoding. */
 import { assert, at, defined } from '../assert.ts';
 import {
   type Layout,
@@ -12,7 +12,6 @@ import {
   viaForm,
 } from './declaration.ts';
 
-/** The encoder and decoder of a layout. */
 export function binaryFormOf<T>(layout: Layout<T>): BinaryForm<T>;
 export function binaryFormOf(layout: Declaration): AnyBinaryForm {
   return formOf(layout);
@@ -24,7 +23,7 @@ const flag: AnyBinaryForm = {
   read: (from) => from.flags(1) !== 0,
 };
 
-/** Without `...`: V8 is faster when all forms have the same hidden class. */
+/** Avoids the spread operator, because V8 is faster when all encodings have the same hidden class. */
 const sized = (bytesMin: number, { write, read }: Omit<AnyBinaryForm, 'bytesMin'>): AnyBinaryForm => ({
   bytesMin,
   write,

@@ -1,4 +1,4 @@
-/** The declarations that schema.ts returns, as data, and what their compilers share. */
+/** The data types of the declarations that schema.ts returns, and helpers that their compilers share. */
 import { assert } from '../assert.ts';
 import type { BinaryReader, BinaryWriter } from './reader-writer.ts';
 
@@ -17,14 +17,14 @@ interface Kinds {
   readonly oneOf: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
   readonly possible: { readonly value: Declaration };
   readonly listOf: { readonly item: Declaration; readonly max: number };
-  /** `variant`: its `kind`, if it belongs to a union. `name`: of its Protobuf message, see `named`. */
+  /** `variant` is the object's `kind` if it belongs to a union. `name` is the name of its Protobuf message (see `named`). */
   readonly objectOf: {
     readonly fields: Fields;
     readonly name?: string;
     readonly variant?: string;
     readonly make?: Make<Fields, object> | undefined;
   };
-  /** In Protobuf and JSON an object with one field, which is the variant. */
+  /** Protobuf and JSON encode a union as an object whose only field is the variant. */
   readonly variants: {
     readonly of: Readonly<Record<string, Optional & { readonly number: number }>>;
     readonly name?: string;
@@ -52,24 +52,27 @@ export interface Optional<L = Declaration, Missing = 'absent' | 'undefined'> {
   readonly value: L;
   readonly missing: Missing;
 }
-/** A property. `number` is its field number in Protobuf, by default its position. */
+/** A property of an object. `number` is its Protobuf field number, which defaults to its position. */
 export type Field = (Declaration | Optional) & { readonly number?: number };
 export type Fields = Readonly<Record<string, Field>>;
 
-/** The declaration of a `T`. It compiles only with every variant and field of `T`, and no other. */
+/** The schema of a `T`. The type checker requires it to declare exactly the variants and fields of `T`. */
 export type Layout<T, Whole = Required<T>> = Declaration & {
-  /** Exists only as a type. `whole` demands optional fields too: a declaration without them would lose their values. */
+  /**
+   * This property exists only at compile time. `whole` requires the optional fields too, since their values would otherwise be
+   * lost.
+   */
   readonly type?: { readonly takes: (value: T) => void; readonly gives: T; readonly whole: Whole };
 };
 
-/** The type that a layout declares. */
+/** The type that a schema describes. */
 export type TypeOf<L> = [L] extends [{ readonly type?: { readonly gives: infer T } }] ? T : unknown;
 
 /**
- * Decodes a record field by field, in order, with code written out by hand. The general loop takes twice as long, which matters for
+ * A hand-written decoder that reads the fields of a record in order. The generic loop takes twice as long, which matters for
  * records that arrive by the hundreds.
  *
- * @param present a bit for each optional field that has a value; that of the first is 1
+ * @param present has a bit set for each optional field with a value; the first such field has the lowest bit
  */
 export type Make<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, present: number) => T;
 
@@ -81,7 +84,7 @@ type Readers<F extends Fields> = {
 
 /** Encodes a `T`, and decodes it with every check that untrusted bytes need. */
 export interface BinaryForm<T> {
-  /** Length of the shortest encoding. */
+  /** The length of the shortest possible encoding. */
   readonly bytesMin: number;
   readonly write: (writer: BinaryWriter, value: T) => void;
   readonly read: (reader: BinaryReader) => T;
@@ -94,7 +97,7 @@ export interface AnyBinaryForm {
   read(this: void, reader: BinaryReader): unknown;
 }
 
-/** Compiles declarations, each once. @param make a function for each kind */
+/** Creates a compiler that caches its result for each declaration. @param make has a function for each kind of declaration */
 export function compilerOf<F>(make: { readonly [K in keyof Kinds]: (layout: DeclarationOf<K>) => F }): (
   layout: Declaration,
 ) => F {
@@ -109,13 +112,13 @@ export function compilerOf<F>(make: { readonly [K in keyof Kinds]: (layout: Decl
   };
 }
 
-/** What the binary encoding and Protobuf have in common. */
+/** The interface that the binary encoding and Protobuf have in common. */
 interface Form {
   write(this: void, writer: { depth: number }, value: unknown): void;
   read(this: void, reader: BinaryReader, length?: number): unknown;
 }
 
-/** The form of `of`, for values that also pass a check. */
+/** Wraps an encoding so that values are checked when they are written and when they are read. */
 export function checkedForm({ problem }: DeclarationOf<'checked'>, { write, read }: Form): Form {
   return {
     write(writer, value) {
@@ -132,7 +135,7 @@ export function checkedForm({ problem }: DeclarationOf<'checked'>, { write, read
   };
 }
 
-/** The form of `of`, for values that are converted to its type. */
+/** Wraps an encoding so that values are converted before they are written and after they are read. */
 export function viaForm({ to, back }: DeclarationOf<'via'>, { write, read }: Form): Form {
   return {
     write: (writer, value) => write(writer, to(value)),
@@ -144,7 +147,7 @@ export function viaForm({ to, back }: DeclarationOf<'via'>, { write, read }: For
   };
 }
 
-/** The form of a recursive layout, compiled when it is first used. */
+/** Creates the encoding of a recursive schema. The inner schema is compiled on first use. */
 export function nestedForm(
   { of, depthMax }: DeclarationOf<'nested'>,
   formOf: (layout: Declaration) => Form,

@@ -1,22 +1,21 @@
-/** What the encodings in Protobuf and JSON have in common: a missing field has its default value. */
+/** Default values, shared by the Protobuf and JSON encodings. In both, a missing field has its default value. */
 import { isBytes } from '../bytes.ts';
 import type { Declaration, DeclarationOf } from './declaration.ts';
 
-/** A field of a message. */
 export interface Property {
   readonly name: string;
-  /** From 1 on. */
+  /** The Protobuf field number, starting at 1. */
   readonly number: number;
   readonly value: Declaration;
-  /** The list, if it is a repeated field in Protobuf: an empty one is then the same as a missing one. */
+  /** The list declaration, if this is a repeated field in Protobuf. An empty list is then the same as a missing one. */
   readonly list: DeclarationOf<'listOf'> | undefined;
-  /** The default value, which is left out; undefined if there is none. */
+  /** The default value, which is omitted from the encoding. It is undefined if the field has no default. */
   readonly zero: unknown;
-  /** Whether it must be present: it is not optional, and has no default value. */
+  /** A field is required if it is not optional and has no default value. */
   readonly isRequired: boolean;
 }
 
-/** The fields of an object, and the value that an empty message decodes to. */
+/** Returns the fields of an object, and the value that an empty message decodes to. */
 export function propertiesOf({ fields, variant }: DeclarationOf<'objectOf'>): {
   readonly properties: readonly Property[];
   readonly empty: Readonly<Record<string, unknown>>;
@@ -57,17 +56,17 @@ export function wrapped(layout: DeclarationOf<'variants' | 'listOf'>): Declarati
   };
 }
 
-/** Whether a property is left out. */
+/** Returns whether a value is omitted from the encoding, because it is undefined or the default. */
 export function isLeftOut({ zero }: Property, value: unknown): boolean {
   if (value === undefined || value === zero) return true;
   return typeof zero === 'object' && (isBytes(value) || Array.isArray(value)) && value.length === 0;
 }
 
 /**
- * The value that an integer stands for.
+ * Converts an integer from the wire to the value that it represents.
  *
- * @param integer a bigint if it is not safe, and a negative one perhaps as two's complement
- * @returns undefined if there is none
+ * @param integer is a bigint if it is not a safe integer; a negative value may be given as two's complement
+ * @returns undefined if the schema does not allow the integer
  */
 export function valueOfInteger(
   layout: DeclarationOf<'natural' | 'integer' | 'bigInteger' | 'oneOf'>,

@@ -1,16 +1,18 @@
-/** Byte strings in JSON: text when they are UTF-8, else `{"base64":"…"}`. Each has exactly one valid form. */
+/**
+ * Encodes byte strings in JSON: as text if they are UTF-8, otherwise as `{"base64":"…"}`. Each has exactly one valid encoding.
+ */
 import { fromLatin1, isAscii, latin1, textOf, toBase64, utf8 } from '../bytes.ts';
 
 const SURROGATE = /\p{Surrogate}/u;
 
-/** @param text latin-1, one character a byte */
+/** @param text a latin-1 string, with one character per byte */
 export function jsonOfBytes(text: string): string | { readonly base64: string } {
   if (isAscii(text)) return text;
   const bytes = fromLatin1(text);
   return textOf(bytes) ?? { base64: toBase64(bytes) };
 }
 
-/** The inverse of {@link jsonOfBytes}; undefined for anything else. */
+/** The inverse of {@link jsonOfBytes}. Returns undefined for any JSON value that the encoder would not produce. */
 export function bytesOfJson(json: unknown): string | undefined {
   if (typeof json === 'string') {
     if (isAscii(json)) return json;
@@ -20,7 +22,7 @@ export function bytesOfJson(json: unknown): string | undefined {
   const { base64, ...others } = json;
   if (typeof base64 !== 'string' || Object.keys(others).length > 0) return undefined;
   const text = Buffer.from(base64, 'base64').toString('latin1');
-  // Only the canonical form encodes to the same text again.
+  // Only the canonical encoding survives a round trip unchanged.
   const again = jsonOfBytes(text);
   return typeof again === 'object' && again.base64 === base64 ? text : undefined;
 }

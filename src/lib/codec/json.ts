@@ -1,6 +1,6 @@
 /**
- * The JSON mapping of Protobuf, as etcd's gateway uses it: compiles the declarations of schema.ts to functions. Integers of 64 bits are
- * strings, bytes are base64, and default values are left out. A field may also arrive under its name in camel case.
+ * Compiles the declarations of schema.ts to the JSON mapping of Protobuf, as etcd's gateway uses it. 64-bit integers are strings,
+ * bytes are base64, and default values are omitted. The decoder also accepts field names in camel case.
  */
 import { fromLatin1, latin1 as latin1Of, toBase64 } from '../bytes.ts';
 import { type Declaration, type DeclarationOf, compilerOf } from './declaration.ts';
@@ -79,7 +79,7 @@ const formOf: (layout: Declaration) => Form = compilerOf({
   custom: ({ of }) => formOf(of),
 });
 
-/** An unsafe integer is refused: JavaScript may have rounded it, and it could be the id of something else. */
+/** Rejects an unsafe JSON number, because JavaScript may have rounded it to the id of something else. */
 function digits(json: unknown, name: string): number | bigint {
   if (typeof json === 'number' && Number.isSafeInteger(json)) return json;
   const value = typeof json === 'string' && /^-?\d{1,20}$/.test(json) ? BigInt(json) : undefined;
@@ -88,12 +88,12 @@ function digits(json: unknown, name: string): number | bigint {
 }
 
 function base64(json: unknown, name: string): Uint8Array {
-  // Some encoders break lines and end with a line break.
+  // Some encoders wrap lines and add a trailing line break.
   const sextets = text()(json, name)
     .replaceAll(/[\r\n]/g, '')
     .replace(/={1,2}$/, '');
   const bytes = Buffer.from(sextets, 'base64');
-  // Buffer ignores invalid characters.
+  // Buffer silently skips invalid characters, so only the length of the result reveals them.
   const isWhole = sextets.length % 4 !== 1 && bytes.length === Math.floor((sextets.length * 3) / 4);
   return isWhole ? bytes : misfit(json, name, 'base64');
 }
@@ -142,14 +142,13 @@ function recordForm(layout: DeclarationOf<'objectOf'>): Form {
   };
 }
 
-/** Converts messages to JSON and back. */
 export interface JsonCodec<T> {
   toJson(value: Sparse<T>): unknown;
   /** @throws OxideError `bad_request` */
   fromJson(json: unknown): T;
 }
 
-/** JSON as `JSON.parse` returns it. */
+/** The codec works on parsed JSON values, not on JSON text. */
 export function jsonOf<T>(layout: Layout<T>): JsonCodec<T>;
 export function jsonOf(layout: Declaration): JsonCodec<unknown> {
   const form = formOf(layout);

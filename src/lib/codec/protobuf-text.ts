@@ -2,14 +2,14 @@
 import { type Declaration, type DeclarationOf, compilerOf } from './declaration.ts';
 import { wrapped, propertiesOf } from './defaults.ts';
 
-/** The declarations of one scope: the file, or a message. */
+/** The declarations of one scope, which is either the file or a message. */
 interface Scope {
   readonly texts: string[];
   /** The texts of the file's top-level messages, by name. */
   readonly file: Map<string, string>;
 }
 
-/** Adds the declarations that a type needs to the scope. @param name of the field that has this type @returns the type's name */
+/** Adds the declarations that a type needs to the scope, and returns the type's name. `name` is the field that has this type. */
 type TypeName = (name: string, scope: Scope) => string;
 
 const pascal = (name: string): string => name.replace(/^./, (first) => first.toUpperCase());
@@ -67,7 +67,7 @@ function fieldsOf(layout: DeclarationOf<'objectOf'>, scope: Scope): readonly str
   });
 }
 
-/** A message with a name of its own is declared at the top level, any other one within the message that uses it. */
+/** A named message is declared at the top level. An anonymous one is declared inside the message that uses it. */
 function messageOf(
   layout: DeclarationOf<'objectOf' | 'variants'>,
   linesOf: (scope: Scope) => readonly string[],
@@ -75,7 +75,7 @@ function messageOf(
   return (field, { texts, file }) => {
     const name = layout.name ?? pascal(field);
     if (layout.name !== undefined && file.has(name)) return name;
-    if (layout.name !== undefined) file.set(name, ''); // it may contain itself
+    if (layout.name !== undefined) file.set(name, ''); // The message may be recursive.
     const inner: Scope = { texts: [], file };
     const lines = linesOf(inner);
     const text = block(`message ${name}`, [...lines, ...inner.texts]);
@@ -85,7 +85,7 @@ function messageOf(
   };
 }
 
-/** The `.proto` file of a message and all messages in it. */
+/** Generates the `.proto` file for a message and all messages that it contains. */
 export function protobufText(packageName: string, messageName: string, layout: Declaration): string {
   const scope: Scope = { texts: [], file: new Map() };
   typeOf(layout)(messageName, scope);

@@ -1,27 +1,27 @@
-/** Encodes single values in Protobuf. protobuf.ts composes messages of them, and reader-writer.ts decodes them. */
+/** Encodes single values in Protobuf. protobuf.ts composes messages from these values, and reader-writer.ts decodes them. */
 import { assert } from '../assert.ts';
 import { writeLatin1 } from '../bytes.ts';
 
 const CAPACITY_BYTES = 16_384;
 
 /**
- * Writes a message backwards: so the length of a nested message is known when it has to be written, and no byte is moved. Write a value
- * first, then its length, then its tag.
+ * Writes a message backwards, so that the length of a nested message is known when it has to be written and no byte is moved.
+ * Callers write a value first, then its length, then its tag.
  */
 export class ProtobufWriter {
-  /** Levels of nesting around what is being written. */
+  /** The current nesting depth of recursive schemas. */
   depth = 0;
   #bytes: Uint8Array = new Uint8Array(CAPACITY_BYTES);
   /** The message is `#bytes[#start..#end)`. The bytes after it were returned by {@link cut}, and belong to its callers. */
   #start = CAPACITY_BYTES;
   #end = CAPACITY_BYTES;
 
-  /** Length of the message so far, in bytes. */
+  /** The number of bytes in the message so far. */
   get length(): number {
     return this.#end - this.#start;
   }
 
-  /** A safe integer from 0 on, seven bits a byte, the lowest first. */
+  /** Writes a non-negative safe integer as a varint: seven bits per byte, lowest bits first. */
   natural(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, 'Not a natural number');
     if (value < 0x80) {
@@ -34,17 +34,16 @@ export class ProtobufWriter {
     this.#groups(value, bytes, 0);
   }
 
-  /** A 64-bit integer, as two's complement: a negative one takes ten bytes. */
+  /** Writes a 64-bit integer as two's complement, so a negative value takes ten bytes. */
   integer(value: number | bigint): void {
     if (typeof value === 'number' && value >= 0) return this.natural(value);
     const bits = BigInt.asUintN(64, BigInt(value));
     if (bits <= Number.MAX_SAFE_INTEGER) return this.natural(Number(bits));
-    // In two halves that are numbers: bigints are slow.
+    // The value is split into two numbers, because bigint arithmetic is slow.
     this.natural(Number(bits >> 49n));
     this.#groups(Number(BigInt.asUintN(49, bits)), 7, 0x80);
   }
 
-  /** Any number, in eight bytes. */
   float(value: number): void {
     const offset = this.#grow(8);
     new DataView(this.#bytes.buffer).setFloat64(offset, value, true);
@@ -60,17 +59,17 @@ export class ProtobufWriter {
     writeLatin1(value, this.#bytes, offset);
   }
 
-  /** Returns the message after `room` free bytes, as a view: short messages share their memory. Resets the writer. */
+  /** Returns a view of the message, preceded by `room` free bytes, and resets the writer. Short messages share their memory. */
   cut(room: number): Uint8Array {
     const start = this.#grow(room);
     const whole = this.#bytes.subarray(start, this.#end);
     this.#end = start;
-    // A few short messages must not keep large memory alive.
+    // A few short messages must not keep a large buffer alive.
     if (this.#bytes.length > 2 * CAPACITY_BYTES) this.#move(0);
     return whole;
   }
 
-  /** Writes the lowest `count` groups of seven bits. @param last 0x80 if more follow */
+  /** Writes the lowest `count` groups of seven bits. @param last is 0x80 if more groups follow */
   #groups(value: number, count: number, last: 0 | 0x80): void {
     let offset = this.#grow(count);
     const bytes = this.#bytes;
@@ -82,14 +81,14 @@ export class ProtobufWriter {
     bytes[offset] = rest | last;
   }
 
-  /** Reserves room before the message. @returns its offset */
+  /** Reserves space before the message, and returns the offset of that space. */
   #grow(bytes: number): number {
     if (bytes > this.#start) this.#move(bytes);
     this.#start -= bytes;
     return this.#start;
   }
 
-  /** Continues in new memory with room for more bytes. */
+  /** Moves the message to a new buffer that has space for `bytes` more bytes. */
   #move(bytes: number): void {
     const { length } = this;
     const larger = new Uint8Array(length + bytes + Math.max(length, CAPACITY_BYTES));

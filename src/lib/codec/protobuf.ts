@@ -1,6 +1,6 @@
 /**
- * Protobuf: compiles the declarations of schema.ts to functions. Default values are left out, and unknown fields are skipped, so that
- * newer versions can add some. A union is a message with one field.
+ * Compiles the declarations of schema.ts to Protobuf encoders and decoders. Default values are omitted. Unknown fields are
+ * skipped, so that newer versions can add fields. A union is a message with one field.
  */
 import { defined } from '../assert.ts';
 import { BinaryReader } from './reader-writer.ts';
@@ -17,7 +17,7 @@ import { type Layout, type Sparse, listOf, objectOf } from './schema.ts';
 import { wrapped, isLeftOut, propertiesOf, valueOfInteger } from './defaults.ts';
 import { ProtobufWriter } from './protobuf-writer.ts';
 
-/** Wire types: the lowest three bits of a tag. The other bits are the field number. */
+/** The wire type is the lowest three bits of a tag. The other bits are the field number. */
 const VARINT = 0;
 const FIXED64 = 1;
 const DELIMITED = 2;
@@ -26,9 +26,9 @@ const UINT32_MAX = 0xffff_ffff;
 
 interface Form {
   readonly wire: typeof VARINT | typeof FIXED64 | typeof DELIMITED;
-  /** Without tag and length. */
+  /** Writes the value without its tag and length. */
   write(this: void, writer: ProtobufWriter, value: unknown): void;
-  /** @param length of the value, if its wire type is `DELIMITED` */
+  /** @param length the length of the value, if its wire type is `DELIMITED` */
   read(this: void, reader: BinaryReader, length: number): unknown;
 }
 
@@ -50,7 +50,7 @@ const latin1: Form = {
 };
 
 const formOf: (layout: Declaration) => Form = compilerOf({
-  // The most frequent kind by far, so without `valueOfInteger`.
+  // This is by far the most frequent kind, so it avoids the cost of `valueOfInteger`.
   natural: ({ min, max }) => ({
     wire: VARINT,
     write: (to, it: number) => to.natural(it),
@@ -131,7 +131,7 @@ function skipField(reader: BinaryReader, tag: number): void {
   else throw reader.refused(`wire type ${wire}`);
 }
 
-/** A tag or a length. */
+/** Reads a tag or a length. */
 function readUint32(reader: BinaryReader): number {
   const value = reader.varint();
   return typeof value === 'number' && value <= UINT32_MAX
@@ -184,7 +184,7 @@ function recordForm(layout: DeclarationOf<'objectOf'>): Form {
   };
 }
 
-/** A `oneof`: if several fields are present, the last one counts, as always in Protobuf. */
+/** Encodes a union as a `oneof`. If several fields are present, the last one wins, as always in Protobuf. */
 function unionForm({ of }: DeclarationOf<'variants'>): Form {
   const byKind: Record<string, { readonly number: number; readonly record: Form }> = {};
   const byNumber: (Form | undefined)[] = [];
@@ -214,9 +214,8 @@ function unionForm({ of }: DeclarationOf<'variants'>): Form {
   };
 }
 
-/** Encodes messages in Protobuf, and decodes them. */
 export interface ProtobufCodec<T> {
-  /** @param room free bytes before the message @returns a view; short messages share their memory */
+  /** Returns a view of the message, preceded by `room` free bytes. Short messages share their memory. */
   encode(value: Sparse<T>, room?: number): Uint8Array;
   /**
    * Byte strings in the result are views of `from`, which must not change while they are in use.
@@ -228,14 +227,14 @@ export interface ProtobufCodec<T> {
 
 let idle: ProtobufWriter | undefined;
 
-/** For a layout that is an object or a union. */
+/** The schema must describe an object or a union. */
 export function protobufOf<T>(layout: Layout<T>): ProtobufCodec<T>;
 export function protobufOf(layout: Declaration): ProtobufCodec<unknown> {
   const form = formOf(layout);
   return {
     encode(value, room = 0) {
       const writer = idle ?? new ProtobufWriter();
-      idle = undefined; // in case it throws, or encodes another value meanwhile
+      idle = undefined; // The encoder may throw, or encode another value before it returns.
       form.write(writer, value);
       idle = writer;
       return writer.cut(room);
@@ -248,15 +247,15 @@ export function protobufOf(layout: Declaration): ProtobufCodec<unknown> {
 export interface ProtobufListCodec<T> {
   /**
    * @param bytesMax a message exceeds this size by at most one item
-   * @param room free bytes before each message
-   * @returns messages that share memory with others, if they are short
+   * @param room the number of free bytes before each message
+   * @returns the messages, of which the short ones share their memory
    */
   encode(items: readonly T[], bytesMax: number, room?: number): readonly Uint8Array[];
-  /** As {@link ProtobufCodec.decode}. */
+  /** See {@link ProtobufCodec.decode}. */
   decode(from: Uint8Array): readonly T[];
 }
 
-/** @param itemsMax of a message */
+/** @param itemsMax the maximum number of items in one message */
 export function protobufListOf<T>(item: Layout<T>, itemsMax: number): ProtobufListCodec<T> {
   const form = formOf(item);
   const list = protobufOf(objectOf({ items: listOf(item, itemsMax) }));
@@ -266,7 +265,7 @@ export function protobufListOf<T>(item: Layout<T>, itemsMax: number): ProtobufLi
       idle = undefined;
       const messages: Uint8Array[] = [];
       let count = 0;
-      // From the end to the beginning, as the writer does.
+      // The writer works backwards, so the last item is written first.
       for (let i = items.length - 1; i >= 0; i--) {
         writeField(writer, 1, form, items[i]);
         count += 1;

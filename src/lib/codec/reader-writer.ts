@@ -1,40 +1,42 @@
-/** Encodes single fields, little-endian, and decodes them with every check that untrusted bytes need. schema.ts declares messages. */
+/**
+ * Encodes single fields, little-endian, and decodes them with every check that untrusted bytes need. Whole messages are declared
+ * with schema.ts.
+ */
 import { assert, at } from '../assert.ts';
 import { type OwnBytes, fromLatin1, latin1At, textOf, uint32At, utf8, writeLatin1 } from '../bytes.ts';
 import { OxideError } from '../errors.ts';
 
 const HIGH = 0x1_0000_0000;
 const CAPACITY_BYTES = 8_192;
-/** A longer byte string is copied only once: into the result, and not into the writer's memory first. */
+/** A byte string longer than this bypasses the writer's buffer, and is copied only once, directly into the result. */
 const SHORT_BYTES_MAX = 4_096;
 
-/** Appends fields to a byte string that grows. */
+/** Appends fields to a growing buffer. */
 export class BinaryWriter {
-  /** Levels of nesting around what is being written. */
+  /** The current nesting depth of recursive schemas. */
   depth = 0;
   #bytes: OwnBytes = new Uint8Array(CAPACITY_BYTES);
   #view = new DataView(this.#bytes.buffer);
-  /** The bytes before this were returned by {@link cut}, and belong to its callers. */
+  /** The bytes before this offset were returned by {@link cut}, and belong to its callers. */
   #start = 0;
   #length = 0;
-  /** Long byte strings, each with the number of other bytes before it. */
+  /** The long byte strings, each with the number of buffered bytes that precede it. */
   #long: { readonly after: number; readonly bytes: Uint8Array }[] = [];
   #longBytes = 0;
 
-  /** One byte, 0 to 255. */
   byte(value: number): void {
     assert(value >= 0 && value <= 0xff, 'Not a byte');
     const offset = this.#grow(1);
     this.#bytes[offset] = value;
   }
 
-  /** A length or a count, in four bytes. */
+  /** Writes a length or a count in four bytes. */
   count(value: number): void {
     const offset = this.#grow(4);
     this.#view.setUint32(offset, value, true);
   }
 
-  /** A safe integer from 0 on, seven bits a byte, the lowest first. */
+  /** Writes a non-negative safe integer as a varint: seven bits per byte, lowest bits first. */
   natural(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, 'Not a natural number');
     let offset = this.#grow(8);
@@ -46,7 +48,7 @@ export class BinaryWriter {
     this.#length = offset;
   }
 
-  /** A safe integer, in eight bytes, two's complement. */
+  /** Writes a safe integer in eight bytes, as two's complement. */
   integer(value: number): void {
     assert(Number.isSafeInteger(value), 'Integer out of the safe range');
     const offset = this.#grow(8);
@@ -55,20 +57,18 @@ export class BinaryWriter {
     this.#view.setInt32(offset + 4, high, true);
   }
 
-  /** Any number, in eight bytes. */
   float(value: number): void {
     const offset = this.#grow(8);
     this.#view.setFloat64(offset, value, true);
   }
 
-  /** A signed 64-bit integer. */
   bigInteger(value: bigint): void {
     assert(BigInt.asIntN(64, value) === value, 'Integer out of 64 bits');
     const offset = this.#grow(8);
     this.#view.setBigInt64(offset, value, true);
   }
 
-  /** A byte string, after its length. It must not change before {@link finish}. */
+  /** Writes a byte string, prefixed with its length. The bytes must not change before {@link finish} is called. */
   bytes(value: Uint8Array): void {
     this.count(value.length);
     if (value.length > SHORT_BYTES_MAX) return this.#insert(value);
@@ -76,20 +76,20 @@ export class BinaryWriter {
     this.#bytes.set(value, offset);
   }
 
-  /** A latin-1 string, after its length. */
+  /** Writes a latin-1 string, prefixed with its length. */
   latin1(value: string): void {
     this.count(value.length);
     this.characters(value);
   }
 
-  /** A latin-1 string without its length, which the reader must know. */
+  /** Writes a latin-1 string without its length, which the reader must know. */
   characters(value: string): void {
     if (value.length > SHORT_BYTES_MAX) return this.#insert(fromLatin1(value));
     const offset = this.#grow(value.length);
     writeLatin1(value, this.#bytes, offset);
   }
 
-  /** Text, as UTF-8 after its length. */
+  /** Writes text as UTF-8, prefixed with its length. */
   text(value: string): void {
     this.bytes(utf8(value));
   }
@@ -116,7 +116,9 @@ export class BinaryWriter {
     return whole;
   }
 
-  /** {@link finish} without a copy, unless the result is long: an allocation would cost more than encoding a short value. */
+  /**
+   * Like {@link finish}, but returns a view unless the result is long. An allocation would cost more than encoding a short value.
+   */
   cut(): Uint8Array {
     if (this.#longBytes > 0) return this.finish();
     const whole = this.#bytes.subarray(this.#start, this.#length);
@@ -129,14 +131,14 @@ export class BinaryWriter {
     this.#longBytes += long.length;
   }
 
-  /** Reserves room for more bytes. @returns its offset */
+  /** Reserves space for more bytes, and returns the offset of that space. */
   #grow(bytes: number): number {
     const offset = this.#length;
     this.#length = offset + bytes;
     return this.#length <= this.#bytes.length ? offset : this.#move(offset - this.#start, bytes);
   }
 
-  /** Continues in new memory. @param written bytes to copy there @returns the offset after them */
+  /** Copies the `written` bytes of the current value to a new buffer, and returns the offset after them. */
   #move(written: number, bytes: number): number {
     const isFull = this.#start === 0;
     const larger = new Uint8Array(
@@ -151,9 +153,11 @@ export class BinaryWriter {
   }
 }
 
-/** Reads fields in order. Throws `bad_request` for a missing field, and for one that {@link BinaryWriter} would write differently. */
+/**
+ * Reads fields in order. Throws `bad_request` if a field is missing, or is not encoded as {@link BinaryWriter} would encode it.
+ */
 export class BinaryReader {
-  /** Levels of nesting around what is being read. */
+  /** The current nesting depth of recursive schemas. */
   depth = 0;
   readonly #bytes: Uint8Array;
   readonly #end: number;
@@ -161,7 +165,10 @@ export class BinaryReader {
   #offset: number;
   #dataView: DataView | undefined;
 
-  /** @param bytes must not change: the byte strings read from it are views. @param what names the message in errors */
+  /**
+   * @param bytes must not change, because the byte strings read from it are views
+   * @param what names the message in errors
+   */
   constructor(bytes: Uint8Array, start: number, end: number, what: string) {
     this.#bytes = bytes;
     this.#offset = start;
@@ -169,7 +176,6 @@ export class BinaryReader {
     this.#what = what;
   }
 
-  /** Offset of the next byte. */
   get offset(): number {
     return this.#offset;
   }
@@ -178,21 +184,24 @@ export class BinaryReader {
     return at(this.#bytes, this.#take(1));
   }
 
-  /** One byte of flags. Refuses bits outside of `known`. */
+  /** Reads one byte of flags, and rejects bits that are not set in `known`. */
   flags(known: number): number {
     const flags = this.byte();
     if ((flags & ~known) !== 0) throw this.refused(`flags are 0x${flags.toString(16)}`);
     return flags;
   }
 
-  /** One byte: an index into `names`. */
+  /** Reads one byte as an index into `names`. */
   oneOf(names: readonly (string | undefined)[]): string {
     const name = names[this.byte()];
     if (name === undefined) throw this.refused('an unknown enum value');
     return name;
   }
 
-  /** The number of items that follow, at most `max`. A count that the remaining bytes cannot hold is refused before any allocation. */
+  /**
+   * Reads the number of items that follow. A count above `max`, or one that the remaining bytes cannot hold, is rejected before
+   * anything is allocated.
+   */
   count(max: number, itemBytesMin: number): number {
     const count = uint32At(this.#bytes, this.#take(4));
     if (count > max || count * itemBytesMin > this.#end - this.#offset)
@@ -200,7 +209,7 @@ export class BinaryReader {
     return count;
   }
 
-  /** An integer from `min` to `max`, both included. */
+  /** Reads an integer between `min` and `max`, inclusive. */
   natural(min: number, max: number): number {
     const bytes = this.#bytes;
     const start = this.#offset;
@@ -218,7 +227,9 @@ export class BinaryReader {
     return value;
   }
 
-  /** A varint of Protobuf, up to 64 bits, not necessarily in its shortest form. A bigint if it is not a safe integer. */
+  /**
+   * Reads a Protobuf varint of up to 64 bits, which need not be in its shortest form. An unsafe integer is returned as a bigint.
+   */
   varint(): number | bigint {
     const first = this.byte();
     if (first < 0x80) return first;
@@ -244,7 +255,7 @@ export class BinaryReader {
     return value;
   }
 
-  /** Any number from `min` on but NaN; infinities are numbers. */
+  /** Reads a number that is at least `min`. NaN is rejected, but infinities are allowed. */
   float(min: number): number {
     const value = this.#view.getFloat64(this.#take(8), true);
     if (value >= min) return value;
@@ -266,7 +277,7 @@ export class BinaryReader {
     return this.characters(this.count(HIGH, 1));
   }
 
-  /** By default all remaining bytes. */
+  /** Reads a latin-1 string without a length prefix. By default it takes all remaining bytes. */
   characters(length: number = this.#end - this.#offset): string {
     const offset = this.#take(length);
     return latin1At(this.#bytes, offset, offset + length);
@@ -278,7 +289,7 @@ export class BinaryReader {
     throw this.refused('a string is not UTF-8, or too long');
   }
 
-  /** Refuses bytes after the last field. */
+  /** Throws if any bytes remain after the last field. */
   end(): void {
     if (this.#offset < this.#end) throw this.refused('bytes after its end');
   }

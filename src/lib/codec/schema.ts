@@ -1,10 +1,10 @@
 /**
- * Declares messages and records, each once. A declaration is data, and four compilers make encoders and decoders from it:
- * binary.ts for the log ({@link codecOf}), protobuf.ts, json.ts and tuples.ts. Limits are checked when a message is decoded:
- * its sender has checked them before.
+ * Declares the schemas of messages and records. A declaration is plain data, from which four compilers generate encoders and
+ * decoders: binary.ts for the log ({@link codecOf}), protobuf.ts, json.ts and tuples.ts. Limits are enforced when a message is
+ * decoded. The sender is expected to have checked them before encoding.
  *
- * A field's number is its position in its record, from 1. A variant's number is its code, plus one in Protobuf, which has no
- * field 0. An enum name's number is its position among the names. Numbers never change: new ones are appended.
+ * A field's number is its position in its record, starting at 1. A variant's number is its code, plus one in Protobuf, which has
+ * no field 0. An enum name's number is its position among the names. Numbers never change, so new items must be appended.
  */
 import { assert } from '../assert.ts';
 import { binaryFormOf } from './binary.ts';
@@ -24,7 +24,7 @@ import { OxideError } from '../errors.ts';
 
 export type { Layout, TypeOf } from './declaration.ts';
 
-/** A `T` in which any property may be missing, at any depth: it has its default value, or is absent. */
+/** A `T` in which any property may be missing, at any depth. A missing property has its default value, or is absent. */
 export type Sparse<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
   ? T
   : T extends readonly (infer Item)[]
@@ -37,7 +37,6 @@ type Of<F> = [F] extends [Optional<infer L, infer Missing>]
 type AbsentName<F extends Fields> = {
   [K in keyof F]: F[K] extends { readonly missing: 'absent' } ? K : never;
 }[keyof F];
-/** An object with these fields. */
 export type RecordOf<F extends Fields> = { readonly [K in Exclude<keyof F, AbsentName<F>>]: Of<F[K]> } & {
   readonly [K in AbsentName<F>]?: Of<F[K]>;
 };
@@ -50,7 +49,7 @@ export function natural(min = 0, max: number = Number.MAX_SAFE_INTEGER): Layout<
   return { kind: 'natural', min, max, zero: min > 0 ? undefined : 0 };
 }
 
-/** Any number from `min` on, but not NaN. */
+/** A floating-point number that is at least `min`, and not NaN. */
 export function float(min: number = -Infinity): Layout<number> {
   return { kind: 'float', min, zero: min > 0 ? undefined : 0 };
 }
@@ -58,7 +57,7 @@ export function float(min: number = -Infinity): Layout<number> {
 /** A safe integer of either sign, in eight bytes. */
 export const integer: Layout<number> = { kind: 'integer', isNearest: false, zero: 0 };
 
-/** An integer from programs that may send all 64 bits: an unsafe one is clamped to the nearest safe one. */
+/** An integer from programs that may use all 64 bits. An unsafe value is clamped to the nearest safe integer. */
 export const nearestInteger: Layout<number> = { kind: 'integer', isNearest: true, zero: 0 };
 
 /** A signed 64-bit integer. */
@@ -67,12 +66,12 @@ export const bigInteger: Layout<bigint> = { kind: 'bigInteger', isSigned: true, 
 /** An unsigned 64-bit integer. */
 export const bigNatural: Layout<bigint> = { kind: 'bigInteger', isSigned: false, zero: 0n };
 
-/** A byte string; read as a view. */
+/** A byte string. The decoder returns a view, not a copy. */
 export function bytes(max = 0xffff_ffff): Layout<Uint8Array> {
   return { kind: 'bytes', max, zero: new Uint8Array(0) };
 }
 
-/** A string of one character a byte. */
+/** A string with one character per byte. */
 export const latin1: Layout<string> = { kind: 'latin1', zero: '' };
 
 /** Well-formed text. */
@@ -80,21 +79,21 @@ export function text(charsMax: number): Layout<string> {
   return { kind: 'text', charsMax, zero: '' };
 }
 
-/** True or false, in a byte. */
+/** A boolean that takes one byte. */
 export const flag: Layout<boolean> = { kind: 'flag', zero: false };
 
-/** A boolean that takes a bit: all bits of a record share one byte after its other fields. */
+/** A boolean that takes one bit. All bits of a record share one byte, which follows its other fields. */
 export const bit: Layout<boolean> = { kind: 'bit', zero: false };
 
-/** A field without a value, which is present or absent: for {@link optional}. */
+/** A field that has no value, and is only present or absent. Use it with {@link optional}. */
 export const mark: Layout<true> = { kind: 'mark' };
 
-/** One of these names. Undefined reserves the number of a removed one. */
+/** One of the given names. Pass undefined to reserve the number of a name that was removed. */
 export function oneOf<const T extends string>(...names: readonly (T | undefined)[]): Layout<T> {
   return { kind: 'oneOf', names, isOpen: false, zero: names[0] };
 }
 
-/** One of an enum that others may extend: a name that we do not know arrives as its number. */
+/** An enum that other programs may extend. An unknown name is decoded as its number. */
 export function oneOfOpen<const T extends string>(...names: readonly T[]): Layout<T | number> {
   return { kind: 'oneOf', names, isOpen: true, zero: names[0] };
 }
@@ -114,23 +113,26 @@ export function numbered<F extends Field>(number: number, field: F): F {
   return { ...field, number };
 }
 
-/** A value or undefined, for lists and other places than properties: a byte before it says which. */
+/** A value or undefined, for use where it is not a property, as in a list. A leading byte tells whether the value is present. */
 export function possible<T>(value: Layout<T>): Layout<T | undefined> {
   return { kind: 'possible', value };
 }
 
-/** @param max number of items; the bytes that arrive bound it in any case */
+/** @param max the maximum number of items; the length of the input always bounds it too */
 export function listOf<T>(item: Layout<T>, max = 0xffff_ffff): Layout<readonly T[]> {
   return { kind: 'listOf', item, max, zero: [] };
 }
 
-/** An object. Encoded as a byte that tells which optional properties exist, if it has any; its fields in order; its bits in a byte. */
+/**
+ * An object. Its binary encoding is a byte that tells which optional properties are present (if it has any), then its fields in
+ * order, then a byte with its bits.
+ */
 export function objectOf<F extends Fields>(fields: F, make?: Make<F, RecordOf<F>>): Layout<RecordOf<F>>;
 export function objectOf(fields: Fields, make?: Make<Fields, object>): Declaration {
   return { kind: 'objectOf', fields, make };
 }
 
-/** A union of records that differ in `kind`: its code in one byte, then the record. */
+/** A union of records that differ in `kind`. Its binary encoding is the variant's code in one byte, followed by the record. */
 export function variants<V extends Variants>(
   of: V,
   make?: Makers<V>,
@@ -146,7 +148,7 @@ export function variants(
   return { kind: 'variants', of: Object.fromEntries(records) };
 }
 
-/** A union with further variants. */
+/** Extends a union with more variants. */
 export function orOneOf<T, V extends Variants>(
   union: Layout<T>,
   more: V,
@@ -158,56 +160,67 @@ export function orOneOf(union: Declaration, more: Variants, make?: Makers<Varian
   return { ...union, of: { ...union.of, ...others.of } };
 }
 
-/** Names an object or a union in the `.proto` file. One that is used in several places needs a name. */
+/** Names an object or a union in the `.proto` file. A schema that is used in several places needs a name. */
 export function named<L extends Declaration>(name: string, layout: L): L {
   return { ...layout, name };
 }
 
-/** A layout with a condition that its type cannot express. @param problem says what is wrong; undefined if nothing is */
+/**
+ * Adds a condition that the type cannot express. `problem` describes what is wrong with a value, or returns undefined if it is
+ * valid.
+ */
 export function checked<T>(of: Layout<T>, problem: (value: T) => string | undefined): Layout<T> {
   return { kind: 'checked', of, problem };
 }
 
-/** Converts a value to another type for its encoding. @param back the inverse; undefined for a form that `to` never returns */
+/**
+ * Converts a value to another type for its encoding. `back` is the inverse, and returns undefined for anything that `to` never
+ * returns.
+ */
 export function via<T, U>(of: Layout<U>, to: (value: T) => U, back: (form: U) => T | undefined): Layout<T> {
   return { kind: 'via', of, to, back };
 }
 
-/** A recursive layout, at most `depthMax` levels deep. @param bytesMin its shortest encoding, which cannot be computed yet */
+/**
+ * A recursive schema, at most `depthMax` levels deep. The caller gives `bytesMin`, the length of its shortest encoding, which
+ * cannot be computed yet.
+ */
 export function nested<T>(of: () => Layout<T>, bytesMin: number, depthMax: number): Layout<T> {
   return { kind: 'nested', of, bytesMin, depthMax };
 }
 
-/** A layout with a constant number before it. */
+/** Prefixes the binary encoding with a constant number. */
 export function prefixed<T>(constant: number, of: Layout<T>): Layout<T> {
   return { kind: 'prefixed', constant, of };
 }
 
-/** A layout with a hand-written binary encoding, where that must be shorter or faster. */
+/** Replaces the binary encoding with a hand-written one, for cases where it must be shorter or faster. */
 export function custom<T>(of: Layout<T>, form: BinaryForm<T>): Layout<T> {
   return { kind: 'custom', of, form };
 }
 
-/** Encodes a `T` to the log's binary form, and decodes it. */
+/** Encodes and decodes a `T` in the binary encoding of the log. */
 export interface Codec<T> {
   /** The result has an ArrayBuffer of its own. */
   readonly encode: (value: T) => OwnBytes;
-  /** Several times as fast. Short results share a buffer of some kilobytes, which stays alive as long as any of them. */
+  /**
+   * This is several times as fast as `encode`. Short results share a buffer of a few kilobytes, which any one of them keeps
+   * alive.
+   */
   readonly encodeShared: (value: T) => Uint8Array;
   /**
-   * Byte strings in the result are views of `from`, which must not change while they are in use, and which they keep alive.
+   * Byte strings in the result are views of `from`. They keep it alive, and it must not change while they are in use.
    *
-   * @throws OxideError `bad_request` for anything that `encode` does not make
+   * @throws OxideError `bad_request` for any input that `encode` would not produce
    */
   readonly decode: (from: Uint8Array, start?: number, end?: number) => T;
-  /** {@link decode} for a value of any type; undefined instead of an error. */
+  /** Like {@link decode}, but accepts a value of any type and returns undefined instead of throwing. */
   readonly decodeIfValid: (from: unknown) => T | undefined;
 }
 
-/** Limit of the memory that a writer keeps for the next value. */
+/** A writer is not reused after it has encoded a value larger than this, so that its memory is freed. */
 const IDLE_BYTES_MAX = 262_144;
 let idle: BinaryWriter | undefined;
-/** For {@link Codec.encodeShared}. */
 let idleShared: BinaryWriter | undefined;
 
 /** @param what names the message in errors */
@@ -215,7 +228,7 @@ export function codecOf<T>(what: string, layout: Layout<T>): Codec<T> {
   return codecOfForm(what, binaryFormOf(layout));
 }
 
-/** {@link codecOf} for a hand-written form. */
+/** Like {@link codecOf}, but takes a hand-written encoding. */
 export function codecOfForm<T>(what: string, form: BinaryForm<T>): Codec<T> {
   const decode: Codec<T>['decode'] = (from, start = 0, end = from.length) => {
     const reader = new BinaryReader(from, start, end, what);
@@ -226,7 +239,7 @@ export function codecOfForm<T>(what: string, form: BinaryForm<T>): Codec<T> {
   return {
     encode(value) {
       const writer = idle ?? new BinaryWriter();
-      idle = undefined; // in case it throws, or encodes another value meanwhile
+      idle = undefined; // The encoder may throw, or encode another value before it returns.
       form.write(writer, value);
       const encoded = writer.finish();
       if (encoded.length <= IDLE_BYTES_MAX) idle = writer;

@@ -2,21 +2,20 @@
  * Compiles the declarations of schema.ts to converters between values and tuples, which MessagePack carries (net/msgpack.ts).
  *
  * A record becomes the array of its fields, with `null` for a missing one. A variant has its code as the first item. An enum name
- * becomes its number. Text becomes bytes, because MessagePack decoders repair malformed UTF-8 where we must refuse it.
+ * becomes its number. Text becomes bytes, because MessagePack decoders repair malformed UTF-8 where we must reject it.
  */
 import { assert, defined } from '../assert.ts';
 import { fromLatin1, isBytes, latin1, textOf, utf8 } from '../bytes.ts';
 import { OxideError } from '../errors.ts';
 import { type Declaration, type DeclarationOf, type Layout, compilerOf } from './declaration.ts';
 
-/** Converts a `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive layouts. */
+/** Converts a `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive schemas. */
 export interface TupleForm<T = unknown> {
   write(this: void, value: T): unknown;
   /** @throws OxideError `bad_request` for anything that the declaration does not allow */
   read(this: void, tuple: unknown, depth: number): T;
 }
 
-/** Returns the converters of a layout. */
 export function compileTupleForm<T>(layout: Layout<T>): TupleForm<T>;
 export function compileTupleForm(layout: Declaration): TupleForm {
   return compile(layout);
@@ -26,7 +25,7 @@ function refuse(expected: string): never {
   throw new OxideError('bad_request', `Cannot decode a message: expected ${expected}`);
 }
 
-/** Creates the form of a value that needs no conversion. */
+/** Creates the encoding of a value that needs no conversion. */
 function createScalarForm(expected: string, isValid: (value: unknown) => boolean): TupleForm {
   return {
     write(value) {
@@ -56,7 +55,8 @@ const FLAG: TupleForm = {
 const LATIN1: TupleForm = { write: fromLatin1, read: (tuple) => latin1(readBytes(tuple, Infinity)) };
 
 const compile: (layout: Declaration) => TupleForm = compilerOf<TupleForm>({
-  // As in the binary form, limits are checked on arrival: a value beyond its limit loses a frame, and does not stop the sender.
+  // As in the binary encoding, only the receiver checks limits. A value beyond its limit loses a frame, and does not stop the
+  // sender.
   natural: ({ min, max }) => ({
     write(value) {
       assert(isInteger(value) && value >= 0, 'Not a natural number');

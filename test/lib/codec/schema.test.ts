@@ -49,7 +49,7 @@ describe('natural()', () => {
     }
   });
 
-  test.each([-1, 1.5, 2 ** 53, Infinity, Number.NaN])('has no form for %d', (value) => {
+  test.each([-1, 1.5, 2 ** 53, Infinity, Number.NaN])('cannot encode %d', (value) => {
     expect(() => codec.encode(value)).toThrow(AssertionError);
   });
 });
@@ -67,7 +67,7 @@ describe('objectOf()', () => {
     }),
   );
 
-  test('has the optional fields in its first byte and the bits in its last', () => {
+  test('marks the optional fields in the first byte, and stores the bits in the last', () => {
     const full = { shown: false, left: 7, number: 8, maybe: 'é', marked: true, hidden: true } as const;
     expect(hex(thing.encode(full))).toBe(['07', '07', '08', '02000000c3a9', '02'].join(''));
     expect(thing.decode(thing.encode(full))).toStrictEqual(full);
@@ -76,14 +76,14 @@ describe('objectOf()', () => {
     expect(thing.decode(thing.encode(least))).toStrictEqual(least);
   });
 
-  test('refuses bits that stand for nothing', () => {
+  test('rejects bits that belong to no field', () => {
     expect(() => thing.decode(Uint8Array.of(8, 8, 1))).toThrow(OxideError);
     expect(() => thing.decode(Uint8Array.of(0, 8, 4))).toThrow(OxideError);
   });
 });
 
 describe('codecOf()', () => {
-  test('gives long and short byte strings back in their order, in memory of their own', () => {
+  test('restores long and short byte strings in order, from an encoding with its own buffer', () => {
     const codec = codecOf('list', listOf(bytes()));
     const parts = [5_000, 3, 0, 4_096, 4_097, 70_000].map((length) => new Uint8Array(length).fill(length));
     const encoded = codec.encode(parts);
@@ -92,7 +92,7 @@ describe('codecOf()', () => {
     expect(codec.encode([])).toHaveLength(4);
   });
 
-  test('values that share memory are the same bytes, and stay as they are', () => {
+  test('encodeShared() produces the same bytes, and later calls do not change them', () => {
     const codec = codecOf('list', listOf(bytes()));
     const random = new Random('shared');
     const lists = Array.from({ length: 500 }, (_, i) =>
@@ -109,7 +109,7 @@ describe('codecOf()', () => {
     expect(numbers.decode(numbers.encodeShared([1, 2]))).toEqual([1, 2]);
   });
 
-  test('encodes one value within another, and after one that has no form', () => {
+  test('encodes a value while another is being encoded, and after an encoding has failed', () => {
     const inner = codecOf('inner', text(10));
     const outer = codecOf(
       'outer',
@@ -127,7 +127,7 @@ describe('codecOf()', () => {
     expect(numbers.decode(numbers.encode([1, 2]))).toEqual([1, 2]);
   });
 
-  test('refuses NaN, and takes infinity', () => {
+  test('rejects NaN, and accepts infinity', () => {
     const codec = codecOf('float', float());
     expect(codec.decode(codec.encode(-Infinity))).toBe(-Infinity);
     expect(codec.decodeIfValid(codec.encode(Number.NaN))).toBeUndefined();
@@ -142,7 +142,7 @@ describe('nested()', () => {
   const treeOf = (depth: number): Tree =>
     depth === 0 ? { kind: 'leaf' } : { kind: 'node', children: [treeOf(depth - 1), { kind: 'leaf' }] };
 
-  test('goes as deep as it may, and no deeper', () => {
+  test('allows nesting up to the limit, and no deeper', () => {
     expect(codec.decode(codec.encode(treeOf(3)))).toEqual(treeOf(3));
     expect(() => codec.encode(treeOf(4))).toThrow('Nested too deeply');
     const deep = Uint8Array.from(Array.from({ length: 100_000 }, () => [2, 1, 0, 0, 0]).flat());
@@ -184,7 +184,7 @@ describe('each of the readers', () => {
     prefixed: prefixed(9, listOf(natural())),
   });
 
-  test('gives back what was written', () => {
+  test('reads back what was written', () => {
     const binary = codecOf('everything', everything);
     const protobuf = protobufOf(everything);
     const json = jsonOf(everything);
