@@ -1,16 +1,16 @@
 /**
- * Back-pressure: slows writes down while the engine's compactions fall behind, instead of rejecting them later. It admits a fraction of
- * the rate at which writes were applied before. LevelDB delays each write by a millisecond for the same reason, and RocksDB limits
- * the rate ("Write Stalls" in its wiki).
+ * Slows writes down while the engine's compactions fall behind, so that they need not be rejected later. Writes are admitted at a
+ * fraction of the rate at which they were applied before. LevelDB delays each write by a millisecond for the same reason, and
+ * RocksDB limits the rate ("Write Stalls" in its wiki).
  */
 
-/** Period of the average write rate. */
+/** The write rate is averaged over this period. */
 const AVERAGE_MS = 5000;
-/** Lower bound of the rate, for an engine that is behind when the node starts. */
+/** The minimum write rate that is assumed, in case the engine is already behind when the node starts. */
 const BYTES_PER_MS_MIN = 1024;
 /** Unused budget is kept for this long. */
 const SAVED_MS = 50;
-/** Shortest pause: after each one all waiting writes are tried again. */
+/** The minimum length of a pause. All waiting writes are retried after each pause. */
 const SHUT_MS_MIN = 5;
 
 /** The back-pressure of one node. Followers measure the rate too, in case they become leader. */
@@ -19,11 +19,11 @@ export class BackPressure {
   #pressurePercent = 0;
   /** The rate of applied writes without pressure. */
   #bytesPerMs = 0;
-  /** Since the last {@link update}. */
+  /** The bytes applied since the last {@link update}. */
   #appliedBytes = 0;
-  /** Bytes that may be admitted now, under pressure; below 0 after a write larger than the budget. */
+  /** The bytes that may be admitted now under pressure. It is negative after a write that was larger than the budget. */
   #budgetBytes = 0;
-  /** When writes are admitted again. */
+  /** The time at which writes are admitted again. */
   opensAtMs: number = -Infinity;
 
   constructor(nowMs: number) {
@@ -31,7 +31,7 @@ export class BackPressure {
   }
 
   /**
-   * Updates the budget. To be called before {@link state} is read.
+   * Updates the budget. Call it before reading {@link state}.
    *
    * @param pressurePercent see `VersionEngine`
    */
@@ -48,19 +48,17 @@ export class BackPressure {
     this.#budgetBytes = Math.min(this.#budgetBytes + rate * passedMs, rate * SAVED_MS);
   }
 
-  /** `shut`: writes wait. `refusing`: writes are rejected, since the engine can take no more. */
+  /** In the state `shut`, writes wait. In the state `refusing`, they are rejected, because the engine can take no more. */
   get state(): 'open' | 'shut' | 'refusing' {
     if (this.#pressurePercent <= 0) return 'open';
     if (this.#pressurePercent >= 100) return 'refusing';
     return this.#nowMs >= this.opensAtMs ? 'open' : 'shut';
   }
 
-  /** A write of this size was applied. */
   applied(bytes: number): void {
     this.#appliedBytes += bytes;
   }
 
-  /** A write of this size was admitted. */
   admitted(bytes: number): void {
     if (this.#pressurePercent === 0) return;
     this.#budgetBytes -= bytes;

@@ -1,6 +1,6 @@
 /**
- * Backups of a node as etcd database files, with the same keys, revisions, history and leases. Each contains the state at the
- * moment at which it was begun. The node writes a backup in slices, and serves requests between them.
+ * Writes backups of a node as etcd database files, with the same keys, revisions, history and leases. A backup contains the state
+ * at the moment it began. The node writes it in slices, and serves requests between them.
  */
 import { assert } from '../lib/assert.ts';
 import { utf8 } from '../lib/bytes.ts';
@@ -23,11 +23,11 @@ import type { History } from '../storage/version-engine.ts';
 import { type ExclusionContext, exclusionOf } from './readiness.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
-/** Limit of the concurrent backups: each keeps versions in memory that compaction would free. */
+/** Concurrent backups are limited, because each keeps versions in memory that compaction would otherwise free. */
 const BACKUPS_MAX = 4;
 /**
- * Steps in one call: about two milliseconds, for which heartbeats and clients wait. A time limit would also count the time that
- * other processes take.
+ * The number of steps in one call. They take about two milliseconds, during which heartbeats and clients wait. A time limit is
+ * not used, because it would also count the time that other processes take.
  */
 const STEPS_A_SLICE = 2;
 const LEASES_A_SLICE = 1024;
@@ -37,7 +37,6 @@ const DISK_FULL =
   'The disk of this node is too full to sort the data for a backup: use "oxide-kv export", which needs no space on the node';
 const REPLACED = 'This node installed a snapshot from the leader during the backup: try again';
 
-/** What {@link Backups} needs of its node. */
 export interface BackupContext extends ExclusionContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases'>;
@@ -68,7 +67,7 @@ export class Backups {
     return backup;
   }
 
-  /** Ends all backups, and rejects new ones: the node has stopped. */
+  /** Ends all backups and rejects new ones, because the node has stopped. */
   close(why: ErrorReply): void {
     this.#closed = why;
     for (const backup of this.#open) backup.end(why);
@@ -77,7 +76,8 @@ export class Backups {
   #refusal(): ErrorReply | undefined {
     const { raft } = this.#node;
     if (this.#closed !== undefined) return this.#closed;
-    // Without a leader a node backs up the state that it has, as etcd does: it may be the last copy. A node that lost data has no such state.
+    // Without a leader, a node backs up the state that it has, as etcd does, because that may be the last copy. A node that has
+    // lost data has no such state.
     const why = exclusionOf(this.#node) ?? raft.lossObstacle;
     if (why !== undefined) return failed('unavailable', why);
     if (this.#open.size < BACKUPS_MAX) return undefined;
@@ -97,7 +97,7 @@ class OpenBackup implements Backup {
     this.#steps = backupOf(node);
   }
 
-  /** Takes the view of the state. */
+  /** Captures the state that the backup will contain. */
   begin(): void {
     this.#step();
   }
@@ -136,7 +136,7 @@ class OpenBackup implements Backup {
   }
 }
 
-/** The steps of a backup, of about a millisecond each. Those that sort and plan return no part. */
+/** Generates a backup in steps of about a millisecond each. The steps that sort and plan yield no part. */
 function* backupOf(node: BackupContext): Generator<BoltPart | undefined, void> {
   const { machine, checkpoints } = node;
   const { compactedRevision, count } = machine.store;
@@ -145,7 +145,7 @@ function* backupOf(node: BackupContext): Generator<BoltPart | undefined, void> {
   const history = yield* checkpoints.engine.history(compactedRevision);
   try {
     if (history.keys !== count) throw new OxideError('unavailable', REPLACED);
-    // The first step takes the view, and must return no part, even if the store is empty.
+    // The first step only captures the state, and must yield no part, even if the store is empty.
     yield undefined;
     const leases = yield* leasesOf(held, machine.leases);
     yield* boltFile(bucketsOf(history, leases, meta));
@@ -154,7 +154,9 @@ function* backupOf(node: BackupContext): Generator<BoltPart | undefined, void> {
   }
 }
 
-/** The present leases, in the order of their rows. A lease that was revoked after the backup began has a second left. */
+/**
+ * Collects the leases in the order of their keys in the file. A lease that was revoked after the backup began gets one second.
+ */
 function* leasesOf(
   leases: readonly Lease[],
   table: Readonly<LeaseTable>,
@@ -171,13 +173,13 @@ function* leasesOf(
   return inOrder.filter(({ id }, i) => id !== inOrder[i - 1]?.id);
 }
 
-/** The order of their bytes: negative ids come last. */
+/** Orders leases by the bytes of their ids, so negative ids come last. */
 function compareLeases({ id: a }: EtcdLease, { id: b }: EtcdLease): number {
   if (a < 0n !== b < 0n) return a < 0n ? 1 : -1;
   return a < b ? -1 : 1;
 }
 
-/** All buckets of an etcd database, by name. etcd's tools need some of them even if they are empty. */
+/** Returns all buckets of an etcd database, sorted by name. etcd's tools need some of them even if they are empty. */
 function bucketsOf(
   history: History,
   leases: readonly EtcdLease[],
@@ -196,13 +198,13 @@ function* mapped<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIterator
   for (const item of items) yield to(item);
 }
 
-/** The position in the log, which a restore replaces, and the compacted revision. */
+/** Returns the contents of the `meta` bucket: the log position, which a restore replaces, and the compacted revision. */
 function metaRows({ machine, raft }: BackupContext): readonly BoltRow[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;
   const compacted = revisionKey(compactedRevision, 0);
   const rows: Readonly<Record<string, Uint8Array>> = {
-    // Without this and the term, etcd 3.6 refuses the file as one of etcd 3.4.
+    // Without this field and the term, etcd 3.6 rejects the file as coming from etcd 3.4.
     confState: utf8(JSON.stringify({ voters, learners, auto_leave: false })),
     consistent_index: bigEndian(machine.applied),
     ...(compactedRevision > 0 && { finishedCompactRev: compacted, scheduledCompactRev: compacted }),

@@ -1,11 +1,11 @@
 /**
- * The lives of a data directory, one for each start of its node, stored as the names of empty files:
+ * The boot ids of a data directory, one for each start of its node. They are stored as the names of empty files:
  *
  *   life.17.3.2868904731     start 17, aged 3 times, by the process with this random number
  *
- * Peers record the newest life of a node, and require it in every later handshake. So they detect an old copy of the directory, which
- * lacks the latest votes and acknowledgements. While the node writes, it periodically increments the age of its life, so that
- * peers also detect a copy that was made since the last start.
+ * Peers record the newest boot id of a node, and require it in every later handshake. This lets them detect an old copy of the
+ * directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically increments the age in its
+ * boot id, so that peers also detect a copy that was made since the last start.
  */
 import { defined } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
@@ -13,22 +13,22 @@ import type { Life } from '../net/protocol.ts';
 import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
-/** Lives that a directory keeps; a peer that knows only older ones accepts it unchecked. */
+/** The number of boot ids that a directory keeps. A peer that knows only older ones accepts the directory unchecked. */
 const LIVES_MAX = 64;
-/** Interval at which a life ages: a copy newer than this is not detected. */
+/** The interval at which the age is incremented. A copy that is more recent than this is not detected. */
 const AGE_MS = 300_000;
 const NAME = /^life\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
 
-/** The lives of one directory, which the caller has locked. */
+/** The boot ids of one directory, which the caller has locked. */
 export class Lives {
   readonly #fs: FileSystem;
   readonly #directory: string;
-  /** Oldest first; the last is the present one. */
+  /** The boot ids, oldest first. The last is the current one. */
   all: readonly Life[];
-  /** The time and the end of the log when this life began or last aged. */
+  /** The time and the last log index when the current boot id was created or last aged. */
   #reached: { readonly atMs: number; readonly last: LogIndex } | undefined;
 
-  /** Begins a life, durably. @throws StorageError */
+  /** Durably adds a new boot id. @throws StorageError */
   constructor(fs: FileSystem, directory: string, run: number) {
     this.#fs = fs;
     this.#directory = directory;
@@ -42,8 +42,8 @@ export class Lives {
   }
 
   /**
-   * Whether the directory still has this life. Throws StorageError when another process has started on the directory, or the
-   * directory cannot be read.
+   * Whether the directory still contains the current boot id. Throws StorageError if another process has started on the
+   * directory, or if the directory cannot be read.
    */
   get isPresent(): boolean {
     const { run } = defined(this.all.at(-1), 'the present life');
@@ -55,13 +55,13 @@ export class Lives {
     );
   }
 
-  /** Whether to call {@link age} now. To be called every turn. @param last the end of the log */
+  /** Returns whether {@link age} should be called now. Call it every turn, with the last index of the log. */
   isDue(nowMs: number, last: LogIndex): boolean {
     this.#reached ??= { atMs: nowMs, last };
     return nowMs - this.#reached.atMs >= AGE_MS && last > this.#reached.last;
   }
 
-  /** Increments the age of this life. Throws StorageError; the age may have changed even then. */
+  /** Increments the age of the current boot id. If it throws StorageError, the age may still have changed. */
   age(nowMs: number, last: LogIndex): void {
     const present = defined(this.all.at(-1), 'the present life');
     const older = { ...present, age: present.age + 1 };
@@ -91,7 +91,7 @@ export class Lives {
   }
 }
 
-/** The lives of the data directory at `path`, oldest first. Changes nothing. */
+/** Reads the boot ids of the data directory at `path`, oldest first. */
 export function livesIn(fs: FileSystem, path: string): readonly Life[] {
   const lives = fs.list(path).flatMap((name) => {
     const [, generation, age, run] = NAME.exec(name) ?? [];

@@ -1,14 +1,13 @@
 /**
- * Sends heartbeats during work that a turn can neither postpone nor split: one entry may delete all keys, and a snapshot first
- * serializes all leases and sessions. Without heartbeats the followers of a busy leader would start an election. Afterwards the
- * leader would step down, because the followers are busy with the same entry and do not answer.
+ * Sends heartbeats during work that a turn can neither postpone nor split. For example, one entry may delete all keys, and a
+ * snapshot first serializes all leases and sessions. Without heartbeats, the followers of a busy leader would start an election.
+ * After the work, the leader would step down, because its followers are busy with the same entry and do not respond.
  */
 import { RAFT_CONFIG } from '../raft/config.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
 import type { Outbox } from './outbox.ts';
 
-/** What {@link LongWork} needs of its node. */
 export interface LongWorkContext {
   readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'raft'>;
@@ -20,7 +19,7 @@ export interface LongWorkContext {
 
 export class LongWork {
   readonly #node: LongWorkContext;
-  /** When this node last sent heartbeats from here, as leader. */
+  /** The time at which this class last sent heartbeats. */
   #sentMs = -Infinity;
 
   constructor(node: LongWorkContext) {
@@ -32,8 +31,8 @@ export class LongWork {
   }
 
   /**
-   * To be called every few milliseconds of such work. A leader sends heartbeats with its commit index, so that the followers do the same
-   * work at the same time.
+   * Call this every few milliseconds during long work. The heartbeats of a leader carry its commit index, so that the followers
+   * do the same work at the same time.
    */
   sendHeartbeats(): void {
     const { env, raft, outbox, nowMs: turnMs } = this.#node;
@@ -44,7 +43,7 @@ export class LongWork {
     outbox.flush();
   }
 
-  /** To be called after work that may have been long. @param begunMs when it began */
+  /** Call this after work that may have been long, with the time at which the work began. */
   done(begunMs: number): void {
     const { env, raft, nowMs: turnMs } = this.#node;
     const nowMs = env.nowMs();

@@ -1,7 +1,7 @@
 /**
- * Records on disk that committed entries of this node contradict those of other replicas. After a restart the log alone may not show it: a
- * node that had elected itself would lead alone again until a peer connects. So the node refuses to open the directory until an
- * operator has decided whose data to keep.
+ * The corruption alarm records on disk that committed entries of this node contradict those of other replicas. After a restart,
+ * the log alone may not show this, and a node that had elected itself would lead alone again until a peer connects. So the node
+ * does not open the directory until an operator has decided whose data to keep.
  *
  *   contradiction.json   {why}
  */
@@ -12,18 +12,18 @@ import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 
 const NOTE = 'contradiction.json';
 
-/** Records a contradiction durably. @throws StorageError */
+/** Records the alarm durably. @throws StorageError */
 export function noteContradiction(fs: FileSystem, directory: string, why: string): void {
   writeSealedJson(fs, directory, NOTE, { why });
 }
 
-/** The recorded contradiction, in words; undefined when there is none. */
+/** Returns the reason of the recorded alarm, or undefined if there is none. */
 export function notedContradiction(fs: FileSystem, directory: string): string | undefined {
   const path = `${directory}/${NOTE}`;
   return fs.exists(path) ? readSealedJson(fs, path, objectOf({ why: text() })).why : undefined;
 }
 
-/** @throws ContradictionError when one is recorded, with the remedy */
+/** @throws ContradictionError if an alarm is recorded; the message names the remedy */
 export function refuseContradiction(fs: FileSystem, directory: string): void {
   const why = notedContradiction(fs, directory);
   if (why === undefined) return;

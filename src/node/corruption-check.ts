@@ -1,7 +1,7 @@
 /**
- * Compares the states of all replicas now and then, as etcd's corruption check does: equal logs must lead to equal states. The leader sends
- * the last index of its log, which no node has applied yet, and each node sends the hash of its state at that index to all
- * others. If a majority agrees on a different hash, the node's own data are corrupt.
+ * Periodically checks that equal logs have led to equal states on all replicas, like etcd's corruption check. The leader
+ * announces the last index of its log, which no node has applied yet, and each node sends the hash of its state at that index to
+ * all others. If a majority agrees on a different hash, the node's own data are corrupt.
  */
 import { defined } from '../lib/assert.ts';
 import { DiskDamageError } from '../lib/errors.ts';
@@ -10,7 +10,7 @@ import type { EnvelopeOf } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { majority } from '../raft/quorum.ts';
 
-/** Interval of the audits, if the log grows. */
+/** The interval between checks, as long as the log grows. */
 const AUDIT_MS = 10_000;
 
 type Audit = EnvelopeOf<'audit'>;
@@ -18,16 +18,16 @@ type Audit = EnvelopeOf<'audit'>;
 export interface StateAuditOptions {
   readonly id: NodeId;
   readonly machine: Pick<StateMachine, 'applied' | 'stateHash'>;
-  /** All members, including this node. */
+  /** Returns all members, including this node. */
   readonly members: () => readonly NodeId[];
   readonly send: (to: NodeId, audit: Audit) => void;
-  /** Reports different states as an event. */
+  /** Reports a mismatch as an event. */
   readonly report: (text: string) => void;
 }
 
 /**
- * The audits as seen by one node. The methods throw DiskDamageError when this node's state differs from that of a majority: the hash
- * is a checksum, and the majority that agrees on it keeps its data.
+ * The methods throw DiskDamageError if this node's state differs from that of a majority. That error is justified because the
+ * hash acts as a checksum, and the majority that agrees on it keeps its data.
  */
 export class StateAudit {
   readonly #options: StateAuditOptions;
@@ -41,14 +41,14 @@ export class StateAudit {
     this.#options = options;
   }
 
-  /** The result of the last audit, in a sentence; undefined when all agree. */
+  /** Describes the mismatch that the last check found. It is undefined if all replicas agree. */
   get problem(): string | undefined {
     if (this.#differing.length === 0) return undefined;
     const others = this.#differing.map((id) => `n${id}`).join(' and ');
     return `It has another state than ${others} at entry ${this.#index}: one of them is wrong`;
   }
 
-  /** Starts an audit if one is due. To be called on a leader. @param last the end of its log */
+  /** Starts a check if one is due. Call it on the leader, with the last index of its log. */
   lead(nowMs: number, last: LogIndex): void {
     if (nowMs < this.#nextMs || last <= this.#index) return;
     this.#nextMs = nowMs + AUDIT_MS;
@@ -57,7 +57,7 @@ export class StateAudit {
     this.applied(this.#options.machine.applied);
   }
 
-  /** The state machine has applied the entry at `index`, and no later one. */
+  /** Call this when the state machine has applied the entry at `index`, and no later one. */
   applied(index: LogIndex): void {
     const { id, machine } = this.#options;
     if (index !== this.#index || index === 0 || this.#hashes.has(id)) return;
@@ -67,7 +67,7 @@ export class StateAudit {
     this.#judge();
   }
 
-  /** Another node requests the hash at an index, or sends its own hash. */
+  /** Handles a message in which another node requests the hash at an index, or sends its own hash. */
   receive(from: NodeId, { index, hash }: Audit): void {
     this.#begin(index);
     if (index === this.#index && hash !== '') this.#hashes.set(from, hash);
@@ -75,7 +75,7 @@ export class StateAudit {
     this.#judge();
   }
 
-  /** Starts the audit at `index`, unless it is an old one. */
+  /** Starts the check at `index`, unless that check or a newer one has already started. */
   #begin(index: LogIndex): void {
     if (index <= this.#index) return;
     this.#index = index;
@@ -96,7 +96,7 @@ export class StateAudit {
       report(defined(this.problem, 'a difference'));
   }
 
-  /** The number of nodes with the same state as `id`, itself included. */
+  /** Counts the nodes that have the same state as node `id`, including that node. */
   #supporters(id: NodeId, received: readonly NodeId[]): number {
     return received.filter((member) => this.#hashes.get(member) === this.#hashes.get(id)).length;
   }

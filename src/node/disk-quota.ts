@@ -1,8 +1,10 @@
 /**
- * Handles shortages of disk space, file descriptors and memory: the core's writes wait, in order, until they succeed, and background work
- * is aborted and restarted later. It also monitors the free space, and rejects client writes while there is still room for the cluster's
- * own needs, such as votes. A data directory that was deleted while the node runs counts as a shortage too: new writes would be lost with
- * the process, but the keys in memory can still be read and exported.
+ * Handles the exhaustion of disk space, file descriptors and memory. The writes of the Raft core wait, in order, until they
+ * succeed, and background work is aborted and restarted later. This module also monitors the free space, and rejects client
+ * writes while there is still space for the cluster's own needs, such as votes.
+ *
+ * A data directory that is deleted while the node runs is handled like an exhausted resource. New writes would be lost when the
+ * process ends, but the keys in memory can still be read and exported.
  */
 import {
   InterruptedError,
@@ -26,33 +28,32 @@ import type { Figures } from './metrics.ts';
 import type { Duties } from './safety-hooks.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
-/** Interval at which waiting writes are retried. */
+/** The interval at which waiting writes are retried. */
 const RETRY_MS = 200;
-/** Pause before background work restarts, which may need much more space than a write. */
+/** Background work pauses this long before it restarts, because it may need much more space than a write. */
 const PAUSE_MS = 1000;
-/** Limit of the waiting writes. The leader's window of unacknowledged entries is full long before. */
+/** The maximum number of waiting writes. The leader's window of unacknowledged entries fills up long before this is reached. */
 const WAITING_MAX = 4096;
 /**
- * Interval at which the free space is checked. When all disks fill up at once, followers must report it before the leader steps down in
- * their favour, after a heartbeat or two (`RaftConfig.storageStallMs`).
+ * The interval at which the free space is checked. When all disks fill up at once, followers must report that before the leader
+ * steps down in their favour, which it does after a heartbeat or two (`RaftConfig.storageStallMs`).
  */
 const CHECK_SPACE_MS = 50;
-/** Interval at which the node checks that its directory still exists. */
+/** The interval at which the node checks that its directory still exists. */
 const CHECK_DIRECTORY_MS = 500;
-/** Default reserve for the cluster itself: enough for many elections, also when all nodes share a disk. */
+/** The default reserve for the cluster itself. It is enough for many elections, even if all nodes share a disk. */
 const RESERVE_BYTES = 4 * 2 ** 20;
 
 /** The status warns when less space is left than this plus a fraction of the data. */
 const WARNING_BYTES = 16 * 2 ** 20;
 const WARNING_RATIO = 1 / 4;
-/** Only whole segments of the log can be deleted, so a small disk gets several small ones, down to this size. */
+/** Only whole log segments can be deleted, so a small disk is divided into several small segments, down to a minimum size. */
 const SEGMENTS_MIN = 8;
 const SEGMENT_BYTES_MIN = 2 ** 20;
 
-/** Why a node cannot write for now; `directory`: its data directory was deleted or replaced. */
+/** The reason why a node cannot write for now. `directory` means that its data directory was deleted or replaced. */
 export type WriteObstacle = Shortage | 'directory';
 
-/** Each obstacle and its remedy, in words. */
 export const SHORTAGES: Readonly<Record<WriteObstacle, { readonly what: string; readonly remedy: string }>> =
   {
     space: { what: 'the disk is full', remedy: 'make room' },
@@ -67,7 +68,6 @@ export const SHORTAGES: Readonly<Record<WriteObstacle, { readonly what: string; 
     },
   };
 
-/** What {@link DiskRoom} needs of its node. */
 export interface DiskRoomContext extends EventSink {
   readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'directory' | 'reserveBytes'>;
@@ -79,7 +79,7 @@ export interface DiskRoomContext extends EventSink {
   readonly store: Pick<LogStore, 'write' | 'sync' | 'hasFailed' | 'isInPlace'>;
   readonly machine: Pick<StateMachine, 'store'>;
   readonly raft: Pick<Raft, 'step'>;
-  /** Installs the snapshot that comes with a write. */
+  /** Installs the snapshot that is part of a write. */
   readonly snapshots: { install(snapshot: InstalledSnapshot): void };
   /** Tells how much disk space the next snapshot needs. */
   readonly saving: { readonly roomBytes: number };
@@ -92,31 +92,32 @@ export class DiskRoom {
   #waiting: Write[] = [];
   #retryAtMs = Infinity;
   #resumeAtMs = Infinity;
-  /** The obstacle of the waiting writes. */
+  /** The reason why the waiting writes cannot be written. */
   #obstacle: WriteObstacle = 'space';
-  /** The shortage that stopped background work; undefined once some succeeds. */
+  /** The exhausted resource that stopped background work. It is reset to undefined when such work succeeds again. */
   #pausedFor: Shortage | undefined;
   #isLow = false;
-  /** The directory was deleted or replaced. */
+  /** Whether the data directory was deleted or replaced. */
   #isGone = false;
   #checkDirectoryAtMs = -Infinity;
-  /** Whether a shortage was last reported to the core. */
+  /** Whether the last report to the core said that a resource is exhausted. */
   #reportedShort = false;
   #checkSpaceAtMs = -Infinity;
-  /** Free space on the disk at the last check; Infinity if the file system does not report it. */
+  /** The free space on the disk at the last check, or Infinity if the file system does not report it. */
   freeBytes: number = Infinity;
   /**
-   * The free space that log and history may still use: the rest is reserved for the next checkpoint and for the cluster itself.
+   * The free space that the log and the history may still use. The rest is reserved for the next checkpoint and for the cluster
+   * itself.
    */
   spareBytes: number = Infinity;
-  /** Why the node no longer uses the disk; undefined while it does. */
+  /** The reason why the node has stopped using the disk, or undefined if it has not. */
   failure: string | undefined;
 
   constructor(node: DiskRoomContext) {
     this.#node = node;
   }
 
-  /** Whether writes become durable at present. */
+  /** Whether writes can currently be made durable. */
   get isWriting(): boolean {
     return this.failure === undefined && !this.isWaiting;
   }
@@ -126,13 +127,13 @@ export class DiskRoom {
     return this.#isGone || this.#waiting.length > 0;
   }
 
-  /** The shortage that stops client writes; undefined for none. */
+  /** The reason why client writes are rejected, or undefined if they are accepted. */
   get shortage(): WriteObstacle | undefined {
     if (this.isWaiting) return this.#obstacle;
     return this.#isLow ? 'space' : undefined;
   }
 
-  /** Checks now and then that the directory still exists. Throws StorageError when another process writes there. */
+  /** Periodically checks that the directory still exists. Throws StorageError if another process writes to it. */
   #checkDirectory(nowMs: number): void {
     if (nowMs < this.#checkDirectoryAtMs || this.failure !== undefined) return;
     this.#checkDirectoryAtMs = nowMs + CHECK_DIRECTORY_MS;
@@ -152,12 +153,11 @@ export class DiskRoom {
     } catch (error) {
       const code = error instanceof StorageError ? codeOf(error.cause) : undefined;
       if (code === undefined) throw error;
-      // Any other error, such as a lack of file descriptors, proves nothing.
+      // Any other error, such as a lack of file descriptors, says nothing about the directory.
       return this.#isGone || code === 'ENOENT';
     }
   }
 
-  /** Checks the free space now and then. */
   #checkSpace(nowMs: number): void {
     if (nowMs < this.#checkSpaceAtMs || this.failure !== undefined) return;
     this.#checkSpaceAtMs = nowMs + CHECK_SPACE_MS;
@@ -167,7 +167,7 @@ export class DiskRoom {
     if (reserveBytes === 0) return;
     this.spareBytes =
       this.freeBytes - reserveBytes - saving.roomBytes - checkpoints.mergeBytes(machine.store);
-    // Hysteresis: the shortage ends only when the reserve is free again, or the next write would cause another.
+    // Writes resume only when a second reserve is free. Without this hysteresis, the next write would stop them again.
     const isLow = this.spareBytes < (this.#isLow ? reserveBytes : 0);
     if (isLow === this.#isLow) return;
     this.#isLow = isLow;
@@ -180,8 +180,8 @@ export class DiskRoom {
   }
 
   /**
-   * Whether a snapshot that the core has accepted waits to be installed: until then no later entry can be applied, and no
-   * checkpoint written.
+   * Whether a snapshot that the core has accepted is waiting to be installed. Until it is, no later entry can be applied and no
+   * checkpoint can be written.
    */
   get isInstalling(): boolean {
     return this.#waiting.some(({ snapshot }) => snapshot !== undefined);
@@ -195,7 +195,9 @@ export class DiskRoom {
     return shortage === 'space' ? 'full' : 'short';
   }
 
-  /** The present or imminent shortage and its remedy, in a sentence; undefined for none. */
+  /**
+   * Describes the resource that is exhausted or nearly exhausted, and the remedy. It is undefined if there is no such resource.
+   */
   get problem(): string | undefined {
     if (this.failure !== undefined) return undefined;
     const shortage = this.shortage ?? this.#pausedFor;
@@ -206,14 +208,14 @@ export class DiskRoom {
     return `Its disk is nearly full: "${options.directory}" has ${mebibytes(this.freeBytes)} left, and ${mebibytes(this.freeBytes - this.spareBytes)} of it are reserved for the next snapshot and for elections; free some space soon`;
   }
 
-  /** An obstacle in words; a lack of space with directory and free bytes. */
+  /** Describes an obstacle. For a lack of space, the text includes the directory and its free bytes. */
   describe(shortage: WriteObstacle): string {
     const { what } = SHORTAGES[shortage];
     if (shortage !== 'space') return what;
     return `${what} ("${this.#node.options.directory}" has ${mebibytes(this.freeBytes)} left)`;
   }
 
-  /** Stops all writing for good. */
+  /** Stops all writing permanently. */
   fail(why: string): void {
     this.failure ??= why;
     this.#waiting = [];
@@ -221,20 +223,21 @@ export class DiskRoom {
     this.#resumeAtMs = Infinity;
   }
 
-  /** Whether background work must wait: it was aborted a moment ago, or its directory is gone. */
+  /** Whether background work must wait, because it was aborted recently or the directory is gone. */
   get isPaused(): boolean {
     return this.#isGone || this.#resumeAtMs < Infinity;
   }
 
-  /** When {@link retry} is due, or background work. */
+  /** The time at which {@link retry} or paused background work is due. */
   get deadlineMs(): number {
     return Math.min(this.#retryAtMs, this.#resumeAtMs);
   }
 
   /**
-   * Makes a write durable, after installing its snapshot. It is queued behind writes that wait.
+   * Installs the snapshot of a write, if any, and makes the write durable. If other writes are waiting, it is queued behind them.
+   * Throws any error that is not caused by an exhausted resource.
    *
-   * @returns false when the write has to wait; the core is informed. Throws any error that is not a shortage.
+   * @returns false if the write has to wait, in which case the core is informed
    */
   write(write: Write, nowMs: number): boolean {
     if (this.#waiting.length === 0 && this.#attempt([write], nowMs)) return true;
@@ -256,8 +259,8 @@ export class DiskRoom {
   }
 
   /**
-   * Retries the waiting writes, checks the free space, and reports durable writes and shortages to the core. Throws any error
-   * that is not a shortage.
+   * Retries the waiting writes, checks the free space, and reports durable writes and exhausted resources to the core. Throws any
+   * error that is not caused by an exhausted resource.
    */
   retry(nowMs: number): void {
     this.#checkDirectory(nowMs);
@@ -271,7 +274,7 @@ export class DiskRoom {
   /** Reports to the core that every write up to `seq` is durable. */
   persisted(seq: number): void {
     const { raft, env } = this.#node;
-    // The sync may have blocked the thread for long, and the core needs the present time.
+    // The sync may have blocked the thread for a long time, and the core needs the current time.
     this.#node.nowMs = Math.max(this.#node.nowMs, env.nowMs());
     raft.step(this.#node.nowMs, { kind: 'persisted', seq });
   }
@@ -281,7 +284,7 @@ export class DiskRoom {
     this.#node.raft.step(nowMs, { kind: 'shortage', isShort: this.#reportedShort });
   }
 
-  /** @returns the number of the newest write that became durable; undefined for none */
+  /** @returns the sequence number of the newest write that became durable, or undefined if none did */
   #writeWaiting(nowMs: number): number | undefined {
     if (nowMs >= this.#resumeAtMs) this.#resumeAtMs = Infinity;
     if (nowMs < this.#retryAtMs) return undefined;
@@ -296,13 +299,13 @@ export class DiskRoom {
     return last.seq;
   }
 
-  /** Whether an error is a mere shortage, after which the node may continue. */
+  /** Returns whether an error only means that a resource is exhausted, so that the node may continue. */
   isShortage(error: unknown): error is StorageError {
     const { duties, store } = this.#node;
     return error instanceof StorageError && duties.waitsAfter(error) && !store.hasFailed;
   }
 
-  /** Whether an error is a shortage, or the first one since the directory was deleted. */
+  /** Returns whether an error is caused by an exhausted resource or by the deletion of the directory. */
   #isObstacle(error: unknown): error is StorageError {
     if (this.isShortage(error)) return true;
     if (!(error instanceof StorageError) || this.#node.store.hasFailed) return false;
@@ -311,7 +314,7 @@ export class DiskRoom {
     return this.#isGone;
   }
 
-  /** Runs work that will be retried anyway, and ignores a shortage. */
+  /** Runs work that will be retried anyway, and ignores a failure that is caused by an exhausted resource. */
   ignoreShortage(run: () => void): void {
     try {
       run();
@@ -320,7 +323,10 @@ export class DiskRoom {
     }
   }
 
-  /** Runs background work. @param what its name, for the event @returns false after a shortage: the caller aborts the work */
+  /**
+   * Runs background work, which events refer to as `what`. Returns false if a resource is exhausted, and the caller must then
+   * abort the work.
+   */
   tryInBackground(what: string, run: () => void): boolean {
     try {
       run();
@@ -335,7 +341,7 @@ export class DiskRoom {
     }
   }
 
-  /** Background work has succeeded again. */
+  /** Records that background work has succeeded again. */
   resumed(): void {
     this.#pausedFor = undefined;
   }

@@ -3,7 +3,10 @@ import { unreachable } from '../lib/assert.ts';
 import type { Event, Role, VoteRejection } from '../raft/messages.ts';
 import type { RoleCause } from '../raft/role-cause.ts';
 
-/** 0: user actions. 1: roles, terms and crashes. 2: commits and truncations. 3: pre-votes, rejections and dropped messages. */
+/**
+ * Level 0 has user actions. Level 1 has roles, terms and crashes. Level 2 has commits and truncations. Level 3 has pre-votes,
+ * rejections and dropped messages.
+ */
 export type EventLevel = 0 | 1 | 2 | 3;
 
 /** What happened on a node, as plain data. */
@@ -17,7 +20,7 @@ export type NodeEventDetail =
     }
   /** A follower has moved to a higher term. */
   | { readonly kind: 'term'; readonly term: number; readonly cause: RoleCause }
-  /** The node has answered a RequestVote. `refusal` is undefined if it granted its vote. */
+  /** The node has responded to a RequestVote. `rejection` is undefined if it granted its vote. */
   | {
       readonly kind: 'vote';
       readonly candidate: number;
@@ -25,13 +28,16 @@ export type NodeEventDetail =
       readonly isPreVote: boolean;
       readonly rejection: VoteRejection | undefined;
     }
-  /** A pre-vote timed out with only these `votes`. `needed`: the size of a majority; in a joint configuration, of each half. */
+  /**
+   * A pre-vote timed out with only these `votes`. `needed` is the size of a majority, or of each majority in a joint
+   * configuration.
+   */
   | { readonly kind: 'noQuorum'; readonly votes: readonly number[]; readonly needed: readonly number[] }
   /** The leader has advanced its commit index. */
   | { readonly kind: 'commit'; readonly index: number }
   /** A follower has deleted the entries after `after`, which conflict with those of its leader. */
   | { readonly kind: 'truncate'; readonly after: number }
-  /** `outgoing`: the old voters of a joint configuration; otherwise empty. */
+  /** The configuration has changed. `outgoing` holds the old voters of a joint configuration, and is empty otherwise. */
   | {
       readonly kind: 'config';
       readonly index: number;
@@ -45,7 +51,9 @@ export type NodeEventDetail =
   /** The leader has begun to send its snapshot. */
   | { readonly kind: 'snapshotSent'; readonly to: number; readonly index: number }
   | { readonly kind: 'snapshotInstalled'; readonly from: number; readonly index: number }
-  /** The node has started from its directory. `hasLostData`: it had to set damaged data aside. */
+  /**
+   * The node has started from its directory. `hasLostData` is true if it set damaged data aside or lacks acknowledged entries.
+   */
   | {
       readonly kind: 'recover';
       readonly term: number;
@@ -56,15 +64,14 @@ export type NodeEventDetail =
   | { readonly kind: 'storageFailed'; readonly reason: string }
   /** The node's disk has run out of space, or has space again. */
   | { readonly kind: 'diskSpace'; readonly isLow: boolean }
-  /** A diagnostic for people, such as a refused connection. Its text is all there is. */
+  /** A diagnostic message for people, such as a rejected connection. The event has only its text. */
   | { readonly kind: 'notice' };
 
-/** The detail of an event that has only its text. */
 export const NOTICE = { kind: 'notice' } as const;
 
-/** An event as data and in one sentence. Not sanitized. */
+/** An event, both as data and as a sentence. The text is not sanitized. */
 export interface NodeEvent {
-  /** On the node's monotonic clock. */
+  /** The time on the node's monotonic clock. */
   readonly atMs: number;
   readonly level: EventLevel;
   readonly kind: string;
@@ -76,15 +83,15 @@ export interface NodeEvent {
 export interface EventSink {
   /**
    * @param text a sentence without its subject, which is the node
-   * @param detail default: {@link NOTICE}
+   * @param detail defaults to {@link NOTICE}
    */
   logEvent(level: EventLevel, kind: string, text: string, detail?: NodeEventDetail): void;
 }
 
-/** Beyond this number of unread events only important ones are kept, up to twice as many. */
+/** Beyond this number of unread events, only important events are kept, up to twice this number. */
 const EVENTS_MAX = 512;
 
-/** A bounded queue of events: the least important are dropped first. */
+/** A bounded queue of events, which drops the least important events first. */
 export class EventLog {
   readonly #events: NodeEvent[] = [];
 
@@ -93,13 +100,13 @@ export class EventLog {
     if (this.#events.length < countMax) this.#events.push(event);
   }
 
-  /** Takes the events since the last call. */
+  /** Removes and returns the events that were added since the last call. */
   take(): readonly NodeEvent[] {
     return this.#events.splice(0);
   }
 }
 
-/** Roles as the screen names them. */
+/** The names under which roles are displayed. */
 const ROLE_WORDS: Readonly<Record<Role, string>> = {
   follower: 'follower',
   preCandidate: 'pre-vote',
@@ -127,7 +134,7 @@ const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
 };
 
 /**
- * The level of an event of the core.
+ * Returns the level of an event of the Raft core.
  * @param isLeader whether it happened on the leader, which reports membership changes for the whole cluster
  */
 export function levelOf(event: Event, isLeader: boolean): EventLevel {
@@ -136,7 +143,7 @@ export function levelOf(event: Event, isLeader: boolean): EventLevel {
   return event.kind === 'vote' && event.pre ? 3 : LEVELS[event.kind];
 }
 
-/** The facts of an event of the core, without its sentence and without the messages and maps that it refers to. */
+/** Extracts the facts from an event of the core, without its sentence and without the messages and maps that it refers to. */
 export function toDetail(event: Event): NodeEventDetail {
   switch (event.kind) {
     case 'role':
@@ -176,7 +183,7 @@ export function toDetail(event: Event): NodeEventDetail {
   }
 }
 
-/** An event of the core in words. @param isLeader whether it happened on a leader */
+/** Describes an event of the core in a sentence. @param isLeader whether it happened on a leader */
 export function describeEvent(event: Event, isLeader: boolean): string {
   switch (event.kind) {
     case 'role':
@@ -220,7 +227,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
   }
 }
 
-/** Without ids it is the node itself, whose vote is not on its disk yet. */
+/** An empty list stands for the node itself, whose vote is not on its disk yet. */
 function namesOf(ids: readonly number[]): string {
   return ids.length === 0 ? 'it' : ids.map((id) => `n${id}`).join(' ');
 }

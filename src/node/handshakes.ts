@@ -1,12 +1,12 @@
 /**
- * Handshakes with peers. Before any other message a peer must prove that it belongs to the same cluster, uses the same engine, and still
- * has the newest state of its own data directory. A member on a wiped directory, or on an old copy, has lost its votes and
- * acknowledgements: if it counted under its old identity, committed entries could be lost. So it is refused until it is removed
- * and added again.
+ * Handshakes with peers. Before any other message, a peer must prove that it belongs to the same cluster, uses the same engine,
+ * and still has the newest state of its own data directory. A member on a wiped directory, or on an old copy, has lost its votes
+ * and acknowledgements. If it counted under its old identity, committed entries could be lost, so it is rejected until it is
+ * removed and added again.
  *
- * Non-members are accepted too: such a node may be waiting to be added, or be the leader of a newer configuration that this node
- * has not received yet (§6: servers accept entries from a leader that is not in their configuration). The core counts members
- * only.
+ * Non-members are accepted too. Such a node may be waiting to be added, or may be the leader of a newer configuration that this
+ * node has not received yet (§6: servers accept entries from a leader that is not in their configuration). The Raft core counts
+ * only members.
  */
 import type { EngineKind, EnvelopeOf, Life } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
@@ -22,59 +22,60 @@ import { PeerBook } from './peer-store.ts';
 type Hello = EnvelopeOf<'hello'>;
 type Refusal = EnvelopeOf<'refusal'>;
 
-/** Limit of the non-members; a new one replaces the oldest. */
+/** The maximum number of non-members that are tracked. A new one replaces the oldest. */
 const NON_MEMBERS_MAX = 64;
-/** Hellos to a peer that does not answer back off from the heartbeat interval up to this one. */
+/** Hellos to a peer that does not respond back off from the heartbeat interval up to this interval. */
 const HELLO_MS_MAX = 200;
-/** Interval of hellos to a refused peer, or to one that skips the handshake. */
+/** The interval between hellos to a peer that is rejected, or that skips the handshake. */
 const REFUSED_MS = 1000;
-/** Limit of unanswered hellos to a non-member; after them it must begin the handshake. */
+/** The maximum number of unanswered hellos to a non-member. After that, the non-member must begin the handshake itself. */
 const TRIES_MAX = 16;
 /** The remedy when a node that was started with `--join` seems to belong to another cluster. */
 const JOINING =
   'a node that joins needs an empty directory, an --id of its own, and --peers with the addresses of all initial members';
 
-/** A duplicate process that has not connected for this long is gone. */
+/** A duplicate process that has not connected for this long is assumed to be gone. */
 const DUPLICATE_MS = 10_000;
 
 interface Peer {
-  /** The index at which it was added, 0 for a founder; undefined for a non-member. */
+  /** The log index at which the peer was added. It is 0 for an initial member, and undefined for a non-member. */
   readonly since: LogIndex | undefined;
   /** Whether the peer's hello was accepted. */
   isKnown: boolean;
   /** Whether the peer has accepted this node's hello. */
   hasOurs: boolean;
-  /** Whether it has accepted a hello of this run, perhaps on an earlier connection. */
+  /** Whether the peer has accepted a hello since this node last started, perhaps on an earlier connection. */
   knowsThisRun: boolean;
-  /** Its last accepted hello, perhaps on an earlier connection. */
+  /** The peer's last accepted hello, perhaps from an earlier connection. */
   hello: Hello | undefined;
   /** Counts the connections to this peer. */
   connection: number;
-  /** When the next hello is due, if the handshake is not complete, and the interval after that. */
+  /** The time at which the next hello is due if the handshake is incomplete, and the interval after that. */
   helloMs: number;
   helloAfterMs: number;
   tries: number;
-  /** Why this node refuses it; empty if it does not. */
+  /** The reason why this node rejects the peer. It is empty if the peer is not rejected. */
   refused: string;
-  /** The last such reason that was logged: it is logged once, however often the connection breaks. */
+  /** The last such reason that was logged. Each reason is logged once, however often the connection breaks. */
   loggedRefused: string;
-  /** Why the peer refuses this node. */
+  /** The message with which the peer has rejected this node. */
   refusal: Refusal | undefined;
   /** The last such reason that was logged. */
   loggedRefusal: string;
-  /** Why it has stopped for good, as it reported; empty while it works. */
+  /** The reason that the peer reported when it stopped permanently. It is empty while the peer works. */
   alarm: string;
-  /** When a duplicate process last connected as this peer. */
+  /** The time at which a duplicate process last connected as this peer. */
   duplicateMs: number;
 }
 
-/** The answer to a hello. */
 export interface HelloVerdict {
-  /** The refusal to send; undefined when nothing is wrong. */
+  /** The rejection to send, or undefined if nothing is wrong. */
   readonly refusal: Refusal | undefined;
-  /** Whether its messages are accepted. A removed member is accepted, but also gets a refusal that reports its removal. */
+  /**
+   * Whether the peer's messages are accepted. A removed member is accepted, but also gets a rejection that reports its removal.
+   */
   readonly isAccepted: boolean;
-  /** Whether the refusal is new, and should be logged. */
+  /** Whether the rejection is new, and should be logged. */
   readonly isNews: boolean;
 }
 
@@ -83,7 +84,7 @@ export interface HandshakeOptions extends Pick<
   'id' | 'voters' | 'addresses' | 'cluster' | 'incarnation' | 'directory'
 > {
   readonly fs: FileSystem;
-  /** The storage engine; known once the directory is open. */
+  /** Returns the storage engine, which is known only once the directory is open. */
   readonly engine: () => EngineKind;
   /** See `Replica.run`. */
   readonly run: number;
@@ -102,7 +103,7 @@ export class Handshakes {
   #isCommitted = false;
   #since: LogIndex = 0;
 
-  /** Has no peers before {@link follow}. Throws the errors of reading or creating `peers.json`. */
+  /** There are no peers until {@link follow} is called. Throws if `peers.json` cannot be read or created. */
   constructor(options: HandshakeOptions) {
     this.#options = options;
     this.#duties = options.duties ?? DUTIES;
@@ -110,12 +111,12 @@ export class Handshakes {
     this.lives = new Lives(options.fs, options.directory, options.run);
   }
 
-  /** The first voters of the cluster; empty for a node that was added later. */
+  /** The initial voters of the cluster. The list is empty on a node that was added later. */
   get founders(): readonly NodeId[] {
     return this.#book.founders;
   }
 
-  /** The other members, as of the last run on this directory. */
+  /** The other members, as recorded when a node last ran on this directory. */
   get knownPeers(): readonly NodeId[] {
     const { founders, pinned } = this.#book;
     return [...founders, ...pinned].filter((id) => id !== this.#options.id);
@@ -124,8 +125,8 @@ export class Handshakes {
   /**
    * Sets the peers to the members of a configuration. A removed member stays a peer until its removal is committed.
    *
-   * @param before the previous configuration, if the new one is not committed. Until its removal is committed, this node keeps its
-   *   identity as a member: the others may need its log (thesis §4.2.2)
+   * @param before the previous configuration, if the new one is not committed. This node keeps its identity as a member until its
+   * own removal is committed, because the others may need its log (thesis §4.2.2).
    */
   follow(config: Config, index: LogIndex, isCommitted: boolean, before: Config = config): void {
     const { id: self } = this.#options;
@@ -136,7 +137,8 @@ export class Handshakes {
     const members = membersOf(config).filter((id) => id !== this.#options.id);
     for (const id of members) {
       const since = config.since.get(id) ?? 0;
-      // After a removal and a new addition it is a new member: late messages of the old one are void (openraft, cecb5de8).
+      // A node that was removed and added again is a new member, and late messages from the old one must not count (openraft,
+      // cecb5de8).
       if (this.#peers.get(id)?.since !== since) this.#resetPeer(id, since);
     }
     if (!isCommitted) return;
@@ -145,18 +147,18 @@ export class Handshakes {
       if (peer.since !== undefined && !members.includes(id)) this.#resetPeer(id, undefined);
   }
 
-  /** All other members, and those whose removal is not committed. */
+  /** All other members, including those whose removal is not committed yet. */
   get members(): readonly NodeId[] {
     return [...this.#peers].filter(([, peer]) => peer.since !== undefined).map(([id]) => id);
   }
 
-  /** A peer has connected or reconnected: the handshake restarts on both sides. */
+  /** Restarts the handshake after a peer has connected or reconnected. The peer does the same. */
   connected(id: NodeId): void {
     if (id === this.#options.id) return;
     this.#resetPeer(id, this.#peers.get(id)?.since).connection += 1;
   }
 
-  /** A node sent a message without a handshake, perhaps because it considers an earlier handshake still valid. */
+  /** Handles a message from a node without a handshake. That node may consider an earlier handshake still valid. */
   skippedHandshake(id: NodeId, nowMs: number): void {
     if (id === this.#options.id) return;
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
@@ -165,42 +167,41 @@ export class Handshakes {
     peer.helloMs = nowMs + REFUSED_MS;
   }
 
-  /** Whether the handshake with a peer is complete on both sides. */
+  /** Returns whether the handshake with a peer is complete on both sides. */
   isListening(id: NodeId): boolean {
     const peer = this.#peers.get(id);
     return peer !== undefined && peer.isKnown && peer.hasOurs;
   }
 
-  /** The peers for which {@link isListening} holds. */
   get listeners(): readonly NodeId[] {
     return [...this.#peers.keys()].filter((id) => this.isListening(id));
   }
 
-  /** The number of the present connection to this peer. */
+  /** Returns the number of the current connection to this peer. */
   connectionOf(id: NodeId): number {
     return this.#peers.get(id)?.connection ?? 0;
   }
 
-  /** Whether the messages of this peer are accepted. */
+  /** Returns whether messages from this peer are accepted. */
   isKnown(id: NodeId): boolean {
     return this.#peers.get(id)?.isKnown ?? false;
   }
 
   /**
-   * Whether the peer has accepted a hello of this node's current life. Only then may the two vote for each other: a late hello of
-   * an earlier life may describe a directory that is gone, and the new directory does not contain the votes of the old one
-   * (§5.2).
+   * Returns whether the peer has accepted a hello with this node's current boot id. Only then may the two vote for each other. A
+   * late hello from an earlier boot may describe a directory that is gone, and the new directory does not contain the votes of
+   * the old one (§5.2).
    */
   knowsThisRun(id: NodeId): boolean {
     return this.#peers.get(id)?.knowsThisRun ?? false;
   }
 
-  /** The last hello of a node, even one that is not a member yet; undefined if it has not connected yet. */
+  /** Returns the last accepted hello of a node, which need not be a member yet, or undefined if there is none. */
   helloOf(id: NodeId): Hello | undefined {
     return this.#peers.get(id)?.hello;
   }
 
-  /** When the next hello is due; Infinity for never. */
+  /** The time at which the next hello is due, or Infinity if none is. */
   get deadlineMs(): number {
     let deadlineMs = Infinity;
     for (const peer of this.#peers.values())
@@ -208,7 +209,7 @@ export class Handshakes {
     return deadlineMs;
   }
 
-  /** The peers that need a hello now. The hello is resent until they answer. */
+  /** Returns the peers that need a hello now, and schedules their next one. Hellos are resent until the peer responds. */
   due(nowMs: number): readonly NodeId[] {
     const due: NodeId[] = [];
     for (const [id, peer] of this.#peers) {
@@ -221,7 +222,6 @@ export class Handshakes {
     return due;
   }
 
-  /** This node's hello for a peer. */
   hello(id: NodeId, client: string): Hello {
     const peer = this.#peers.get(id);
     return {
@@ -240,7 +240,7 @@ export class Handshakes {
     };
   }
 
-  /** The present problems between this node and others, a sentence each. */
+  /** Returns one sentence for each current problem between this node and others. */
   problems(nowMs: number): readonly string[] {
     const each = [...this.#peers].flatMap(([id, { alarm, duplicateMs }]) => [
       ...this.#refusalsWith(id),
@@ -250,7 +250,7 @@ export class Handshakes {
     return [...this.#lossOfMajority(), ...each];
   }
 
-  /** Reports when so many voters have lost their data that no majority is left to remove them and add them again. */
+  /** Reports a problem if so many voters have lost their data that no majority is left to remove them and add them again. */
   #lossOfMajority(): readonly string[] {
     const { voters } = this.#config;
     const lost = voters.filter((id) => this.refusalOf(id) === this.#wiped(id));
@@ -262,8 +262,8 @@ export class Handshakes {
   }
 
   /**
-   * Why a member refuses this node, or the other way round; undefined if none does. A node that knows no members yet considers
-   * all peers.
+   * The reason why a member rejects this node or is rejected by it, or undefined if there is no rejection. A node that knows no
+   * members yet considers all peers.
    */
   get peerRefusal(): string | undefined {
     const { members } = this;
@@ -272,7 +272,7 @@ export class Handshakes {
     )[0];
   }
 
-  /** Whether this node refuses a peer, or the other way round, with the reason, a sentence each. */
+  /** Returns one sentence for each rejection between this node and a peer, in either direction. */
   #refusalsWith(id: NodeId): readonly string[] {
     const refusal = this.#peers.get(id)?.refusal;
     const why = this.refusalOf(id);
@@ -283,17 +283,17 @@ export class Handshakes {
     ];
   }
 
-  /** Why this node refuses a peer; undefined if it does not. */
+  /** Returns the reason why this node rejects a peer, or undefined if it does not. */
   refusalOf(id: NodeId): string | undefined {
     const { isKnown, refused = '' } = this.#peers.get(id) ?? {};
-    // An accepted peer with a refusal is a removed member: that is not a problem.
+    // An accepted peer with a rejection is a removed member, which is not a problem.
     return refused === '' || isKnown === true ? undefined : refused;
   }
 
-  /** Handles a hello. @throws StorageError when the peer's directory could not be recorded; the peer is not accepted then */
+  /** Handles a hello. @throws StorageError if the peer's directory cannot be recorded, in which case the peer is not accepted */
   receive(from: NodeId, hello: Hello): HelloVerdict {
     const peer = this.#peers.get(from) ?? this.#resetPeer(from, undefined);
-    // A late hello of an earlier run.
+    // A late hello from an earlier boot of the peer is ignored.
     if (peer.isKnown && this.#isOutdated(from, peer, hello))
       return { refusal: undefined, isAccepted: false, isNews: false };
     const objection = this.#objection(from, peer, hello);
@@ -313,7 +313,7 @@ export class Handshakes {
     return { refusal, isAccepted, isNews };
   }
 
-  /** A peer has stopped for good. @returns whether that is new */
+  /** Records that a peer has stopped permanently. Returns false if this was already known. */
   alarmed(from: NodeId, why: string): boolean {
     const peer = this.#peers.get(from);
     if (peer === undefined || peer.alarm === why) return false;
@@ -321,7 +321,9 @@ export class Handshakes {
     return true;
   }
 
-  /** A duplicate process connects as a peer that is alive. @returns the refusal, and whether it is new */
+  /**
+   * Creates the rejection for a duplicate process that connects as a live peer, and tells whether the rejection should be logged.
+   */
   refuseDuplicate(
     id: NodeId,
     run: number,
@@ -333,7 +335,7 @@ export class Handshakes {
     return { refusal: this.#refusal(runsTwice(id), run), isNews };
   }
 
-  /** A peer refuses this node. @returns whether that is new, and not outdated */
+  /** Records that a peer rejects this node. Returns true if the rejection is new and not outdated. */
   refusedBy(from: NodeId, refusal: Refusal): boolean {
     const peer = this.#peers.get(from);
     const isMeant = refusal.run === this.#options.run && refusal.index >= this.#configIndex;
@@ -345,14 +347,14 @@ export class Handshakes {
   }
 
   /**
-   * Whether a member refuses this node, because this node was removed or has lost its directory. Such a node lacks committed
-   * entries and cannot win an election, so it does not start one and disrupt the others (thesis §4.2.3).
+   * Whether a member rejects this node, because this node was removed or has lost its directory. Such a node lacks committed
+   * entries and cannot win an election, so it does not start one, which would only disrupt the others (thesis §4.2.3).
    */
   get isRefused(): boolean {
     return this.rejection !== undefined;
   }
 
-  /** Which peer refuses this node, and why, in a sentence; undefined for none. Refusals of peers that are not accepted do not count. */
+  /** A sentence that says which peer rejects this node and why, or undefined if none does. Only accepted peers count. */
   get rejection(): string | undefined {
     for (const [id, { isKnown, refusal }] of this.#peers)
       if (isKnown && refusal !== undefined && refusal.index >= this.#configIndex)
@@ -360,7 +362,10 @@ export class Handshakes {
     return undefined;
   }
 
-  /** Why a hello is not accepted; undefined if it is. Records the directory with which a member first connects. */
+  /**
+   * Returns the reason to reject a hello, or undefined if it is accepted. Records the directory with which a member first
+   * connects.
+   */
   #objection(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const { cluster, id } = this.#options;
     if (from === id) return `n${from} is this node`;
@@ -374,19 +379,21 @@ export class Handshakes {
       founders.length > 0 && hello.founders.length > 0 && !isEqual(founders, hello.founders);
     if (hasOtherFounders)
       return `n${from} was started as one of ${names(hello.founders)}, but this cluster began with ${names(founders)}`;
-    // Sooner or later one of them would need a snapshot of the other, and could not read it.
+    // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
     if (hello.engine !== this.#options.engine()) return this.#wrongEngine(from, hello);
-    // A non-member, or a member whose new addition has not reached this node: its directory is recorded later.
+    // The peer is a non-member, or it was added again and this node does not know that yet. Its directory is recorded later.
     if (peer.since === undefined || hello.since > peer.since) return undefined;
     const { incarnation } = hello;
     const life = currentLife(hello);
     const shown = { since: peer.since, incarnation, ...life };
     const known = this.#book.pinOf(from, peer.since);
-    // Every voter has on disk that it is a founder or was added, so a wiped one is recognized even on its first connection.
+    // Every voter has recorded on disk that it is an initial member or was added, so a wiped one is recognized even on its first
+    // connection.
     const isWiped = peer.since === 0 ? !hello.founders.includes(from) : hello.since < peer.since;
     if (known === undefined && isWiped && isVoter(this.#config, from)) return this.#wiped(from);
-    // The directory from before the member was replaced: this is a late hello, or it is back with all its data. It is accepted, but not
-    // recorded, since the new one may still come. A new directory has neither `since` nor founders.
+    // The hello may describe the directory from before the member was replaced, because the hello is late or the old node is back
+    // with all its data. That directory is accepted but not recorded, since the new one may still come. A new directory has
+    // neither `since` nor `founders`.
     const isOld = hello.since < peer.since && (hello.since > 0 || hello.founders.length > 0);
     if (known === undefined && isOld) return undefined;
     if (known === undefined) this.#book.remember(from, shown);
@@ -397,7 +404,7 @@ export class Handshakes {
     return undefined;
   }
 
-  /** The refusal of a node with another engine. The node that is not a voter yet has the wrong one. */
+  /** Explains why a node with another engine is rejected. The node that is not a voter yet is told to change its engine. */
   #wrongEngine(from: NodeId, { engine }: Hello): string {
     const { id, engine: ownEngine } = this.#options;
     const own = ownEngine();
@@ -405,18 +412,16 @@ export class Handshakes {
     return `n${from} uses the storage engine "${engine}", but n${id} uses "${own}": start n${wrong} with --engine ${right} on an empty directory`;
   }
 
-  /** The refusal of a member that has lost its directory. */
   #wiped(id: NodeId): string {
     return `n${id} is on a new data directory, so it has lost its votes and acknowledgements: ${this.#remedy(id)}`;
   }
 
-  /** Whether a hello comes from an old copy of the directory, without its newest run. */
+  /** Returns whether a hello comes from an old copy of the peer's directory, which lacks its newest boot id. */
   #isOutdated(from: NodeId, { since }: Peer, { incarnation, lives }: Hello): boolean {
     const known = since === undefined ? undefined : this.#book.pinOf(from, since);
     return known?.incarnation === incarnation && !this.#duties.remembers(lives, known);
   }
 
-  /** The refusal of a member on an old copy of its directory. */
   #outdated(id: NodeId): string {
     return (
       `n${id} runs on an old copy of its data directory, or twice. An old copy lacks its latest votes and acknowledgements: ` +
@@ -424,7 +429,6 @@ export class Handshakes {
     );
   }
 
-  /** The remedy for a member that has lost its directory. */
   #remedy(id: NodeId): string {
     const known = this.#config.addresses.get(id) ?? '';
     const address = known === '' ? 'ADDR' : known;
@@ -432,7 +436,7 @@ export class Handshakes {
     return `remove n${id} and add it again, with "oxide-kv member remove ${id}" and "${add}"`;
   }
 
-  /** The notice to a member that was removed; undefined for any other node. */
+  /** Returns the notice for a member that was removed, or undefined for any other node. */
   #removalNotice(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const wasMember = hello.since > 0 || hello.founders.includes(from);
     if (!this.#isCommitted || peer.since !== undefined || !wasMember || hello.since > this.#configIndex)
@@ -444,7 +448,7 @@ export class Handshakes {
     return { kind: 'refusal', why, index: this.#configIndex, run };
   }
 
-  /** Restarts the handshake with a peer: a member added at `since`, or a non-member. */
+  /** Restarts the handshake with a peer. `since` is the index at which it was added, or undefined for a non-member. */
   #resetPeer(id: NodeId, since: LogIndex | undefined): Peer {
     const before = this.#peers.get(id);
     const peer: Peer = {
@@ -474,12 +478,11 @@ export class Handshakes {
   }
 }
 
-/** The present run of the node that sent a hello. */
 function currentLife({ lives }: Hello): Life {
   return defined(lives.at(-1), 'the present life');
 }
 
-/** Whether a node was started to join a cluster, and has not been added. */
+/** Returns whether a node was started to join a cluster, and has not been added yet. */
 function isNoMemberYet({ founders, since }: Pick<Hello, 'founders' | 'since'>): boolean {
   return founders.length === 0 && since === 0;
 }

@@ -1,8 +1,8 @@
-/** Reads the state machine of one replica for a screen. A read bypasses Raft, changes nothing, and takes milliseconds at most. */
+/** Reads the state machine of one replica for display. A read bypasses Raft, changes nothing, and takes milliseconds at most. */
 import type { StoreReader } from '../kv/store.ts';
 import { shorten } from './status.ts';
 
-/** The limits of one page of a listing: the node takes no turn while it reads. */
+/** A page of a listing is limited, because the node does nothing else while it reads. */
 const PAGE_KEYS_MAX = 1000;
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -11,7 +11,7 @@ export interface KeyspaceQuery {
   readonly revision: number;
   /** The keys whose values are wanted. */
   readonly keys: readonly string[];
-  /** Asks for one page of the keys from `start` on that contain `filter`. */
+  /** Requests one page of the keys that contain `filter`, beginning at `start`. */
   readonly list?: { readonly start: string; readonly filter: string };
 }
 
@@ -24,10 +24,10 @@ export interface ValuePreview {
 }
 
 export interface KeyspacePage {
-  /** One for each key of the query; undefined where the key does not exist. */
+  /** There is one element for each key of the query. It is undefined if the key does not exist. */
   readonly values: readonly (ValuePreview | undefined)[];
   readonly keys: readonly string[];
-  /** The `start` of the next page; undefined after the last one. */
+  /** The `start` of the next page, or undefined if this is the last page. */
   readonly next: string | undefined;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Commands that a leader proposes by itself: to revoke expired leases, to log the lease clock, and to compact old revisions. The
- * caller passes in the time. Only the lease clock is kept after the node loses leadership: the next leader derives the due
- * commands from the replicated state.
+ * Proposes the commands that a leader issues by itself: revoking expired leases, logging the lease clock, and compacting old
+ * revisions. The caller passes in the time. Only the lease clock is kept when the node loses leadership, since the next leader
+ * derives the due commands from the replicated state.
  */
 import { encodeCommand } from '../kv/command-codec.ts';
 import { LeaseClock } from '../kv/lease-clock.ts';
@@ -16,26 +16,24 @@ import type { DiskRoom } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
-/** Default of `NodeOptions.historyRevisions`. */
 export const HISTORY_REVISIONS = 100_000;
 /**
- * Size limit of the history, or this fraction of the data if that is more. Beyond it, half of the history is compacted. It is in memory,
- * unless the engine is `lsm`: so the limit is just enough for that many small values.
+ * The history may grow to this size, or to this fraction of the data if that is more. Beyond that, half of it is compacted.
+ * Unless the engine is `lsm`, the history is in memory, so the limit is just enough for {@link HISTORY_REVISIONS} small values.
  */
 const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 const HISTORY_RATIO_MAX = 1 / 4;
-/** Pause before a rejected compaction is proposed again. */
+/** The delay before a rejected compaction is proposed again. */
 const RETRY_MS = 200;
-/** Leases revoked in one turn. */
+/** The maximum number of leases that are revoked in one turn. */
 const LEASES_A_TURN_MAX = 128;
 
-/** A proposed compaction; `index` is known once it is committed. */
+/** A proposed compaction. Its `index` is known once it is committed. */
 interface Compacting {
   readonly id: number;
   index: LogIndex | undefined;
 }
 
-/** What {@link Upkeep} needs of its node. */
 export interface UpkeepContext {
   readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions' | 'historyBytesMax'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
@@ -49,11 +47,11 @@ export interface UpkeepContext {
 export class Upkeep {
   readonly #node: UpkeepContext;
   readonly #clock: LeaseClock;
-  /** The term in which this node leads, once it has applied an entry of it; undefined otherwise. */
+  /** The term in which this node leads. It is undefined until the node has applied an entry of that term. */
   #term: Term | undefined;
   /**
-   * Leases whose revocation is proposed and has no outcome yet. They are not proposed again: if commits are slow, every retry would
-   * make them slower, and the log would grow faster than it is committed.
+   * The leases whose revocation was proposed and has no outcome yet. They are not proposed again. If commits are slow, every
+   * retry would make them slower, and the log would grow faster than it is committed.
    */
   readonly #revoking: Set<bigint> = new Set();
   /** The same leases, by the id of their proposal. */
@@ -70,23 +68,23 @@ export class Upkeep {
     leases.remainingMs = (lease) => this.#clock.remainingMs(lease, node.nowMs);
   }
 
-  /** Whether the proposal with this id is an upkeep command. Their ids are negative, unlike those of client requests. */
+  /** Returns whether a proposal came from this class. Its proposals have negative ids, unlike client requests. */
   owns(id: number): boolean {
     return id < 0;
   }
 
-  /** When {@link propose} next has something to do. */
+  /** The time at which {@link propose} next has work to do. */
   get deadlineMs(): number {
     return this.#node.room.isWriting ? this.#leasesDueMs : Infinity;
   }
 
-  /** Proposes all commands that are due, if this node leads. To be called after applying. @returns whether there were any */
+  /** Proposes all due commands if this node leads, and returns whether there were any. Call it after applying entries. */
   propose(nowMs: number): boolean {
     const { raft, machine, room } = this.#node;
-    // A leader's last entry is one of its own term.
+    // The last entry in a leader's log is from its own term.
     const term = raft.isLeader ? raft.log.last.term : undefined;
     const leadsIn = raft.log.term(machine.applied) === term ? term : undefined;
-    // Also if nothing can be written: this node must know when another one leads and runs the clock.
+    // This runs even if nothing can be written, because this node must know when another node leads and runs the lease clock.
     if (leadsIn !== this.#term) this.#lead(leadsIn, nowMs);
     this.#clock.follow(nowMs);
     if (leadsIn === undefined || !room.isWriting) return false;
@@ -101,7 +99,7 @@ export class Upkeep {
     return proposals.length > 0;
   }
 
-  /** Proposes the lease clock before this node stops. @returns whether it did: only a leader with leases does */
+  /** Proposes the lease clock before this node stops. Returns whether it did, which only a leader with leases does. */
   proposeLastNote(nowMs: number): boolean {
     const { raft, machine, room } = this.#node;
     const clockMs = this.#term !== undefined && room.isWriting ? this.#clock.noteDue(nowMs, true) : undefined;
@@ -130,7 +128,7 @@ export class Upkeep {
     this.#revoking.clear();
     this.#revocations.clear();
     this.#compacting = undefined;
-    // Without a leader no lease could be renewed, so all get extra time.
+    // No lease could be renewed while there was no leader, so all leases get extra time.
     const { electionMs = RAFT_CONFIG.electionMs } = this.#node.options.raft ?? {};
     if (term !== undefined) return this.#clock.promote(nowMs, 2 * electionMs);
     this.#clock.demote();
@@ -152,7 +150,7 @@ export class Upkeep {
     return operations;
   }
 
-  /** The revision to compact up to; undefined for none. */
+  /** Returns the revision up to which the history should be compacted, or undefined if no compaction is due. */
   #historyDue(nowMs: number): number | undefined {
     const { machine, options, checkpoints } = this.#node;
     const { revision, compactedRevision, historyBytes } = machine.store;
@@ -165,12 +163,13 @@ export class Upkeep {
     if (historyBytes <= bytesMax || revision === compactedRevision) return undefined;
     if (bytesMax === 0) return revision;
     const half = Math.ceil((compactedRevision + revision) / 2);
-    // If a few values are large, half of the revisions may have hardly any bytes. A compaction keeps the changes at its revision.
+    // If a few values are large, half of the revisions may contain hardly any bytes. A compaction keeps the changes at its own
+    // revision.
     const needed = (checkpoints.engine.revisionFor?.(bytesMax / 2) ?? 0) + 1;
     return Math.min(revision, Math.max(half, needed));
   }
 
-  /** The size limit of the history; 0 on a full disk, where the history is dropped first. */
+  /** The size limit of the history. It is 0 on a full disk, where the history is the first thing to be dropped. */
   get #historyBytesMax(): number {
     const { machine, options, raft, room } = this.#node;
     if (options.historyBytesMax !== undefined) return options.historyBytesMax;
@@ -190,7 +189,7 @@ export class Upkeep {
       this.#revoking.add(operation.id);
       this.#revocations.set(proposal.id, operation.id);
     }
-    // All commands but the lease clock free space.
+    // Every command except the lease clock frees space.
     return operation.kind === 'leaseClock' ? proposal : { ...proposal, makesRoom: true };
   }
 }

@@ -1,7 +1,8 @@
 /**
- * Repairs a log that is corrupt in the middle, on a node with peers (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
- * Storage", FAST 2018). The part before the damage is kept, the rest is set aside. Before that, a file records the end of the log and
- * the last vote: the core abstains from elections until its peers have restored the loss (rule `mustAbstain`).
+ * Repairs a log that is corrupt in the middle, on a node with peers (Alagappan et al., "Protocol-Aware Recovery for
+ * Consensus-Based Storage", FAST 2018). The part before the damage is kept, and the rest is set aside. Before that, a file
+ * records the end of the log and the last vote, so that the Raft core abstains from elections until peers have restored the lost
+ * entries (rule `mustAbstain`).
  *
  *   lost.json   {index?, term, vote, segment?, offset?}   no `index`: the end is unknown; `segment`: truncation is in progress
  *   damaged/    the segments that were cut, as they were found
@@ -45,14 +46,14 @@ interface LossNote {
 }
 
 interface Note extends LossNote {
-  /** Where to cut the log; undefined once that is done. */
+  /** The location at which the log must be truncated. It is undefined once that is done. */
   readonly cutting: WalPlace | undefined;
 }
 
 export interface LogOpening extends WalOpening {
-  /** Undefined when nothing was lost, or after {@link removeLossNote}. */
+  /** The loss is undefined if nothing was lost, or after {@link removeLossNote}. */
   readonly loss: LossNote | undefined;
-  /** Why the log was truncated at this start; undefined when it was not. */
+  /** The reason why the log was truncated at this start, or undefined if it was not. */
   readonly damage: string | undefined;
 }
 
@@ -62,8 +63,8 @@ export interface LogOptions {
   readonly directory: string;
   readonly segmentBytesMax?: number | undefined;
   /**
-   * Whether peers can restore entries that this node loses. `config`: the newest configuration in the undamaged part of the log;
-   * undefined when there is none.
+   * Returns whether peers can restore entries that this node loses. `config` is the newest configuration in the undamaged part of
+   * the log, or undefined if there is none.
    */
   readonly mayLose: (config: Config | undefined) => boolean;
 }
@@ -92,11 +93,11 @@ export function openLog(options: LogOptions): LogOpening {
 }
 
 /**
- * Sets the whole log aside, because the state before it is lost, and records its last vote and its end.
+ * Sets the whole log aside because the state before it is lost, and records the last vote and the end of the log.
  *
- * @param begin called before anything is changed
- * @returns false when peers could not restore the log; nothing has changed then
- * @throws CorruptionError when the end of the log is unknown
+ * @param begin is called before anything is changed
+ * @returns false if peers could not restore the log, in which case nothing has changed
+ * @throws CorruptionError if the end of the log is unknown
  */
 export function giveUpLog(options: LogOptions, begin: () => void): boolean {
   const { fs, directory, mayLose } = options;
@@ -105,7 +106,7 @@ export function giveUpLog(options: LogOptions, begin: () => void): boolean {
   const { replay } = replayAll(records, directory);
   if (!mayLose(newestMembers(replay))) return false;
   begin();
-  // This was done before a crash: the empty log that followed must not replace the files that were set aside.
+  // The log was already set aside before a crash. The empty log that followed must not replace the files that were set aside.
   if (loss !== undefined && endOf(replay) === 0) return true;
   const hard = loss === undefined ? replay.hard : hardStateAfter(loss, replay.hard);
   const index = Math.max(endOf(replay), findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base));
@@ -116,7 +117,7 @@ export function giveUpLog(options: LogOptions, begin: () => void): boolean {
   return true;
 }
 
-/** The newer of the hard states in the log and in the note: the log may have lost the newest. */
+/** Returns the newer of the hard states in the log and in the loss record, since the log may have lost the newest one. */
 export function hardStateAfter(loss: LossNote, hard: HardState): HardState {
   const { term } = loss.lost;
   if (hard.term > term || (hard.term === term && hard.vote !== 0)) return hard;
@@ -128,7 +129,7 @@ export function noteLoss(fs: FileSystem, directory: string, loss: LossNote): voi
   writeNote(fs, directory, { ...loss, cutting: undefined });
 }
 
-/** Deletes the record, once the lost entries are durable again. */
+/** Deletes the loss record. Call it once the lost entries are durable again. */
 export function removeLossNote(fs: FileSystem, directory: string): void {
   fs.remove(`${directory}/${NOTE}`);
   fs.syncDirectory(directory);
@@ -142,8 +143,8 @@ function cut(fs: FileSystem, directory: string, loss: LossNote, place: WalPlace)
 }
 
 /**
- * The lost part of the log. It ends with the newest append after the damage; without one, its end is unknown. It includes an earlier loss
- * that is not restored yet.
+ * Determines the lost part of the log. That part ends with the newest append after the damage. If there is no such append, its
+ * end is unknown. It includes any earlier loss that has not been restored yet.
  */
 function lossOf({ newest }: WalDamage, earlier: LossNote | undefined): LossNote | undefined {
   const records = decodeAll(newest);
@@ -158,12 +159,15 @@ function lossOf({ newest }: WalDamage, earlier: LossNote | undefined): LossNote 
   return { lost: { index: Math.max(end.index, findUnrestoredIndex(earlier, end)), term }, vote };
 }
 
-/** The end of an earlier loss; 0 if a log up to `last` has restored it. The note of a restored loss stays until the next start. */
+/**
+ * Returns the end of an earlier loss, or 0 if a log up to `last` has restored it. The record of a restored loss stays until the
+ * next start.
+ */
 function findUnrestoredIndex(earlier: LossNote | undefined, last: LogPosition): LogIndex {
   return earlier !== undefined && RULES.mustAbstain(earlier.lost, last) ? earlier.lost.index : 0;
 }
 
-/** The newest configuration in the log before the damage. */
+/** Returns the newest configuration in the log before the damage. */
 function membersBefore({ before }: WalDamage): Config | undefined {
   const replay: Replay = emptyReplay();
   for (const record of decodeAll(before) ?? []) if (replayRecord(replay, record) !== undefined) break;

@@ -12,13 +12,13 @@ import { type Entry, type LogIndex, decodeEntries, encodeEntries } from '../raft
 import type { HardState, LogPosition, Write } from '../raft/messages.ts';
 import type { WalRecord } from '../storage/wal/segment.ts';
 
-/** A record of one write of the core. */
+/** The type of a record that holds one write of the Raft core. */
 export const WRITE = 1;
-/** A record after which the log restarts, or continues in a new segment. */
+/** The type of a record after which the log restarts, or continues in a new segment. */
 export const RESTART = 2;
 
 const hard: Layout<HardState> = objectOf({ term: integer, vote: integer, commit: integer });
-/** The header of a write. `after`: the index before its entries, if it has any. */
+/** The header of a write. If the write has entries, `after` is the index before the first one. */
 const HEAD = codecOf('write', objectOf({ hard, hasAppend: flag, after: integer }));
 const HEAD_BYTES = 33;
 const RESTART_FORM = codecOf(
@@ -26,18 +26,16 @@ const RESTART_FORM = codecOf(
   objectOf({ hard, base: objectOf({ index: integer, term: integer }), keep: flag }),
 );
 
-/** The payload of a {@link WRITE}. */
 export function encodeWrite(state: HardState, append: Write['append']): readonly Uint8Array[] {
   const head = { hard: state, hasAppend: append !== undefined, after: append?.after ?? 0 };
   return [HEAD.encode(head), encodeEntries(append?.entries ?? [])];
 }
 
-/** The payload of a {@link RESTART}. */
 export function encodeRestart(restarted: Omit<Extract<LogRecord, { kind: 'restart' }>, 'kind'>): Uint8Array {
   return RESTART_FORM.encode(restarted);
 }
 
-/** A decoded record. Without `entries` a write has only the hard state. */
+/** A decoded record. A write without `entries` has only the hard state. */
 export type LogRecord =
   | {
       readonly kind: 'write';
@@ -45,7 +43,7 @@ export type LogRecord =
       readonly after: LogIndex;
       readonly entries: readonly Entry[] | undefined;
     }
-  /** `keep`: earlier entries stay. */
+  /** If `keep` is set, the earlier entries stay in the log. */
   | {
       readonly kind: 'restart';
       readonly hard: HardState;
@@ -53,25 +51,24 @@ export type LogRecord =
       readonly keep: boolean;
     };
 
-/** The log as replayed so far; changed by {@link replayRecord}. */
+/** The log as replayed so far. {@link replayRecord} modifies it. */
 export interface Replay {
   hard: HardState;
-  /** Where the log begins: its first entry has the next index. Term 0 at an index above 0 means that the term is unknown. */
+  /** The position just before the first entry. Term 0 at an index above 0 means that the term is unknown. */
   base: LogPosition;
   entries: Entry[];
 }
 
-/** A log without records. */
 export function emptyReplay(): Replay {
   return { hard: { term: 0, vote: 0, commit: 0 }, base: { index: 0, term: 0 }, entries: [] };
 }
 
-/** Index of the last entry, or where the log begins. */
+/** Returns the index of the last entry, or the index of the base if there are no entries. */
 export function endOf(replay: Replay): LogIndex {
   return replay.entries.at(-1)?.index ?? replay.base.index;
 }
 
-/** Decodes a record. Its entries are views into `payload`. @returns the reason, as text, if the record is malformed */
+/** Decodes a record, whose entries are views into `payload`. If the record is malformed, returns the reason as a string. */
 export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | string {
   if (type === RESTART) {
     const found = RESTART_FORM.decodeIfValid(payload);
@@ -91,7 +88,7 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
  * Replays one record.
  *
  * @param endAfter see `Duties.endAfterReplay`
- * @returns why the record does not fit the log so far; undefined when it fits
+ * @returns the reason why the record does not fit the log so far, or undefined if it fits
  */
 export function replayRecord(
   replay: Replay,
@@ -106,8 +103,8 @@ export function replayRecord(
   replay.hard = record.hard;
   const { after, entries } = record;
   if (entries === undefined) return undefined;
-  // Older segments were removed: the rest of the log begins here, or further back when this record replaces entries that
-  // were in them. Such a base has no term; the newest snapshot must cover everything before it.
+  // If older segments were removed, the rest of the log begins here, or further back when this record replaces entries that were
+  // in those segments. The term of such a base is unknown, and the newest snapshot must cover everything before it.
   const isSeen = replay.entries.length > 0 || after <= replay.base.index;
   if (!isSeen || (replay.base.term === 0 && after < replay.base.index)) {
     replay.base = { index: after, term: 0 };
@@ -129,9 +126,9 @@ export function replayRecord(
 /**
  * Replays all records of a log.
  *
- * @param directory of the node, for the message of an error
+ * @param directory the node's directory, for error messages
  * @returns the log, and for each segment the highest index at which the log ended after one of its records
- * @throws CorruptionError when a record is malformed or does not fit those before it
+ * @throws CorruptionError if a record is malformed or does not fit those before it
  */
 export function replayAll(
   records: readonly WalRecord[],
@@ -152,7 +149,7 @@ export function replayAll(
   return { replay, segmentLast };
 }
 
-/** `keep`: earlier entries stay; otherwise the log restarts after `base`. */
+/** If `keep` is set, earlier entries stay. Otherwise the log restarts after `base`. */
 function restart(replay: Replay, base: LogPosition, keep: boolean): void {
   if (keep) {
     const end = endOf(replay);

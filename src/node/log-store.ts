@@ -1,6 +1,6 @@
 /**
- * The log of a replica on disk: turns the writes of the core into records of the write-ahead log (log-replay.ts), reads them back
- * after a restart, and removes segments that a checkpoint covers.
+ * Stores the log of a replica on disk. It turns the writes of the Raft core into records of the write-ahead log (log-replay.ts),
+ * reads them back after a restart, and removes segments that a checkpoint covers.
  */
 import { assert } from '../lib/assert.ts';
 import { CorruptionError, DiskDamageError } from '../lib/errors.ts';
@@ -28,9 +28,9 @@ export interface Recovered {
   readonly entries: readonly Entry[];
   /** The torn write at the end of the log, which recovery has removed. */
   readonly cut: WalCut | undefined;
-  /** The lost part of the log, which this node may have acknowledged: the core abstains from elections. */
+  /** The lost part of the log, which this node may have acknowledged. It makes the core abstain from elections. */
   readonly lost: LostLog | undefined;
-  /** Why recovery truncated the log before damage; undefined when it did not. */
+  /** The reason why recovery truncated a damaged log, or undefined if it did not. */
   readonly damage: string | undefined;
 }
 
@@ -42,7 +42,7 @@ export interface LogStoreOptions extends LogOptions {
   readonly duties: Pick<Duties, 'endAfterReplay'>;
 }
 
-/** Segments deleted in one turn: each needs a sync of the directory, which takes 100 ms on a busy disk. */
+/** Few segments are deleted per turn, because each deletion syncs the directory, which takes 100 ms on a busy disk. */
 const REMOVED_AT_ONCE_MAX = 1;
 
 export class LogStore {
@@ -50,7 +50,7 @@ export class LogStore {
   readonly #directory: string;
   readonly #wal: Readonly<Wal>;
   readonly #covered: Pick<Checkpoints, 'position'>;
-  /** The highest index in each segment that has a record: once it is compacted, the segment may be deleted. */
+  /** The highest index in each segment that has a record. A segment may be deleted once that index is compacted. */
   readonly #segmentLast: Map<number, LogIndex>;
   #hard: HardState;
   /** Segments below this number may be deleted. */
@@ -107,7 +107,7 @@ export class LogStore {
     return { store, recovered: { hard: replay.hard, entries: replay.entries, cut, lost, damage } };
   }
 
-  /** Whether the log has failed permanently: see {@link Wal}. */
+  /** Whether the log has failed permanently (see {@link Wal}). */
   get hasFailed(): boolean {
     return this.#wal.hasFailed;
   }
@@ -117,14 +117,13 @@ export class LogStore {
     return this.#wal.isInPlace;
   }
 
-  /** Bytes of the log on disk. */
   get walBytes(): number {
     return this.#wal.bytes;
   }
 
   /**
-   * Appends one write of the core, whose snapshot is installed already. It is durable after {@link sync}. After a shortage
-   * ({@link hasFailed} is false) the same write may be retried.
+   * Appends one write of the core, whose snapshot must already be installed. The write is durable after {@link sync}. If it fails
+   * because a resource is exhausted ({@link hasFailed} is false), the same write may be retried.
    *
    * @param segmentBytesMax the next segment begins at this size, or earlier if the log's own limit is lower
    */
@@ -133,7 +132,7 @@ export class LogStore {
     if (write.lost !== undefined)
       noteLoss(this.#fs, this.#directory, { lost: write.lost, vote: this.#hard.vote });
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
-    // The current segment may have no record yet: it is new, or a shortage or a crash came after its header.
+    // The current segment may have no record yet, because it is new, or because a failed write or a crash followed its header.
     const { segment, firstSegment } = this.#wal;
     if (segment > firstSegment && !this.#segmentLast.has(segment))
       this.#appendRestart(write.snapshot?.position ?? this.#covered.position, true);
@@ -146,10 +145,13 @@ export class LogStore {
     this.#wal.sync();
   }
 
-  /** Deletes the segments with no entry after `index`, which must be checkpointed: one now, the rest with {@link removeSlice}. */
+  /**
+   * Deletes the segments that have no entry after `index`, which a checkpoint must cover. One segment is deleted now, and {@link
+   * removeSlice} deletes the rest.
+   */
   compact(index: LogIndex): void {
     assert(index <= this.#covered.position.index, 'A checkpoint covers the compacted entries');
-    // Every record has term and vote. If the current segment has no record yet, they are only in the one before.
+    // Every record contains the term and the vote. If the current segment has no record yet, only the previous segment has them.
     this.#keepFrom = Math.max(0, ...this.#segmentLast.keys());
     for (const [segment, last] of this.#segmentLast)
       if (last > index) this.#keepFrom = Math.min(this.#keepFrom, segment);
@@ -163,7 +165,7 @@ export class LogStore {
     return this.#wal.firstSegment < this.#keepFrom;
   }
 
-  /** Deletes one segment: deleting many at once would delay heartbeats for seconds. */
+  /** Deletes one segment. Deleting many at once would delay heartbeats for seconds. */
   removeSlice(): void {
     this.#wal.sync();
     this.#wal.removeBefore(this.#keepFrom, REMOVED_AT_ONCE_MAX);
@@ -177,7 +179,7 @@ export class LogStore {
     this.#append(RESTART, [encodeRestart({ hard: this.#hard, base, keep })]);
   }
 
-  /** @param last the highest index in it */
+  /** @param last the highest log index in the record */
   #append(type: number, payload: readonly Uint8Array[], last: LogIndex = 0): void {
     this.#wal.append(type, 0, payload);
     const { segment } = this.#wal;
@@ -185,7 +187,7 @@ export class LogStore {
   }
 }
 
-/** The recovered log in words. @param base the position of the checkpoint before it */
+/** @param base the position of the checkpoint that precedes the recovered log */
 export function describeRecovery(recovered: Recovered, base: LogPosition): string {
   const { hard, entries, cut, lost, damage } = recovered;
   const last = entries.at(-1)?.index ?? base.index;
@@ -204,8 +206,8 @@ export function describeRecovery(recovered: Recovered, base: LogPosition): strin
 /**
  * Drops the entries that the snapshot covers.
  *
- * @param log.isIncomplete whether records were lost, so that entries which they had replaced may be back
- * @returns false when the log does not continue the snapshot, and restarts after it
+ * @param log.isIncomplete whether records were lost, so that entries which they had replaced may have reappeared
+ * @returns false if the log does not continue the snapshot, in which case it restarts after the snapshot
  */
 function behindCheckpoint(
   replay: Replay,

@@ -19,7 +19,7 @@ export interface AdditionContext {
   readonly peers: Pick<Peers, 'clientOf'>;
 }
 
-/** Why an addition is invalid, with the right command if it is known; undefined when it is valid. */
+/** Returns the reason why an addition is invalid, with the correct command if that is known, or undefined if all are valid. */
 export function additionProblem(node: AdditionContext, changes: readonly MemberChange[]): string | undefined {
   const additions = changes.filter((change) => 'address' in change);
   for (const addition of additions) {
@@ -63,7 +63,7 @@ function placeProblem(
     : `${address} is the client port of n${host}, not a peer address; ${remedy}`;
 }
 
-/** Whether both are the same `host:port`; false for an invalid address. */
+/** Returns whether two addresses have the same host and port. An invalid address equals nothing. */
 function isSame(one: string | undefined, other: string): boolean {
   const [a, b] = [addressOf(one ?? ''), addressOf(other)];
   return a !== undefined && b !== undefined && addressText(a) === addressText(b);

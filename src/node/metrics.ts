@@ -31,14 +31,13 @@ export class Figures implements NodeFigures {
     return this.#transport.traffic ?? new Map();
   }
 
-  /** Counts changes of the leader. To be called after each turn; 0 for no leader. */
+  /** Counts leader changes. Call it after each turn, with 0 if there is no leader. */
   follow(leader: NodeId): void {
     if (leader === this.#leader) return;
     if (leader !== 0) this.leaderChanges += 1;
     this.#leader = leader;
   }
 
-  /** A message was sent. */
   sent(message: Message, nowMs: number): void {
     if (message.kind !== 'heartbeat' || message.round === 0 || message.quiesce === true) return;
     const { to, term, round } = message;
@@ -47,14 +46,13 @@ export class Figures implements NodeFigures {
     this.#awaited.set(to, { term, round, sentMs: nowMs });
   }
 
-  /** A message was received. */
   received(message: Message, nowMs: number): void {
     if (message.kind !== 'heartbeatReply') return;
     const { from, term, round } = message;
     const awaited = this.#awaited.get(from);
     if (awaited === undefined || awaited.term !== term || round < awaited.round) return;
     this.#awaited.delete(from);
-    // The answer is to a later heartbeat: the measured one was lost.
+    // This is the response to a later heartbeat, so the measured heartbeat was lost.
     if (round > awaited.round) return;
     const roundTrips = this.roundTrips.get(from) ?? new Histogram();
     this.roundTrips.set(from, roundTrips);

@@ -2,7 +2,7 @@
 import type { Envelope, Transport } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';
 
-/** Envelopes to peers, gathered into one frame for each. */
+/** Collects envelopes, and sends them in one frame per peer. */
 export class Outbox {
   readonly #waiting: Map<NodeId, Envelope[]> = new Map();
   readonly #transport: Transport;

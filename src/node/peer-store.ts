@@ -1,6 +1,7 @@
 /**
- * The file `peers.json`, which a node keeps outside the log. It records the founders of the cluster and, for each member, the id
- * of the data directory with which the member first connected, and the member's newest life.
+ * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster. For
+ * each member, it also records the id of the data directory with which the member first connected, and the member's newest boot
+ * id.
  *
  *   {"format":3,"founders":[1,2,3],"peers":[{"id":2,"since":0,"incarnation":"…","generation":3,"age":0,"run":7}],"crc32":"…"}
  */
@@ -16,12 +17,11 @@ const PEERS_MAX = 10_000;
 
 /** The data directory of a member, as identified by its hello. */
 export interface Pin extends Life {
-  /** The index at which the member was added; 0 for a founder. */
+  /** The index at which the member was added, or 0 for an initial member. */
   readonly since: LogIndex;
   readonly incarnation: string;
 }
 
-/** The contents of the file. */
 export const BOOK: Shape<{
   readonly founders: readonly NodeId[];
   readonly peers: readonly (Pin & { readonly id: NodeId })[];
@@ -44,14 +44,14 @@ export class PeerBook {
   readonly #fs: FileSystem;
   readonly #directory: string;
   readonly #pins: Map<NodeId, Pin>;
-  /** The first voters of the cluster; empty for a node that was added later. Never changes. */
+  /** The initial voters of the cluster, which never change. The list is empty on a node that was added later. */
   readonly founders: readonly NodeId[];
 
   /**
    * Reads the file, or creates it.
    *
-   * @param founders used only with a new file
-   * @throws CorruptionError when it is damaged, StorageError when it is of a newer version or cannot be written
+   * @param founders is used only if the file is new
+   * @throws CorruptionError if the file is damaged, and StorageError if it has a newer version or cannot be written
    */
   constructor(fs: FileSystem, directory: string, founders: readonly NodeId[]) {
     this.#fs = fs;
@@ -63,18 +63,18 @@ export class PeerBook {
     if (found === undefined) this.#write();
   }
 
-  /** The directory of the member added at `since`; undefined if it has not connected yet. */
+  /** Returns the directory of the member that was added at `since`, or undefined if that member has not connected yet. */
   pinOf(id: NodeId, since: LogIndex): Pin | undefined {
     const pin = this.#pins.get(id);
     return pin?.since === since ? pin : undefined;
   }
 
-  /** Members whose directory is known. */
+  /** The members whose directory is known. */
   get pinned(): readonly NodeId[] {
     return [...this.#pins.keys()];
   }
 
-  /** Records a member's directory durably. @throws StorageError, and then nothing is recorded */
+  /** Records a member's directory durably. If it throws StorageError, nothing is recorded. */
   remember(id: NodeId, pin: Pin): void {
     const before = this.#pins.get(id);
     this.#pins.set(id, pin);
@@ -87,7 +87,7 @@ export class PeerBook {
     }
   }
 
-  /** Updates the life of a member. During a shortage it is kept in memory, until the next write. */
+  /** Updates the boot id of a member. If a resource is exhausted, the update stays in memory until the next write. */
   follow(id: NodeId, pin: Pin): void {
     this.#pins.set(id, pin);
     try {

@@ -1,6 +1,6 @@
 /**
- * The peers of a node and the messages between them besides Raft: handshakes (handshakes.ts), alarms, and audits of their states
- * (corruption-check.ts).
+ * Manages the peers of a node, and the messages between them that are not part of Raft: handshakes (handshakes.ts), alarms, and
+ * corruption checks (corruption-check.ts).
  */
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Envelope, EnvelopeOf, LeaderHint } from '../net/protocol.ts';
@@ -14,10 +14,9 @@ import type { Handshakes } from './handshakes.ts';
 import type { Outbox } from './outbox.ts';
 import { StateAudit } from './corruption-check.ts';
 
-/** After this time without another attempt, a refused connection is no longer a problem. */
+/** A rejected connection is no longer reported as a problem after this time without another attempt. */
 const REFUSED_CONNECTION_MS = 10_000;
 
-/** What {@link Peers} needs of its node. */
 export interface PeersContext extends EventSink {
   readonly options: Pick<NodeOptions, 'id'>;
   readonly outbox: Pick<Outbox, 'add' | 'drop'>;
@@ -32,12 +31,14 @@ export interface PeersContext extends EventSink {
 export class Peers {
   readonly #node: PeersContext;
   readonly audit: StateAudit;
-  /** Peers whose connection broke or is new, not reported to the core yet: messages in flight are lost. */
+  /**
+   * The peers whose connection broke or is new, so that messages in flight are lost. They have not been reported to the core yet.
+   */
   readonly #lost: Set<NodeId> = new Set();
   #client = '';
-  /** Why this node has stopped for good; empty while it works. */
+  /** The reason why this node has stopped permanently. It is empty while the node works. */
   #alarm = '';
-  /** The last connection without the secret of the cluster, in words. */
+  /** A description of the last connection that lacked the cluster's secret. */
   #refusedConnection = { text: '', atMs: -Infinity };
   /** The configuration as of the last {@link follow}. */
   config: Config;
@@ -54,17 +55,17 @@ export class Peers {
     });
   }
 
-  /** The address of a node's client port; empty if unknown. */
+  /** Returns the address of a node's client port, or an empty string if it is unknown. */
   clientOf(id: NodeId): string {
     return id === this.#node.options.id ? this.#client : (this.#node.handshakes.helloOf(id)?.client ?? '');
   }
 
-  /** The leader hint for clients; undefined for 0 (no leader). */
+  /** Returns the leader hint for clients, or undefined if `leader` is 0. */
   hintOf(leader: NodeId): LeaderHint | undefined {
     return leader === 0 ? undefined : { id: leader, client: this.clientOf(leader) };
   }
 
-  /** The present problems between this node and others, a sentence each. */
+  /** Returns one sentence for each current problem between this node and others. */
   problems(nowMs: number): readonly string[] {
     const { problem } = this.audit;
     const { text, atMs } = this.#refusedConnection;
@@ -75,7 +76,7 @@ export class Peers {
     ];
   }
 
-  /** The members to which this node connects; undefined while it waits to be added. */
+  /** The members to which this node connects. It is undefined while the node waits to be added. */
   get contacts(): readonly Contact[] | undefined {
     const { voters, addresses, since } = this.config;
     if (voters.length === 0) return undefined;
@@ -86,7 +87,7 @@ export class Peers {
     }));
   }
 
-  /** Adopts the core's configuration. @returns it */
+  /** Adopts the core's configuration, and returns it. */
   follow(): Config {
     const { log } = this.#node.raft;
     const { config, configIndex, commit } = log;
@@ -97,14 +98,12 @@ export class Peers {
     return config;
   }
 
-  /** A peer has connected or reconnected. */
   connected(peer: NodeId): void {
     this.#node.handshakes.connected(peer);
     this.#node.outbox.drop(peer);
     this.#lost.add(peer);
   }
 
-  /** The connection to a peer broke. */
   disconnected(peer: NodeId): void {
     this.#lost.add(peer);
   }
@@ -122,7 +121,7 @@ export class Peers {
     this.#sendHello(this.#node.handshakes.members);
   }
 
-  /** To be called every turn. */
+  /** Sends the hellos that are due, and ages the boot id. Call it every turn. */
   advance(nowMs: number): void {
     const { handshakes, raft, room } = this.#node;
     this.#sendHello(handshakes.due(nowMs));
@@ -134,7 +133,7 @@ export class Peers {
     });
   }
 
-  /** Handles a hello. During a shortage it is ignored: the peer will resend it. */
+  /** Handles a hello. If a resource is exhausted, the hello is ignored, and the peer will resend it. */
   helloReceived(from: NodeId, hello: EnvelopeOf<'hello'>): void {
     this.#node.room.ignoreShortage(() => this.#receive(from, hello));
   }
@@ -149,39 +148,39 @@ export class Peers {
     this.#reportRefusal();
   }
 
-  /** A peer refuses this node. */
+  /** Handles a message in which a peer rejects this node. */
   refused(from: NodeId, refusal: EnvelopeOf<'refusal'>): void {
     if (this.#node.handshakes.refusedBy(from, refusal))
       this.#node.logEvent(1, 'rejectedByPeer', `is refused by n${from}: ${refusal.why}`);
     this.#reportRefusal();
   }
 
-  /** Reports to the core if members refuse this node. */
+  /** Informs the core if a member rejects this node. */
   #reportRefusal(): void {
     const why = this.#node.handshakes.rejection;
     if (why !== undefined) this.#node.raft.step(this.#node.nowMs, { kind: 'refused', why });
   }
 
-  /** This node stops for good: notifies all peers, now and with every hello. */
+  /** Tells all peers that this node has stopped permanently, now and with every later hello. */
   stop(why: string): void {
     this.#alarm = why;
     this.#sendHello(this.#node.handshakes.members);
   }
 
-  /** A peer has stopped for good. */
+  /** Handles a message in which a peer reports that it has stopped permanently. */
   stopped(from: NodeId, why: string): void {
     if (this.#node.handshakes.alarmed(from, why))
       this.#node.logEvent(1, 'alarm', `hears that n${from} has stopped: ${why}`);
   }
 
-  /** A duplicate process connects as a peer that is alive. @returns the refusal for it */
+  /** Returns the rejection for a duplicate process that connects as a live peer. */
   refuseDuplicate(peer: NodeId, run: number, nowMs: number): Envelope {
     const { refusal, isNews } = this.#node.handshakes.refuseDuplicate(peer, run, nowMs);
     if (isNews) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${refusal.why}`);
     return refusal;
   }
 
-  /** A connection lacks the secret of the cluster. @param text its address, and what it has instead */
+  /** Records a connection that lacks the cluster's secret. @param text names its address, and what it has instead */
   refuseConnection(text: string, nowMs: number): void {
     const isNews = nowMs - this.#refusedConnection.atMs > REFUSED_CONNECTION_MS;
     this.#refusedConnection = { text, atMs: nowMs };

@@ -1,6 +1,6 @@
 /**
- * The session (thesis §6.3) that a node uses for the writes of clients that have none. It lets the node retry writes that were in
- * flight when a leader crashed: the store applies each write only once.
+ * The session (thesis §6.3) that a node uses on behalf of clients that have none. The store applies each write of a session only
+ * once, so the node can retry writes that were in flight when a leader crashed.
  */
 import { addSession, decodeCommand, encodeCommand, readSessionId } from '../kv/command-codec.ts';
 import { defined } from '../lib/assert.ts';
@@ -16,7 +16,9 @@ import {
 import { TIMED_OUT } from '../net/request-kinds.ts';
 import { NODE_SESSION_ID_MIN, Session } from '../net/session.ts';
 
-/** Limit of the writes that wait for the session, or for room in it; further ones are rejected with `overloaded`. */
+/**
+ * The maximum number of writes that wait for the session, or for capacity in it. Further writes are rejected with `overloaded`.
+ */
 const WAITING_MAX = 65_536;
 
 /** The reply to a client that writes in the session of a node. */
@@ -30,13 +32,13 @@ const OPEN_NODE_SESSION: WriteRequest = {
   command: encodeCommand({ kind: 'openSession', id: NODE_SESSION_ID_MIN }),
 };
 
-/** Whether a command opens the session of a node. Its id is only a marker, which the leader replaces. */
+/** Returns whether a command opens the session of a node. The id in the command is only a marker, which the leader replaces. */
 export function opensNodeSession(bytes: Uint8Array): boolean {
   const command = decodeCommand(bytes);
   return command.kind === 'openSession' && command.id === NODE_SESSION_ID_MIN;
 }
 
-/** Whether a request is a write in the session of a node. Only nodes may send such a request. */
+/** Returns whether a request is a write in the session of a node. Only nodes may send such a request. */
 export function usesNodeSession(request: Request): boolean {
   return request.kind === 'write' && (readSessionId(request.command) ?? 0) >= NODE_SESSION_ID_MIN;
 }
@@ -97,7 +99,8 @@ export class OwnSession {
     this.#submit({ kind: 'write', command }, write.options, (reply) => {
       session.end(seq);
       if (reply.kind === 'error' && reply.code === 'session_expired') {
-        // If an attempt might have taken effect, the outcome would be `unknown`: so the write may be retried in a new session.
+        // If any attempt might have taken effect, the outcome would have been `unknown`. So it is safe to retry the write in a
+        // new session.
         if (this.#session === session) this.#session = undefined;
         this.submit(write.request, write.options, write.done);
       } else write.done(reply);
@@ -112,7 +115,7 @@ export class OwnSession {
     this.#submit(this.#opening, { forward: true }, (reply) => {
       this.#isOpening = false;
       if (reply.kind === 'session') this.#session = new Session(reply.id);
-      // If the session was opened and the reply lost, no harm is done: no write was sent in it.
+      // If the session was opened and the reply was lost, no harm is done, because no write was sent in that session.
       else this.failWaiting(reply.kind === 'error' && reply.code !== 'unknown' ? reply : TIMED_OUT);
       this.#sendWaiting();
     });

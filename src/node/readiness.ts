@@ -1,4 +1,4 @@
-/** The readiness check for scripts, health checks and load balancers: whether a node can serve clients. */
+/** The readiness check, which tells scripts, health checks and load balancers whether a node can serve clients. */
 import type { StateMachine } from '../kv/state-machine.ts';
 import { type ErrorReply, type Reply, failed } from '../net/protocol.ts';
 import { membersOf } from '../raft/membership.ts';
@@ -8,31 +8,31 @@ import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import { NEWEST, type Requests } from './requests.ts';
 
-/** Time limit for the leader to answer and for this node to catch up. A health check with a timeout of 600 ms still gets the reason. */
+/**
+ * The time limit for the leader to respond and for this node to catch up. A health check with a timeout of 600 ms still gets the
+ * reason.
+ */
 const READY_MS_MAX = 500;
 
-/** What decides whether a node is an accepted member. */
 export interface ExclusionContext {
   readonly options: Pick<NodeOptions, 'id'>;
   readonly handshakes: Pick<Handshakes, 'peerRefusal' | 'rejection'>;
   readonly raft: Pick<Raft, 'log'>;
 }
 
-/** What decides whether a node can serve clients. */
 export interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'lossObstacle'>;
   readonly room: Pick<DiskRoom, 'isWaiting' | 'problem'>;
 }
 
-/** What {@link checkReady} needs to read through the leader. */
 export interface ReadyCheckContext extends ReadinessContext {
   readonly machine: Pick<StateMachine, 'applied'>;
   readonly requests: Pick<Requests, 'submit'>;
 }
 
 /**
- * Replies `ok` once this node has applied all entries that were committed at the time of the request; `unavailable` with the reason if
- * that takes too long, or if the node is not a member or is refused by one.
+ * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies `unavailable` with
+ * the reason if that takes too long, or if the node is not a member or is rejected by one.
  */
 export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void): void {
   const obstacle = obstacleOf(node);
@@ -40,19 +40,19 @@ export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void
   node.requests.submit(NEWEST, { forward: true, timeoutMs: READY_MS_MAX }, (reply) => {
     const late =
       reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
-    // A node that has just started may have been refused meanwhile.
+    // A node that has just started may have been rejected in the meantime.
     const why = obstacleOf(node) ?? late;
     done(why === undefined ? { kind: 'ok', index: node.machine.applied } : failed('unavailable', why));
   });
 }
 
-/** Why a node cannot serve watches; undefined if it can. */
+/** Returns the error for a node that cannot serve watches, or undefined if it can. */
 export function watchObstacle(node: ReadinessContext): ErrorReply | undefined {
   const why = obstacleOf(node);
   return why === undefined ? undefined : failed('unavailable', why);
 }
 
-/** Why a node cannot serve clients; undefined if it can. */
+/** Returns the reason why a node cannot serve clients, or undefined if it can. */
 function obstacleOf(node: ReadinessContext): string | undefined {
   const { raft, room } = node;
   const exclusion = exclusionOf(node);
@@ -62,7 +62,9 @@ function obstacleOf(node: ReadinessContext): string | undefined {
   return raft.leader === 0 ? (node.handshakes.peerRefusal ?? 'It knows no leader') : undefined;
 }
 
-/** Why a node is not a member of the cluster, or is refused as one; undefined if it is an accepted member. */
+/**
+ * Returns the reason why a node is not a member of the cluster or is rejected as one, or undefined if it is an accepted member.
+ */
 export function exclusionOf({ raft, handshakes, options }: ExclusionContext): string | undefined {
   const { config } = raft.log;
   if (config.voters.length === 0) return handshakes.peerRefusal ?? 'It waits to be added to a cluster';

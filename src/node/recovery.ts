@@ -23,7 +23,7 @@ export interface Opened {
   readonly store: LogStore;
   readonly recovered: Recovered;
   readonly machine: Readonly<StateMachine>;
-  /** The result of the recovery, in words. */
+  /** A description of the recovery's result. */
   readonly summary: string;
   /** Whether damaged data were set aside, or acknowledged entries are missing. */
   readonly hasLostData: boolean;
@@ -57,7 +57,7 @@ function open(options: OpeningOptions): Opened {
   let store: LogStore | undefined;
   try {
     const checkpoints = new Checkpoints(data);
-    // The state is restored first, because opening the log and tidying change files.
+    // The state is restored first, because opening the log and cleaning up both change files.
     const machine = new StateMachine(checkpoints.engine);
     const base = checkpoints.position;
     if (checkpoints.state !== undefined) machine.restore(base.index, checkpoints.state);

@@ -1,6 +1,6 @@
 /**
- * The duties of a node besides the rules of Raft, each a small function. Tests and lessons break one at a time, to show its purpose.
- * Production always passes {@link DUTIES}.
+ * The safety hooks are small functions that a node needs for safety, in addition to the rules of Raft. Tests and lessons break
+ * one hook at a time, to show its purpose. Production always uses {@link DUTIES}.
  */
 import { StorageError } from '../lib/errors.ts';
 import type { LeaderRequest, Life } from '../net/protocol.ts';
@@ -14,29 +14,31 @@ export interface Duties {
   /** Files are synced, and so are the directories that name them (Pillai and others, 2014). */
   fileSystem(fs: FileSystem): FileSystem;
 
-  /** After a failed write or sync the contents of the disk are unknown: the node stops for good (Rebello and others, 2020). */
+  /**
+   * After a failed write or sync, the contents of the disk are unknown, so the node stops permanently (Rebello and others, 2020).
+   */
   stopsAfter(error: unknown): boolean;
 
-  /** After a shortage of space, file descriptors or memory the node waits, and continues by itself. */
+  /** When space, file descriptors or memory run out, the node waits, and later continues by itself. */
   waitsAfter(error: StorageError): boolean;
 
-  /** The end of the log after replaying a write that ended at `written`: later entries stay truncated (§5.3). */
+  /** Returns the end of the log after replaying a write that ended at `written`. Later entries must stay truncated (§5.3). */
   endAfterReplay(written: LogIndex, before: LogIndex): LogIndex;
 
-  /** A member must keep its data directory: with a new directory it has lost its votes and acknowledgements (§5.2, §5.4). */
+  /** A member must keep its data directory, because with a new one it has lost its votes and acknowledgements (§5.2, §5.4). */
   isSameDirectory(known: string, shown: string): boolean;
 
   /**
-   * A member's directory must contain the last life that its peers have seen. Otherwise it is an old copy, which lacks votes and
-   * acknowledgements, or two processes run on copies of one directory and may vote differently (§5.2, §5.4).
+   * A member's directory must contain the last boot id that its peers have seen. Otherwise it is an old copy, which lacks votes
+   * and acknowledgements, or two processes run on copies of one directory and may vote differently (§5.2, §5.4).
    *
-   * @param lives oldest first; only the last ones are kept
+   * @param lives the most recent boot ids of the directory, oldest first
    */
   remembers(lives: readonly Life[], known: Life): boolean;
 
   /**
-   * The time at which a lease is checked: after the value was read, not at the start of the turn. The thread may have paused in
-   * between, and another leader may have written (thesis §6.4.1). Times in milliseconds.
+   * Returns the time at which a lease is checked. That must be after the value was read, not at the start of the turn. The thread
+   * may have paused in between, and another leader may have written (thesis §6.4.1).
    */
   leaseClock(turnMs: number, nowMs: () => number): number;
 
@@ -44,7 +46,7 @@ export interface Duties {
   request(request: LeaderRequest): LeaderRequest;
 }
 
-/** All duties, unbroken. */
+/** The correct implementation of every hook. */
 export const DUTIES: Duties = {
   snapshotState: (lines) => lines,
   fileSystem: (fs) => fs,

@@ -1,8 +1,9 @@
 /**
- * Repairs damaged data on a node with peers: a table, a snapshot or the manifest fails its checksum (DiskDamageError). Data and log are
- * both set aside, since the log alone is incomplete, and the node restarts with only its term, its vote, and the last index of its log.
- * It abstains from elections until a leader has restored the log up to there, as after damage to the log (log-damage.ts). The data come
- * in a snapshot (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
+ * Repairs a node with peers on which a table, a snapshot or the manifest fails its checksum (DiskDamageError). Both the data and
+ * the log are set aside, since the log alone is incomplete. The node restarts with only its term, its vote, and the last index of
+ * its log. It abstains from elections until a leader has restored the log up to that index, as after damage to the log
+ * (log-damage.ts). The data arrive in a snapshot (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST
+ * 2018).
  *
  *   damage.json     {why}: exists until all files are set aside
  *   damaged-data/   the data files of the most recent damage
@@ -18,14 +19,14 @@ const ASIDE = 'damaged-data';
 /** The directories of the engines, see open-store.ts. */
 const DATA = ['snapshots', 'lsm'] as const;
 
-/** The recorded damage, in words; undefined without any. */
+/** Returns the description of the recorded damage, or undefined if none is recorded. */
 export function notedDamage(fs: FileSystem, directory: string): string | undefined {
   const path = `${directory}/${NOTE}`;
   if (!fs.exists(path)) return undefined;
   return readSealedJson(fs, path, objectOf({ why: text() })).why;
 }
 
-/** Records damage durably: the next start sets the data aside. */
+/** Records damage durably, so that the next start sets the data aside. */
 export function noteDamage(fs: FileSystem, directory: string, why: string): void {
   const aside = `${directory}/${ASIDE}`;
   if (fs.exists(`${directory}/${NOTE}`)) return;

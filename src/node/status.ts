@@ -25,7 +25,6 @@ const TERMS_MAX = 32;
 const KEYS_MAX = 12;
 const VALUE_CHARACTERS_MAX = 24;
 
-/** What the status shows of a node. */
 export interface StatusContext {
   readonly env: Pick<NodeEnv, 'nowMs' | 'problems'>;
   readonly options: Pick<NodeOptions, 'cluster'>;
@@ -39,7 +38,6 @@ export interface StatusContext {
   failStorage(error: unknown): void;
 }
 
-/** The status of a node, as clients receive it. */
 export function statusOf(node: StatusContext): NodeStatus {
   const { raft, machine, peers, room, store, checkpoints, options } = node;
   return {
@@ -62,9 +60,9 @@ export function statusOf(node: StatusContext): NodeStatus {
   };
 }
 
-/** The status including its `local` part. `timerTotalMs`: the duration for which the node's timer was set. */
+/** Builds the status with its `local` part. `timerTotalMs` is the duration for which the node's timer was set. */
 export function localStatusOf(node: StatusContext, timerTotalMs: number): Required<NodeStatus> {
-  // This comes first: a row that cannot be read stops the node, and the status must report that.
+  // The keys are read first, because an unreadable key stops the node, and the status must report that.
   const recentKeys = recentRows(node);
   const status = statusOf(node);
   const local = {
@@ -77,7 +75,10 @@ export function localStatusOf(node: StatusContext, timerTotalMs: number): Requir
   return { ...status, local };
 }
 
-/** The cells of the last status: the screen refreshes many times a second, and a command of a megabyte takes milliseconds to decode. */
+/**
+ * The cells of the last status are cached. The screen refreshes many times a second, and a one-megabyte command takes
+ * milliseconds to decode.
+ */
 const shownCells: WeakMap<StatusContext, readonly LogEntrySummary[]> = new WeakMap();
 
 function cellsOf(node: StatusContext): readonly LogEntrySummary[] {
@@ -92,7 +93,6 @@ function cellsOf(node: StatusContext): readonly LogEntrySummary[] {
   return cells;
 }
 
-/** The present problems, a sentence each. */
 function problemsOf({ raft, room, peers, env }: StatusContext): readonly string[] {
   const stop = room.failure === undefined ? [] : [`It has stopped: ${room.failure}`];
   const lacking = room.problem === undefined ? [] : [room.problem];
@@ -101,7 +101,7 @@ function problemsOf({ raft, room, peers, env }: StatusContext): readonly string[
   return [...stop, ...lacking, ...lost, ...peers.problems(env.nowMs()), ...(env.problems?.() ?? [])];
 }
 
-/** The keys written last and their values, as text. If the disk is damaged, they may be unreadable. */
+/** Reads the most recently written keys and their values as text. If the disk is damaged, they may be unreadable. */
 function recentRows(node: StatusContext): Required<NodeStatus>['local']['recentKeys'] {
   const { machine, room } = node;
   if (room.failure !== undefined) return [];
@@ -115,7 +115,6 @@ function recentRows(node: StatusContext): Required<NodeStatus>['local']['recentK
   }
 }
 
-/** Every member, by id. */
 function membersIn({ raft, peers }: StatusContext): readonly MemberStatus[] {
   const { config } = raft.log;
   return membersOf(config).map((id) => ({
@@ -126,7 +125,6 @@ function membersIn({ raft, peers }: StatusContext): readonly MemberStatus[] {
   }));
 }
 
-/** The standing of a member. */
 export function getMemberRole(config: Config, id: NodeId): MemberRole {
   const isNew = config.voters.includes(id);
   const isOld = config.outgoing.includes(id);
@@ -135,7 +133,7 @@ export function getMemberRole(config: Config, id: NodeId): MemberRole {
   return isNew ? 'joining' : 'leaving';
 }
 
-/** An entry in a few words: `x=5`, `del x`, `no-op`. */
+/** Summarizes an entry in a few words, such as `x=5`, `del x` or `no-op`. */
 export function summaryOf(entry: Entry): string {
   if (entry.kind === 'noop') return 'no-op';
   if (entry.kind === 'command') return describeCommand(entry.payload);
@@ -143,7 +141,7 @@ export function summaryOf(entry: Entry): string {
   return config === undefined ? 'config' : describeConfig(config);
 }
 
-/** The beginning of a key or a value, as text for a screen. */
+/** Returns the beginning of a key or a value, as text for display. */
 export function shorten(bytes: string): string {
   const start = bytes.slice(0, 4 * VALUE_CHARACTERS_MAX);
   const text = isAscii(start) ? start : displayText(fromLatin1(start));

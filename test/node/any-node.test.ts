@@ -1,4 +1,4 @@
-/** What a client is told by a node that does not lead: as soon, as new and as certain as by the leader. */
+/** Checks that a follower gives its clients responses that are as prompt, as fresh and as certain as those of the leader. */
 import { describe, expect, test } from 'vitest';
 import type { CommandSession } from '../../src/kv/command.ts';
 import { casOf, deletionOf, putOf } from '../../src/kv/operation.ts';
@@ -14,7 +14,7 @@ const N2: LeaderHint = { id: 2, client: 'there' };
 const N3: LeaderHint = { id: 3, client: 'elsewhere' };
 const SET: WriteRequest = writeOf(putOf('k', 'v'));
 
-/** The leader's answer to {@link SET}, which this node has not applied. */
+/** The leader's response to {@link SET}, which this node has not applied. */
 const DONE: Reply = { kind: 'done', index: 9, result: { kind: 'put', revision: 5, previous: undefined } };
 
 interface Numbered extends CommandSession {
@@ -23,8 +23,8 @@ interface Numbered extends CommandSession {
 
 const EXPIRED: ErrorReply = { kind: 'error', code: 'session_expired', message: 'gone' };
 
-describe('the leader’s answer to a forwarded write', () => {
-  test('is passed on after two seconds by a node that is far behind, and is still the answer', () => {
+describe('the leader’s response to a forwarded write', () => {
+  test('is passed on unchanged after two seconds if the node is far behind', () => {
     const desk = new Desk(10_000);
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
@@ -36,7 +36,7 @@ describe('the leader’s answer to a forwarded write', () => {
     expect(desk.only).toEqual([DONE]);
   });
 
-  test('is not lost with the leader, nor when the node stops', () => {
+  test('is not lost when the leader changes or the node stops', () => {
     const desk = new Desk(10_000);
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
@@ -46,7 +46,7 @@ describe('the leader’s answer to a forwarded write', () => {
     expect(desk.only).toEqual([DONE]);
   });
 
-  test('is passed on at once where nothing is applied', () => {
+  test('is passed on at once by a node that cannot apply entries', () => {
     const desk = new Desk(500, false);
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
@@ -55,27 +55,27 @@ describe('the leader’s answer to a forwarded write', () => {
   });
 });
 
-/** Answers the request to open a session, which is the first that went out. */
+/** Responds to the request that opens a session, which is the first one forwarded. */
 function opened(desk: Desk, ids: readonly number[]): void {
   const [opening] = desk.dispatch(0, N2, false).forwards;
   desk.requests.forwarded(2, defined(opening, 'request for a session').id, { kind: 'session', id: 17 }, 0);
   expect(ids.map((id) => desk.replies[id])).toEqual(ids.map(() => []));
 }
 
-/** The numbers of the writes that go to the leader now. `ask`: the id of the request. */
+/** Returns the sequence numbers of the writes that are forwarded now. `ask` is the id of the request. */
 function numbers(desk: Desk, nowMs: number, leader = N2): readonly Partial<Numbered>[] {
   return desk
     .dispatch(nowMs, leader, false)
     .forwards.map(({ id, request }) => ({ ...operationIn(request)?.session, ask: id }));
 }
 
-/** Asks for writes that the node may repeat. @returns the places of their replies */
+/** Submits writes that the node may retry, and returns the indexes of their replies. */
 function ask(desk: Desk, count: number): readonly number[] {
   return Array.from({ length: count }, () => desk.ask(SET, true, true) - FIRST_ID);
 }
 
-describe('a write that the node may repeat', () => {
-  test('goes out in a session of the node, opened once, in order', () => {
+describe('a write that the node may retry', () => {
+  test('is forwarded in order, in a session that the node opens once', () => {
     const desk = new Desk();
     opened(desk, ask(desk, 2));
     expect(numbers(desk, 1)).toMatchObject([
@@ -86,7 +86,7 @@ describe('a write that the node may repeat', () => {
     expect(numbers(desk, 2)).toMatchObject([{ seq: 3 }]);
   });
 
-  test('is sent again to the next leader, with the same number', () => {
+  test('is sent again to the next leader, with the same sequence number', () => {
     const desk = new Desk();
     opened(desk, ask(desk, 1));
     const [first] = numbers(desk, 1);
@@ -100,7 +100,7 @@ describe('a write that the node may repeat', () => {
     expect(numbers(desk, 0)).toMatchObject([session]);
   });
 
-  test('gets a number in a new session when the store has forgotten the old one', () => {
+  test('is retried in a new session when the old session has expired', () => {
     const desk = new Desk();
     opened(desk, ask(desk, 1));
     const [{ ask: id = 0 } = {}] = numbers(desk, 1);
@@ -110,7 +110,7 @@ describe('a write that the node may repeat', () => {
     expect(numbers(desk, 3)).toMatchObject([{ seq: 1 }]);
   });
 
-  test('is unknown, and never sent in a new session, when it may have happened in the old one', () => {
+  test('has an unknown outcome, and is not retried in a new session, if it may have been applied in the old one', () => {
     const desk = new Desk();
     opened(desk, ask(desk, 1));
     numbers(desk, 1);
@@ -120,7 +120,7 @@ describe('a write that the node may repeat', () => {
     expect(numbers(desk, 4, N3)).toEqual([]);
   });
 
-  test('waits while a thousand are under way, and goes on when the first has ended', () => {
+  test('waits while a thousand writes are in flight, and is sent when the first one ends', () => {
     const desk = new Desk();
     opened(desk, ask(desk, 1500));
     const sent = numbers(desk, 1);
@@ -129,7 +129,7 @@ describe('a write that the node may repeat', () => {
     expect(numbers(desk, 3)).toMatchObject([{ seq: 1025, ackedBelow: 2 }]);
   });
 
-  test('certainly did not happen when no session could be opened', () => {
+  test('fails with a definite error if no session can be opened', () => {
     const desk = new Desk();
     ask(desk, 2);
     desk.dispatch(0, N2, false);
@@ -137,7 +137,7 @@ describe('a write that the node may repeat', () => {
     expect(desk.replies.map(([reply]) => code(reply))).toEqual(['unavailable', 'unavailable']);
   });
 
-  test('ends with the node, whether it was sent or not', () => {
+  test('fails when the node stops, whether or not it was sent', () => {
     const desk = new Desk();
     opened(desk, ask(desk, 1500));
     numbers(desk, 1);
@@ -154,7 +154,7 @@ function code(reply: Reply | undefined): string | undefined {
   return reply?.kind === 'error' ? reply.code : reply?.kind;
 }
 
-test('answers that are more than a session keeps go through several', () => {
+test('writes succeed even if their responses together exceed what one session can keep', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 1 });
   const node = (network.elected().id % 3) + 1;
   network.ask(node, writeOf(putOf('k', 'v'.repeat(1_000_000))));
@@ -166,7 +166,7 @@ test('answers that are more than a session keeps go through several', () => {
   );
 });
 
-/** A client that writes one value after the other at one node, as programs do that know nothing of leaders and sessions. */
+/** A client that writes one value after another at one node, like a program that knows nothing of leaders and sessions. */
 class Writer {
   readonly key: string;
   readonly answers: Reply[] = [];
@@ -187,7 +187,7 @@ class Writer {
     return `${this.key}=${this.answers.length}`;
   }
 
-  /** How long it has waited for an answer, at most. */
+  /** The longest time that the client has waited for a response. */
   get longestMs(): number {
     return Math.max(this.#longestMs, this.#network.nowMs - this.#askedMs);
   }
@@ -198,7 +198,7 @@ class Writer {
     return this.#network.submit(this.#node, write, { forward: true, repeat: true });
   }
 
-  /** To be called after each turn of a node. */
+  /** Call this after each turn of a node. */
   act(): void {
     const { outcome } = this.#asked;
     if (outcome === undefined) return;
@@ -212,7 +212,7 @@ class Writer {
 }
 
 test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
-  'the leader dies while 16 clients write at the others: no write fails, and none waits for long: seed %i',
+  'no write fails or waits long when the leader crashes while 16 clients write at the followers: seed %i',
   (seed) => {
     const network = new NodeNetwork({ nodes: 3, seed });
     const leader = network.elected().id;
@@ -242,7 +242,7 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
     network.run(network.nowMs + 200);
     const answers = writers.flatMap((writer) => writer.answers);
     expect(answers.filter(({ kind }) => kind !== 'done')).toEqual([]);
-    // Every write once, in one order, and the same at both.
+    // Both nodes have seen every write exactly once, in the same order.
     const [first = []] = heard;
     expect(heard).toEqual([first, first]);
     for (const { key, answers: own } of writers) {

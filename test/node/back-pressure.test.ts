@@ -1,4 +1,4 @@
-/** Writes are slowed down in proportion to what came before, and wait instead of being refused. */
+/** Checks that writes are slowed down in proportion to the earlier write rate, and wait instead of being rejected. */
 import { getOf } from '../support/requests.ts';
 import { putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -14,7 +14,7 @@ const GET = getOf('k');
 const SELF: LeaderHint = { id: 1, client: 'here' };
 const OTHER: LeaderHint = { id: 2, client: 'there' };
 
-/** A gate through which 10,000 bytes a millisecond came for long, and that is asked to slow down now. */
+/** Creates back-pressure that has measured `bytesPerMs` for a long time, and is now asked to slow writes down. */
 function gateUnder(pressurePercent: number, bytesPerMs = 10_000): BackPressure {
   const gate = new BackPressure(0);
   for (let nowMs = 1; nowMs <= 60_000; nowMs++) {
@@ -25,7 +25,9 @@ function gateUnder(pressurePercent: number, bytesPerMs = 10_000): BackPressure {
   return gate;
 }
 
-/** Bytes a millisecond that come through in ten seconds, when as much comes as may, in writes of so many bytes. */
+/**
+ * Measures the bytes per millisecond that are admitted over ten seconds, when writes of `writeBytes` arrive as fast as allowed.
+ */
 function rateThrough(gate: BackPressure, pressurePercent: number, writeBytes = 1000): number {
   let bytes = 0;
   for (let nowMs = 60_001; nowMs <= 70_000; nowMs++) {
@@ -38,7 +40,7 @@ function rateThrough(gate: BackPressure, pressurePercent: number, writeBytes = 1
   return bytes / 10_000;
 }
 
-/** A gate that is shut until 50. */
+/** Creates back-pressure that admits no write before 50 ms. */
 function shutGate(): BackPressure {
   const gate = new BackPressure(0);
   gate.update(0, 50);
@@ -59,19 +61,19 @@ describe('BackPressure', () => {
     [50, 5000],
     [80, 2000],
     [99, 100],
-  ])('lets in, with %i percent of pressure, %i of 10,000 bytes', (percent, expected) => {
+  ])('at %i percent of pressure, admits %i of 10,000 bytes', (percent, expected) => {
     const rate = rateThrough(gateUnder(percent), percent);
     expect(rate / expected).toBeGreaterThan(0.95);
     expect(rate / expected).toBeLessThan(1.05);
   });
 
-  test('takes a large write, and makes up for it afterwards', () => {
+  test('admits a large write, and pauses longer afterwards', () => {
     const rate = rateThrough(gateUnder(50), 50, 1_000_000);
     expect(rate).toBeGreaterThan(4500);
     expect(rate).toBeLessThan(5500);
   });
 
-  test('is open without pressure, whatever came', () => {
+  test('admits every write while there is no pressure', () => {
     const gate = gateUnder(50);
     gate.admitted(1e9);
     expect(gate.state).toBe('shut');
@@ -79,16 +81,16 @@ describe('BackPressure', () => {
     expect(gate.state).toBe('open');
   });
 
-  test('refuses with all of the pressure', () => {
+  test('rejects writes at full pressure', () => {
     expect(gateUnder(100).state).toBe('refusing');
   });
 
-  test('lets a megabyte a second in at least, if nothing is known of the rate', () => {
+  test('assumes at least a megabyte per second if the rate is unknown', () => {
     const gate = gateUnder(50, 0);
     expect(rateThrough(gate, 50)).toBeCloseTo(512, -2);
   });
 
-  test('keeps the rate in mind while it slows down: what is applied then is no measure, neither then nor afterwards', () => {
+  test('does not include writes that are applied under pressure in the measured rate', () => {
     const gate = gateUnder(50);
     for (let nowMs = 60_002; nowMs <= 70_000; nowMs++) {
       gate.update(nowMs, 50);
@@ -106,8 +108,8 @@ describe('BackPressure', () => {
   });
 });
 
-describe('Requests at a gate', () => {
-  test('takes no write while its engine is stalled, and says so for certain; reads go on', () => {
+describe('Requests under back-pressure', () => {
+  test('rejects writes with a definite error while the engine is stalled, and still serves reads', () => {
     const desk = new Desk();
     desk.ask(SET);
     expect(desk.dispatch(0, SELF, true, refusingGate()).proposals).toEqual([]);
@@ -124,7 +126,7 @@ describe('Requests at a gate', () => {
     expect(desk.dispatch(0, SELF, true, new BackPressure(0)).proposals.map(({ id }) => id)).toEqual([later]);
   });
 
-  test('lets writes wait while the gate is shut, in their order, and asks to be called when it opens; reads go on', () => {
+  test('holds writes in order during a pause, sets a deadline for its end, and still serves reads', () => {
     const desk = new Desk();
     const gate = shutGate();
     const [first, second] = [desk.ask(SET), desk.ask(SET)];
@@ -139,7 +141,7 @@ describe('Requests at a gate', () => {
     expect(desk.requests.deadlineMs).toBeGreaterThan(50);
   });
 
-  test('refuses what waited at the gate when the engine can take no more, and passes it on to the next leader', () => {
+  test('rejects held writes when the engine can take no more, and forwards them after a leader change', () => {
     const desk = new Desk();
     desk.ask(SET);
     desk.dispatch(30, SELF, true, shutGate());
@@ -152,7 +154,7 @@ describe('Requests at a gate', () => {
     expect(desk.requests.deadlineMs).toBeGreaterThan(100);
   });
 
-  test('ends a write that waits at the gate for too long: it certainly did not happen', () => {
+  test('fails a write that is held for too long with a definite error', () => {
     const desk = new Desk();
     desk.ask(SET);
     desk.dispatch(30, SELF, true, shutGate());
@@ -163,7 +165,7 @@ describe('Requests at a gate', () => {
 });
 
 describe('a node whose engine falls behind', () => {
-  test('takes writes at a part of the rate of before, answers reads, and refuses writes when it must', () => {
+  test('admits writes at a fraction of the earlier rate, serves reads, and rejects writes at full pressure', () => {
     let pressurePercent = 0;
     const solo = new Solo({
       voters: [1],
@@ -179,7 +181,7 @@ describe('a node whose engine falls behind', () => {
       solo.ask(write);
       solo.turn(2);
     }
-    // 5,000 bytes a millisecond came; half of it may come now.
+    // The rate was 5,000 bytes per millisecond, and half of that is admitted now.
     pressurePercent = 50;
     const replies = Array.from({ length: 500 }, () => solo.ask(write));
     const answered = (): number => replies.filter(([reply]) => reply?.kind === 'done').length;

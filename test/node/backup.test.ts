@@ -1,4 +1,4 @@
-/** Backups for an etcd: each has exactly what its node had when it was begun, whatever happens meanwhile, or it ends with an error. */
+/** Checks that a backup in etcd's format either contains exactly the state at its start or fails, whatever happens meanwhile. */
 import { describe, expect, test } from 'vitest';
 import { EVERYTHING } from '../../src/lib/key-range.ts';
 import { concatBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
@@ -20,7 +20,7 @@ const TINY: StorageChoice = {
 };
 const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY];
 
-/** A node that leads alone, with some history. */
+/** Starts a single-node cluster with some history. */
 function written(storage: StorageChoice): { network: NodeNetwork; write: (operation: Operation) => void } {
   const network = new NodeNetwork({ nodes: 1, seed: 3, storage, snapshotEntries: 100 });
   network.elected();
@@ -44,7 +44,7 @@ function read(
   return reply.kind === 'read' ? reply.result : expect.fail(reply.kind);
 }
 
-/** Reads all of a backup. */
+/** Reads a backup to its end. */
 function fileOf(backup: Backup, meanwhile: () => void = () => undefined): BoltReader {
   const parts: Uint8Array[] = [];
   for (;;) {
@@ -60,7 +60,7 @@ function fileOf(backup: Backup, meanwhile: () => void = () => undefined): BoltRe
   return new BoltReader({ size: () => file.length, read: view }, 'backup');
 }
 
-/** Of what the compaction to a revision has left, an etcd counts only the keys that still exist. */
+/** Computes the hash as etcd does. Of the versions up to the compacted revision, only the newest one of a key counts. */
 function hashOf(file: BoltReader, compacted: number): number {
   const newest = new Map(
     Array.from(file.rows('key'), versionOfRow).map(({ key, revision }) => [key, revision]),
@@ -74,7 +74,7 @@ function hashOf(file: BoltReader, compacted: number): number {
   return hash;
 }
 
-test('a disk that is too full for a backup points to export, and the node goes on', () => {
+test('a backup on a disk that is too full suggests export, and the node keeps running', () => {
   const { network } = written(TINY);
   const { fs, running } = network.host(1);
   fs.capacityBytes = fs.usedBytes + 100;
@@ -84,7 +84,7 @@ test('a disk that is too full for a backup points to export, and the node goes o
 });
 
 describe.each(STORES)('a backup of $kind', (storage) => {
-  test('has the history as it was when it was begun, while the node goes on', () => {
+  test('contains the history as of its start, while the node continues to write', () => {
     const { network, write } = written(storage);
     for (const back of [150, 40, 0]) {
       write({ kind: 'compact', revision: network.host(1).running.facts.revision - back });
@@ -101,7 +101,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     }
   });
 
-  test('has the leases with what is left of them, and the place to where the history is compacted', () => {
+  test('contains the leases with their remaining time, and the compacted revision', () => {
     const { network, write } = written(storage);
     write({ kind: 'compact', revision: 120 });
     network.run(10_000);
@@ -111,7 +111,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
     expect(leases[0]).toMatchObject({ id: 7n, ttlSeconds: 600 });
     expect(leases[0]?.remainingSeconds).toBeOneOf([589, 590, 591]);
-    // An etcd forgets leases with negative ids: so that of a single key gets another.
+    // etcd forgets leases with negative ids, so the lease of a single key gets another id.
     expect(leases[1]).toMatchObject({ ttlSeconds: 61, remainingSeconds: 51 });
     const meta = new Map(Array.from(file.rows('meta'), ({ key, value }) => [latin1(key), latin1(value)]));
     const compacted = '\0\0\0\0\0\0\0x_\0\0\0\0\0\0\0\0';
@@ -123,7 +123,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     });
   });
 
-  test('ends with an error when the node stops, and so does any other', () => {
+  test('fails when the node stops, and so does any other backup', () => {
     const { network } = written(storage);
     const node = network.host(1).running;
     const backups = Array.from({ length: 5 }, () => node.backup());

@@ -1,4 +1,4 @@
-/** The lives of a directory: each start adds one, whatever becomes of the disk. */
+/** Checks that each start adds a boot id to the data directory, even if the disk is full or the power fails. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { Lives, livesIn } from '../../src/node/boot-ids.ts';
@@ -14,7 +14,7 @@ function disk(): CrashFileSystem {
 }
 
 describe('Lives', () => {
-  test('each start adds one, durably', () => {
+  test('durably adds a boot id at each start', () => {
     let fs = disk();
     expect(livesIn(fs, 'data')).toEqual([]);
     for (const run of [30, 20, 10]) {
@@ -25,7 +25,7 @@ describe('Lives', () => {
     expect(livesIn(fs, 'data').map(({ generation }) => generation)).toEqual([1, 2, 3]);
   });
 
-  test('the last 64 are remembered', () => {
+  test('keeps the last 64 boot ids', () => {
     const fs = disk();
     for (let run = 1; run <= 100; run++) expect(new Lives(fs, 'data', run).all.at(-1)?.run).toBe(run);
     const { all } = new Lives(fs, 'data', 101);
@@ -33,7 +33,7 @@ describe('Lives', () => {
     expect(livesIn(fs, 'data')).toEqual(all);
   });
 
-  test('where no name can be made, the oldest makes way', () => {
+  test('replaces the oldest boot id if no file can be created', () => {
     const fs = disk();
     for (const run of [1, 2]) expect(new Lives(fs, 'data', run).all).toHaveLength(run);
     fs.intercept = ({ kind }) => (kind === 'create' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
@@ -41,7 +41,7 @@ describe('Lives', () => {
     expect(livesIn(fs, 'data').map(({ run }) => run)).toEqual([2, 3]);
   });
 
-  test('one grows older every five minutes while something is written, and not for nothing', () => {
+  test('ages the boot id every five minutes, but only while the log grows', () => {
     const fs = disk();
     const lives = new Lives(fs, 'data', 7);
     const grows = (nowMs: number, last: number): boolean => {
@@ -58,7 +58,7 @@ describe('Lives', () => {
     expect(livesIn(fs, 'data')).toEqual(lives.all);
   });
 
-  test('what was told is never forgotten, wherever the power is cut', () => {
+  test('never loses a boot id that it has returned, wherever the power is cut', () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(seed);
       let fs = disk();

@@ -1,4 +1,4 @@
-/** What a node does while its thread is busy, in a turn that takes long. */
+/** Tests what a node does while a long turn keeps its thread busy. */
 import { keysWith } from '../../src/lib/key-range.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
@@ -10,7 +10,7 @@ import { Solo, setEntries } from './solo.ts';
 
 const KEYS = 2048;
 
-/** A node whose engine takes `putMs` for each change that `isSlow`. */
+/** Creates a node whose engine takes `putMs` for each change that matches `isSlow`. */
 function busyNode(putMs: number, isSlow: (version: Version) => boolean): Solo {
   const solo: Solo = new Solo({
     openStore: (fs, path) => {
@@ -26,7 +26,7 @@ function busyNode(putMs: number, isSlow: (version: Version) => boolean): Solo {
   return solo.greet();
 }
 
-test('a leader that deletes many keys tells its followers that it lives, and gives them time for the same', () => {
+test('a leader that deletes many keys keeps sending heartbeats, and gives its followers time for the same work', () => {
   const solo = busyNode(0.5, isTombstone);
   const term = solo.lead();
   const acknowledge = (): ReturnType<Solo['turn']> => {
@@ -46,14 +46,14 @@ test('a leader that deletes many keys tells its followers that it lives, and giv
   const heard = sent.filter(({ to }) => to === 2).map(({ envelope }) => envelope);
   expect(heard.filter((envelope) => isDeepStrictEqual(envelope, sign)).length).toBeGreaterThan(1);
 
-  // They are silent as long as it was busy, and it leads on.
+  // The followers are silent for as long as the leader was busy, and it stays leader.
   for (let i = 0; i < 10; i++) solo.turn(100);
   expect(solo.node.status().raft.role).toBe('leader');
   for (let i = 0; i < 5; i++) solo.turn(100);
   expect(solo.node.status().raft.role).toBe('follower');
 });
 
-test('a node that needs long for its entries applies a few at a time, and hears its peers in between', () => {
+test('a node applies slow entries a few at a time, and handles messages from its peers in between', () => {
   const solo = busyNode(4, () => true);
   const prev = { index: 0, term: 0 };
   solo.hearRaft(2, { kind: 'append', term: 1, prev, entries: setEntries(1, 1, 8), commit: 8, round: 1 });

@@ -1,4 +1,4 @@
-/** Replicas compare their states, and the one that stands alone finds out that it is wrong. */
+/** Checks that replicas compare their states, and that one which differs from the majority detects its corruption. */
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
@@ -7,7 +7,7 @@ import type { NodeId } from '../../src/raft/entry.ts';
 
 type Audit = Extract<Envelope, { readonly kind: 'audit' }>;
 
-/** Nodes whose state at an index is a text, `right` unless told otherwise. */
+/** Fake nodes whose state at each index is a string, which is `right` by default. */
 class Replicas {
   readonly told: string[] = [];
   readonly wrong: NodeId[] = [];
@@ -65,7 +65,7 @@ class Replicas {
 }
 
 describe('StateAudit', () => {
-  test('equal states say nothing, however far behind a replica is', () => {
+  test('reports nothing for equal states, however far behind a replica is', () => {
     const replicas = new Replicas(['right', 'right', 'right']);
     replicas.apply(1, 8);
     replicas.lead(0, 10);
@@ -77,20 +77,23 @@ describe('StateAudit', () => {
     expect([replicas.told, replicas.wrong]).toEqual([[], []]);
   });
 
-  test.each([1, 2, 3])('n%i, which has another state than the two others, is wrong', (odd) => {
-    const replicas = new Replicas(['right', 'right', 'right'].with(odd - 1, 'wrong'));
-    for (const id of [1, 2, 3]) replicas.apply(id, 10);
-    replicas.lead(0, 10);
-    replicas.deliver();
-    expect(replicas.wrong).toEqual([odd]);
-    const others = [1, 2, 3].filter((id) => id !== odd);
-    for (const id of others)
-      expect(replicas.told).toContain(
-        `n${id}: It has another state than n${odd} at entry 10: one of them is wrong`,
-      );
-  });
+  test.each([1, 2, 3])(
+    'n%i detects its corruption when its state differs from that of the other two',
+    (odd) => {
+      const replicas = new Replicas(['right', 'right', 'right'].with(odd - 1, 'wrong'));
+      for (const id of [1, 2, 3]) replicas.apply(id, 10);
+      replicas.lead(0, 10);
+      replicas.deliver();
+      expect(replicas.wrong).toEqual([odd]);
+      const others = [1, 2, 3].filter((id) => id !== odd);
+      for (const id of others)
+        expect(replicas.told).toContain(
+          `n${id}: It has another state than n${odd} at entry 10: one of them is wrong`,
+        );
+    },
+  );
 
-  test('of two that differ nobody knows who is right, and both say so until they agree', () => {
+  test('two nodes that differ both report a problem until they agree, since neither has a majority', () => {
     const replicas = new Replicas(['right', 'wrong']);
     for (const id of [1, 2]) replicas.apply(id, 10);
     replicas.lead(0, 10);
@@ -102,7 +105,7 @@ describe('StateAudit', () => {
     );
   });
 
-  test('an audit comes every ten seconds, and only after writes', () => {
+  test('runs every ten seconds, and only after writes', () => {
     const replicas = new Replicas(['right', 'wrong', 'wrong']);
     const [leader] = [...replicas.audits.values()];
     replicas.apply(1, 10);

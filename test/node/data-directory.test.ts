@@ -1,4 +1,4 @@
-/** What happens to a data directory under its node: it is deleted, put back, replaced by its own copy, or taken by another process. */
+/** Tests a running node whose data directory is deleted, restored, replaced by a copy, or taken over by another process. */
 import { getOf, valueIn } from '../support/requests.ts';
 import { deletionOf, putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -9,7 +9,7 @@ import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { Solo, newDisk } from './solo.ts';
 
-/** Longer than between two looks at the directory. */
+/** This is longer than the interval between two checks of the directory. */
 const SOON_MS = 600;
 const FOLDERS: readonly string[] = ['wal', 'snapshots', 'lsm'];
 const GET: Request = getOf('a');
@@ -44,7 +44,7 @@ function copyTree(fs: CrashFileSystem, from: string, to: string): void {
 describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
   const refused = { kind: 'error', code: 'storage_full', message: expect.stringContaining('was deleted') };
 
-  test('refuses writes and serves reads while its directory is gone', () => {
+  test('rejects writes and serves reads while its directory is gone', () => {
     const fs = newDisk();
     const solo = start(fs, engine, 1);
     expect(answer(solo, set('1'))).toMatchObject({ kind: 'done' });
@@ -66,7 +66,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(solo.node.status()).toMatchObject({ storage: 'ok', problems: [] });
   });
 
-  test('does not take its directory for found when it lacks the file descriptor to look', () => {
+  test('does not assume that its directory is back when it has no file descriptor to check', () => {
     const fs = newDisk();
     const solo = start(fs, engine, 1);
     fs.rename('data', 'aside');
@@ -76,7 +76,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(answer(solo, set('1'))).toMatchObject(refused);
   });
 
-  test('notices that a copy of its directory is in its place', () => {
+  test('detects that its directory was replaced by a copy', () => {
     const fs = newDisk();
     const solo = start(fs, engine, 1);
     expect(answer(solo, set('1'))).toMatchObject({ kind: 'done' });
@@ -88,7 +88,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(answer(solo, set('3'))).toMatchObject(refused);
   });
 
-  test('stops when another process has begun on its directory, which has all that was acknowledged', () => {
+  test('stops when another process has started on its directory, which keeps every acknowledged write', () => {
     const fs = newDisk();
     const solo = start(fs, engine, 1);
     expect(answer(solo, set('1'))).toMatchObject({ kind: 'done' });

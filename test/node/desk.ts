@@ -1,4 +1,4 @@
-/** Requests of a node, and whoever asks them; the core is one that only takes notes. */
+/** A fixture for the request tracking of a node, with a fake Raft core that only records its inputs. */
 import { Random } from '../../src/lib/random.ts';
 import { expect } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -8,25 +8,25 @@ import { Requests } from '../../src/node/requests.ts';
 import type { Input, RequestOutcome, Refusal } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
-/** The id of the first request; the others count up from it. */
+/** The id of the first request. Later ids count up from it. */
 export const FIRST_ID = 1000;
 
-/** What one dispatch asked of the core and of the leader. */
+/** The inputs that one dispatch passed to the core, and the requests that it forwarded to the leader. */
 export interface Dispatched {
   readonly proposals: readonly { readonly id: number }[];
   readonly reads: readonly number[];
-  /** Reads to be confirmed by a majority, though leases are in use. */
+  /** The reads that a majority must confirm, although lease reads are enabled. */
   readonly rereads: readonly number[];
-  /** Changes of members and transfers. */
+  /** The membership changes and leadership transfers. */
   readonly orders: readonly Input[];
   readonly forwards: readonly { readonly to: number; readonly id: number; readonly request: Request }[];
 }
 
-/** Requests with the replies of each, in the order in which they were asked. */
+/** Submits requests, and records the replies to each in the order of submission. */
 export class Desk {
   readonly requests: Requests;
   readonly replies: Reply[][] = [];
-  /** The node around the requests. */
+  /** The fake state of the surrounding node. */
   readonly #node: {
     machine: StateMachine;
     leader: LeaderHint | undefined;
@@ -40,7 +40,7 @@ export class Desk {
   };
   #steps: Input[] = [];
   #forwards: Dispatched['forwards'][number][] = [];
-  /** Why this node is no member. */
+  /** The reason why this node is not a member, if any. */
   exclusion: string | undefined;
 
   constructor(timeoutMs = 500, canRead = true) {
@@ -87,7 +87,7 @@ export class Desk {
     return FIRST_ID + this.replies.length - 1;
   }
 
-  /** @param backPressure on a leader, as it has last looked */
+  /** @param backPressure the state of the leader's back-pressure as of its last update */
   dispatch(
     nowMs: number,
     leader: LeaderHint | undefined,
@@ -108,24 +108,23 @@ export class Desk {
     };
   }
 
-  /** The core has decided. */
+  /** Reports an outcome on behalf of the core. */
   settle(outcome: RequestOutcome, nowMs = 0): void {
     this.requests.settle(outcome, nowMs);
   }
 
-  /** The core refuses. */
+  /** Rejects a request on behalf of the core. */
   refuse(id: number, reason: Refusal, leader?: LeaderHint): void {
     this.#node.leader = leader;
     this.settle({ id, ok: false, reason });
   }
 
-  /** Reads are answered from this machine. */
   serveReads(machine: StateMachine, nowMs: () => number): void {
     this.#node.machine = machine;
     this.requests.serveReads(nowMs);
   }
 
-  /** The outcome of the only request: a kind, an error's code, or nothing yet. */
+  /** The outcome of the only request. It is the kind of the reply, the code of an error, or undefined without a reply. */
   get outcome(): string | undefined {
     const [reply] = this.only;
     return reply?.kind === 'error' ? reply.code : reply?.kind;

@@ -1,17 +1,17 @@
-/** The first election of a new cluster, where nobody needs to be shown how long silence lasts. */
+/** Tests the first election of a new cluster, which need not wait for an election timeout. */
 import { describe, expect, test } from 'vitest';
 import { putOf } from '../../src/kv/operation.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
-test.each([1, 3, 5])('the first of %i founders leads as soon as a majority listens', (nodes) => {
+test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {
   const network = new NodeNetwork({ nodes, seed: 7, electsAtOnce: true });
   network.run(30);
   expect(network.elected().id).toBe(1);
   expect(network.nowMs).toBeLessThanOrEqual(30);
 });
 
-test('one that hears nobody waits, and somebody else leads', () => {
+test('an initial member that reaches no peer waits, and another one leads', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 7, electsAtOnce: true });
   for (const other of [2, 3]) {
     network.link(1, other, { isCut: true });
@@ -22,7 +22,7 @@ test('one that hears nobody waits, and somebody else leads', () => {
   expect(network.elected().id).not.toBe(1);
 });
 
-test('it disturbs no leader when it starts again', () => {
+test('the first initial member does not disturb the leader when it restarts', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 7, electsAtOnce: true });
   network.run(30);
   network.crash(1);
@@ -34,7 +34,7 @@ test('it disturbs no leader when it starts again', () => {
   expect(next.running.status().raft.term).toBe(term);
 });
 
-/** Whether node 1 leads at any time of the next ten seconds. */
+/** Returns whether node 1 leads at any time in the next ten seconds. */
 function leads(network: NodeNetwork): boolean {
   return network.runUntil(() => network.host(1).running.status().raft.role === 'leader', 10_000);
 }
@@ -45,16 +45,16 @@ function grow(network: NodeNetwork): void {
     network.join();
     const changes = [{ kind: 'add', node: id, address: '' }] as const;
     expect(network.ask(1, { kind: 'changeMembers', changes })).toMatchObject({ kind: 'ok' });
-    // Until it votes.
+    // Wait until the new node is a voter.
     network.run(network.nowMs + 1000);
   }
   expect(network.host(3).running.status().raft.config.voters).toEqual([1, 2, 3]);
 }
 
-describe('a founder of a cluster of one, which has grown since, and lost its disk', () => {
+describe('the only initial member of a cluster that has grown since, after it lost its disk', () => {
   const LISTENS_MS = 3000;
 
-  /** Nodes 1, 2 and 3, which began as node 1 alone. Node 1 is down, and its data directory is gone. */
+  /** Creates a cluster that grew from node 1 to nodes 1, 2 and 3. Node 1 is down, and its data directory is gone. */
   function grown(): NodeNetwork {
     const network = new NodeNetwork({
       nodes: 1,
@@ -69,32 +69,32 @@ describe('a founder of a cluster of one, which has grown since, and lost its dis
     return network;
   }
 
-  test('leads no cluster of its own, in which writes would be lost', () => {
+  test('does not lead a cluster of its own, in which writes would be lost', () => {
     const network = grown();
     network.elected();
     network.start(1);
     expect(leads(network)).toBe(false);
-    // Nor after another restart, which finds the term of the others on its disk.
+    // It does not lead after another restart either, when it finds the term of the others on its disk.
     network.crash(1);
     network.start(1);
     expect(leads(network)).toBe(false);
   });
 
-  test('nor while the others have no leader', () => {
+  test('does not lead while the others have no leader', () => {
     const network = grown();
     network.crash(3);
     network.start(1);
     expect(leads(network)).toBe(false);
   });
 
-  test('stops when the others are back, if it has led alone meanwhile', () => {
+  test('stops serving when the others return, if it has led alone in the meantime', () => {
     const network = grown();
     for (const id of [2, 3]) network.crash(id);
     network.start(1);
     expect(leads(network)).toBe(true);
     const write = writeOf(putOf('k', 'v'));
     expect(network.ask(1, write)).toMatchObject({ kind: 'done' });
-    // Its term is higher than theirs now, so they do not depose it.
+    // Its term is now higher than that of the others, so they do not depose it.
     for (let i = 0; i < 5; i++) {
       network.crash(1);
       network.start(1);
@@ -106,14 +106,14 @@ describe('a founder of a cluster of one, which has grown since, and lost its dis
       code: 'unavailable',
       message: expect.stringMatching(/^This node is refused by n2: n1 is on a new data directory/),
     });
-    // Nor does it begin again with each new connection, before they refuse it once more.
+    // It also does not lead in the gap between a new connection and the next rejection.
     network.crash(2);
     network.run(network.nowMs + 1000);
     network.start(2);
     expect(leads(network)).toBe(false);
   });
 
-  test('stops for good on a copy of its directory from when it was alone', () => {
+  test('stops permanently when it runs on a copy of its directory from when it was alone', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 7, electsAtOnce: true });
     network.elected();
     network.backUp(1);

@@ -1,4 +1,4 @@
-/** A full disk ends no node: what it would promise waits for room, and everything goes on without a restart. */
+/** Checks that a full disk stops no node. Votes and acknowledgements wait for space, and the node continues without a restart. */
 import { getOf, valueIn } from '../support/requests.ts';
 import { deletionOf, putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -13,19 +13,19 @@ import { writeOf } from '../../src/net/request-kinds.ts';
 const GET: Request = getOf('before');
 const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(300)));
 
-/** What its log says of the disk. */
+/** Returns the texts of the node's new disk events. */
 const told = (solo: Solo): readonly string[] =>
   solo.node
     .takeEvents()
     .filter(({ kind }) => kind === 'disk')
     .map(({ text }) => text);
 
-/** From now on there are `bytes` left. */
+/** Leaves only `bytes` of free space on the disk. */
 function fill(fs: Solo['fs'], bytes = 0): void {
   fs.capacityBytes = fs.usedBytes + bytes;
 }
 
-describe('Node without room for its log', () => {
+describe('Node without space for its log', () => {
   const prev = { index: 0, term: 0 };
   const append = {
     kind: 'append',
@@ -36,7 +36,7 @@ describe('Node without room for its log', () => {
     round: 1,
   } as const;
 
-  test('votes for nobody, and votes when there is room', () => {
+  test('grants a vote only once there is space', () => {
     const solo = new Solo().greet();
     fill(solo.fs, 20);
     solo.hearRaft(3, { kind: 'vote', term: 2, pre: false, last: { index: 9, term: 1 } });
@@ -52,7 +52,7 @@ describe('Node without room for its log', () => {
     expect(told(solo)).toEqual(['can write again: the waiting writes are on disk']);
   });
 
-  test('acknowledges what waited, once it is durable', () => {
+  test('acknowledges the waiting entries once they are durable', () => {
     const solo = new Solo().greet();
     fill(solo.fs, 20);
     solo.hearRaft(2, append);
@@ -64,7 +64,7 @@ describe('Node without room for its log', () => {
     expect(again.node.status().raft.last).toEqual({ index: 2, term: 1 });
   });
 
-  test('stops for good when a sync fails meanwhile, whatever for', () => {
+  test('stops permanently if a sync fails in the meantime, whatever the error', () => {
     const solo = new Solo().greet();
     solo.fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     solo.hearRaft(2, append);
@@ -74,7 +74,7 @@ describe('Node without room for its log', () => {
     expect(solo.node.status().storage).toBe('failed');
   });
 
-  test('holds a bounded number of writes back: of hard states alone the newest stands for all', () => {
+  test('bounds the number of waiting writes, by keeping only the newest of consecutive hard states', () => {
     const solo = new Solo().greet();
     fill(solo.fs);
     for (let term = 1; term <= 6000; term++) {
@@ -87,7 +87,7 @@ describe('Node without room for its log', () => {
     expect(solo.node.status()).toMatchObject({ storage: 'ok', raft: { term: 6000 } });
   });
 
-  test('a segment that could be begun but not opened is opened with the next try', () => {
+  test('writes the first record of a new segment on the next attempt, if only its header fitted', () => {
     const solo = new Solo({ segmentBytesMax: 60 }).greet();
     const segments = (): number => solo.fs.list('data/wal').length;
     solo.hearRaft(2, append);
@@ -105,8 +105,8 @@ describe('Node without room for its log', () => {
   });
 });
 
-describe('Node without room for a snapshot', () => {
-  test('gives its own up, tries again, and lets the log go on meanwhile', () => {
+describe('Node without space for a snapshot', () => {
+  test('aborts its own snapshot and retries it, while the log continues', () => {
     const solo = new Solo({ snapshotEntries: 10, voters: [1] });
     solo.turn(10_000);
     for (let i = 0; i < 12; i++) solo.ask(set(`k${i}`));
@@ -129,7 +129,7 @@ describe('Node without room for a snapshot', () => {
     expect(solo.node.status()).toMatchObject({ storage: 'ok', snapshotIndex: 14 });
   });
 
-  test('gives one that is arriving up, and takes it when it is sent again', () => {
+  test('aborts an incoming snapshot, and accepts it when it is sent again', () => {
     const solo = new Solo().greet();
     solo.fs.intercept = (call) =>
       call.path.includes('snapshots') && call.kind === 'write'
@@ -148,7 +148,7 @@ describe('Node without room for a snapshot', () => {
 });
 
 describe('a cluster with a full disk', () => {
-  test('a lone node refuses writes for certain, serves reads, and goes on when there is room', () => {
+  test('a single node rejects writes with a definite error, serves reads, and continues once there is space', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 5 });
     expect(network.ask(1, set('before')).kind).toBe('done');
     const host = network.host(1);
@@ -166,7 +166,7 @@ describe('a cluster with a full disk', () => {
     expect(waits).toBeDefined();
   });
 
-  test('its leader lets another lead, and follows again without a restart', () => {
+  test('its leader hands over to another node, and then follows without a restart', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 6 });
     network.elected();
     const full = network.leader?.id ?? 0;
@@ -192,7 +192,7 @@ describe('a cluster with a full disk', () => {
 const TREE = { ...LSM_OPTIONS, memtableBytesMax: 2048, tableBytesMax: 2048 };
 const BOTH_ENGINES = [[{ kind: 'memory' }], [{ kind: 'lsm', options: TREE }]] as const;
 
-/** What the snapshot needs to be put in its place. */
+/** Matches the file system calls that install a snapshot. */
 const isInstalling = ({ kind, path }: Call): boolean =>
   (kind === 'rename' && path.includes('snapshot')) || (kind === 'create' && path.includes('MANIFEST-'));
 
@@ -201,7 +201,7 @@ function write(network: NodeNetwork, count: number): void {
     expect(network.ask(network.leader?.id ?? 1, set(`k${network.nowMs}`)).kind).toBe('done');
 }
 
-/** One that has just heard all of a snapshot at 30. */
+/** Creates a node that has just received a complete snapshot at index 30. */
 function arrived(fails: (call: Call) => boolean): Solo {
   const solo = new Solo().greet();
   solo.fs.intercept = (call) => (fails(call) ? { kind: 'error', errno: 'ENOSPC' } : undefined);
@@ -211,7 +211,7 @@ function arrived(fails: (call: Call) => boolean): Solo {
   return solo;
 }
 
-/** A cluster whose third node was down for so long that it is sent a snapshot, and has no room to install it. */
+/** Creates a cluster whose third node was down for so long that it needs a snapshot, but has no space to install it. */
 function waiting(storage: StorageChoice): NodeNetwork {
   const network = new NodeNetwork({ nodes: 3, seed: 8, storage, snapshotEntries: 30, trailingEntries: 5 });
   expect(network.runUntil(() => network.leader !== undefined && network.leader.id !== 3, 5000)).toBe(true);
@@ -224,12 +224,12 @@ function waiting(storage: StorageChoice): NodeNetwork {
   return network;
 }
 
-describe('Node without room to install a snapshot that has arrived', () => {
-  test.each(BOTH_ENGINES)('waits for it, and goes on without a restart (%j)', (storage) => {
+describe('Node without space to install a received snapshot', () => {
+  test.each(BOTH_ENGINES)('waits for space, and continues without a restart (%j)', (storage) => {
     const network = waiting(storage);
     const node = network.host(3).running;
     expect(node.status()).toMatchObject({ snapshotIndex: 0, raft: { applied: 0 } });
-    // Entries behind the snapshot come meanwhile, and more snapshots; it promises nothing, and the others go on without it.
+    // Later entries and more snapshots arrive meanwhile. The node acknowledges nothing, and the others continue without it.
     write(network, 100);
     network.run(network.nowMs + 3000);
     expect(node.status()).toMatchObject({ storage: 'full', snapshotIndex: 0, raft: { applied: 0 } });
@@ -244,7 +244,7 @@ describe('Node without room to install a snapshot that has arrived', () => {
     expect(node.stateHash).toBe(network.leader?.running.stateHash);
   });
 
-  test.each(BOTH_ENGINES)('loses nothing when the power goes meanwhile (%j)', (storage) => {
+  test.each(BOTH_ENGINES)('loses nothing if the power fails in the meantime (%j)', (storage) => {
     const network = waiting(storage);
     network.cutPower(3, 'worst');
     network.host(3).fs.intercept = undefined;
@@ -256,7 +256,7 @@ describe('Node without room to install a snapshot that has arrived', () => {
     expect(node.stateHash).toBe(network.leader?.running.stateHash);
   });
 
-  test('applies nothing that lies behind it before it is there', () => {
+  test('applies no later entry before the snapshot is installed', () => {
     const solo = arrived(isInstalling);
     const prev = { index: 30, term: 1 };
     const entries = setEntries(1, 31, 32);
@@ -273,31 +273,34 @@ describe('Node without room to install a snapshot that has arrived', () => {
     });
   });
 
-  test.each(['EMFILE', 'ENOMEM'] as const)('installs it though any one call fails with %s', (errno) => {
-    let count = 0;
-    for (let nth = 1, isThrough = false; !isThrough; nth++) {
-      const solo = new Solo().greet();
-      let left = nth;
-      // A failed sync would be final.
-      solo.fs.intercept = ({ kind }) =>
-        kind !== 'sync' && (kind !== 'syncDirectory' || errno === 'EMFILE') && --left === 0
-          ? { kind: 'error', errno }
-          : undefined;
-      for (let tries = 0; tries < 3; tries++) {
-        solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
-        solo.turn(1500);
+  test.each(['EMFILE', 'ENOMEM'] as const)(
+    'installs the snapshot even if any one call fails with %s',
+    (errno) => {
+      let count = 0;
+      for (let nth = 1, isThrough = false; !isThrough; nth++) {
+        const solo = new Solo().greet();
+        let left = nth;
+        // A failed sync would be final.
+        solo.fs.intercept = ({ kind }) =>
+          kind !== 'sync' && (kind !== 'syncDirectory' || errno === 'EMFILE') && --left === 0
+            ? { kind: 'error', errno }
+            : undefined;
+        for (let tries = 0; tries < 3; tries++) {
+          solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
+          solo.turn(1500);
+        }
+        isThrough = left > 0;
+        solo.fs.intercept = undefined;
+        // The engine has read only part of the snapshot, and a restart reads the rest.
+        const { node } = solo.node.mustRestart ? new Solo({ fs: solo.fs }) : solo;
+        expect(node.status(), `call ${nth}`).toMatchObject({ storage: 'ok', snapshotIndex: 30 });
+        count += 1;
       }
-      isThrough = left > 0;
-      solo.fs.intercept = undefined;
-      // The engine has read a part of it: a new start reads the rest.
-      const { node } = solo.node.mustRestart ? new Solo({ fs: solo.fs }) : solo;
-      expect(node.status(), `call ${nth}`).toMatchObject({ storage: 'ok', snapshotIndex: 30 });
-      count += 1;
-    }
-    expect(count).toBeGreaterThan(10);
-  });
+      expect(count).toBeGreaterThan(10);
+    },
+  );
 
-  test('installs it once when there was no room for the log after it only', () => {
+  test('installs the snapshot only once if just the log write after it lacked space', () => {
     const solo = arrived(({ kind, path }) => kind === 'write' && path.includes('/wal/'));
     expect(solo.node.status()).toMatchObject({ snapshotIndex: 30, raft: { applied: 30 } });
     solo.fs.intercept = undefined;
@@ -307,7 +310,7 @@ describe('Node without room to install a snapshot that has arrived', () => {
     expect(new Solo({ fs: solo.fs, seed: 2 }).node.status().raft.first).toBe(31);
   });
 
-  test('stops for good when the names cannot be synced, whatever for', () => {
+  test('stops permanently if the directory cannot be synced, whatever the error', () => {
     const network = waiting({ kind: 'memory' });
     const node = network.host(3).running;
     network.host(3).fs.intercept = (call) =>
@@ -318,7 +321,7 @@ describe('Node without room to install a snapshot that has arrived', () => {
 });
 
 describe('a restart on a full disk', () => {
-  test.each(BOTH_ENGINES)('succeeds, and the node follows again once there is room (%j)', (storage) => {
+  test.each(BOTH_ENGINES)('succeeds, and the node follows again once there is space (%j)', (storage) => {
     const network = new NodeNetwork({
       nodes: 3,
       seed: 5,
@@ -348,7 +351,7 @@ describe('a restart on a full disk', () => {
   });
 });
 
-/** Writes 2 kB after a pause, so that background work goes on. */
+/** Writes 2 kB after a pause, which lets background work proceed. */
 function overwrite(network: NodeNetwork, i: number, key: string): Reply {
   network.run(network.nowMs + 20);
   const value = String(i).padEnd(2000);
@@ -359,7 +362,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
   const options = { ...LSM_OPTIONS, memtableBytesMax: 65_536, tableBytesMax: 16_384 };
   const small = { seed: 5, storage: { kind, options }, reserveBytes: 10_000, segmentBytesMax: 10_000 };
 
-  test('is never full of old versions', () => {
+  test('never fills up with old versions', () => {
     const network = new NodeNetwork({ nodes: 1, ...small });
     network.elected();
     const { fs, running } = network.host(1);
@@ -375,7 +378,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     ]);
   });
 
-  test('that is full of data has room again once they are deleted', () => {
+  test('has space again once the data that filled it are deleted', () => {
     const network = new NodeNetwork({ nodes: 3, ...small });
     network.elected();
     for (const { fs } of network.hosts) fs.capacityBytes = 400_000;

@@ -1,4 +1,4 @@
-/** Whole nodes that greet each other: whom they then talk to, and vote for. */
+/** Tests handshakes between whole nodes, and which peers they accept and vote for afterwards. */
 import { describe, expect, test } from 'vitest';
 import { putOf } from '../../src/kv/operation.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
@@ -6,11 +6,11 @@ import { NodeNetwork } from '../support/node-network.ts';
 import { getOf, valueIn } from '../support/requests.ts';
 import { Solo, helloOf } from './solo.ts';
 
-describe('a node that was greeted', () => {
+describe('a node after a handshake', () => {
   test.each([
     [0, true],
     [5, false],
-  ])('votes for another founder if a peer knows of removal %i: %s', (yours, votes) => {
+  ])('votes for another initial member when a peer reports its removal at index %i: %s', (yours, votes) => {
     const solo = new Solo();
     for (const peer of [2, 3]) solo.hear(peer, { ...helloOf(peer), yours });
     solo.hearRaft(3, { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } });
@@ -19,7 +19,7 @@ describe('a node that was greeted', () => {
     solo.node.stop();
   });
 
-  test('gives no vote to a node that has confirmed an earlier run only, by a late hello', () => {
+  test('does not vote for a node whose late hello confirms only an earlier boot', () => {
     const solo = new Solo();
     const vote = { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } } as const;
     solo.hear(3, { ...helloOf(3), greeted: solo.node.run + 1 });
@@ -34,8 +34,8 @@ describe('a node that was greeted', () => {
   });
 });
 
-describe('nodes and hellos', () => {
-  test('come together although hellos are lost', () => {
+describe('handshakes in a cluster', () => {
+  test('complete even if hellos are lost', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 4 });
     for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) network.link(from, to, { loss: 0.7 });
     network.run(2000);
@@ -44,7 +44,7 @@ describe('nodes and hellos', () => {
     expect(network.ask(2, writeOf(putOf('a', '1'))).kind).toBe('done');
   });
 
-  test('a wiped node is not let back in under its old name, and the others go on', () => {
+  test('reject a wiped node under its old id, while the others continue', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
     network.elected();
     expect(network.ask(1, writeOf(putOf('a', '1'))).kind).toBe('done');

@@ -1,4 +1,4 @@
-/** A peer is believed when it is of this cluster and on the data directory that it always had. */
+/** Checks that a peer is accepted only if it belongs to this cluster and still has its original data directory. */
 import { describe, expect, test } from 'vitest';
 import { textOf } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
@@ -22,7 +22,7 @@ type Hello = Extract<Envelope, { readonly kind: 'hello' }>;
 
 const THREE = bootstrapConfig([1, 2, 3]);
 
-/** Handshakes of node 1, which know that the members are these. */
+/** Creates the handshakes of node 1 for a given configuration. */
 function open(
   fs: FileSystem,
   options: { readonly voters?: readonly number[]; readonly config?: Config; readonly index?: number } = {},
@@ -42,7 +42,7 @@ function open(
   return handshakes;
 }
 
-/** The configuration after some changes, each committed before the next. */
+/** Returns the configuration after some changes, each committed before the next. */
 function after(changes: readonly (readonly [number, MemberChange])[]): Config {
   let config = THREE;
   for (const [index, change] of changes) {
@@ -61,17 +61,17 @@ function remove(node: number): MemberChange {
   return { kind: 'remove', node };
 }
 
-/** The lives of a directory whose starts drew these numbers. */
+/** Creates the boot ids of a directory whose starts generated these random numbers. */
 function livesOf(...runs: readonly number[]): readonly Life[] {
   return runs.map((run, i) => ({ generation: i + 1, age: 0, run }));
 }
 
-/** Why a hello is refused; undefined when there is nothing against it. */
+/** Returns the reason why a hello is rejected, or undefined if it is not. */
 function why(handshakes: Handshakes, from: number, hello: Hello): string | undefined {
   return handshakes.receive(from, hello).refusal?.why;
 }
 
-/** The disk after the worst power cut. */
+/** Returns the disk after a power cut that loses everything unsynced. */
 function worst(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
@@ -82,8 +82,8 @@ function durableDisk(): CrashFileSystem {
   return fs;
 }
 
-describe('a founder that lost its disk', () => {
-  test('is refused also by nodes that never met it before', () => {
+describe('an initial member that lost its disk', () => {
+  test('is rejected even by nodes that it never connected to before', () => {
     const joining = { ...helloOf(2), founders: [] };
     expect(why(open(durableDisk()), 2, joining)).toMatch(/^n2 is on a new data directory/);
     const again = after([
@@ -111,7 +111,7 @@ describe('a founder that lost its disk', () => {
 });
 
 describe('Handshakes', () => {
-  test('say hello to every peer until hellos have gone both ways', () => {
+  test('sends hellos to every peer until both sides have accepted one', () => {
     const handshakes = open(durableDisk());
     expect(handshakes.due(0)).toEqual([2, 3]);
     expect(handshakes.isKnown(2)).toBe(false);
@@ -141,7 +141,7 @@ describe('Handshakes', () => {
     expect(handshakes.due(2000)).toEqual([3]);
   });
 
-  test('say hello again after a heartbeat, then more rarely', () => {
+  test('resends a hello after a heartbeat interval, and then backs off', () => {
     const handshakes = open(durableDisk());
     const times: number[] = [];
     for (let nowMs = 0; nowMs < 1000; nowMs++) if (handshakes.due(nowMs).includes(2)) times.push(nowMs);
@@ -151,7 +151,7 @@ describe('Handshakes', () => {
     expect(handshakes.due(1000)).toEqual([2]);
   });
 
-  test('start over on a new connection', () => {
+  test('restarts the handshake on a new connection', () => {
     const handshakes = open(durableDisk());
     handshakes.receive(2, helloOf(2));
     const before = handshakes.connectionOf(2);
@@ -161,7 +161,7 @@ describe('Handshakes', () => {
     expect(handshakes.connectionOf(2)).not.toBe(before);
   });
 
-  test('tell people once why a node is refused, however often it calls', () => {
+  test('logs the reason for a rejection once, however often the node connects', () => {
     const handshakes = open(durableDisk());
     const news = [1, 2, 3].map((time) => {
       handshakes.connected(2);
@@ -189,7 +189,7 @@ describe('Handshakes', () => {
       { engine: 'lsm' },
       'n2 uses the storage engine "lsm", but n1 uses "memory": start n2 with --engine memory on an empty directory',
     ],
-  ])('refuse a node %s, and remember nothing of it', (_name, odd, says) => {
+  ])('rejects a node %s, and records nothing about it', (_name, odd, says) => {
     const fs = durableDisk();
     const handshakes = open(fs);
     const { calls } = fs;
@@ -198,7 +198,7 @@ describe('Handshakes', () => {
     expect(fs.calls).toBe(calls);
   });
 
-  test('refuse a peer on a new data directory, also after a restart, and take the old one again', () => {
+  test('rejects a peer on a new data directory, even after a restart, and accepts its old directory again', () => {
     const fs = durableDisk();
     open(fs).receive(2, helloOf(2, 'first'));
     const disk = worst(fs);
@@ -216,17 +216,17 @@ describe('Handshakes', () => {
     const handshakes = open(disk);
     expect(why(handshakes, 2, helloOf(2, 'first'))).toBeUndefined();
     expect(handshakes.isKnown(2)).toBe(true);
-    // Wiped while it was known.
+    // The peer is wiped while its handshake is still valid.
     expect(why(handshakes, 2, helloOf(2, 'second'))).toBeDefined();
     expect(handshakes.isKnown(2)).toBe(false);
   });
 
-  test('refuse a peer on an old copy of its directory, however often either starts again', () => {
+  test('rejects a peer on an old copy of its directory, however often either node restarts', () => {
     const fs = durableDisk();
     const handshakes = open(fs);
     for (const lives of [livesOf(3), livesOf(3, 4), livesOf(3, 4, 5, 6)])
       expect(why(handshakes, 2, { ...helloOf(2), lives })).toBeUndefined();
-    // Copied in the second life.
+    // The copy was made during the second boot.
     for (const lives of [livesOf(3, 4), livesOf(3, 4, 7), livesOf(3, 4, 7, 8, 9, 10, 11)])
       for (const each of [handshakes, open(fs.copy())]) {
         each.connected(2);
@@ -238,13 +238,13 @@ describe('Handshakes', () => {
         expect(each.problems(0)).toEqual([expect.stringMatching(/^It refuses n2: n2 runs on an old copy/)]);
       }
     expect(why(handshakes, 2, { ...helloOf(2), lives: livesOf(3, 4, 5, 6, 12) })).toBeUndefined();
-    // Of an earlier process, and late.
+    // This is a late hello from an earlier process.
     expect(why(handshakes, 2, { ...helloOf(2), lives: livesOf(3, 4, 5) })).toBeUndefined();
     expect(handshakes.isKnown(2)).toBe(true);
     expect(handshakes.problems(0)).toEqual([]);
   });
 
-  test('refuse a copy of a directory that was in use and has grown older since', () => {
+  test('rejects a copy of a directory whose boot id has aged since the copy was made', () => {
     const handshakes = open(durableDisk());
     handshakes.receive(2, { ...helloOf(2), lives: [{ generation: 1, age: 3, run: 7 }] });
     handshakes.connected(2);
@@ -255,14 +255,14 @@ describe('Handshakes', () => {
     expect(why(handshakes, 2, { ...helloOf(2), lives: [{ ...copied, age: 3 }, next] })).toBeUndefined();
   });
 
-  test('believe a peer whose directory has forgotten the lives in which it was known', () => {
+  test('accepts a peer whose directory no longer keeps the boot id that this node knows', () => {
     const handshakes = open(durableDisk());
     handshakes.receive(2, { ...helloOf(2), lives: livesOf(3, 4) });
     const lives = livesOf(3, 4, 5, 6).slice(2);
     expect(why(handshakes, 2, { ...helloOf(2), lives })).toBeUndefined();
   });
 
-  test('a full disk keeps no peer out that has started again, and what it shows is remembered once there is room', () => {
+  test('accepts a restarted peer on a full disk, and records its boot id once there is space', () => {
     const fs = durableDisk();
     const handshakes = open(fs);
     handshakes.receive(2, { ...helloOf(2), lives: livesOf(3) });
@@ -275,7 +275,7 @@ describe('Handshakes', () => {
     expect(why(open(worst(fs)), 2, { ...helloOf(2), lives: livesOf(3, 5) })).toBeDefined();
   });
 
-  test('say for a while that a second process calls as a node that is there', () => {
+  test('reports for a while that a second process connects as a live node', () => {
     const handshakes = open(durableDisk());
     handshakes.receive(2, helloOf(2));
     expect(handshakes.refuseDuplicate(2, 9, 1000)).toMatchObject({ isNews: true });
@@ -287,7 +287,7 @@ describe('Handshakes', () => {
     expect(handshakes.problems(20_000)).toEqual([]);
   });
 
-  test('remembers each peer before it believes it', () => {
+  test('records each peer durably before accepting it', () => {
     const fs = durableDisk();
     const handshakes = open(fs);
     handshakes.receive(2, helloOf(2, 'a'));
@@ -297,7 +297,7 @@ describe('Handshakes', () => {
     expect(why(again, 3, helloOf(3, 'x'))).toBeDefined();
   });
 
-  test('writes nothing for a peer that it remembers', () => {
+  test('writes nothing for a peer that is already recorded', () => {
     const fs = durableDisk();
     const handshakes = open(fs);
     handshakes.receive(2, helloOf(2));
@@ -306,7 +306,7 @@ describe('Handshakes', () => {
     expect(fs.calls).toBe(calls);
   });
 
-  test.each(['EIO', 'ENOSPC'] as const)('does not believe a peer that it could not remember: %s', (errno) => {
+  test.each(['EIO', 'ENOSPC'] as const)('does not accept a peer that it could not record: %s', (errno) => {
     const fs = durableDisk();
     const handshakes = open(fs);
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno } : undefined);
@@ -315,7 +315,7 @@ describe('Handshakes', () => {
   });
 
   test.each(['', 'null', '7', '{', '{}', '\u00ff\u00fe', '{"format":3,"founders":[],"peers":[]}'])(
-    'refuse a damaged peers.json: %j',
+    'rejects a damaged peers.json: %j',
     (text) => {
       const fs = durableDisk();
       fs.poke(
@@ -338,13 +338,13 @@ describe('Handshakes', () => {
     { founders: [1], peers: [{ ...pin, incarnation: 7 }] },
     { founders: [1], peers: [{ ...pin, generation: 0 }] },
     { founders: [1], peers: [{ ...pin, run: undefined }] },
-  ])('refuse a peers.json that says what cannot be: %j', (fields) => {
+  ])('rejects a peers.json with invalid fields: %j', (fields) => {
     const fs = durableDisk();
     writeSealedJson(fs, 'data', 'peers.json', fields);
     expect(() => open(fs)).toThrow(CorruptionError);
   });
 
-  test('notice a single bit of peers.json that flips', () => {
+  test('detects a single flipped bit in peers.json', () => {
     const fs = durableDisk();
     open(fs).receive(2, helloOf(2, 'first'));
     const whole = fs.peek('data/peers.json');
@@ -360,17 +360,17 @@ describe('Handshakes', () => {
     expect(why(open(fs), 2, helloOf(2, 'second'))).toContain('is on a new data directory');
   });
 
-  test('take an id with more digits than there are nodes', () => {
+  test('accepts a node id with many digits', () => {
     const fs = durableDisk();
     open(fs, { config: after([[10, add(2_000_000_000)]]) }).receive(2_000_000_000, helloOf(2_000_000_000));
     expect(() => open(fs)).not.toThrow();
   });
 });
 
-describe('Handshakes and changes of members', () => {
+describe('Handshakes during membership changes', () => {
   const joining = { ...helloOf(4, 'new'), founders: [] };
 
-  test('accept a node that waits to be added, remember nothing of it, and have nothing against it', () => {
+  test('accepts a node that waits to be added, and records nothing about it', () => {
     const fs = durableDisk();
     const handshakes = open(fs);
     const { calls } = fs;
@@ -384,7 +384,7 @@ describe('Handshakes and changes of members', () => {
     expect(fs.calls).toBe(calls);
   });
 
-  test('ask a node that was added for another hello, and remember its directory then', () => {
+  test('repeats the handshake with a node that was added, and then records its directory', () => {
     const fs = durableDisk();
     const handshakes = open(fs);
     handshakes.receive(4, joining);
@@ -397,7 +397,7 @@ describe('Handshakes and changes of members', () => {
     expect(why(again, 4, joining)).toBeUndefined();
   });
 
-  test('take late words of a replaced machine for no sign of the new one', () => {
+  test('does not record a late hello from a replaced machine as that of the new one', () => {
     const config = after([
       [10, remove(2)],
       [20, { kind: 'addLearner', node: 2, address: '' }],
@@ -406,14 +406,14 @@ describe('Handshakes and changes of members', () => {
     handshakes.receive(2, helloOf(2, 'old'));
     handshakes.connected(2);
     expect(why(handshakes, 2, { ...helloOf(2, 'new'), founders: [] })).toBeUndefined();
-    // From now on the new one is known.
+    // From now on, the new directory is recorded.
     expect(why(handshakes, 2, { ...helloOf(2, 'third'), founders: [] })).toContain('a new data directory');
   });
 
-  test('forget a directory only with the addition that it belonged to', () => {
+  test('forgets the directory of a member that was removed and added again', () => {
     const fs = durableDisk();
     open(fs).receive(2, helloOf(2, 'first'));
-    // Whoever slept through removal and addition sees only that the member is another.
+    // A node that missed both the removal and the addition sees only that the member was added at another index.
     const again = open(fs, {
       config: after([
         [10, remove(2)],
@@ -425,7 +425,7 @@ describe('Handshakes and changes of members', () => {
     expect(why(again, 2, helloOf(2, 'first'))).toContain('a new data directory');
   });
 
-  test('hold on to a directory while the removal may be taken back', () => {
+  test("keeps a member's directory while its removal may be rolled back", () => {
     const handshakes = open(durableDisk());
     handshakes.receive(2, helloOf(2, 'first'));
     handshakes.follow(after([[10, remove(2)]]), 11, false);
@@ -434,7 +434,7 @@ describe('Handshakes and changes of members', () => {
     expect(why(handshakes, 2, helloOf(2, 'second'))).toContain('a new data directory');
   });
 
-  test('tell a removed node so, once, and only when that is certain', () => {
+  test('tells a node of its removal only once that is committed, and logs it once', () => {
     const handshakes = open(durableDisk());
     handshakes.receive(2, helloOf(2));
     handshakes.follow(after([[10, remove(2)]]), 11, false);
@@ -447,19 +447,19 @@ describe('Handshakes and changes of members', () => {
     expect(handshakes.receive(2, helloOf(2))).toEqual({ refusal: told, isAccepted: true, isNews: false });
   });
 
-  test('tell nobody that it is no member by a configuration that may be taken back', () => {
+  test('tells no node that it is not a member while the configuration may be rolled back', () => {
     const handshakes = open(durableDisk());
-    // Another leader may have committed another configuration at the same place.
+    // Another leader may have committed a different configuration at the same index.
     handshakes.follow(after([[10, add(5)]]), 10, false);
     expect(why(handshakes, 4, { ...joining, since: 10 })).toBeUndefined();
     handshakes.follow(after([[10, add(5)]]), 10, true);
     expect(why(handshakes, 4, { ...joining, since: 10 })).toContain('no longer a member');
-    // People wanted it so.
+    // An intended removal is not a problem.
     expect(handshakes.problems(0)).toEqual([]);
     expect(why(handshakes, 4, { ...joining, since: 11 })).toBeUndefined();
   });
 
-  test('believe a node that knows of an addition which is news here, and pin nothing', () => {
+  test('accepts a node whose addition this node does not know yet, and records nothing', () => {
     const handshakes = open(durableDisk());
     handshakes.receive(2, helloOf(2, 'first'));
     expect(why(handshakes, 2, { ...helloOf(2, 'second'), since: 20 })).toBeUndefined();
@@ -468,11 +468,11 @@ describe('Handshakes and changes of members', () => {
     expect(why(handshakes, 2, helloOf(2, 'first'))).toBeUndefined();
   });
 
-  test('are unwanted when a member knows better, and not when it knows less', () => {
+  test('counts a rejection from a member with a newer configuration, but not from one with an older one', () => {
     const refusal = { kind: 'refusal', why: 'go', index: 5, run: 5 } as const;
     const behind = open(durableDisk(), { index: 4 });
     expect(behind.refusedBy(2, refusal)).toBe(true);
-    // Of another cluster, for all that is known.
+    // Without a handshake, the peer may belong to another cluster.
     expect(behind.isRefused).toBe(false);
     behind.receive(2, helloOf(2));
     expect(behind.isRefused).toBe(true);
@@ -485,7 +485,7 @@ describe('Handshakes and changes of members', () => {
     expect(ahead.isRefused).toBe(false);
   });
 
-  test('begin again with a stranger that talks without a hello, a little later', () => {
+  test('restarts the handshake after a delay with a non-member that sends messages without a hello', () => {
     const handshakes = open(durableDisk());
     handshakes.connected(7);
     for (let nowMs = 0; nowMs < 10_000; nowMs++) handshakes.due(nowMs);
@@ -496,7 +496,7 @@ describe('Handshakes and changes of members', () => {
     expect(handshakes.due(21_000)).toContain(7);
   });
 
-  test('remember a bounded number of strangers, and every member', () => {
+  test('tracks a bounded number of non-members, and every member', () => {
     const handshakes = open(durableDisk());
     handshakes.receive(2, helloOf(2));
     for (let id = 100; id < 300; id++) handshakes.receive(id, { ...helloOf(id), founders: [] });
@@ -507,7 +507,7 @@ describe('Handshakes and changes of members', () => {
     ]);
   });
 
-  test('keep the founders of a directory, whatever they are told later', () => {
+  test('keeps the initial members of a directory, whatever the options of a later start say', () => {
     const fs = durableDisk();
     open(fs);
     expect(open(worst(fs), { voters: [1, 2, 3, 4] }).founders).toEqual([1, 2, 3]);

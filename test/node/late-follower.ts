@@ -1,4 +1,4 @@
-/** A follower that fell so far behind that it needs a snapshot, among whole nodes in virtual time. */
+/** Helpers for a cluster in virtual time in which one follower is so far behind that it needs a snapshot. */
 import { commandOf } from '../support/requests.ts';
 import { putOf } from '../../src/kv/operation.ts';
 import { expect } from 'vitest';
@@ -17,16 +17,16 @@ const HEARTBEAT_MS = 50;
 const POSITION = { index: 1000, term: 1 };
 const SNAPSHOT_NAME = `snapshot-${'1000'.padStart(20, '0')}.jsonl`;
 
-/** What the nodes say about snapshots. */
+/** Records the messages and events of the nodes that concern snapshots. */
 export class Watch {
-  /** Bytes of parts sent to each node. */
+  /** The bytes of snapshot parts that were sent to each node. */
   readonly partBytes: Map<number, number> = new Map();
   readonly ends: string[] = [];
-  /** Longest time between two heartbeats of a leader to the same node. */
+  /** The longest time between two heartbeats from a leader to the same node. */
   longestGapMs = 0;
   readonly events: string[] = [];
   readonly #heartbeats: Map<string, number> = new Map();
-  /** Told how far a snapshot has arrived. */
+  /** Is called with the offset of each snapshot acknowledgement. */
   onAck: (offset: number) => void = () => undefined;
 
   constructor(network: NodeNetwork) {
@@ -54,7 +54,7 @@ export class Watch {
   }
 }
 
-/** Nodes 1 and 2 begin with the same snapshot of `rows` rows of `rowBytes` each; node 3, which is new, with nothing. */
+/** Nodes 1 and 2 start with the same snapshot of `rows` keys of `rowBytes` each. Node 3 is new, and starts empty. */
 export function withSnapshot(
   options: Partial<NodeNetworkOptions> & { readonly rows: number; readonly rowBytes: number },
 ): { readonly network: NodeNetwork; readonly watch: Watch; readonly totalBytes: number } {
@@ -90,7 +90,7 @@ export function modeOfThird(host: TestNode): string | undefined {
   return host.running.status().raft.peers.find(({ id }) => id === 3)?.mode;
 }
 
-/** Runs until some part of the snapshot is under way. */
+/** Runs until part of the snapshot has been sent. */
 export function runUntilParts(network: NodeNetwork, watch: Watch, bytes: number): void {
   expect(network.runUntil(() => (watch.partBytes.get(3) ?? 0) >= bytes, 20_000)).toBe(true);
 }
@@ -99,13 +99,13 @@ export function bad(network: NodeNetwork, condition: Parameters<NodeNetwork['lin
   for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) network.link(from, to, condition);
 }
 
-/** A snapshot of so many rows of 64 KiB arrives though every tenth frame is lost, and no heartbeat is late for it. */
+/** Checks that a snapshot of `rows` values of 64 KiB arrives although every tenth frame is lost, and delays no heartbeat. */
 export function arrivesOverLosses(rows: number): void {
   const { network, watch, totalBytes } = withSnapshot({ rows, rowBytes: 65_536 });
   bad(network, { loss: 0.1 });
   expect(totalBytes).toBeGreaterThan(rows * 65_536);
   expect(network.runUntil(() => installed(network), 120_000)).toBe(true);
   expect(watch.longestGapMs).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
-  // What was under way behind a lost part comes again.
+  // The parts that were in flight after a lost part are sent again.
   expect(watch.partBytes.get(3)).toBeLessThan(totalBytes * 2);
 }

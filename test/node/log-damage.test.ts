@@ -1,4 +1,6 @@
-/** A damaged log on a node with peers: it goes on with what is intact, and abstains until the rest is made good. */
+/**
+ * Checks that a node with peers keeps the intact part of a damaged log, and abstains from elections until the rest is restored.
+ */
 import { putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../src/lib/errors.ts';
@@ -17,7 +19,7 @@ import { nthCall } from '../support/disk-faults.ts';
 const set = (key: string): Request => writeOf(putOf(key, 'v'));
 const FIRST = 'data/wal/000001.wal';
 
-/** Flips a bit in the record with this number, 0 for the first, of a segment. */
+/** Flips a bit in one record of a segment. Records are numbered from 0. */
 function damage(fs: CrashFileSystem, record: number, path = FIRST): void {
   const bytes = fs.peek(path);
   const { records } = scanSegment(bytes, Number(/(\d+)\.wal/.exec(path)?.[1]));
@@ -29,7 +31,7 @@ function damage(fs: CrashFileSystem, record: number, path = FIRST): void {
 
 const OPTIONS = { directory: 'data', duties: DUTIES, mayLose: (): boolean => false };
 
-/** A disk with entries 1 to 4 of terms 1 and 2, a write each, and a vote in term 3 as the newest write. */
+/** Creates a disk with entries 1 to 4 of terms 1 and 2, one per write, followed by a vote in term 3. */
 function fourEntries(): CrashFileSystem {
   const fs = newDisk();
   fs.syncDirectory('.');
@@ -57,7 +59,7 @@ function reopen(fs: CrashFileSystem, mayLose = true): ReturnType<typeof LogStore
   return recovered;
 }
 
-/** Writes and syncs the entries `from` to `to` of a term. @param segmentBytesMax 1 begins a new segment */
+/** Writes and syncs the entries `from` to `to` of a term. A `segmentBytesMax` of 1 begins a new segment. */
 function append(store: LogStore, term: number, from: number, to: number, segmentBytesMax?: number): void {
   const write = { after: from - 1, entries: setEntries(term, from, to) };
   const hard = { term, vote: 0, commit: 0 };
@@ -66,7 +68,7 @@ function append(store: LogStore, term: number, from: number, to: number, segment
 }
 
 describe('LogStore.open() of a damaged log', () => {
-  test('keeps what is before the damage, the newest vote, and how far the log went', () => {
+  test('keeps the entries before the damage, the newest vote, and the index at which the log ended', () => {
     const fs = fourEntries();
     damage(fs, 1);
     const { hard, entries, lost, damage: why } = reopen(fs);
@@ -82,14 +84,14 @@ describe('LogStore.open() of a damaged log', () => {
     });
   });
 
-  test('does not know how far it went when no append is left behind the damage', () => {
+  test('does not know where the log ended if no append follows the damage', () => {
     const fs = fourEntries();
     damage(fs, 3);
     expect(reopen(fs)).toMatchObject({ hard: { term: 3, vote: 3 }, lost: { index: Infinity, term: 3 } });
     expect(reopen(fs).lost).toEqual({ index: Infinity, term: 3 });
   });
 
-  test('refuses as ever when nobody can make it good', () => {
+  test('fails if no peer can restore the log', () => {
     const fs = fourEntries();
     damage(fs, 1);
     const before = fs.peek(FIRST);
@@ -102,7 +104,7 @@ describe('LogStore.open() of a damaged log', () => {
     ]);
   });
 
-  test('has forgotten the loss once it is made good', () => {
+  test('forgets the loss once the entries are restored', () => {
     const fs = fourEntries();
     damage(fs, 1);
     reopen(fs);
@@ -137,7 +139,7 @@ describe('LogStore.open() of a damaged log', () => {
       const { store } = LogStore.open({ ...OPTIONS, fs, covered });
       append(store, term, 1, 2);
       append(store, term, 3, 4, 1);
-      // The leader of term 4 replaces all of them. A snapshot covers its first two entries, and so the first segment.
+      // The leader of term 4 replaces all entries. A snapshot covers its first two entries, and therefore the first segment.
       append(store, 4, 1, 3);
       append(store, 4, 4, 4);
       covered.position = { index: 2, term: 4 };
@@ -176,7 +178,7 @@ describe('LogStore.open() of a damaged log', () => {
 });
 
 describe('Node with a damaged log', () => {
-  test('that is the only voter does not start', () => {
+  test('does not start if it is the only voter', () => {
     const solo = new Solo({ voters: [1] });
     solo.turn(10_000);
     for (const key of ['a', 'b', 'c']) {
@@ -188,7 +190,7 @@ describe('Node with a damaged log', () => {
     expect(() => new Solo({ fs: solo.fs, voters: [1] })).toThrow(CorruptionError);
   });
 
-  test('neither votes nor stands, and says why', () => {
+  test('neither votes nor starts an election, and reports why', () => {
     const solo = new Solo({ fs: fourEntries() });
     solo.node.stop();
     damage(solo.fs, 1);
@@ -207,7 +209,7 @@ describe('Node with a damaged log', () => {
     expect(again.node.status().raft.role).toBe('follower');
   });
 
-  test('is healed by its peers and then elects leaders again', () => {
+  test('is repaired by its peers, and then takes part in elections again', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 12 });
     network.elected();
     const leader = network.leader?.id ?? 0;

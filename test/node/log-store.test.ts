@@ -1,4 +1,4 @@
-/** What a replica wrote and synced is what it finds again, whatever happened to its process, its power or its disk. */
+/** Checks that a replica recovers everything that it wrote and synced, after a crash, a power cut or a disk fault. */
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
@@ -21,7 +21,7 @@ import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const CONFIG = bootstrapConfig([1, 2, 3]);
 const HARD: HardState = { term: 1, vote: 2, commit: 0 };
-/** The lines of a machine that has applied nothing. */
+/** The serialized state of a state machine that has applied nothing. */
 const EMPTY = new StateMachine(new MemoryEngine()).stateLines();
 
 function newDisk(): CrashFileSystem {
@@ -37,7 +37,7 @@ interface Recovered extends RecoveredLog {
   readonly snapshot: Checkpoint | undefined;
 }
 
-/** What a replica keeps: its log and its checkpoints. */
+/** The durable parts of a replica, which are its log and its checkpoints. */
 class Replica {
   readonly checkpoints: Checkpoints;
   readonly recovered: Recovered;
@@ -103,19 +103,19 @@ function open(
   return { store, recovered: store.recovered };
 }
 
-/** What is found, with the log closed again. */
+/** Recovers the log, and closes it again. */
 function recover(fs: FileSystem): Recovered {
   const { store, recovered } = open(fs);
   store.close();
   return recovered;
 }
 
-/** The disk after the worst power cut. */
+/** Returns the disk after a power cut that loses everything unsynced. */
 function worst(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
-/** Entries from `from` to `to`, each with a payload that names its term and place. */
+/** Creates the entries `from` to `to`, each with a payload that names its term and index. */
 function entries(term: number, from: number, to: number): readonly Entry[] {
   return Array.from({ length: to - from + 1 }, (_, i) =>
     makeEntry({ term, index: from + i, kind: 'command', payload: utf8(`${from + i}@${term}`) }),
@@ -133,7 +133,7 @@ function append(store: Replica, term: number, from: number, to: number, hard: Ha
   store.sync();
 }
 
-/** `5@2`: entry 5 of term 2. */
+/** Formats the recovered entries. For example, `5@2` is entry 5 of term 2. */
 function log(recovered: Recovered): readonly string[] {
   return recovered.entries.map(({ index, term, payload }) => {
     expect(Buffer.from(payload).toString()).toBe(`${index}@${term}`);
@@ -145,7 +145,7 @@ function names(term: number, from: number, to: number): readonly string[] {
   return entries(term, from, to).map(({ index }) => `${index}@${term}`);
 }
 
-/** Installs a snapshot of an empty machine that came from a peer. @returns its lines */
+/** Installs a peer's snapshot of an empty state machine, and returns its serialized state. */
 function install({ checkpoints }: Replica, { index, term }: LogPosition): readonly string[] | undefined {
   const bytes = snapshotBytes({ index, term, config: plainConfig(CONFIG) }, EMPTY);
   const machine = new StateMachine(checkpoints.engine);
@@ -154,7 +154,7 @@ function install({ checkpoints }: Replica, { index, term }: LogPosition): readon
 }
 
 describe('LogStore', () => {
-  test('opens an empty directory with nothing in it', () => {
+  test('opens an empty directory as an empty log', () => {
     const { store, recovered } = open(newDisk());
     expect(recovered).toEqual({
       hard: { term: 0, vote: 0, commit: 0 },
@@ -178,7 +178,7 @@ describe('LogStore', () => {
     expect(log(recovered)).toEqual(names(1, 1, 3));
   });
 
-  test('a write without hard state restates the last one', () => {
+  test('repeats the last hard state in a write that has none', () => {
     const fs = newDisk();
     const { store } = open(fs);
     store.write(write({ hard: { term: 7, vote: 3, commit: 0 } }));
@@ -187,7 +187,7 @@ describe('LogStore', () => {
     expect(recover(worst(fs)).hard).toEqual({ term: 7, vote: 3, commit: 0 });
   });
 
-  test('a suffix that was replaced stays replaced (P24)', () => {
+  test('does not bring back a suffix that was replaced', () => {
     const fs = newDisk();
     const { store } = open(fs);
     append(store, 1, 1, 5);
@@ -195,7 +195,7 @@ describe('LogStore', () => {
     expect(log(recover(worst(fs)))).toEqual(['1@1', '2@1', '3@2', '4@2']);
   });
 
-  test('a suffix that was cut without replacement stays cut (P24)', () => {
+  test('does not bring back a suffix that was truncated without replacement', () => {
     const fs = newDisk();
     const { store } = open(fs);
     append(store, 1, 1, 5);
@@ -204,7 +204,7 @@ describe('LogStore', () => {
     expect(log(recover(worst(fs)))).toEqual(['1@1', '2@1']);
   });
 
-  test('a segment that follows another restates hard state, and is enough by itself behind a snapshot', () => {
+  test('repeats the hard state in each new segment, so that the last segment and a snapshot suffice for recovery', () => {
     const fs = newDisk();
     const { store } = open(fs, 300);
     for (let i = 1; i <= 40; i++) append(store, 1, i, i, { term: 1, vote: 2, commit: i - 1 });
@@ -218,7 +218,7 @@ describe('LogStore', () => {
     expect(log(recovered)).toEqual([]);
   });
 
-  test('compaction removes only segments that a snapshot holds whole', () => {
+  test('compaction removes only segments that a snapshot covers completely', () => {
     for (let floor = 0; floor <= 30; floor++) {
       const fs = newDisk();
       const { store } = open(fs, 300);
@@ -230,12 +230,12 @@ describe('LogStore', () => {
       const { store: again, recovered } = open(worst(fs));
       expect(log(recovered)).toEqual(names(1, 31, 40));
       expect(again.snapshotIndex).toBe(30);
-      // What is appended next goes behind what was found.
+      // The next entry is appended after the recovered ones.
       append(again, 1, 41, 41);
     }
   });
 
-  test('compaction removes one segment at a time, the oldest first, and goes on after a restart', () => {
+  test('compaction removes one segment at a time, oldest first, and continues after a restart', () => {
     const fs = newDisk();
     const { store } = open(fs, 300);
     for (let i = 1; i <= 100; i++) append(store, 1, i, i);
@@ -253,7 +253,7 @@ describe('LogStore', () => {
     expect(log(recover(worst(after)))).toEqual(names(1, 91, 100));
   });
 
-  test('compaction after a truncation keeps what was written before it and is still needed', () => {
+  test('compaction after a truncation keeps the earlier entries that are still needed', () => {
     const fs = newDisk();
     const { store } = open(fs, 300);
     for (let i = 1; i <= 20; i++) append(store, 1, i, i);
@@ -264,7 +264,7 @@ describe('LogStore', () => {
     expect(log(recover(worst(fs)))).toEqual(['10@1', ...names(2, 11, 25)]);
   });
 
-  test('a suffix that begins in a segment that is gone may be replaced in a later one', () => {
+  test('a later segment may replace a suffix that begins in a deleted segment', () => {
     const fs = newDisk();
     const { store } = open(fs, 100);
     append(store, 1, 1, 15);
@@ -302,14 +302,14 @@ describe('LogStore', () => {
   );
 
   test.each<Fault>([{ kind: 'powerCut' }, { kind: 'error', errno: 'ENOSPC' }])(
-    'a commit index never arrives before the entries that it counts: $kind at any call',
+    'never recovers a commit index without the entries that it covers: $kind at any call',
     (fault) => {
       let found = 0;
       for (let call = 1; found < 8; call++) {
         const fs = newDisk();
         const { store } = open(fs, 100);
         append(store, 1, 1, 8, { term: 1, vote: 2, commit: 5 });
-        // The next leader replaces what was not committed. This write begins a segment.
+        // The next leader replaces the uncommitted entries. This write begins a new segment.
         fs.intercept = nthCall(fs.calls + call, fault);
         try {
           append(store, 2, 6, 8, { term: 2, vote: 3, commit: 8 });
@@ -336,21 +336,24 @@ describe('LogStore', () => {
   test.each([
     { keepLog: true, left: ['4@1', '5@1', '6@1'] },
     { keepLog: false, left: ['4@1'] },
-  ])('starts over after an installed snapshot, keeping the log after it: $keepLog', ({ keepLog, left }) => {
-    const fs = newDisk();
-    const { store } = open(fs);
-    append(store, 1, 1, 6);
-    const position = { index: 3, term: 1 };
-    expect(install(store, position)).toEqual(EMPTY);
-    store.write(write({ snapshot: { position, keepLog }, hard: { ...HARD, commit: 3 } }));
-    if (!keepLog) store.write(write({ append: { after: 3, entries: entries(1, 4, 4) } }));
-    store.sync();
-    const recovered = recover(worst(fs));
-    expect(recovered.snapshot?.meta).toMatchObject(position);
-    expect(log(recovered)).toEqual(left);
-  });
+  ])(
+    'restarts the log after an installed snapshot, and keeps the later entries: $keepLog',
+    ({ keepLog, left }) => {
+      const fs = newDisk();
+      const { store } = open(fs);
+      append(store, 1, 1, 6);
+      const position = { index: 3, term: 1 };
+      expect(install(store, position)).toEqual(EMPTY);
+      store.write(write({ snapshot: { position, keepLog }, hard: { ...HARD, commit: 3 } }));
+      if (!keepLog) store.write(write({ append: { after: 3, entries: entries(1, 4, 4) } }));
+      store.sync();
+      const recovered = recover(worst(fs));
+      expect(recovered.snapshot?.meta).toMatchObject(position);
+      expect(log(recovered)).toEqual(left);
+    },
+  );
 
-  test('a restart record holds through later segments', () => {
+  test('a restart record stays in effect across later segments', () => {
     const fs = newDisk();
     const { store } = open(fs, 300);
     append(store, 1, 1, 6);
@@ -363,14 +366,14 @@ describe('LogStore', () => {
     expect(log(recover(worst(fs)))).toEqual(names(3, 101, 130));
   });
 
-  describe('a snapshot that was installed just before a crash, when the log did not know of it yet', () => {
+  describe('a snapshot that was installed just before a crash, and is not recorded in the log yet', () => {
     const position = { index: 100, term: 3 };
     const hard = { term: 3, vote: 0, commit: 100 };
 
     test.each([
       { name: 'is ahead of the log', term: 1, last: 50 },
       { name: 'contradicts the log', term: 2, last: 120 },
-    ])('$name: the log starts over behind it, for good', ({ term, last }) => {
+    ])('$name: the log permanently restarts after the snapshot', ({ term, last }) => {
       const fs = newDisk();
       const first = open(fs).store;
       append(first, term, 1, last, { term, vote: 0, commit: 10 });
@@ -384,7 +387,7 @@ describe('LogStore', () => {
       expect(log(recover(worst(disk)))).toEqual(names(3, 101, 105));
     });
 
-    test('agrees with the log: what lies behind it stays', () => {
+    test('keeps the later entries if it agrees with the log', () => {
       const fs = newDisk();
       const { store } = open(fs);
       append(store, 3, 1, 120, { term: 3, vote: 1, commit: 10 });
@@ -394,7 +397,7 @@ describe('LogStore', () => {
       expect(log(recovered)).toEqual(names(3, 101, 120));
     });
 
-    test('is of a later term than the log knew: the vote of the earlier term is void', () => {
+    test('clears the vote if it has a later term than the log', () => {
       const fs = newDisk();
       const { store } = open(fs);
       append(store, 1, 1, 5, { term: 1, vote: 2, commit: 0 });
@@ -403,7 +406,7 @@ describe('LogStore', () => {
     });
   });
 
-  test('refuses a log that begins after the newest snapshot', () => {
+  test('rejects a log that begins after the newest snapshot', () => {
     const fs = newDisk();
     const { store } = open(fs, 300);
     for (let i = 1; i <= 40; i++) append(store, 1, i, i);
@@ -415,11 +418,11 @@ describe('LogStore', () => {
     expect(() => open(fs)).toThrow(/the log begins after \d+, but the newest snapshot ends at 0/);
   });
 
-  test('a write that waited for room, and was overtaken by a checkpoint and a new segment, is no damage', () => {
+  test('does not report damage for a write that waited for space while a checkpoint and a new segment overtook it', () => {
     const fs = newDisk();
     const { store } = open(fs, 100);
     append(store, 1, 1, 15);
-    // The peers had the next entries on their disks, and so they were committed, applied and saved.
+    // The peers had the next entries on their disks, so those entries were committed, applied and saved in a snapshot.
     store.saveSnapshot({ index: 18, term: 1 }, CONFIG, []);
     append(store, 1, 16, 20);
     append(store, 1, 21, 21);
@@ -433,7 +436,7 @@ describe('LogStore', () => {
     expect(log(recover(worst(whole)))).toEqual(names(1, 19, 19));
   });
 
-  test('refuses a gap between entries', () => {
+  test('rejects a gap between entries', () => {
     const fs = newDisk();
     const { store } = open(fs);
     append(store, 1, 1, 3);
@@ -443,7 +446,7 @@ describe('LogStore', () => {
     expect(() => open(fs)).toThrow('entries are missing before 5');
   });
 
-  test('opening twice finds what opening once does', () => {
+  test('recovers the same log when it is opened twice', () => {
     const fs = newDisk();
     const { store } = open(fs, 300);
     for (let i = 1; i <= 30; i++) append(store, 1, i, i);
@@ -460,7 +463,7 @@ describe('LogStore', () => {
   });
 });
 
-/** The disk after a power cut of its own; the original lives on. */
+/** Returns a copy of the disk after a power cut. The original is unchanged. */
 function clone(fs: CrashFileSystem, seed: number): CrashFileSystem {
   const copy = newDisk();
   for (const directory of ['data/wal', 'data/snapshots'])
@@ -474,7 +477,7 @@ function clone(fs: CrashFileSystem, seed: number): CrashFileSystem {
   return copy;
 }
 
-/** A life of a log: what it was told to keep, and what it promised to have kept. */
+/** A workload for the log, which tracks what the log has reported as durable. */
 class Life {
   readonly fs: CrashFileSystem;
   promised: readonly string[] = [];
@@ -485,7 +488,7 @@ class Life {
     this.fs = fs;
   }
 
-  /** Appends, cuts, snapshots and compacts; what is promised is noted when a sync has returned. */
+  /** Appends, truncates, saves snapshots and compacts. A write counts as promised once its sync has returned. */
   run(): void {
     const { store } = open(this.fs, 300);
     let expected: readonly string[] = [];
@@ -516,13 +519,13 @@ class Life {
     }
   }
 
-  /** Everything that was promised is there, and no entry contradicts it. */
+  /** Checks that everything promised was recovered, and that no entry contradicts it. */
   check(recovered: Recovered): void {
     expect(recovered.base.index).toBeGreaterThanOrEqual(this.base);
     const found = log(recovered);
     const { index } = recovered.base;
     const promised = this.promised.filter((name) => Number(name.split('@')[0]) > index);
-    // The last write may be there without having been promised: then it may have cut what was promised before.
+    // The last write may have reached the disk without being promised, and may then have truncated promised entries.
     if (recovered.hard.term > this.hard.term) {
       expect(recovered.hard.term).toBe(this.hard.term + 1);
       return;
@@ -532,7 +535,7 @@ class Life {
   }
 }
 
-describe('LogStore when a call of its disk fails', () => {
+describe('LogStore when a file system call fails', () => {
   const calls = ((): number => {
     const life = new Life(newDisk());
     const before = life.fs.calls;
@@ -547,7 +550,7 @@ describe('LogStore when a call of its disk fails', () => {
     { kind: 'dropPages', errno: 'EIO' },
   ];
 
-  test.each(faults)('says so and loses nothing that was promised: $kind $errno', (fault) => {
+  test.each(faults)('reports the error, and loses nothing that was synced: $kind $errno', (fault) => {
     let failed = 0;
     for (let call = 1; call <= calls; call++) {
       const life = new Life(newDisk());
@@ -571,7 +574,7 @@ describe('LogStore when a call of its disk fails', () => {
     expect(failed).toBeGreaterThan(10);
   });
 
-  test('loses nothing that was promised when the power goes', () => {
+  test('loses nothing that was synced when the power fails', () => {
     for (let call = 1; call <= calls; call++) {
       const life = new Life(newDisk());
       life.fs.intercept = nthCall(life.fs.calls + call, { kind: 'powerCut' });
@@ -580,7 +583,7 @@ describe('LogStore when a call of its disk fails', () => {
     }
   });
 
-  test('nothing works after a failed sync, though the next would succeed (P28)', () => {
+  test('fails every operation after a failed sync, although the next sync would succeed', () => {
     const fs = newDisk();
     const { store } = open(fs);
     append(store, 1, 1, 3);

@@ -1,4 +1,4 @@
-/** Members come and go: whole nodes in virtual time, from the request of a client to the hello of a stranger. */
+/** Tests membership changes on whole nodes in virtual time, from the client's request to the handshake with the new node. */
 import { getOf, valueIn } from '../support/requests.ts';
 import { putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -20,14 +20,14 @@ import { writeOf } from '../../src/net/request-kinds.ts';
 const add = (node: number): MemberChange => ({ kind: 'add', node, address: `host-${node}:1` });
 const remove = (node: number): MemberChange => ({ kind: 'remove', node });
 
-/** The configuration after a change that is committed. */
+/** Returns the configuration after a committed change. */
 function configOf(step: MemberChange, index: number, before: Config): Config {
   const next = configAfter(before, [step], index);
   assert(next.ok, 'The change is possible');
   return configAfterJoint(next.config);
 }
 
-/** Three founders with a leader; further nodes wait. */
+/** Starts three initial members and elects a leader. Any further nodes wait to be added. */
 function network(seed: number, waiting = 0, snapshotEntries = 100_000): NodeNetwork {
   const made = new NodeNetwork({ nodes: 3, seed, snapshotEntries });
   for (let i = 0; i < waiting; i++) made.join();
@@ -39,7 +39,7 @@ function statusOf(made: NodeNetwork, id: number): NodeStatus {
   return made.host(id).running.status();
 }
 
-/** Asks a node, again while another change is under way. */
+/** Submits a membership change to a node, and retries while another change is in progress. */
 function change(made: NodeNetwork, at: number, ...changes: readonly MemberChange[]): Reply {
   for (;;) {
     const reply = made.ask(at, { kind: 'changeMembers', changes });
@@ -58,7 +58,7 @@ function get(made: NodeNetwork, at: number, key: string): Reply {
   return made.ask(at, getOf(key));
 }
 
-/** Runs until everybody who is up and a member agrees on these voters alone, and has everything. */
+/** Runs until all live members agree on exactly these voters, and have caught up. */
 function settle(made: NodeNetwork, voters: readonly number[]): void {
   const isSettled = (): boolean =>
     made.up
@@ -78,7 +78,7 @@ function textsOf(made: NodeNetwork, id: number, kind: string): readonly string[]
   return events.filter((event) => event.kind === kind).map(({ text }) => text);
 }
 
-/** Ends a node, and waits until the others have a leader that they know. */
+/** Crashes a node, and waits until the others know a leader. */
 function crash(made: NodeNetwork, id: number): void {
   made.crash(id);
   made.elected();
@@ -89,8 +89,8 @@ function other(than: number): number {
   return than === 1 ? 2 : 1;
 }
 
-describe('a change of members', () => {
-  test.each([1, 2, 3])('adds a node that waits, whichever node is asked: n%i', (at) => {
+describe('a membership change', () => {
+  test.each([1, 2, 3])('adds a waiting node, whichever node gets the request: n%i', (at) => {
     const made = network(at, 1);
     set(made, 1, 'before');
     made.run(made.nowMs + 2000);
@@ -107,14 +107,14 @@ describe('a change of members', () => {
       [3, 'voter', ''],
       [4, 'voter', 'host-4:1'],
     ]);
-    // It counts: with it, one of the others may go.
+    // The new node counts towards the majority, so one of the others may crash.
     crash(made, at);
     set(made, 4, 'with three');
     made.crash(other(at));
     expect(made.ask(4, getOf('x'))).toMatchObject({ code: 'unavailable' });
   });
 
-  test('refuses what makes no sense, with a code of its own', () => {
+  test('rejects each kind of invalid change with its own error code', () => {
     const made = network(4, 1);
     const codes = [
       change(made, 1, add(2)),
@@ -137,7 +137,7 @@ describe('a change of members', () => {
     expect(statusOf(made, 1).raft.configIndex).toBe(0);
   });
 
-  test('refuses a typing error in an address or a word, and says what is right', () => {
+  test('rejects a typo in an address or a word, and suggests the correction', () => {
     const made = new NodeNetwork({ nodes: 3, seed: 19, snapshotEntries: 100_000 });
     for (let i = 0; i < 2; i++) made.join();
     for (const { running, id } of made.up) running.setClient(`host-${id}:9`);
@@ -164,7 +164,7 @@ describe('a change of members', () => {
     expect(change(made, 1, add(5)).kind).toBe('ok');
   });
 
-  test('removes the leader, and the one who asked it still gets its answer', () => {
+  test('removes the leader, and still responds to the client that sent it the request', () => {
     for (const seed of [5, 6, 7]) {
       const made = network(seed);
       const leader = made.elected().id;
@@ -185,7 +185,7 @@ describe('a change of members', () => {
     }
   });
 
-  test('is unknown to whoever asked a leader that was lost, and may be asked for again', () => {
+  test('has an unknown outcome if the leader is lost, and may be retried', () => {
     const made = network(8, 1);
     const leader = made.elected().id;
     made.run(made.nowMs + 500);
@@ -212,7 +212,7 @@ describe('a change of members', () => {
     settle(made, [1, 3, 4]);
   });
 
-  test('reaches a node that slept while everybody it knew was replaced', () => {
+  test('reaches a node that was away while all members that it knew were replaced', () => {
     const made = network(10, 2);
     const sleeper = other(made.elected().id);
     made.crash(sleeper);
@@ -227,12 +227,12 @@ describe('a change of members', () => {
     settle(made, voters);
     for (const id of old) made.crash(id);
     made.start(sleeper);
-    // Its log knows neither of the two that are left, and one of them leads.
+    // The node's log mentions neither of the two remaining members, and one of them leads.
     settle(made, voters);
     set(made, sleeper, 'awake');
   });
 
-  test('reaches a node by a snapshot, and with it the addresses of all', () => {
+  test('reaches a node through a snapshot, which includes the addresses of all members', () => {
     const made = network(11, 1, 20);
     const sleeper = other(made.elected().id);
     made.crash(sleeper);
@@ -251,15 +251,15 @@ describe('a change of members', () => {
   });
 });
 
-describe('handing leadership over', () => {
-  test('gives it to the node that is named, whichever node is asked', () => {
+describe('a leadership transfer', () => {
+  test('makes the named node leader, whichever node gets the request', () => {
     const made = network(18);
     for (const [asked, to] of [
       [1, 3],
       [1, 2],
       [2, 1],
       [3, 3],
-      // There already: as asked again after an answer that was lost.
+      // The target already leads, as in a retry after a lost response.
       [1, 3],
     ] as const) {
       expect(made.ask(asked, { kind: 'transferLeader', to })).toEqual({ kind: 'leader', leader: to });
@@ -268,7 +268,7 @@ describe('handing leadership over', () => {
     }
   });
 
-  test('gives it to another node when none is named', () => {
+  test('chooses another node if none is named', () => {
     const made = network(19);
     const before = made.elected().id;
     const reply = made.ask(before, { kind: 'transferLeader', to: 0 });
@@ -276,7 +276,7 @@ describe('handing leadership over', () => {
     expect(made.elected().id).not.toBe(before);
   });
 
-  test('is refused with a reason', () => {
+  test('is rejected with a reason', () => {
     const made = network(20, 1);
     expect(made.ask(1, { kind: 'transferLeader', to: 9 })).toMatchObject({ code: 'not_member' });
     expect(change(made, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
@@ -291,7 +291,7 @@ describe('handing leadership over', () => {
 });
 
 describe('compact', () => {
-  test('saves a snapshot now, lets the whole log go, and loses nothing', () => {
+  test('saves a snapshot at once, discards the whole log, and loses nothing', () => {
     const made = network(21);
     for (let i = 0; i < 10; i++) set(made, 1, `k${i}`);
     made.run(made.nowMs + 200);
@@ -306,7 +306,7 @@ describe('compact', () => {
     expect(valueIn(get(made, 1, 'k7'))).toBe('of k7');
   });
 
-  test('answers everybody who asks at once, also before anything was written', () => {
+  test('responds to all concurrent requests, even before the first write', () => {
     const made = new NodeNetwork({ nodes: 1, seed: 22 });
     const asked = [1, 2, 3].map(() => made.submit(1, { kind: 'compact' }));
     made.run(3000);
@@ -315,7 +315,7 @@ describe('compact', () => {
 });
 
 describe('a data directory', () => {
-  test('knows whom the cluster began with, whatever the node is told when it starts again', () => {
+  test('remembers the initial members, whatever the options of a later start say', () => {
     const { fs } = new Solo();
     const again = new Solo({ fs, voters: [1] });
     expect(again.node.status().raft.config.voters).toEqual([1, 2, 3]);
@@ -326,8 +326,8 @@ describe('a data directory', () => {
   });
 });
 
-describe('a node that is no member any more', () => {
-  test('is told so when it comes back, and keeps quiet', () => {
+describe('a node that was removed', () => {
+  test('learns of its removal when it returns, and starts no election', () => {
     const made = network(12);
     const leader = made.elected().id;
     const gone = other(leader);
@@ -347,7 +347,7 @@ describe('a node that is no member any more', () => {
     expect(hellosOf(made, () => made.run(made.nowMs + 5000))).toBe(0);
   });
 
-  test('is told so also when it was cut off meanwhile, on the connection it always had', () => {
+  test('learns of its removal after a partition, even without a new connection', () => {
     const made = network(13);
     const leader = made.elected().id;
     const gone = other(leader);
@@ -360,7 +360,7 @@ describe('a node that is no member any more', () => {
     expect(votesAskedBy(made, gone, () => made.run(made.nowMs + 5000))).toBe(0);
   });
 
-  test('sends clients to others at once', () => {
+  test('redirects clients to other nodes at once', () => {
     const made = network(18);
     const leader = made.elected().id;
     const gone = other(leader);
@@ -377,7 +377,7 @@ describe('a node that is no member any more', () => {
     expect(made.nowMs - fromMs).toBeLessThan(100);
   });
 
-  test('may be added again as it is', () => {
+  test('can be added again with its data', () => {
     const made = network(14);
     const leader = made.elected().id;
     const gone = other(leader);
@@ -391,7 +391,7 @@ describe('a node that is no member any more', () => {
 });
 
 describe('a node that lost its directory', () => {
-  test('stays out and quiet until it is removed and added again, and then counts', () => {
+  test('is rejected and starts no election until it is removed and added again, and then counts towards the majority', () => {
     const made = network(15);
     const leader = made.elected().id;
     set(made, leader, 'a');
@@ -409,7 +409,7 @@ describe('a node that lost its directory', () => {
     const third = [1, 2, 3].find((id) => id !== lost && id !== leader) ?? 0;
     crash(made, third);
     set(made, leader, 'with it');
-    // And it is not forgotten once more.
+    // If the node loses its directory a second time, it is rejected again.
     made.start(third);
     made.wipe(lost);
     made.start(lost);
@@ -417,7 +417,7 @@ describe('a node that lost its directory', () => {
     expect(textsOf(made, third, 'refuse').at(-1)).toContain('new data directory');
   });
 
-  test('is not to be removed when too few members are left to decide that', () => {
+  test("is reported with the remedy to remove it, unless too few voters are left to commit the removal", () => {
     const made = network(5);
     made.elected();
     const problemsAfterLossOf = (id: number): string => {
@@ -432,7 +432,7 @@ describe('a node that lost its directory', () => {
     );
   });
 
-  test('does not count with an acknowledgement of its earlier life', () => {
+  test('is not credited with an acknowledgement from its earlier boot', () => {
     const made = network(16);
     const leader = made.elected().id;
     const lost = other(leader);
@@ -461,7 +461,7 @@ describe('a node that lost its directory', () => {
 
 describe('hellos', () => {
   test.each([0, 1, 2, 3, 4, 5, 6])(
-    'end when both sides know, although hello %i of a link is lost',
+    'stop once the handshake is complete, even if hello %i on a link is lost',
     (lostIndex) => {
       const made = new NodeNetwork({ nodes: 3, seed: 17 });
       let count = 0;
@@ -476,7 +476,7 @@ describe('hellos', () => {
   );
 });
 
-/** How many votes a node asks for while `run` runs. */
+/** Counts the votes that a node requests during `run`. */
 function votesAskedBy(made: NodeNetwork, id: number, run: () => void): number {
   let count = 0;
   made.messages.watch(({ from, envelope }) => {
@@ -486,7 +486,7 @@ function votesAskedBy(made: NodeNetwork, id: number, run: () => void): number {
   return count;
 }
 
-/** How many hellos are sent while `run` runs. */
+/** Counts the hellos that are sent during `run`. */
 function hellosOf(made: NodeNetwork, run: () => void): number {
   let count = 0;
   made.messages.watch(({ envelope }) => {
@@ -496,13 +496,13 @@ function hellosOf(made: NodeNetwork, run: () => void): number {
   return count;
 }
 
-test('a node that waits to be added learns nothing from a leader that was there before its removal', () => {
+test('a node that waits to be added still withholds its vote after contact with a leader from before its removal', () => {
   const joining = new Solo({ voters: [] });
   for (const peer of [2, 3]) joining.hear(peer, helloOf(peer));
   joining.turn();
   const begin = { index: 0, term: 0 };
   const append = { kind: 'append', entries: [], commit: 0, round: 1 } as const;
-  // Node 2 takes it for the member that it was, and refuses its answers.
+  // Node 2 mistakes the node for the former member, and rejects its responses.
   joining.hearRaft(2, { ...append, term: 2, prev: { index: 3, term: 1 } });
   joining.turn();
   joining.hearRaft(3, { ...append, term: 3, prev: { index: 9, term: 3 } });
@@ -514,7 +514,7 @@ test('a node that waits to be added learns nothing from a leader that was there 
   expect(said(joining.turn())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
 });
 
-/** Connects a node to node 3. @returns since when it says that it is a member */
+/** Connects a node to node 3, and returns the `since` of each hello that it sends. */
 function sinceToldBy(solo: Solo): readonly number[] {
   solo.node.connected(3);
   return solo
@@ -522,7 +522,7 @@ function sinceToldBy(solo: Solo): readonly number[] {
     .flatMap(({ to, envelope }) => (to === 3 && envelope.kind === 'hello' ? [envelope.since] : []));
 }
 
-test('a node whose removal is not committed says when it was added, as those who need its log may know it', () => {
+test('a node whose removal is not committed still reports when it was added, because the others may need its log', () => {
   const removed = configOf(remove(1), 1, bootstrapConfig([1, 2, 3]));
   const added = configOf(add(1), 2, removed);
   const gone = configOf(remove(1), 3, added);
@@ -536,7 +536,7 @@ test('a node whose removal is not committed says when it was added, as those who
   solo.turn();
   expect(sinceToldBy(solo)).toEqual([2]);
   expect(sinceToldBy(new Solo({ fs: solo.fs, voters: [] }))).toEqual([2]);
-  // It is a member now: both sides begin again.
+  // The node is a member now, so both sides restart the handshake.
   solo.hear(2, helloOf(2));
   solo.hearRaft(2, {
     kind: 'append',

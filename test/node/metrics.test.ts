@@ -1,4 +1,4 @@
-/** What a node counts. */
+/** Tests the metrics of a node. */
 import { describe, expect, test } from 'vitest';
 import { Figures } from '../../src/node/metrics.ts';
 import type { Message } from '../../src/raft/messages.ts';
@@ -13,7 +13,7 @@ const heartbeat = (round: number, term = 1): Message => ({
 });
 const reply = (round: number, term = 1): Message => ({ kind: 'heartbeatReply', from: 2, to: 1, term, round });
 
-/** Counts of round trips to node 2, and their sum in milliseconds. */
+/** Returns the number of round trips to node 2, and their sum in milliseconds. */
 function tripsIn(figures: Figures): readonly [count: number, ms: number] {
   const trips = figures.roundTrips.get(2);
   const count = trips?.counts.reduce((sum, each) => sum + each, 0) ?? 0;
@@ -21,7 +21,7 @@ function tripsIn(figures: Figures): readonly [count: number, ms: number] {
 }
 
 describe('round trips', () => {
-  test('are measured from a heartbeat to its own answer', () => {
+  test('are measured from a heartbeat to its own response', () => {
     const figures = new Figures();
     figures.sent(heartbeat(1), 100);
     figures.sent(heartbeat(2), 150);
@@ -30,7 +30,7 @@ describe('round trips', () => {
     expect(tripsIn(figures)).toEqual([1, 70]);
   });
 
-  test('are not measured by the answer to a later one, or to one of another term', () => {
+  test('ignore the response to a later heartbeat, or to one from another term', () => {
     const figures = new Figures();
     figures.sent(heartbeat(1), 0);
     figures.received(reply(2), 500);
@@ -43,7 +43,7 @@ describe('round trips', () => {
   });
 });
 
-test('a change of leader is counted when one is known again, as etcd does it', () => {
+test('a leader change is counted when a new leader is known, as in etcd', () => {
   const figures = new Figures();
   for (const leader of [0, 1, 1, 0, 0, 2, 3, 0]) figures.follow(leader);
   expect(figures.leaderChanges).toBe(3);

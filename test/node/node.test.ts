@@ -1,4 +1,4 @@
-/** One node at its edges: what it does when snapshots, disks, peers and requests come together in an unlucky way. */
+/** Tests edge cases of a single node, in which snapshots, disk faults, peers and requests coincide. */
 import { getOf, valueIn } from '../support/requests.ts';
 import { putOf, leaseFor } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -11,14 +11,14 @@ import { writeOf } from '../../src/net/request-kinds.ts';
 const EIO: Intercept = () => ({ kind: 'error', errno: 'EIO' });
 
 describe('Node with a snapshot from a leader', () => {
-  test('says that it has applied what the snapshot holds', () => {
+  test("reports the snapshot's index as applied", () => {
     const solo = new Solo().greet();
     solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
     solo.turn();
     expect(solo.node.status().raft).toMatchObject({ applied: 30, commit: 30 });
   });
 
-  test('fails in order when it cannot be saved and committed entries wait behind it', () => {
+  test('stops cleanly if the snapshot cannot be saved while committed entries wait after it', () => {
     const solo = new Solo().greet();
     solo.fs.intercept = (call) =>
       call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined;
@@ -31,7 +31,7 @@ describe('Node with a snapshot from a leader', () => {
     expect(solo.node.status()).toMatchObject({ storage: 'failed', keys: 0 });
   });
 
-  test('takes that of the later of two leaders that send one in the same turn', () => {
+  test("installs the later leader's snapshot if two leaders send one in the same turn", () => {
     const solo = new Solo().greet();
     solo.hear(2, snapshotPart(1, { index: 10, term: 1 }));
     solo.hear(3, snapshotPart(2, { index: 5, term: 1 }));
@@ -40,8 +40,8 @@ describe('Node with a snapshot from a leader', () => {
   });
 });
 
-describe('Node whose committed entries a leader has not', () => {
-  test('stops, keeps its data, and says why: to its peers, in its status, and to clients', () => {
+describe('Node with committed entries that the leader lacks', () => {
+  test('stops, keeps its data, and reports the reason to its peers, in its status, and to clients', () => {
     const solo = new Solo().greet();
     const prev = { index: 0, term: 0 };
     solo.hearRaft(2, { kind: 'append', term: 1, prev, entries: setEntries(1, 1, 3), commit: 3, round: 1 });
@@ -58,12 +58,12 @@ describe('Node whose committed entries a leader has not', () => {
     });
     expect(solo.ask(getOf('k1'))).toMatchObject([{ code: 'storage_failed' }]);
     expect(solo.node.mustRestart).toBe(false);
-    // Whoever meets it later hears it, too.
+    // A peer that connects later gets the alarm too.
     solo.node.connected(2);
     expect(solo.turn(1000)).toContainEqual({ to: 2, envelope: { kind: 'alarm', why } });
   });
 
-  test('is spoken of by its peers until it works again', () => {
+  test('is reported as stopped by its peers until it works again', () => {
     const solo = new Solo().greet();
     solo.hear(2, { kind: 'alarm', why: 'its disk failed' }, { kind: 'alarm', why: 'its disk failed' });
     solo.turn();
@@ -79,7 +79,7 @@ describe('Node whose committed entries a leader has not', () => {
 describe('Node whose disk fails', () => {
   const SET: Request = writeOf(putOf('k', 'v'));
 
-  test('never grants a vote that it could not write down, nor any after it (P17)', () => {
+  test('grants neither a vote that it could not persist nor any later vote', () => {
     const solo = new Solo().greet();
     solo.fs.intercept = EIO;
     const vote = { kind: 'vote', pre: false, last: { index: 0, term: 0 } } as const;
@@ -91,7 +91,7 @@ describe('Node whose disk fails', () => {
     expect(said(solo.turn(5000))).toEqual([]);
   });
 
-  test('acknowledges nothing after a failed sync, and does not try it again (P28)', () => {
+  test('acknowledges nothing after a failed sync, and does not retry the sync', () => {
     const solo = new Solo().greet();
     solo.fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
     const prev = { index: 0, term: 0 };
@@ -107,7 +107,7 @@ describe('Node whose disk fails', () => {
     expect(solo.fs.calls).toBe(calls);
   });
 
-  test('tells each request whether it may have happened', () => {
+  test('tells each client whether its request may have taken effect', () => {
     const solo = new Solo().greet();
     solo.lead();
     const written = solo.ask(SET);
@@ -125,7 +125,7 @@ describe('Node whose disk fails', () => {
     expect(solo.ask({ kind: 'status' })).toMatchObject([{ kind: 'status', status: { storage: 'failed' } }]);
   });
 
-  test('answers what a peer passed on, also when a snapshot is what failed', () => {
+  test('responds to forwarded requests, even if the failure was in a snapshot', () => {
     const solo = new Solo({ snapshotEntries: 10 }).greet();
     const term = solo.lead();
     for (let i = 0; i < 10; i++) solo.ask(SET);
@@ -139,7 +139,7 @@ describe('Node whose disk fails', () => {
     expect(answers).toMatchObject([{ id: 7, reply: { kind: 'error', code: 'unknown' } }]);
   });
 
-  test('fails in order when it cannot remember a peer', () => {
+  test('stops cleanly if it cannot record a peer', () => {
     const solo = new Solo();
     solo.fs.intercept = EIO;
     solo.hear(2, helloOf(2));
@@ -152,7 +152,7 @@ describe('Node whose disk fails', () => {
     expect(solo.fs.calls).toBe(calls);
   });
 
-  test('fails in order when it cannot read the snapshot that a follower needs', () => {
+  test('stops cleanly if it cannot read the snapshot that a follower needs', () => {
     const solo = new Solo({ snapshotEntries: 10 }).greet();
     const term = solo.lead();
     for (let i = 0; i < 40; i++) solo.ask(SET);
@@ -168,7 +168,7 @@ describe('Node whose disk fails', () => {
   });
 });
 
-/** Waits until a node has saved a snapshot. @returns how long that took, and how much of it the node worked for it */
+/** Waits until a node has saved a snapshot. Returns the elapsed time, and the part of it that the node spent working. */
 function savingOf(solo: Solo): { readonly tookMs: number; readonly workedMs: number } {
   const { snapshotIndex } = solo.node.status();
   const beganMs = solo.nowMs;
@@ -179,7 +179,7 @@ function savingOf(solo: Solo): { readonly tookMs: number; readonly workedMs: num
     solo.nowMs += 3;
     return undefined;
   };
-  // Nothing else wakes it.
+  // Only its own deadlines wake the node.
   for (let i = 0; i < 500 && solo.node.status().snapshotIndex === snapshotIndex; i++)
     solo.turn(solo.isAwake ? 0 : Math.max(0, solo.node.deadlineMs - solo.nowMs));
   solo.fs.intercept = undefined;
@@ -187,7 +187,7 @@ function savingOf(solo: Solo): { readonly tookMs: number; readonly workedMs: num
 }
 
 describe('Node and its snapshots', () => {
-  test('leaves clients more time than it takes for them, unless somebody waits', () => {
+  test('leaves more time to clients than it spends on a snapshot, unless a client waits for the snapshot', () => {
     const solo = new Solo({ snapshotEntries: 20 }).greet();
     const term = solo.lead();
     const large = writeOf(putOf('k', 'v'.repeat(60_000)));
@@ -209,7 +209,7 @@ describe('Node and its snapshots', () => {
 });
 
 describe('Node and many committed entries', () => {
-  test('goes on with heartbeats while it applies them', () => {
+  test('keeps sending heartbeats while it applies them', () => {
     const solo = new Solo().greet();
     const entries = setEntries(1, 1, 10_000);
     const prev = { index: 0, term: 0 };
@@ -225,10 +225,10 @@ describe('Node and many committed entries', () => {
   });
 });
 
-describe('Node and the requests that peers pass on', () => {
+describe('Node and forwarded requests', () => {
   const SET: Request = writeOf(putOf('k', 'v'));
 
-  test('does not answer a peer that came back what it asked in an earlier life', () => {
+  test('does not send a restarted peer the reply to a request from its earlier boot', () => {
     const solo = new Solo().greet();
     const term = solo.lead();
     solo.hear(3, { kind: 'forward', id: 7, request: SET });
@@ -243,7 +243,7 @@ describe('Node and the requests that peers pass on', () => {
     expect(answers).toEqual([8]);
   });
 
-  test('proposes one that is repeated once, as long as it is under way: a leader that is slow gets no more to do', () => {
+  test('proposes a resent request only once while it is pending, so that a slow leader gets no extra work', () => {
     const solo = new Solo().greet();
     const term = solo.lead();
     solo.hear(3, { kind: 'forward', id: 7, request: SET });
@@ -254,13 +254,13 @@ describe('Node and the requests that peers pass on', () => {
     solo.hearRaft(2, { kind: 'appendReply', term, match: 2, round: 0 });
     const answers = solo.turn().filter(({ envelope }) => envelope.kind === 'forwarded');
     expect(answers).toMatchObject([{ to: 3, envelope: { id: 7, reply: { kind: 'done', index: 2 } } }]);
-    // The answer may be lost on its way.
+    // The response may be lost in transit.
     solo.hear(3, { kind: 'forward', id: 7, request: SET });
     solo.turn();
     expect(solo.node.status().raft.last.index).toBe(3);
   });
 
-  test('does not take an answer to its earlier life for its own', () => {
+  test('does not mistake a reply to its earlier boot for a reply to a current request', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
     network.elected();
     network.run(network.nowMs + 200);
@@ -276,7 +276,7 @@ describe('Node and the requests that peers pass on', () => {
     expect(first.outcome).toBe('lost');
     network.start(other);
     network.run(network.nowMs + 200);
-    // The leader loses what is passed on to it now, and its late answer arrives.
+    // The request that is forwarded now is lost, and the leader's late reply to the old one arrives.
     network.link(other, leader, { isCut: true });
     const second = network.submit(other, set('second'));
     network.run(network.nowMs + 10);
@@ -291,7 +291,7 @@ function set(text: string): Request {
 }
 
 describe('a cluster on slow links', () => {
-  test.each([1, 2, 3])('of up to 40 ms each way elects nobody while clients write: seed %i', (seed) => {
+  test.each([1, 2, 3])('holds no election while clients write, at up to 40 ms each way: seed %i', (seed) => {
     const network = new NodeNetwork({ nodes: 3, seed });
     network.elected();
     for (const from of [1, 2, 3])
@@ -312,7 +312,7 @@ describe('a cluster on slow links', () => {
 });
 
 describe('a cluster whose leader loses its disk', () => {
-  test('goes on without it, tells its clients, and takes it back after a restart', () => {
+  test('continues without that node, informs its clients, and accepts it again after a restart', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 9 });
     network.elected();
     const failed = network.leader?.id ?? 0;
@@ -343,7 +343,7 @@ describe('a cluster whose leader loses its disk', () => {
 });
 
 describe('Node whose leader has not accepted its hello', () => {
-  test('holds a write back until it has, since the leader would drop it', () => {
+  test('holds a write back until the handshake is complete, since the leader would drop it', () => {
     const solo = new Solo();
     solo.hear(2, { ...helloOf(2), greeted: 0, settled: false });
     solo.hearRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1 });
@@ -375,7 +375,7 @@ describe('Node that is quiesced, and whose leader may be dead', () => {
 });
 
 describe('Node that leads and commits slowly', () => {
-  test('proposes to revoke an expired lease once, however long that takes', () => {
+  test('proposes the revocation of an expired lease only once, however long the commit takes', () => {
     const solo = new Solo().greet();
     const term = solo.lead();
     const { raft } = solo.node.status();
@@ -393,7 +393,7 @@ describe('Node that leads and commits slowly', () => {
         if (to === 2 && envelope.kind === 'raft' && envelope.message.kind === 'heartbeat')
           solo.hearRaft(2, { kind: 'heartbeatReply', term, round: envelope.message.round });
     expect(solo.node.status()).toMatchObject({ keys: 100, raft: { role: 'leader' } });
-    // Beside the revocations it logs the lease clock.
+    // Besides the revocations, the leader logs the lease clock.
     expect(last() - written).toBeGreaterThanOrEqual(100);
     expect(last() - written).toBeLessThan(150);
     acknowledge(last());

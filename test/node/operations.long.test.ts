@@ -1,21 +1,21 @@
-/** The memory of a node whose largest key is written again and again. */
+/** Tests the memory use of a node whose largest key is overwritten many times. */
 import { expect, test } from 'vitest';
 import { putOf } from '../../src/kv/operation.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 test.each(['memory', 'lsm'] as const)(
-  'little is kept of one large key that is written often (%s)',
+  'a node keeps few old versions of a large key that is written often (%s)',
   (kind) => {
     const network = new NodeNetwork({ nodes: 1, seed: 5, storage: { kind } });
     network.elected();
     const put = (key: string, value: string): unknown => network.ask(1, writeOf(putOf(key, value)));
     let most = 0;
-    // Half of the revisions are no half of the history.
+    // These small writes ensure that half of the revisions are far less than half of the history's bytes.
     for (let i = 0; i < 2000; i++) put('small', `${i}`);
     for (let i = 0; i < 110; i++) {
       expect(put('config', `${i}`.padEnd(1_000_000))).toMatchObject({ kind: 'done' });
-      // Each entry and each version is a megabyte. A tree has few of its versions in memory.
+      // Each entry and each version takes a megabyte. The LSM engine keeps few of its versions in memory.
       const { raft, engine } = network.host(1).running.status();
       const logged = Math.min(i, raft.last.index - raft.first);
       most = Math.max(most, logged + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0));

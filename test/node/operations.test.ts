@@ -1,4 +1,4 @@
-/** Operations and queries on their way through nodes, and what a leader proposes by itself. */
+/** Tests operations and queries on whole nodes, and the commands that a leader proposes by itself. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { keyOnly } from '../../src/lib/key-range.ts';
@@ -40,7 +40,7 @@ function put(key: string, value: string, lease = 0n): Operation {
   return putOf(key, value, lease);
 }
 
-/** For hours of virtual time: the fewer heartbeats, the faster. */
+/** Slow timers mean fewer heartbeats, so that hours of virtual time pass quickly. */
 const SLOW = { electionMs: 3000, heartbeatMs: 1000, storageStallMs: 6000 } as const;
 
 function resultOf(reply: Reply): OperationResult {
@@ -59,7 +59,7 @@ function read(network: NodeNetwork, node: number, key: string, revision = 0): Qu
   return reply.result;
 }
 
-/** What is left of a lease. @param how `serializable`: by the clock of this very node */
+/** Returns the remaining time of a lease. With `serializable`, it is measured by the clock of this node. */
 function leftOf(
   network: NodeNetwork,
   node: number,
@@ -73,7 +73,7 @@ function leftOf(
 }
 
 describe.each(STORES)('operations and queries ($kind)', (storage) => {
-  test('pass through any node, and read the past', () => {
+  test('work at any node, and can read past revisions', () => {
     const { network, leader, follower } = led({ storage });
     const first = operate(network, follower, put('color', 'green'));
     expect(first).toMatchObject({ kind: 'put', revision: 2 });
@@ -87,7 +87,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     }
   });
 
-  test('are refused when they cannot be read, with certainty', () => {
+  test('are rejected with a definite error if they cannot be decoded', () => {
     const { network, leader, follower } = led({ storage });
     for (const node of [leader, follower]) {
       expect(network.ask(node, { kind: 'write', command: utf8('?') })).toMatchObject({
@@ -96,7 +96,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     }
   });
 
-  test('are refused when they are too short for the node to add its session', () => {
+  test('are rejected if they are too short for the node to add its session', () => {
     const { network, leader } = led({ storage });
     for (const command of [Uint8Array.of(), Uint8Array.of(0x11)]) {
       const write = network.submit(leader, { kind: 'write', command }, { forward: true, repeat: true });
@@ -105,7 +105,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     }
   });
 
-  test('of one session and number happen once, and are answered alike', () => {
+  test('are applied once and get the same response if session and sequence number are equal', () => {
     const { network, leader } = led({ storage });
     const opened = network.ask(leader, OPEN_SESSION);
     if (opened.kind !== 'session') throw new Error('A session was expected');
@@ -138,7 +138,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 4 }] });
   });
 
-  test('get sessions whose ids are far apart, whichever id they ask for', () => {
+  test('get session ids that are far apart, whichever id they request', () => {
     const { network, leader, follower } = led({ storage });
     const ids: number[] = [];
     for (let i = 0; i < 20; i++) {
@@ -163,7 +163,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(reply).toMatchObject({ kind: 'session', id: free });
   });
 
-  test('of a session that another store opened are refused: their client has outlived it', () => {
+  test('are rejected if their session was opened by another store', () => {
     const [old, store] = [led({ storage }), led({ storage, seed: 6 })];
     const ids = [old, store].map(({ network, leader }) => network.ask(leader, OPEN_SESSION));
     const [id] = ids.map((reply) => (reply.kind === 'session' ? reply.id : 0));
@@ -172,7 +172,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(store.network.ask(store.leader, request)).toMatchObject({ code: 'session_expired' });
   });
 
-  test('survive a crash of every node: checkpoint and log', () => {
+  test('are recovered from checkpoint and log after all nodes crash', () => {
     const { network, leader } = led({ storage, snapshotEntries: 10 });
     for (let i = 0; i < 60; i++) operate(network, leader, put(`k${i % 7}`, `${i} `.padEnd(100, '.')));
     for (const { id } of network.hosts) network.cutPower(id, 'worst');
@@ -186,7 +186,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 });
 
-describe('a serializable read needs no leader, and may be old', () => {
+describe('a serializable read needs no leader, and may be stale', () => {
   const range = { ...ALL_ROWS, range: keyOnly('k') };
   const rows = [{ value: utf8('old') }];
   test.each<{ readonly query: Query; readonly result: object }>([
@@ -204,7 +204,7 @@ describe('a serializable read needs no leader, and may be old', () => {
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 });
     operate(network, leader, put('k', 'old', 7n));
     network.run(network.nowMs + 500);
-    // A node that can write nothing either has its state all the same.
+    // A node that cannot write either can still read its state.
     const { fs } = network.host(follower);
     fs.capacityBytes = fs.usedBytes;
     operate(network, leader, put('other', 'new'));
@@ -218,8 +218,8 @@ describe('a serializable read needs no leader, and may be old', () => {
   });
 });
 
-describe('what a leader proposes by itself', () => {
-  test('ends leases that have run out, with their keys, also those that another leader has granted', () => {
+describe('a leader by itself', () => {
+  test('revokes expired leases with their keys, including leases that another leader granted', () => {
     const { network, leader } = led();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
     operate(network, leader, put('a', 'attached', 7n));
@@ -235,7 +235,7 @@ describe('what a leader proposes by itself', () => {
     expect(read(network, next, 'a')).toMatchObject({ count: 0 });
   });
 
-  test('notes the clock of leases, so that every node knows how long they have left, also after restarts', () => {
+  test('logs the lease clock, so that every node knows the remaining times, even after restarts', () => {
     const { network, leader, follower } = led({ snapshotEntries: 10 });
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     const endMs = network.nowMs + 60_000;
@@ -260,13 +260,13 @@ describe('what a leader proposes by itself', () => {
     network.run(network.nowMs + 4000);
     for (const { id } of network.hosts) network.start(id);
     network.elected();
-    // Until all have applied what is in their logs.
+    // Wait until all nodes have applied their logs.
     network.run(network.nowMs + 200);
-    // The time without a leader, a second, and a tenth of what was left.
+    // The allowed delay is the time without a leader, plus a second, plus a tenth of the lease's remaining time.
     expectLate(network.nowMs - downMs + 1000 + (endMs - downMs) / 10);
   });
 
-  test('tells at every node exactly how long a lease has left, before its clock was noted too', () => {
+  test('reports the exact remaining time of a lease at every node, even before the lease clock was logged', () => {
     const { network } = led();
     operate(network, network.leader?.id ?? 0, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 500);
@@ -277,7 +277,7 @@ describe('what a leader proposes by itself', () => {
     }
   });
 
-  test('keeps a renewed lease for all of its time when the leader dies with its answer', () => {
+  test('keeps a renewed lease for its full time if the leader crashes as it responds', () => {
     const { network, leader, follower } = led();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 50_000);
@@ -286,11 +286,11 @@ describe('what a leader proposes by itself', () => {
     expect(leftOf(network, follower, 7n)).toBeGreaterThan(59_000);
   });
 
-  test('leaves the clock of leases to the next leader, also while its disk is full', () => {
+  test('leaves the lease clock to the next leader, even while its own disk is full', () => {
     const { network, leader, follower } = led({ raft: SLOW });
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 7200 });
     network.run(network.nowMs + 600_000);
-    // It falls back to the last note, which is minutes old.
+    // After the restart, the follower falls back to the last logged clock, which is minutes old.
     network.crash(follower);
     network.start(follower);
     const { fs } = network.host(leader);
@@ -301,18 +301,18 @@ describe('what a leader proposes by itself', () => {
     network.run(network.nowMs + 10_000);
     const applied = (node: number): number => network.host(node).running.observe().raft.applied;
     const end = applied(follower);
-    // A new leader sends a node that cannot write the entries once.
+    // A new leader sends its entries once, even to a node that cannot write.
     network.submit(follower, { kind: 'transferLeader', to: 6 - leader - follower });
     expect(network.runUntil(() => applied(leader) >= end, 20_000)).toBe(true);
-    // By its own clock it would end the lease at once, if it led again.
+    // By its own clock, the former leader would revoke the lease at once if it led again.
     expect(leftOf(network, leader, 8n, { serializable: true })).toBeGreaterThan(45_000);
   });
 
-  test('ends no lease that was renewed before its end is in the log', () => {
+  test('does not revoke a lease whose renewal precedes the revocation in the log', () => {
     const { network, leader, follower } = led();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
     network.run(network.nowMs + 2900);
-    // Nothing is committed meanwhile: the renewal is in the log, and then the end, of which its leader knew no better.
+    // Nothing is committed meanwhile, so the leader logs the revocation after a renewal that it has not applied yet.
     const others = network.hosts.map(({ id }) => id).filter((id) => id !== leader);
     for (const id of others) network.freeze(id, network.nowMs + 150);
     const renewal = writeOf({ kind: 'leaseKeepAlive', id: 7n });
@@ -322,7 +322,7 @@ describe('what a leader proposes by itself', () => {
     expect(leftOf(network, follower, 7n)).toBeGreaterThan(1500);
   });
 
-  test('notes the clock once more when it is stopped', () => {
+  test('logs the lease clock once more when it is stopped', () => {
     const fs = newDisk();
     const live = (): Solo => {
       const solo = new Solo({ fs, voters: [1] });
@@ -342,12 +342,12 @@ describe('what a leader proposes by itself', () => {
     if (answer?.kind !== 'read') throw new Error('A result was expected');
     const { result } = answer;
     const leftMs = result.kind === 'leaseTimeToLive' ? result.lease?.remainingMs : undefined;
-    // Of 100 s all are known to be over but the first two, in which the clock had not been noted yet.
+    // All 100 s count as elapsed, except for the first two, before the lease clock was first logged.
     expect(leftMs).toBeGreaterThanOrEqual(3_500_000);
     expect(leftMs).toBeLessThanOrEqual(3_502_000);
   });
 
-  test('ends leases also when a snapshot holds all of the log', () => {
+  test('revokes leases even if a snapshot covers the whole log', () => {
     const { network, leader } = led();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 1 });
     operate(network, leader, put('a', 'attached', 7n));
@@ -356,7 +356,7 @@ describe('what a leader proposes by itself', () => {
     expect(read(network, leader, 'a')).toMatchObject({ count: 0 });
   });
 
-  test('lets old history go', () => {
+  test('compacts old history', () => {
     const { network, leader } = led({ historyRevisions: 20 });
     for (let i = 0; i < 100; i++) operate(network, leader, put('k', String(i)));
     network.run(network.nowMs + 500);

@@ -1,4 +1,4 @@
-/** Whether clients can be sent to a node: asked of whole nodes in virtual time, while others are cut off, removed or wiped. */
+/** Tests the readiness check on whole nodes in virtual time, while nodes are partitioned, removed or wiped. */
 import { putOf, rowsIn } from '../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import type { Reply } from '../../src/net/protocol.ts';
@@ -9,7 +9,7 @@ import { Solo, helloOf } from './solo.ts';
 
 const READY = { kind: 'ready' } as const;
 
-/** Three nodes, the leader, and a follower. */
+/** Starts three nodes, and returns them with the leader and a follower. */
 function network(seed: number): {
   readonly made: NodeNetwork;
   readonly leader: number;
@@ -21,7 +21,9 @@ function network(seed: number): {
   return { made, leader, other: leader === 1 ? 2 : 1 };
 }
 
-/** Why a node is not ready; empty if it is. It must say so within half a second, and the way of a message. */
+/**
+ * Returns why a node is not ready, or an empty string if it is. The reply must come within half a second plus a message delay.
+ */
 function problem(made: NodeNetwork, id: number): string {
   const fromMs = made.nowMs;
   const reply: Reply = made.ask(id, READY);
@@ -31,7 +33,7 @@ function problem(made: NodeNetwork, id: number): string {
   return reply.kind === 'error' ? reply.message : reply.kind;
 }
 
-test('a member of a sound cluster is ready, and has what was committed when it was asked', () => {
+test('a member of a healthy cluster is ready, and has applied everything that was committed before the check', () => {
   const { made, leader, other } = network(1);
   for (let i = 0; i < 20; i++) {
     const write = made.ask(leader, writeOf(putOf('k', String(i))));
@@ -41,11 +43,11 @@ test('a member of a sound cluster is ready, and has what was committed when it w
   }
 });
 
-test('a node that is cut off is not ready, whether it followed or led, and is again afterwards', () => {
+test('a partitioned leader or follower is not ready until the partition heals', () => {
   const { made, leader, other } = network(2);
   for (const id of [other, leader]) {
     made.isolate(id);
-    // It does not know yet that nobody is there.
+    // The node has not noticed the partition yet.
     expect(problem(made, id)).toMatch(/^It (?:has not caught up with the leader|knows no leader)/);
     made.run(made.nowMs + 2000);
     expect(problem(made, id)).toBe('It knows no leader');
@@ -70,7 +72,7 @@ test('a node that was removed is not ready, nor is one that waits to be added', 
   const { made, leader, other } = network(4);
   const waiting = made.join();
   expect(problem(made, waiting)).toBe('It waits to be added to a cluster');
-  // It tells clients so at once, too.
+  // The node also tells clients so at once.
   for (const request of [NEWEST, writeOf(putOf('k', 'v'))])
     expect(made.ask(waiting, request)).toMatchObject({
       code: 'unavailable',
@@ -84,7 +86,7 @@ test('a node that was removed is not ready, nor is one that waits to be added', 
   expect(problem(made, other)).toMatch(/no longer a member of this cluster$/);
 });
 
-test('a node that was started with another engine than the cluster is told so, and so is who adds it', () => {
+test('a node with a different engine than the cluster reports the mismatch, and so does the request to add it', () => {
   const newcomer = new Solo({ voters: [] });
   newcomer.hear(2, { ...helloOf(2), engine: 'lsm' });
   newcomer.turn();
@@ -106,9 +108,9 @@ test('a node that was started with another engine than the cluster is told so, a
   ]);
 });
 
-test('a founder that no other takes for one says why, and not only that it knows no leader', () => {
+test('an initial member that all others reject reports that reason, and not only that it knows no leader', () => {
   const founder = new Solo();
-  // Not because of a stranger.
+  // The rejection of a non-member does not count as the reason.
   founder.hear(4, { ...helloOf(4), cluster: 'other' });
   founder.turn();
   expect(founder.ask(READY)).toMatchObject([{ message: 'It knows no leader' }]);

@@ -1,4 +1,4 @@
-/** Every request ends in exactly one reply, and what may have happened is never told to have failed for certain. */
+/** Checks that every request gets exactly one reply, and that a write which may have happened never gets a definite error. */
 import type { Result } from '../../src/kv/command.ts';
 import { commandOf, getOf, found } from '../support/requests.ts';
 import { putOf } from '../../src/kv/operation.ts';
@@ -37,12 +37,12 @@ function error(code: ErrorCode): Extract<Reply, { readonly kind: 'error' }> {
   return { kind: 'error', code, message: code };
 }
 
-/** What the state machine says of a put. */
+/** Returns the state machine's result for a put. */
 function applied(index: number): Result {
   return { kind: 'done', index, result: { kind: 'put', revision: 3, previous: undefined } };
 }
 
-/** A machine that has applied `count` sets of `k`. */
+/** Creates a state machine that has applied `count` puts of `k`. */
 function machineAt(count: number): StateMachine {
   const machine = new StateMachine(new MemoryEngine());
   for (let i = 1; i <= count; i++) machine.apply(i, encodeCommand(commandOf(putOf('k', `v${i}`))));
@@ -50,7 +50,7 @@ function machineAt(count: number): StateMachine {
 }
 
 describe('Requests on a leader', () => {
-  test('proposes a write, and answers with its result once it is applied', () => {
+  test('proposes a write, and responds with its result once it is applied', () => {
     const desk = new Desk();
     const id = desk.ask(SET);
     const { proposals, reads, forwards } = desk.dispatch(0, SELF, true);
@@ -68,7 +68,7 @@ describe('Requests on a leader', () => {
     expect(desk.requests.deadlineMs).toBe(Infinity);
   });
 
-  test('lives on when more is committed than it may hold, while a long log is applied after a start', () => {
+  test('survives more committed proposals than its limit, while a long log is applied after a start', () => {
     const desk = new Desk();
     for (const nowMs of [0, 1000]) {
       const ids = Array.from({ length: PENDING_MAX }, () => desk.ask(SET));
@@ -79,7 +79,7 @@ describe('Requests on a leader', () => {
     expect(desk.replies.flat()).toHaveLength(2 * PENDING_MAX);
   });
 
-  test('answers a read when the state machine has come as far as the core demands, and with what it then holds', () => {
+  test('serves a read from the current state once the read index is applied', () => {
     const desk = new Desk();
     const id = desk.ask(GET);
     expect(desk.dispatch(0, SELF, true).reads).toEqual([id]);
@@ -93,7 +93,7 @@ describe('Requests on a leader', () => {
   test.each<{ readonly what: string; readonly request: ReadRequest }>([
     { what: 'gets', request: GET },
     { what: 'queries', request: PAGE },
-  ])('answers large $what a slice a turn, in their order', ({ request }) => {
+  ])('serves large $what in order, one slice per turn', ({ request }) => {
     const desk = new Desk();
     const machine = new StateMachine(new MemoryEngine());
     const value = 'v'.repeat(READ_BYTES_PER_TURN / 2);
@@ -101,7 +101,7 @@ describe('Requests on a leader', () => {
     const ids = Array.from({ length: 5 }, () => desk.ask(request));
     desk.dispatch(0, SELF, true);
     for (const id of ids) desk.settle({ id, ok: true, kind: 'readable', index: 1 }, 0);
-    // A turn looks for reads after every batch that was committed.
+    // A turn serves reads after every committed batch.
     const turns = Array.from({ length: 4 }, () => {
       for (let look = 0; look < 3; look++) desk.serveReads(machine, () => 0);
       desk.requests.expire(0);
@@ -120,7 +120,7 @@ describe('Requests on a leader', () => {
     { result: { kind: 'session', id: 1 }, code: 'session' },
     { result: { kind: 'sessionExpired', id: 1 }, code: 'session_expired' },
     { result: { kind: 'sessionRefused', id: 1, why: 'because' }, code: 'bad_request' },
-  ])('tells the result $result.kind as $code', ({ result, code }) => {
+  ])('reports the result $result.kind as $code', ({ result, code }) => {
     const desk = new Desk();
     const id = desk.ask(SET);
     desk.dispatch(0, SELF, true);
@@ -130,7 +130,7 @@ describe('Requests on a leader', () => {
   });
 });
 
-describe('Requests that the core refuses', () => {
+describe('Requests that the core rejects', () => {
   const LOST: Refusal = { kind: 'lostLeadership', mayCommit: true };
   const LOST_READ: Refusal = { kind: 'lostLeadership', mayCommit: false };
   const NOT_LEADER: Refusal = { kind: 'notLeader', leader: 2 };
@@ -167,7 +167,7 @@ describe('Requests that the core refuses', () => {
       expect(desk.outcome).toBe(outcome);
       if (outcome === 'not_leader') expect(desk.only[0]).toMatchObject({ leader: N2 });
       if (outcome !== undefined) return;
-      // It waits for the next leader, and goes there as it was; of a read, the question where to read.
+      // The request waits for the next leader, and is forwarded unchanged. For a read, only the read index is requested.
       const { forwards, reads } = desk.dispatch(1, N2, false);
       expect(forwards).toEqual(request === GET ? [] : [{ to: 2, id, request }]);
       expect(reads).toEqual(request === GET ? [id] : []);
@@ -175,13 +175,13 @@ describe('Requests that the core refuses', () => {
   );
 });
 
-describe('a read by lease', () => {
-  test('is void when the lease is over once the answer is there, and is asked of a majority (P48)', () => {
+describe('a lease read', () => {
+  test('is confirmed by a majority if the lease has expired when the value is read', () => {
     const desk = new Desk();
     const id = desk.ask(GET);
     expect(desk.dispatch(0, SELF, true)).toEqual({ ...NOTHING, reads: [id] });
     desk.settle({ id, ok: true, kind: 'readable', index: 1, validUntilMs: 225 }, 1);
-    // The thread stood still in between.
+    // The thread was paused in between.
     desk.serveReads(machineAt(1), () => 225);
     expect(desk.only).toEqual([]);
     expect(desk.requests.wantsTurn).toBe(true);
@@ -191,7 +191,7 @@ describe('a read by lease', () => {
     expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v2') } } }]);
   });
 
-  test('is answered within the lease', () => {
+  test('is served while the lease is valid', () => {
     const desk = new Desk();
     const id = desk.ask(GET);
     desk.dispatch(0, SELF, true);
@@ -202,14 +202,14 @@ describe('a read by lease', () => {
 });
 
 describe('Requests on a follower', () => {
-  test('refuses with the leader as a hint when it must not pass on', () => {
+  test('rejects a request with a leader hint if it may not be forwarded', () => {
     const desk = new Desk();
     desk.ask(SET, false);
     expect(desk.dispatch(0, N2, false)).toEqual(NOTHING);
     expect(desk.only).toMatchObject([{ code: 'not_leader', leader: N2 }]);
   });
 
-  test('refuses without a hint when it knows no leader', () => {
+  test('rejects a request without a hint if no leader is known', () => {
     const desk = new Desk();
     desk.ask(GET, false);
     desk.dispatch(0, undefined, false);
@@ -217,7 +217,7 @@ describe('Requests on a follower', () => {
     expect(desk.outcome).toBe('not_leader');
   });
 
-  test('passes on to the leader and brings the answer back, from nobody else and once', () => {
+  test('forwards a request, and accepts one response, only from the leader', () => {
     const desk = new Desk();
     const id = desk.ask(SET);
     expect(desk.dispatch(0, N2, false).forwards).toEqual([{ to: 2, id, request: SET }]);
@@ -226,7 +226,7 @@ describe('Requests on a follower', () => {
     expect(desk.outcome).toBeUndefined();
     desk.requests.forwarded(2, id, { kind: 'ok', index: 9 }, 0);
     desk.requests.forwarded(2, id, { kind: 'ok', index: 10 }, 0);
-    // Not before it could be read here.
+    // The response is held back until the write can be read on this node.
     desk.serveReads(machineAt(8), () => 0);
     expect(desk.outcome).toBeUndefined();
     desk.serveReads(machineAt(9), () => 0);
@@ -234,7 +234,7 @@ describe('Requests on a follower', () => {
     expect(desk.only).toEqual([{ kind: 'ok', index: 9 }]);
   });
 
-  test('parks what comes without a leader, and sends it as soon as there is one', () => {
+  test('parks requests while there is no leader, and forwards them as soon as there is one', () => {
     const desk = new Desk();
     const id = desk.ask(SET);
     expect(desk.dispatch(0, undefined, false).forwards).toEqual([]);
@@ -242,7 +242,7 @@ describe('Requests on a follower', () => {
     expect(desk.dispatch(2, N3, false).forwards).toEqual([{ to: 3, id, request: SET }]);
   });
 
-  test('reads from its own memory at the index that the leader tells', () => {
+  test("reads from its own state at the leader's read index", () => {
     const desk = new Desk();
     const id = desk.ask(GET);
     expect(desk.dispatch(0, N2, false)).toEqual({ ...NOTHING, reads: [id] });
@@ -253,7 +253,7 @@ describe('Requests on a follower', () => {
     expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v3') } } }]);
   });
 
-  test('passes a read on like a write where it has nothing to read from', () => {
+  test('forwards a read like a write if it cannot read locally', () => {
     const desk = new Desk(500, false);
     const id = desk.ask(GET);
     expect(desk.dispatch(0, N2, false)).toEqual({ ...NOTHING, forwards: [{ to: 2, id, request: GET }] });
@@ -266,7 +266,7 @@ describe('Requests on a follower', () => {
     ]);
   });
 
-  test('asks the next leader where to read when the first is lost', () => {
+  test('requests the read index from the next leader if the first one is lost', () => {
     const desk = new Desk();
     const id = desk.ask(GET);
     desk.dispatch(0, N2, false);
@@ -275,14 +275,14 @@ describe('Requests on a follower', () => {
     expect(desk.dispatch(2, N3, false).reads).toEqual([id]);
   });
 
-  test('leaves a read that must not be passed on to the client', () => {
+  test('leaves the retry to the client if a read may not be forwarded', () => {
     const desk = new Desk();
     desk.ask(GET, false);
     expect(desk.dispatch(0, N2, false)).toEqual(NOTHING);
     expect(desk.only).toMatchObject([{ code: 'not_leader', leader: N2 }]);
   });
 
-  test('asks again after a while when the leader said that it is none', () => {
+  test('retries after a delay if the supposed leader responds that it does not lead', () => {
     const desk = new Desk();
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
@@ -290,16 +290,16 @@ describe('Requests on a follower', () => {
     expect(desk.requests.deadlineMs).toBe(30);
     expect(desk.dispatch(29, N2, false).forwards).toEqual([]);
     expect(desk.dispatch(30, N2, false).forwards).toHaveLength(1);
-    // Each attempt had certainly no effect.
+    // Each attempt certainly had no effect.
     desk.requests.forwarded(2, id, error('overloaded'), 31);
     expect(desk.outcome).toBe('overloaded');
   });
 
-  test('is in doubt once two copies were on their way, though one of them was refused for certain', () => {
+  test('reports an unknown outcome once two copies were sent, even if one got a definite error', () => {
     const desk = new Desk();
     const id = desk.ask(SESSION_SET);
     desk.dispatch(0, N2, false);
-    // No answer to the first copy; it may have been proposed, and the second may have met a leader deposed since.
+    // The first copy got no response. It may have been proposed, and the leader may have been deposed before the second arrived.
     expect(desk.dispatch(500, N2, false).forwards).toHaveLength(1);
     desk.requests.forwarded(2, id, error('not_leader'), 510);
     desk.dispatch(530, undefined, false);
@@ -307,7 +307,7 @@ describe('Requests on a follower', () => {
     expect(desk.outcome).toBe('unknown');
   });
 
-  test('becomes leader itself with requests parked', () => {
+  test('handles its parked requests itself when it becomes leader', () => {
     const desk = new Desk();
     const ids = [desk.ask(SET), desk.ask(GET)];
     desk.dispatch(0, undefined, false);
@@ -316,14 +316,14 @@ describe('Requests on a follower', () => {
   });
 });
 
-describe('Requests whose leader changes while they are with it', () => {
-  test.each([SESSION_SET, OPEN_SESSION])('$kind is sent to the new one', (request) => {
+describe('Requests whose leader changes while they are forwarded', () => {
+  test.each([SESSION_SET, OPEN_SESSION])('$kind is sent to the new leader', (request) => {
     const desk = new Desk();
     const id = desk.ask(request);
     desk.dispatch(0, N2, false);
     expect(desk.dispatch(1, undefined, false).forwards).toEqual([]);
     expect(desk.dispatch(2, N3, false).forwards).toEqual([{ to: 3, id, request }]);
-    // The old leader's answer is late, and about an attempt that is not the present one.
+    // The old leader's response is late, and refers to an earlier attempt.
     desk.requests.forwarded(2, id, error('not_leader'), 3);
     expect(desk.outcome).toBeUndefined();
     desk.requests.forwarded(3, id, { kind: 'ok', index: 4 }, 4);
@@ -331,7 +331,7 @@ describe('Requests whose leader changes while they are with it', () => {
     expect(desk.outcome).toBe('ok');
   });
 
-  test('a write without a session is not sent twice: its leader may still answer, then it is unknown', () => {
+  test('a write without a session is not resent, and is unknown unless the old leader responds in time', () => {
     const desk = new Desk();
     desk.ask(SET);
     desk.dispatch(0, N2, false);
@@ -342,7 +342,7 @@ describe('Requests whose leader changes while they are with it', () => {
     expect(desk.outcome).toBe('unknown');
   });
 
-  test('a write without a session takes the old leader’s late answer', () => {
+  test('a write without a session accepts the old leader’s late response', () => {
     const desk = new Desk();
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
@@ -352,7 +352,7 @@ describe('Requests whose leader changes while they are with it', () => {
     expect(desk.outcome).toBe('ok');
   });
 
-  test('a lost leader’s write ends before the others when requests may take long', () => {
+  test('a write at a lost leader times out before other requests if the timeout is long', () => {
     const desk = new Desk(60_000);
     desk.ask(GET);
     desk.ask(SET);
@@ -365,7 +365,7 @@ describe('Requests whose leader changes while they are with it', () => {
   });
 
   test.each<ErrorCode>(['overloaded', 'storage_failed', 'unavailable', 'session_expired', 'bad_request'])(
-    'a refusal with %s of the second attempt says nothing about the first',
+    'a rejection of the second attempt with %s says nothing about the first',
     (code) => {
       const desk = new Desk();
       const id = desk.ask(SESSION_SET);
@@ -376,7 +376,7 @@ describe('Requests whose leader changes while they are with it', () => {
     },
   );
 
-  test('nor does a refusal by this node, which leads meanwhile', () => {
+  test('a rejection by this node as the new leader says nothing about the first attempt', () => {
     const desk = new Desk();
     const id = desk.ask(SESSION_SET);
     desk.dispatch(0, N2, false);
@@ -385,7 +385,7 @@ describe('Requests whose leader changes while they are with it', () => {
     expect(desk.outcome).toBe('unknown');
   });
 
-  test('a read may fail for certain after any number of attempts', () => {
+  test('a read may get a definite error after any number of attempts', () => {
     const desk = new Desk();
     const id = desk.ask(GET);
     desk.dispatch(0, N2, false);
@@ -394,7 +394,7 @@ describe('Requests whose leader changes while they are with it', () => {
     expect(desk.outcome).toBe('overloaded');
   });
 
-  test('an unknown outcome at the leader is settled by its session, or is unknown here too', () => {
+  test('an unknown outcome at the leader is retried if the write has a session, and is passed on otherwise', () => {
     for (const request of [SESSION_SET, SET]) {
       const desk = new Desk();
       const id = desk.ask(request);
@@ -409,7 +409,7 @@ describe('Requests whose leader changes while they are with it', () => {
   });
 });
 
-describe('Requests that run out of time', () => {
+describe('Requests that time out', () => {
   test.each<{ readonly stage: string; readonly request: LeaderRequest; readonly outcome: string }>([
     { stage: 'parked', request: SET, outcome: 'unavailable' },
     { stage: 'parked', request: GET, outcome: 'unavailable' },
@@ -432,7 +432,7 @@ describe('Requests that run out of time', () => {
     expect(desk.outcome).toBeUndefined();
     desk.requests.expire(500);
     expect(desk.outcome).toBe(outcome);
-    // Whatever comes now comes too late.
+    // Any response that arrives now is too late.
     desk.requests.forwarded(2, id, { kind: 'ok', index: 1 }, 501);
     desk.requests.applied(5, applied(5));
     desk.serveReads(machineAt(5), () => 0);
@@ -443,7 +443,7 @@ describe('Requests that run out of time', () => {
   });
 });
 
-test('a node that the members refuse sends clients to others at once, also those that wait already', () => {
+test('a node that the members reject redirects clients at once, including those that are already waiting', () => {
   const desk = new Desk(10_000);
   for (const request of [GET, SESSION_SET, SET]) desk.ask(request);
   desk.dispatch(0, N2, false);
@@ -453,12 +453,12 @@ test('a node that the members refuse sends clients to others at once, also those
   const codes = desk.replies.map(([reply]) => (reply?.kind === 'error' ? reply.code : ''));
   expect(codes.join()).toBe('unavailable,unknown,,unavailable,unavailable');
   expect(desk.replies[0]).toMatchObject([{ message: 'This node is refused by n2' }]);
-  // The leader may still tell what became of the write that is not sent twice.
+  // The leader may still report the outcome of the write that is not resent.
   desk.requests.forwarded(2, FIRST_ID + 2, { kind: 'ok', index: 7 }, 20);
   expect(desk.replies[2]).toMatchObject([{ kind: 'ok' }]);
 });
 
-test('a request whose time is over while nobody leads says so', () => {
+test('a request that times out without a leader reports that there is no leader', () => {
   const desk = new Desk();
   desk.ask(GET);
   desk.dispatch(0, undefined, false);
@@ -469,7 +469,7 @@ test('a request whose time is over while nobody leads says so', () => {
 describe('Requests to change the cluster', () => {
   const ADD: LeaderRequest = { kind: 'changeMembers', changes: [{ kind: 'add', node: 4, address: '' }] };
   const TRANSFER: LeaderRequest = { kind: 'transferLeader', to: 2 };
-  test('go to the core of a leader, and are answered with its outcome', () => {
+  test('are passed to the core of a leader, and get its outcome as their reply', () => {
     const desk = new Desk();
     const ids = [desk.ask(ADD), desk.ask(TRANSFER)] as const;
     expect(desk.dispatch(0, SELF, true)).toEqual({
@@ -484,7 +484,7 @@ describe('Requests to change the cluster', () => {
     expect(desk.replies).toEqual([[{ kind: 'ok', index: 9 }], [{ kind: 'leader', leader: 2 }]]);
   });
 
-  test.each([ADD, TRANSFER])('are passed on once: $kind', (request) => {
+  test.each([ADD, TRANSFER])('are forwarded only once: $kind', (request) => {
     const desk = new Desk();
     desk.ask(request);
     expect(desk.dispatch(0, N2, false).forwards).toHaveLength(1);
@@ -494,7 +494,7 @@ describe('Requests to change the cluster', () => {
     expect(desk.outcome).toBe('unknown');
   });
 
-  test('wait for a leader only a little while, and have certainly not happened then', () => {
+  test('wait only briefly for a leader, and then fail with a definite error', () => {
     const desk = new Desk(10_000);
     desk.ask(ADD);
     for (let nowMs = 0; nowMs <= 1000; nowMs += 50) desk.dispatch(nowMs, undefined, false);
@@ -519,7 +519,7 @@ describe('Requests to change the cluster', () => {
     [{ kind: 'invalidChange', problem: 'already_member', node: 4 }, 'already_member'],
     [{ kind: 'invalidChange', problem: 'named_twice', node: 4 }, 'bad_request'],
     [{ kind: 'transferAborted', to: 2 }, 'unknown'],
-  ])('end with a code of their own: %j', (reason, code) => {
+  ])('fail with a specific error code: %j', (reason, code) => {
     const desk = new Desk();
     const id = desk.ask(ADD);
     desk.dispatch(0, SELF, true);
@@ -528,8 +528,8 @@ describe('Requests to change the cluster', () => {
   });
 });
 
-describe('Requests that all end at once', () => {
-  test('are told apart by whether they may have happened', () => {
+describe('Requests that all fail at once', () => {
+  test('get different errors, depending on whether they may have taken effect', () => {
     const desk = new Desk();
     const asked: readonly LeaderRequest[] = [SET, GET];
     for (const request of asked) desk.ask(request); // proposed, reading
@@ -550,7 +550,7 @@ describe('Requests that all end at once', () => {
     expect(desk.dispatch(2, SELF, true)).toEqual(NOTHING);
   });
 
-  test('a parked write whose earlier attempt may have happened is uncertain', () => {
+  test('a parked write has an unknown outcome if an earlier attempt may have taken effect', () => {
     const desk = new Desk();
     desk.ask(SESSION_SET);
     desk.dispatch(0, N2, false);
@@ -561,14 +561,14 @@ describe('Requests that all end at once', () => {
 });
 
 describe('Requests over a limit', () => {
-  test('are refused before anything else', () => {
+  test('are rejected before any other processing', () => {
     const desk = new Desk();
     desk.ask(writeOf(putOf('k', 'v'.repeat(LIMITS.requestBytesMax + 1))));
     expect(desk.outcome).toBe('too_large');
     expect(desk.requests.deadlineMs).toBe(Infinity);
   });
 
-  test('are refused when too many wait, and taken again when some have ended', () => {
+  test('are rejected while too many are pending, and accepted again once some have ended', () => {
     const { requests } = new Desk();
     const counts = new Map<string, number>();
     const ask = (): void =>

@@ -1,4 +1,4 @@
-/** Every duty of a node is needed: each broken twin is caught by a script that is green with the kept ones. */
+/** Checks that every safety hook is needed. Each mutant is caught by a script that passes with the correct hooks. */
 import { describe, expect, it } from 'vitest';
 import { BROKEN_DUTIES } from '../../src/sim/mutants/node.ts';
 import { DUTIES } from '../../src/node/safety-hooks.ts';
@@ -23,13 +23,13 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
   ['welcomes-the-wiped', { script: 'node/durable-state/wiped-directory-is-refused', by: 'expectation' }],
 ]);
 
-describe('broken duties', () => {
-  it('every duty has a broken twin', () => {
+describe('mutants of the safety hooks', () => {
+  it('every safety hook has a mutant', () => {
     const broken = new Set(BROKEN_DUTIES.flatMap(({ duties }) => differing(duties, DUTIES)));
     expect(Object.keys(DUTIES).filter((name) => !broken.has(name))).toEqual([]);
   });
 
-  it('every twin has its own name, breaks exactly one duty, and has a script', () => {
+  it('every mutant has a unique name, breaks exactly one hook, and has a script', () => {
     for (const { name, duties, what } of BROKEN_DUTIES) {
       expect(differing(duties, DUTIES), name).toHaveLength(1);
       expect(what, name).toMatch(/^[A-Z].*\.$/);

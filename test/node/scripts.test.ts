@@ -1,4 +1,4 @@
-/** Stories of whole nodes, one script each. */
+/** Runs the scripts in scripts/, each of which tests one scenario on whole nodes. */
 import { describe } from 'vitest';
 import { replay } from '../support/words.ts';
 import { testScripts } from '../support/golden-scripts.ts';

@@ -1,4 +1,7 @@
-/** What all nodes of a machine lack at once: the leader stays, reads go on, and writes do as soon as it is there again. */
+/**
+ * Tests a resource that runs out on all nodes at once. The leader stays, reads continue, and writes resume when the resource is
+ * back.
+ */
 import { getOf, valueIn } from '../support/requests.ts';
 import { deletionOf, putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -18,7 +21,7 @@ const ENGINES = [
 const GET: Request = getOf('k0');
 const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(300)));
 
-/** A cluster with a leader and some data. */
+/** Starts a cluster with a leader and some data. */
 function cluster(options: Partial<NodeNetworkOptions> = {}): {
   readonly network: NodeNetwork;
   readonly leader: number;
@@ -40,7 +43,7 @@ function makeRoom(network: NodeNetwork): void {
   for (const { fs } of network.hosts) fs.capacityBytes = Infinity;
 }
 
-/** The answer, and how long it took. */
+/** Returns the response to a request, and how long it took. */
 function timed(
   network: NodeNetwork,
   id: number,
@@ -52,40 +55,43 @@ function timed(
 }
 
 describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) => {
-  test.each([3, 5])('keeps its leader, reads anywhere and refuses writes at once (%i nodes)', (nodes) => {
-    const { network, leader, term } = cluster({ storage, nodes });
-    const lives = network.hosts.map(({ running }) => running);
-    fill(
-      network,
-      network.hosts.map(({ id }) => id),
-    );
-    const early = network.submit(leader, set('in flight'));
-    for (let round = 0; round < 5; round++) {
-      network.run(network.nowMs + 1000);
-      for (const { id, running } of network.hosts) {
-        expect(timed(network, id, GET)).toMatchObject({
-          reply: { kind: 'read', result: { row: { value: utf8('v'.repeat(300)) } } },
-        });
-        const { reply, ms } = timed(network, id, set(`refused by n${id}`));
-        expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
-        expect(ms).toBeLessThan(100);
-        expect(running.status().storage).toBe('full');
+  test.each([3, 5])(
+    'keeps its leader, serves reads at any node, and rejects writes at once (%i nodes)',
+    (nodes) => {
+      const { network, leader, term } = cluster({ storage, nodes });
+      const lives = network.hosts.map(({ running }) => running);
+      fill(
+        network,
+        network.hosts.map(({ id }) => id),
+      );
+      const early = network.submit(leader, set('in flight'));
+      for (let round = 0; round < 5; round++) {
+        network.run(network.nowMs + 1000);
+        for (const { id, running } of network.hosts) {
+          expect(timed(network, id, GET)).toMatchObject({
+            reply: { kind: 'read', result: { row: { value: utf8('v'.repeat(300)) } } },
+          });
+          const { reply, ms } = timed(network, id, set(`refused by n${id}`));
+          expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
+          expect(ms).toBeLessThan(100);
+          expect(running.status().storage).toBe('full');
+        }
+        expect(network.leader?.id).toBe(leader);
       }
-      expect(network.leader?.id).toBe(leader);
-    }
-    expect(early.outcome, 'nobody knows, and the client is told so').toMatchObject({ code: 'unknown' });
-    makeRoom(network);
-    network.run(network.nowMs + 700);
-    for (const { id } of network.hosts) expect(network.ask(id, set(`again ${id}`)).kind).toBe('done');
-    network.run(network.nowMs + 1000);
-    expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
-    expect(network.hosts.map(({ running }) => running)).toEqual(lives);
-    const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
-    expect(hashes.size).toBe(1);
-    expect(valueIn(network.ask(leader, getOf('refused by n1')))).toBe('absent');
-  });
+      expect(early.outcome, 'nobody knows, and the client is told so').toMatchObject({ code: 'unknown' });
+      makeRoom(network);
+      network.run(network.nowMs + 700);
+      for (const { id } of network.hosts) expect(network.ask(id, set(`again ${id}`)).kind).toBe('done');
+      network.run(network.nowMs + 1000);
+      expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
+      expect(network.hosts.map(({ running }) => running)).toEqual(lives);
+      const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
+      expect(hashes.size).toBe(1);
+      expect(valueIn(network.ask(leader, getOf('refused by n1')))).toBe('absent');
+    },
+  );
 
-  test('elects a leader and reads after a restart, out of the room that was kept for that', () => {
+  test('uses the reserved space to elect a leader and serve reads after a restart', () => {
     const { network } = cluster({ storage });
     fill(network, [1, 2, 3], 100_000);
     network.run(network.nowMs + 500);
@@ -93,7 +99,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     for (const id of [1, 2, 3]) expect(network.start(id)).toBe(true);
     expect(valueIn(network.ask(1, GET))).toBe('v'.repeat(300));
     expect(network.ask(1, set('refused'))).toMatchObject({ code: 'storage_full' });
-    // What makes room is taken, also when a session has to be opened for it.
+    // Writes that free space are accepted, even if a session has to be opened for them.
     for (let i = 0; i < 20; i++) {
       const request = writeOf(deletionOf(`k${i}`));
       const deleted = network.submit(1, request, { forward: true, repeat: i % 2 === 1 });
@@ -104,7 +110,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
 });
 
 describe('a cluster in which some disks are full', () => {
-  test('goes where a majority has room, and stays where it has not', () => {
+  test('changes its leader only if a majority has space', () => {
     for (const full of [1, 2]) {
       const { network, leader } = cluster();
       const others = [1, 2, 3].filter((id) => id !== leader);
@@ -120,7 +126,7 @@ describe('a cluster in which some disks are full', () => {
     }
   });
 
-  test('refuses writes where the leader alone has room, and takes them when one follower has some again', () => {
+  test('rejects writes while only the leader has space, and accepts them once a follower has space again', () => {
     const { network, leader } = cluster();
     const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== leader);
     fill(network, [first, second]);
@@ -132,7 +138,7 @@ describe('a cluster in which some disks are full', () => {
     expect(network.leader?.id).toBe(leader);
   });
 
-  test('hands leadership to nobody whose disk is full', () => {
+  test('does not transfer leadership to a node whose disk is full', () => {
     const { network, leader } = cluster();
     const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== leader);
     fill(network, [first]);
@@ -143,7 +149,7 @@ describe('a cluster in which some disks are full', () => {
     expect(network.ask(leader, { kind: 'transferLeader', to: second })).toMatchObject({ leader: second });
   });
 
-  test('keeps its leader while room comes and goes', () => {
+  test('keeps its leader while disks fill up and are freed again', () => {
     const { network, leader, term } = cluster();
     for (let i = 0; i < 10; i++) {
       fill(network, [1, 2, 3]);
@@ -156,12 +162,11 @@ describe('a cluster in which some disks are full', () => {
   });
 });
 
-/** What needs a file descriptor. */
 const needsDescriptor = ({ kind }: Call): boolean =>
   ['create', 'open', 'list', 'syncDirectory'].includes(kind);
 
 describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage) => {
-  test('waits for one, says what helps, and goes on by itself', () => {
+  test('waits for a descriptor, reports the remedy, and continues by itself', () => {
     const { network } = cluster({ storage, nodes: 1, segmentBytesMax: 2000 });
     const { fs, running } = network.host(1);
     const filesMax = fs.openFiles;
@@ -190,7 +195,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
   });
 
   test.each(['EMFILE', 'ENFILE', 'ENOMEM', 'EAGAIN'] as const)(
-    'goes on after any single call that fails with %s, a sync excepted',
+    'continues after any single call other than a sync fails with %s',
     (errno) => {
       for (let nth = 1; nth < 400; nth += 41) {
         const { network } = cluster({ storage, nodes: 1, segmentBytesMax: 2000 });
@@ -208,7 +213,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
         };
         for (let i = 0; i < 40; i++) network.ask(1, set(`later ${i}`));
         network.run(network.nowMs + 3000);
-        // A read in the middle of an entry: what is in memory is half done, and the log has all of it.
+        // A read failed while an entry was being applied. The state in memory is incomplete, but the log has the whole entry.
         if (running.mustRestart) {
           network.crash(1);
           expect(network.start(1)).toBe(true);

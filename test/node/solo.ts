@@ -1,4 +1,7 @@
-/** One node whose peers are played by the test: what they say goes in turn by turn, what the node says is kept. */
+/**
+ * A single node whose peers are played by the test. The test delivers their messages turn by turn, and records what the node
+ * sends.
+ */
 import { commandOf } from '../support/requests.ts';
 import { putOf } from '../../src/kv/operation.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
@@ -18,10 +21,13 @@ import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const DIRECTORY = 'data';
-/** In a hello: the peer has confirmed the present run, whose number only the node knows. */
+/**
+ * A placeholder in a hello. It is replaced by the node's current boot number, which confirms that the peer has accepted this
+ * boot.
+ */
 const GREETED = -1;
 
-/** Node 1 of several. */
+/** Runs node 1 of a cluster. */
 export class Solo {
   readonly fs: CrashFileSystem;
   readonly node: Node;
@@ -33,16 +39,16 @@ export class Solo {
   constructor(
     options: {
       readonly fs?: CrashFileSystem;
-      /** What the node sees in place of `fs`. */
+      /** The file system that the node uses instead of `fs`. */
       readonly through?: FileSystem;
-      /** By default in memory. */
+      /** The default is the memory engine. */
       readonly openStore?: NodeEnv['openStore'];
       readonly segmentBytesMax?: number;
       readonly snapshotEntries?: number;
       readonly incarnation?: string;
       readonly cluster?: string;
       readonly seed?: number;
-      /** By default 1, 2 and 3. */
+      /** The default is nodes 1, 2 and 3. */
       readonly voters?: readonly number[];
     } = {},
   ) {
@@ -86,7 +92,7 @@ export class Solo {
     );
   }
 
-  /** Takes what peers say to the inbox. */
+  /** Delivers envelopes from a peer to the inbox. */
   hear(from: number, ...envelopes: readonly Envelope[]): void {
     const { run } = this.node;
     const meant = (each: Envelope): Envelope =>
@@ -94,7 +100,7 @@ export class Solo {
     this.node.receive(from, envelopes.map(meant));
   }
 
-  /** Takes Raft messages of a peer to the inbox. */
+  /** Delivers Raft messages from a peer to the inbox. */
   hearRaft(from: number, ...messages: readonly MessageBody[]): void {
     this.hear(
       from,
@@ -102,7 +108,7 @@ export class Solo {
     );
   }
 
-  /** Takes turns while the node asks for them. @returns what it said to others since the last call */
+  /** Runs turns as long as the node requests them, and returns what it has sent since the last call. */
   turn(afterMs = 1): readonly { readonly to: number; readonly envelope: Envelope }[] {
     this.nowMs += afterMs;
     do {
@@ -114,14 +120,14 @@ export class Solo {
     return sent;
   }
 
-  /** Exchanges hellos with both peers, which keep their data in the same engine. */
+  /** Completes the handshake with both peers, which use the same engine. */
   greet(): this {
     for (const from of [2, 3]) this.hear(from, { ...helloOf(from), engine: this.#engine });
     this.turn();
     return this;
   }
 
-  /** Becomes leader of the next term, with the vote of node 2. @returns its term */
+  /** Makes the node leader of the next term with the vote of node 2, and returns that term. */
   lead(): number {
     this.turn(10_000);
     const { term } = this.node.status().raft;
@@ -132,7 +138,7 @@ export class Solo {
     return term + 1;
   }
 
-  /** Submits a request. @returns its replies: one, if all is well */
+  /** Submits a request, and returns the list that collects its replies. A correct node replies exactly once. */
   ask(request: Request, forward = true): readonly Reply[] {
     const replies: Reply[] = [];
     this.node.submit(request, { forward }, (reply) => replies.push(reply));
@@ -173,12 +179,12 @@ export function helloOf(
   };
 }
 
-/** What a node said, but for hellos and alarms. */
+/** Returns the envelopes that a node sent, except for hellos and alarms. */
 export function said(sent: ReturnType<Solo['turn']>): readonly Envelope[] {
   return sent.map(({ envelope }) => envelope).filter(({ kind }) => kind !== 'hello' && kind !== 'alarm');
 }
 
-/** Entries that each set `k<index>`. */
+/** Creates entries that each set the key `k<index>`. */
 export function setEntries(term: number, from: number, to: number): readonly Entry[] {
   return Array.from({ length: to - from + 1 }, (_, i) =>
     makeEntry({
@@ -190,7 +196,7 @@ export function setEntries(term: number, from: number, to: number): readonly Ent
   );
 }
 
-/** A whole snapshot of an empty store in one part. */
+/** Creates a complete snapshot of an empty store, in a single part. */
 export function snapshotPart(
   term: number,
   position: LogPosition,

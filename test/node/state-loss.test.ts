@@ -1,4 +1,4 @@
-/** Damaged data on a node with peers: it begins again without them, abstains, and is made whole by a snapshot. */
+/** Checks that a node with peers restarts without its damaged data, abstains from elections, and is repaired by a snapshot. */
 import { getOf } from '../support/requests.ts';
 import { putOf } from '../../src/kv/operation.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -23,7 +23,7 @@ import { nthCall } from '../support/disk-faults.ts';
 
 const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(40)));
 const get = (key: string): Request => getOf(key);
-/** Nothing stays in memory for long. */
+/** These options flush data from memory to tables quickly. */
 const TREE = {
   kind: 'lsm',
   options: {
@@ -43,7 +43,7 @@ function flip(fs: CrashFileSystem, path: string, offset: number): void {
   fs.poke(path, bytes);
 }
 
-/** Flips a bit in every file of a node with this ending or beginning. @returns the name of one of them */
+/** Flips a bit in every file whose name starts or ends with `part`, and returns the name of one of those files. */
 function damageData(fs: CrashFileSystem, folder: string, part: string): string {
   const names = fs.list(folder).filter((name) => name.endsWith(part) || name.startsWith(part));
   expect(names).not.toEqual([]);
@@ -55,7 +55,7 @@ function homeOf(fs: CrashFileSystem): string {
   return fs.list('.').find((name) => fs.exists(`${name}/wal`)) ?? '.';
 }
 
-/** Three nodes with 100 keys, and snapshots of them behind which the log begins. */
+/** Starts three nodes with 100 keys, whose logs begin after a snapshot. */
 function grown(storage: StorageChoice): NodeNetwork {
   const network = new NodeNetwork({
     nodes: 3,
@@ -83,7 +83,7 @@ function saidBy(network: NodeNetwork, id: number): string {
     .join('\n');
 }
 
-/** Reads every key through a node. @returns whether one of them could not be read */
+/** Reads every key through a node, and returns whether any read failed. */
 function meetsDamage(network: NodeNetwork, id: number): boolean {
   return Array.from({ length: 100 }, (_, i) => network.ask(id, get(`k${i}`)).kind).includes('error');
 }
@@ -100,7 +100,7 @@ describe.each([
   ['tree', TREE],
 ] as const)('a damaged %s', (_, storage) => {
   const folder = storage.kind === 'lsm' ? 'lsm' : 'snapshots';
-  test('found at the start: the node begins without data, and is made whole by its peers', () => {
+  test('found at the start: the node starts without data, and its peers repair it', () => {
     const network = grown(storage);
     const leader = network.leader?.id ?? 0;
     const rotten = leader === 1 ? 2 : 1;
@@ -122,14 +122,14 @@ describe.each([
     expect(running.observe().isAbstaining).toBe(false);
     expect(saidBy(network, rotten)).toContain('votes again: the lost entries are restored');
     expectWhole(network, rotten);
-    // It counts again: it and one other elect a leader and take writes.
+    // The node counts again, so it and one other node can elect a leader and accept writes.
     network.crash(network.leader?.id ?? 0);
     network.elected();
     expect(ask(network, set('after')).kind).toBe('done');
     expect(ask(network, get('k7')).kind).toBe('read');
   });
 
-  test('under a leader: another leads, and nothing that was acknowledged is lost', () => {
+  test('on a leader: another node takes over, and no acknowledged write is lost', () => {
     const network = grown(storage);
     const leader = network.leader?.id ?? 0;
     const { fs } = network.host(leader);
@@ -137,7 +137,7 @@ describe.each([
     damageData(fs, `${homeOf(fs)}/${folder}`, storage.kind === 'lsm' ? '.sst' : '.jsonl');
     if (storage.kind === 'memory') expect(network.start(leader)).toBe(true);
     else {
-      // A table is read when somebody needs it.
+      // A table is read only when a request needs it.
       expect(meetsDamage(network, leader)).toBe(true);
       expect(network.host(leader).running.mustRestart).toBe(true);
       expect(saidBy(network, leader)).toContain('starts again without its data');
@@ -151,7 +151,7 @@ describe.each([
     for (const key of ['k0', 'k50', 'k99']) expect(network.ask(leader, get(key)).kind).toBe('read');
   });
 
-  test('of the only voter: it stops, says where, and changes nothing', () => {
+  test('on the only voter: the node stops, reports the location, and changes nothing', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1, storage, snapshotEntries: 30 });
     network.elected();
     for (let i = 0; i < 100; i++) expect(network.ask(1, set(`k${i}`)).kind).toBe('done');
@@ -172,7 +172,7 @@ describe.each([
   });
 });
 
-/** The checksum of each file in these folders of a node. */
+/** Returns the checksum of each file in these folders of a node. */
 function readFiles(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap<string, number> {
   const home = homeOf(fs);
   const paths = folders
@@ -272,7 +272,7 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
   });
 });
 
-/** Cuts the manifest of a tree behind its first record: in itself it is sound, and the tables are not named any more. */
+/** Truncates an LSM manifest after its first record. The manifest stays valid, but no longer lists the tables. */
 function cutManifest(fs: CrashFileSystem, directory: string): void {
   const found = findManifest({ fs, directory }) ?? expect.fail('no manifest');
   const path = `${directory}/${manifestName(found.number)}`;
@@ -284,8 +284,8 @@ function tablesIn(fs: CrashFileSystem, folder: string): readonly string[] {
   return fs.list(folder).filter((name) => name.endsWith('.sst'));
 }
 
-describe('a manifest that ends too early, behind a whole record', () => {
-  test('of the only voter: the log shows it, the node stops, and every table is still there', () => {
+describe('a manifest that is truncated at a record boundary', () => {
+  test('on the only voter: the log reveals the loss, and the node stops and keeps every table', () => {
     const network = new NodeNetwork({
       nodes: 1,
       seed: 1,
@@ -343,7 +343,7 @@ describe('a manifest whose last records fail their checksums, like a torn write'
   });
 });
 
-/** Node 1 with a snapshot up to 3 and entries up to 5 behind it, of which it acknowledged all, and its vote in term 4. */
+/** Creates the disk of node 1, with a snapshot up to index 3, acknowledged entries up to index 5, and a vote in term 4. */
 function promised(): CrashFileSystem {
   const fs = newDisk();
   fs.syncDirectory('.');
@@ -362,19 +362,19 @@ function promised(): CrashFileSystem {
   return fs;
 }
 
-describe('what a node has promised', () => {
-  test('it keeps when its data are gone: term, vote, and how far its log went', () => {
+describe('a node that sets its damaged data aside', () => {
+  test('keeps its term, its vote, and the last index of its log', () => {
     const fs = promised();
     const solo = new Solo({ fs, seed: 2 }).greet();
     expect(solo.node.observe()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
-    // Four is behind what it acknowledged; five is not.
+    // A log that ends at index 4 lacks an acknowledged entry, and one that ends at index 5 does not.
     expect(RULES.mustAbstain({ index: 5, term: 4 }, { index: 4, term: 3 })).toBe(true);
     const sent = solo.turn(60_000);
     expect(sent.filter(({ envelope }) => envelope.kind === 'raft')).toEqual([]);
     solo.node.stop();
   });
 
-  test('it keeps through a power cut at any call of the start that sets them aside', () => {
+  test('keeps its term, vote and last index through a power cut at any call', () => {
     for (let n = 1; ; n++) {
       const fs = promised();
       const log = fs.peek('data/wal/000001.wal').slice();
@@ -393,7 +393,7 @@ describe('what a node has promised', () => {
       solo.node.stop();
       expect(after.exists('data/damage.json'), `call ${n}`).toBe(false);
       expect(after.list('data/damaged-data').length, `call ${n}`).toBeGreaterThan(0);
-      // And people find the log as it was.
+      // An operator can still find the original log.
       expect(after.peek('data/damaged/000001.wal'), `call ${n}`).toEqual(log);
     }
   });

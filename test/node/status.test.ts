@@ -1,11 +1,11 @@
-/** The status of a node, and which of its events every user is told. */
+/** Tests the status of a node, and which of its events are shown to every user. */
 import { putOf } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { type TestNode, NodeNetwork } from '../support/node-network.ts';
 
-/** Some time after an election. */
+/** Returns the leader, some time after its election. */
 function leaderOf(network: NodeNetwork): TestNode {
   network.elected();
   network.run(network.nowMs + 1000);
@@ -21,7 +21,7 @@ function measureLease(network: NodeNetwork, { id, running }: TestNode): number {
 }
 
 describe('the status of a node', () => {
-  test('tells how long a lease lasts, of the leader alone', () => {
+  test('reports the duration of the leader lease, only on the leader', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1, raft: { leaseReads: true } });
     const leader = leaderOf(network);
     expect(measureLease(network, leader)).toBeGreaterThan(100);
@@ -33,7 +33,7 @@ describe('the status of a node', () => {
     expect(leases(plain)).toEqual([0, 0, 0]);
   });
 
-  test('tells to whom the leader hands over, as long as it does', () => {
+  test('reports the target of a leadership transfer while the transfer lasts', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
     const { id, running } = leaderOf(network);
     const to = (id % 3) + 1;
@@ -46,7 +46,7 @@ describe('the status of a node', () => {
     expect(request.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
   });
 
-  test('decodes no entry again that it has shown before: a log of large values would stop the node ten times a second', () => {
+  test('decodes each entry only once, since large values would otherwise stall the node ten times a second', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1 });
     const leader = leaderOf(network);
     const set = (value: string): unknown => network.ask(leader.id, writeOf(putOf('k', value)));
@@ -59,8 +59,8 @@ describe('the status of a node', () => {
   });
 });
 
-describe('a change of members', () => {
-  test('is told to everybody by the leader alone', () => {
+describe('a membership change', () => {
+  test('is reported to all users by the leader only', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
     const { id: leader } = leaderOf(network);
     const told: string[] = [];

@@ -19,25 +19,28 @@ import { MemoryEngine } from '../../storage/memory-engine.ts';
 import type { SnapshotFields } from '../../storage/snapshot-file.ts';
 import type { EngineKind, VersionEngine } from '../../storage/version-engine.ts';
 
-/** Versions written into checkpoints per applied entry, at most, while the store is small. */
+/** While the store is small, checkpoints write at most this many versions per applied entry. */
 const VERSIONS_AN_ENTRY = 4;
-/** With more versions than this, one per applied entry: otherwise a node would mostly write checkpoints. */
+/** A store with more versions than this writes one version per applied entry. Otherwise a node would mostly write checkpoints. */
 const SMALL_VERSIONS_MAX = 30_000;
 
-/** Overhead of a version in a checkpoint of the memory engine, which is text, and the growth of a key or value in base64. */
+/**
+ * The memory engine writes checkpoints as text. These are the overhead of one version, and the growth of a key or value in
+ * base64.
+ */
 const LINE_BYTES = 96;
 const TEXT_FACTOR = 4 / 3;
 
 export class Checkpoints {
   readonly engine: VersionEngine;
   readonly kind: EngineKind;
-  /** The configuration of the newest checkpoint when the node started; undefined without a checkpoint. */
+  /** The configuration in the checkpoint that was newest when the node started. It is undefined if there was no checkpoint. */
   readonly config: Config | undefined;
   readonly #store: CheckpointStore;
 
   /**
-   * @param store belongs to this object from now on
-   * @throws CorruptionError when the configuration of its newest checkpoint is invalid
+   * @param store is owned by this object from now on
+   * @throws CorruptionError if the configuration of its newest checkpoint is invalid
    */
   constructor(store: CheckpointStore) {
     this.#store = store;
@@ -47,20 +50,20 @@ export class Checkpoints {
     this.config = newest === undefined ? undefined : configOfSnapshot(newest.meta);
   }
 
-  /** The position of the newest checkpoint; zeros without one. */
+  /** The position of the newest checkpoint. Index and term are 0 if there is none. */
   get position(): LogPosition {
     const { index = 0, term = 0 } = this.#store.newest?.meta ?? {};
     return { index, term };
   }
 
-  /** Whether the engine's memory is full: a checkpoint frees it. */
+  /** Whether the engine's memory is full, so that a checkpoint is needed to free it. */
   get isDue(): boolean {
     return this.#store.isDue;
   }
 
   /**
-   * Entries to apply before the next checkpoint pays off: the memory engine writes the whole store each time, so a large store
-   * has fewer checkpoints.
+   * The number of entries to apply before the next checkpoint pays off. The memory engine writes the whole store each time, so a
+   * large store has fewer checkpoints.
    */
   get costEntries(): number {
     const { stats } = this.engine;
@@ -68,14 +71,17 @@ export class Checkpoints {
     return Math.ceil(stats.versions / (stats.versions > SMALL_VERSIONS_MAX ? 1 : VERSIONS_AN_ENTRY));
   }
 
-  /** Approximate number of bytes that a checkpoint of this store has to write. */
+  /** Estimates the number of bytes that a checkpoint of this store has to write. */
   costBytes({ bytes, historyBytes, count }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'lsm') return stats.memtableBytes + stats.flushingBytes;
     return (bytes + historyBytes) * TEXT_FACTOR + count * LINE_BYTES;
   }
 
-  /** Upper bound of what the engine's next compaction writes: its two upper levels, and never more than all data. */
+  /**
+   * Returns an upper bound of what the engine's next compaction writes. That is its two upper levels, but never more than all
+   * data.
+   */
   mergeBytes({ bytes, historyBytes }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'memory') return 0;
@@ -83,12 +89,12 @@ export class Checkpoints {
     return Math.min((level0?.bytes ?? 0) + (level1?.bytes ?? 0), bytes + historyBytes);
   }
 
-  /** The serialized state besides the keys (sessions, leases) in the newest checkpoint; undefined without one. */
+  /** The serialized sessions and leases in the newest checkpoint. It is undefined if there is no checkpoint. */
   get state(): readonly string[] | undefined {
     return this.#store.newest?.state;
   }
 
-  /** Begins a checkpoint of the present state, at `position`. One at a time. */
+  /** Begins a checkpoint of the current state, at `position`. Only one checkpoint may be in progress at a time. */
   begin(position: LogPosition, config: Config, state: readonly string[]): CheckpointWriter {
     const { index, term } = position;
     return this.#store.begin({ index, term, config: plainConfig(config) }, state);
@@ -120,7 +126,7 @@ export class Checkpoints {
   }
 }
 
-/** The configuration in a checkpoint. @throws CorruptionError when it is invalid */
+/** @throws CorruptionError if the configuration in the checkpoint is invalid */
 export function configOfSnapshot(meta: SnapshotFields): Config {
   const config = ifValid(CONFIG, meta['config']);
   if (config === undefined)

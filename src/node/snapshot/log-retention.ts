@@ -1,7 +1,7 @@
 /**
- * Chooses how much of the log a leader keeps after it has saved a snapshot. A follower that installs an earlier snapshot needs the entries
- * after it: if they were compacted meanwhile, it would need one snapshot after another for ever. So compaction waits for such followers,
- * within limits.
+ * Chooses how much of the log a leader keeps after it has saved a snapshot. A follower that installs an earlier snapshot needs
+ * the entries after that snapshot. If they were compacted in the meantime, the follower would need one snapshot after another
+ * forever. So compaction waits for such followers, within limits.
  */
 import { at } from '../../lib/assert.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
@@ -9,9 +9,9 @@ import type { PeerProgress } from '../../raft/messages.ts';
 
 /** Compaction does not wait for a follower that has made no progress for this long. */
 const CATCHING_UP_MS = 60_000;
-/** The log is kept since this many snapshots, at most: several may be saved while one is sent. */
+/** The log reaches back at most this many snapshots. Several may be saved while one is being sent. */
 const SNAPSHOTS_MAX = 4;
-/** Limits of a log that waits for followers, in bytes and as a multiple of the data: all of it is in memory too. */
+/** A log that is kept for followers is also in memory, so its size is limited, both in bytes and as a multiple of the data. */
 const KEPT_BYTES_MAX = 2 ** 31;
 const KEPT_RATIO_MAX = 4;
 /** The limit for a small store. */
@@ -26,35 +26,34 @@ interface CatchingUp {
 export interface SavedSnapshot {
   readonly nowMs: number;
   readonly snapshotIndex: LogIndex;
-  /** Number of entries before the snapshot's index that are always kept. */
+  /** The number of entries before the snapshot's index that are always kept. */
   readonly trailingEntries: number;
-  /** Minimum number of entries between two snapshots. */
+  /** The minimum number of entries between two snapshots. */
   readonly snapshotEntries: number;
 }
 
-/** The inputs of {@link LogRetention.floor}. */
 export interface RetentionView extends SavedSnapshot {
   readonly walBytes: number;
   readonly dataBytes: number;
-  /** Disk space that is left for the log. */
+  /** The disk space that is left for the log. */
   readonly spareBytes: number;
-  /** Empty on a follower. */
+  /** The list is empty on a follower. */
   readonly peers: readonly PeerProgress[];
-  /** Snapshots being sent: where each follower's log will begin. */
+  /** For each follower that is being sent a snapshot, the index at which its log will begin. */
   readonly sending: ReadonlyMap<NodeId, LogIndex>;
 }
 
 export class LogRetention {
-  /** The last indexes of the newest snapshots of this run. */
+  /** The last indexes of the newest snapshots since the node started. */
   readonly #saved: LogIndex[] = [];
   readonly #catchingUp: Map<NodeId, CatchingUp> = new Map();
 
-  /** A follower has installed a snapshot that ends at `index`. */
+  /** Records that a follower has installed a snapshot that ends at `index`. */
   delivered(peer: NodeId, index: LogIndex, nowMs: number): void {
     this.#catchingUp.set(peer, { match: index, progressMs: nowMs });
   }
 
-  /** The index up to which the log may be compacted after saving a snapshot. */
+  /** Returns the index up to which the log may be compacted after a snapshot was saved. */
   floor(view: RetentionView): LogIndex {
     const { snapshotIndex, trailingEntries, snapshotEntries, sending, dataBytes, spareBytes } = view;
     const usual = Math.max(0, snapshotIndex - trailingEntries);
@@ -69,7 +68,10 @@ export class LogRetention {
     return Math.min(usual, ...needed.filter((index) => isBounded && index >= earliest));
   }
 
-  /** The end of the oldest of the last few snapshots; 0 until there are that many. Large stores save them farther apart. */
+  /**
+   * Records a snapshot, and returns the index of the one {@link SNAPSHOTS_MAX} before it, or 0 until there are that many. Large
+   * stores save their snapshots farther apart.
+   */
   #fewSnapshotsAgo(snapshotIndex: LogIndex): LogIndex {
     this.#saved.push(snapshotIndex);
     if (this.#saved.length <= SNAPSHOTS_MAX) return 0;

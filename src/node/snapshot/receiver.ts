@@ -14,7 +14,7 @@ type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
 type End = EnvelopeOf<'snapshotEnd'>;
 
-/** A whole, verified snapshot. It belongs to the receiver until it is installed or {@link SnapshotReceiver.settle}d. */
+/** A complete, verified snapshot. The receiver owns it until it is installed or {@link SnapshotReceiver.settle} is called. */
 export interface ArrivedSnapshot {
   readonly from: NodeId;
   readonly term: Term;
@@ -29,30 +29,30 @@ export interface TransferEnd {
 }
 
 interface Incoming extends ArrivedSnapshot {
-  /** The leader's number of the latest transfer of which a part was received. */
+  /** The number that the leader gave to the latest transfer of which a part was received. */
   readonly transfer: number;
-  /** Whether it is complete, verified, and passed to the core. */
+  /** Whether the snapshot is complete, verified, and passed to the core. */
   readonly hasArrived: boolean;
 }
 
-/** The state of this node on which the handling of a part depends. */
+/** The state of this node that determines how a part is handled. */
 export interface ReceiverView {
   /** This node's own term. */
   readonly term: Term;
-  /** Whether this node needs a snapshot that ends at `index` (rule `wantsSnapshot`). */
+  /** Returns whether this node needs a snapshot that ends at `index` (rule `wantsSnapshot`). */
   readonly wants: (index: LogIndex) => boolean;
 }
 
 export class SnapshotReceiver {
   readonly #storage: Pick<Checkpoints, 'receive'>;
-  /** The snapshot that is arriving, or has arrived and is not {@link settle}d. */
+  /** The snapshot that is arriving or has arrived, until {@link settle} is called. */
   incoming: Incoming | undefined;
 
   constructor(storage: Pick<Checkpoints, 'receive'>) {
     this.#storage = storage;
   }
 
-  /** The snapshot that has arrived, until it is {@link settle}d. */
+  /** The snapshot that has fully arrived, until {@link settle} is called. */
   get arrived(): ArrivedSnapshot | undefined {
     return this.incoming?.hasArrived === true ? this.incoming : undefined;
   }
@@ -65,8 +65,8 @@ export class SnapshotReceiver {
   /**
    * Handles a part.
    *
-   * @returns the answer; undefined for a late or repeated part, or when the leader should retry later
-   * @throws StorageError when it cannot be written
+   * @returns the response, or undefined if the part is late or repeated, or if the leader should retry later
+   * @throws StorageError if the part cannot be written
    */
   receive(from: NodeId, part: SnapshotPart, view: ReceiverView): Ack | End | undefined {
     const { term, transfer, offset, bytes } = part;
@@ -86,9 +86,9 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Verifies about 1 MiB more.
+   * Verifies about 1 MiB more of the snapshot.
    *
-   * @returns the snapshot, in the call that completes its verification; or the end of the transfer, if the snapshot is unusable
+   * @returns the snapshot in the call that completes its verification, or the end of the transfer if the snapshot is unusable
    */
   advance(view: ReceiverView): { readonly arrived: ArrivedSnapshot } | TransferEnd | undefined {
     const incoming = this.incoming;
@@ -107,9 +107,8 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Ends the transfer: `installed` only when everything up to its position is durable here.
-   *
-   * @returns the answer for the leader
+   * Ends the transfer, and returns the response for the leader. The outcome may be `installed` only if everything up to the
+   * snapshot's position is durable on this node.
    */
   settle(outcome: SnapshotOutcome): TransferEnd | undefined {
     if (this.incoming === undefined) return undefined;
@@ -132,7 +131,9 @@ export class SnapshotReceiver {
     this.incoming = undefined;
   }
 
-  /** The file that a part belongs to; undefined when a newer snapshot is arriving, or one waits to be installed. */
+  /**
+   * Returns the file that a part belongs to, or undefined if a newer snapshot is arriving or a snapshot waits to be installed.
+   */
   #fileOf(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
     const { term, transfer, position, totalBytes } = part;
     const identity = { ...position, totalBytes, crc32: part.crc32 };
@@ -150,7 +151,7 @@ export class SnapshotReceiver {
   }
 }
 
-/** Why a transfer ends before it begins; undefined when its parts are wanted. */
+/** Returns the outcome of a transfer that ends before it begins, or undefined if its parts are wanted. */
 function outcomeOf(part: SnapshotPart, view: ReceiverView): SnapshotOutcome | undefined {
   if (!view.wants(part.position.index)) return 'installed';
   return part.totalBytes > LIMITS.snapshotBytesMax ? 'tooLarge' : undefined;

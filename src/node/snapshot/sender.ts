@@ -1,13 +1,13 @@
 /**
- * Sends snapshots to followers (§7), one transfer to each at a time. Parts go in order, each in a frame of its own, and a few
- * at a time, so that heartbeats pass between them. Parts that the receiver has already are skipped.
+ * Sends snapshots to followers (§7), with at most one transfer per follower. Parts are sent in order, each in its own frame, and
+ * only a few at a time, so that heartbeats pass between them. Parts that the receiver already has are skipped.
  *
  *   verify ──► offer ──► send ──► wait for the end, which comes when the snapshot is installed
  *                ▲         │
  *                └─────────┘   after a loss, a timeout or a new connection: request the receiver's offset
  *
- * A transfer is aborted when the follower does not answer or makes no progress for long. Then the core probes the follower again, and may
- * request another snapshot.
+ * A transfer is aborted if the follower does not respond or makes no progress for a long time. Then the Raft core probes the
+ * follower again, and may request another snapshot.
  */
 import { crc32 } from '../../storage/checksum.ts';
 import type { EnvelopeOf, SnapshotOutcome } from '../../net/protocol.ts';
@@ -19,24 +19,23 @@ type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
 type End = EnvelopeOf<'snapshotEnd'>;
 
-/** Bytes in flight to one follower. On a slow link heartbeats wait behind them. */
+/** The window of bytes in flight to one follower is limited, because heartbeats wait behind those bytes on a slow link. */
 const IN_FLIGHT_BYTES_MAX = 2 ** 20;
-/** Bytes in flight after a loss; the window then grows by what arrives, since parts after a lost one are wasted. */
+/** The window shrinks to this size after a loss, since the parts after a lost one are wasted. It then grows by what arrives. */
 const IN_FLIGHT_BYTES_MIN = 2 ** 17;
-/** Timeout of an answer, after which the sender requests the follower's offset; it doubles each time. */
+/** If no response arrives within this timeout, the sender requests the follower's offset. The timeout doubles each time. */
 const PROBE_MS_MIN = 500;
 const PROBE_MS_MAX = 1000;
 /** The transfer is aborted if the follower sends nothing at all for this long. */
 const SILENT_MS = 10_000;
-/** The transfer is aborted if the follower answers, but makes no progress for this long. */
+/** The transfer is aborted if the follower responds, but makes no progress for this long. */
 const STUCK_MS = 60_000;
-/** Time limit of the installation, during which the follower need not answer. */
+/** The time limit of the installation, during which the follower need not respond. It grows with the size of the snapshot. */
 const INSTALL_MS_MIN = 30_000;
-/** Additional time for every MiB. */
 const INSTALL_MS_PER_MIB = 100;
-/** Pause after a refusal. */
+/** After a rejection, the sender waits this long before it ends the transfer. */
 const REFUSED_MS = 10_000;
-/** A snapshot that arrives damaged this often counts as refused. */
+/** A snapshot that arrives damaged this many times counts as rejected. */
 const DAMAGED_MAX = 3;
 
 /** An open snapshot, shared by its transfers. */
@@ -49,27 +48,27 @@ interface Source {
 interface Outgoing {
   readonly term: Term;
   readonly source: Source;
-  /** Changes after each loss, so that late answers are recognized. */
+  /** The transfer number changes after each loss, so that late responses are recognized. */
   transfer: number;
-  /** Bytes that have arrived, as last acknowledged. */
+  /** The number of bytes that the follower has acknowledged. */
   received: number;
-  /** Whether the follower's offset was requested: no parts are sent before it answers. */
+  /** Whether the follower's offset was requested. No parts are sent until the follower responds. */
   isProbing: boolean;
-  /** The next byte to send. */
+  /** The offset of the next byte to send. */
   next: number;
-  /** No part was lost since this byte. */
+  /** No part has been lost since this offset. */
   noLossFrom: number;
-  /** When to request the follower's offset, unless an answer comes first. */
+  /** The time at which the follower's offset is requested, unless a response arrives first. */
   probeAtMs: number;
   probeMs: number;
-  /** When the last message of any kind came from this follower. */
+  /** The time of the last message of any kind from this follower. */
   lastMessageMs: number;
-  /** When the transfer last made progress, or began. */
+  /** The time at which the transfer began or last made progress. */
   progressMs: number;
   damagedCount: number;
-  /** Set after a refusal: the transfer ends after the pause. */
+  /** This is set after a rejection, and the transfer ends at `untilMs`. */
   refusal: { readonly why: string; readonly untilMs: number } | undefined;
-  /** Whether the receiver has confirmed its installation. */
+  /** Whether the receiver has confirmed that it installed the snapshot. */
   isInstalled: boolean;
 }
 
@@ -87,11 +86,11 @@ export class SnapshotSender {
   #nextTransfer = 1;
 
   /**
-   * Begins a transfer. A transfer to this peer that is in progress continues instead, as long as the log still has the entries
-   * after its snapshot: a slow transfer would never end if it restarted for each newer snapshot.
+   * Begins a transfer. If a transfer to this peer is in progress, it continues instead, as long as the log still has the entries
+   * after its snapshot. A slow transfer would never end if it restarted for each newer snapshot.
    *
-   * @param snapshot `open` is called unless another transfer has opened it; the sender closes it
-   * @param snapshot.logBase where the log begins
+   * @param snapshot its `open` is called unless another transfer has already opened it, and the sender closes it
+   * @param snapshot.logBase the index just before the first entry of the log
    * @returns whether a transfer began
    */
   start(
@@ -132,13 +131,13 @@ export class SnapshotSender {
     return true;
   }
 
-  /** A message of any kind came from this peer. */
+  /** Records that a message of any kind came from this peer. */
   messageReceived(from: NodeId, nowMs: number): void {
     const outgoing = this.#outgoing.get(from);
     if (outgoing !== undefined) outgoing.lastMessageMs = nowMs;
   }
 
-  /** A peer has reconnected: parts in flight are lost. */
+  /** Restarts the transfer to a peer that has reconnected, because the parts in flight are lost. */
   connected(peer: NodeId, nowMs: number): void {
     const outgoing = this.#outgoing.get(peer);
     if (outgoing === undefined) return;
@@ -164,7 +163,7 @@ export class SnapshotSender {
     outgoing.probeAtMs = nowMs + PROBE_MS_MIN;
   }
 
-  /** The receiver has ended the transfer. */
+  /** Handles the message with which the receiver ends a transfer. */
   end(from: NodeId, end: End, nowMs: number): void {
     const outgoing = this.#matching(from, end);
     if (outgoing === undefined || outgoing.refusal !== undefined) return;
@@ -180,9 +179,9 @@ export class SnapshotSender {
   /**
    * Continues all transfers.
    *
-   * @param isNeeded whether a peer still needs a snapshot of this term; other transfers are dropped without a report
-   * @returns parts to send, each in a frame of its own, and the finished transfers
-   * @throws CorruptionError or StorageError when this node's snapshot is damaged or cannot be read: nothing of it was sent
+   * @param isNeeded tells whether a peer still needs a snapshot of this term; other transfers are dropped without a report
+   * @returns the parts to send, each in its own frame, and the finished transfers
+   * @throws CorruptionError or StorageError if this node's snapshot is damaged or unreadable; no damaged bytes are ever sent
    */
   advance(
     nowMs: number,
@@ -204,7 +203,7 @@ export class SnapshotSender {
         this.#outgoing.delete(peer);
         ended.push({ peer, position: outgoing.source.position, ...end });
       } else if (outgoing.source.isVerified && outgoing.refusal === undefined) {
-        // A timeout: parts in flight count as lost.
+        // After a timeout, the parts in flight count as lost.
         if (nowMs >= outgoing.probeAtMs && outgoing.next > outgoing.received) this.#restart(outgoing, nowMs);
         for (const part of partsOf(outgoing, nowMs)) parts.push({ to: peer, part });
       }
@@ -212,7 +211,7 @@ export class SnapshotSender {
     return { parts, ended };
   }
 
-  /** When {@link advance} next has something to do; -Infinity for at once. */
+  /** The time at which {@link advance} next has work to do, or -Infinity if it has work now. */
   get deadlineMs(): number {
     let deadlineMs = Infinity;
     for (const outgoing of this.#outgoing.values()) {
@@ -222,7 +221,7 @@ export class SnapshotSender {
     return deadlineMs;
   }
 
-  /** Where the log of each follower will begin after its transfer. */
+  /** The index at which the log of each follower will begin after its transfer. */
   get positions(): ReadonlyMap<NodeId, LogIndex> {
     return new Map([...this.#outgoing].map(([peer, { source }]) => [peer, source.position.index]));
   }
@@ -232,8 +231,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Closes unused snapshots, which take space on the disk. The newest one stays open: a retry would have to verify it again,
-   * which is slow.
+   * Closes unused snapshots, which take space on the disk. The newest one stays open, because a retry would otherwise have to
+   * verify it again, which is slow.
    */
   closeUnused(newest: LogIndex): void {
     const used = new Set([...this.#outgoing.values()].map(({ source }) => source));
@@ -271,7 +270,7 @@ const REFUSALS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>> 
   unreadable: 'its format is unknown there',
 };
 
-/** How a transfer has ended; undefined when it has not. */
+/** Returns the result of a transfer that has ended, or undefined if it is still in progress. */
 function endOf(
   outgoing: Outgoing,
   nowMs: number,

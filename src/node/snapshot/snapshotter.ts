@@ -1,6 +1,6 @@
 /**
- * Saves snapshots of this node: after enough applied entries, when the engine's memory is full, or on request. Then it compacts the log. It
- * writes a slice per turn, since a large store takes longer than an election timeout.
+ * Saves a snapshot of this node after enough applied entries, when the engine's memory is full, or on request, and then compacts
+ * the log. It writes one slice per turn, because saving a large store takes longer than an election timeout.
  */
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { type ErrorReply, type Reply, failed } from '../../net/protocol.ts';
@@ -17,40 +17,39 @@ import type { Duties } from '../safety-hooks.ts';
 import type { Checkpoints } from './checkpoints.ts';
 import type { SnapshotTransfer } from './transfer.ts';
 
-/** Entries before a snapshot that stay in the log, so that a follower slightly behind needs no snapshot. */
+/** This many entries before a snapshot stay in the log, so that a follower that is slightly behind needs no snapshot. */
 const TRAILING_ENTRIES = 10_000;
-/** Size limit of the trailing entries, or this fraction of a snapshot if that is more. */
+/** The trailing entries are limited to this size, or to this fraction of a snapshot if that is more. */
 const TRAILING_BYTES = 4 * 2 ** 20;
 const TRAILING_RATIO = 1 / 8;
 /**
- * Size of the log at which a snapshot is due, however few the entries, unless the snapshot would be larger: all of the log is in memory
- * until then.
+ * A snapshot is due when the log reaches this size, however few entries it has, unless the snapshot would be larger. Until then,
+ * the whole log is kept in memory.
  */
 const LOG_BYTES_MAX = 16 * 2 ** 20;
-/** On a small disk a snapshot is due earlier, but the log must reach this fraction of its size. */
+/** On a small disk a snapshot is due earlier, but not before the log has reached this fraction of the snapshot's size. */
 const GAIN_RATIO_MIN = 1 / 8;
-/** Shortest interval between two snapshots on a full disk. */
+/** The minimum interval between two snapshots on a full disk. */
 const FULL_MS = 1000;
-/** Limit of the waiting `compact` requests; further ones are rejected. */
+/** The maximum number of waiting `compact` requests. Further requests are rejected. */
 const WAITING_MAX = 64;
 
-/** After each slice of a snapshot that is not urgent, the thread serves clients for this many times its duration. */
+/** After each slice of a snapshot that is not urgent, the thread serves clients for this multiple of the slice's duration. */
 const REST_FACTOR = 2;
-/** Time limit for the slices of one turn, when the log grows so fast that one is not enough. */
+/** The time limit for the slices of one turn, when the log grows so fast that one slice is not enough. */
 const SLICES_MS_MAX = 25;
 
 interface Saving {
   readonly index: LogIndex;
   readonly writer: CheckpointWriter;
-  /** Its approximate size. */
+  /** The approximate size of the snapshot. */
   readonly costBytes: number;
-  /** Size of the entries since the snapshot before. */
+  /** The size of the entries since the previous snapshot. */
   readonly loggedBytes: number;
-  /** Requests for this snapshot: with any, the whole log before it is compacted. */
+  /** The callbacks of the requests for this snapshot. If there are any, the whole log before the snapshot is compacted. */
   readonly waiting: readonly ((reply: Reply) => void)[];
 }
 
-/** What {@link SnapshotSaving} needs of its node. */
 export interface SavingContext extends EventSink {
   readonly env: Pick<NodeEnv, 'nowMs' | 'wake'>;
   readonly options: Pick<NodeOptions, 'snapshotEntries' | 'trailingEntries'>;
@@ -73,11 +72,11 @@ export class SnapshotSaving {
   readonly #node: SavingContext;
   #saving: Saving | undefined;
   #requests: ((reply: Reply) => void)[] = [];
-  /** When the next slice is due; undefined: at once. */
+  /** The time at which the next slice is due. If it is undefined, the slice is due at once. */
   #restUntilMs: number | undefined;
-  /** Size of the entries applied since the newest snapshot, or the one being written, began. */
+  /** The size of the entries that were applied since the last snapshot began. */
   #loggedBytes = 0;
-  /** When the last snapshot began. */
+  /** The time at which the last snapshot began. */
   #beganMs = -Infinity;
 
   constructor(node: SavingContext) {
@@ -89,7 +88,7 @@ export class SnapshotSaving {
     return this.#saving !== undefined || this.#requests.length > 0 || this.#node.store.isRemoving;
   }
 
-  /** Whether the snapshot is urgent: a client waits for it, or engine, log or disk are full, or soon will be. */
+  /** A snapshot is urgent if a client waits for it, or if the engine, the log or the disk is full or soon will be. */
   get #isAwaited(): boolean {
     const { checkpoints, room } = this.#node;
     const waiting = this.#requests.length + (this.#saving?.waiting.length ?? 0);
@@ -97,7 +96,9 @@ export class SnapshotSaving {
     return waiting > 0 || isFull || this.#isBehind;
   }
 
-  /** Whether the snapshot is behind schedule: it should be complete when the log has half the size at which the next one is due. */
+  /**
+   * Whether the snapshot is behind schedule. It should be complete when the log has half the size at which the next one is due.
+   */
   get #isBehind(): boolean {
     if (this.#saving === undefined) return false;
     const { costBytes, writer } = this.#saving;
@@ -105,7 +106,7 @@ export class SnapshotSaving {
     return writer.writtenBytes < costBytes * Math.min(1, share) - SNAPSHOT_SLICE_BYTES;
   }
 
-  /** Disk space that the next snapshot will need, or the one being written still needs. */
+  /** The disk space that the next snapshot will need, or that the one being written still needs. */
   get roomBytes(): number {
     if (this.#saving === undefined) return this.#costBytes;
     return Math.max(0, this.#saving.costBytes - this.#saving.writer.writtenBytes);
@@ -115,17 +116,16 @@ export class SnapshotSaving {
     return this.#node.checkpoints.costBytes(this.#node.machine.store);
   }
 
-  /** An entry of this size was applied. */
   applied(bytes: number): void {
     this.#loggedBytes += bytes;
   }
 
-  /** When {@link work} next has something to do. */
+  /** The time at which {@link work} next has something to do. */
   get deadlineMs(): number {
     return this.#restUntilMs ?? Infinity;
   }
 
-  /** Requests a snapshot of the present state and compaction of the whole log before it. `done` is called once. */
+  /** Requests a snapshot of the current state, and compaction of the whole log before it. `done` is called once. */
   request(done: (reply: Reply) => void): void {
     if (this.#requests.length >= WAITING_MAX)
       return done(failed('unavailable', 'Too many compaction requests are waiting'));
@@ -151,7 +151,7 @@ export class SnapshotSaving {
     if (hasMore) env.wake();
   }
 
-  /** Writes some of a snapshot, or begins one that is due; removes one segment. Throws what the disk throws. */
+  /** Removes one log segment, and writes part of a snapshot or begins one that is due. Throws the errors of the disk. */
   #advance(nowMs: number): void {
     const { store } = this.#node;
     if (store.isRemoving) store.removeSlice();
@@ -168,7 +168,10 @@ export class SnapshotSaving {
     this.#saved(index, waiting, nowMs);
   }
 
-  /** Aborts the present snapshot: a newer one was received, or the node stops. Pending requests wait for the next snapshot. */
+  /**
+   * Aborts the current snapshot, because a newer one was received or the node is stopping. Pending requests wait for the next
+   * snapshot.
+   */
   abort(): void {
     this.#saving?.writer.abort();
     this.#loggedBytes += this.#saving?.loggedBytes ?? 0;
@@ -176,7 +179,7 @@ export class SnapshotSaving {
     this.#saving = undefined;
   }
 
-  /** Ends all requests, without touching the disk. */
+  /** Fails all requests, without touching the disk. */
   fail(refusal: ErrorReply): void {
     const waiting = [...(this.#saving?.waiting ?? []), ...this.#requests];
     this.#saving = undefined;
@@ -209,7 +212,10 @@ export class SnapshotSaving {
     this.#requests = [];
   }
 
-  /** Whether the log is so long that a snapshot pays off. @param entryCount entries applied since the newest one */
+  /**
+   * Returns whether the log is long enough for a snapshot to pay off. `entryCount` entries were applied since the newest
+   * snapshot.
+   */
   #isDue(entryCount: number, nowMs: number): boolean {
     const { checkpoints, options, room } = this.#node;
     if (checkpoints.isDue || entryCount >= Math.max(options.snapshotEntries, checkpoints.costEntries))
@@ -220,7 +226,7 @@ export class SnapshotSaving {
     return this.#loggedBytes >= Math.max(room.spareBytes / 4, costBytes * GAIN_RATIO_MIN);
   }
 
-  /** A snapshot up to `snapshotIndex` is durable: answers its requests, and compacts the log. */
+  /** Replies to the requests for a snapshot that has become durable, and compacts the log. */
   #saved(snapshotIndex: LogIndex, waiting: Saving['waiting'], nowMs: number): void {
     const { raft, store, snapshots, options, room } = this.#node;
     for (const done of waiting) done({ kind: 'ok', index: snapshotIndex });

@@ -1,7 +1,7 @@
 /**
- * Connects the snapshot sender and receiver to the node: dispatches their messages, passes received snapshots to the core,
- * reports to it when a follower has installed one, and chooses how much of the log to keep. Errors thrown here mean a failed or
- * corrupt disk, and stop the node.
+ * Connects the snapshot sender and receiver to the node. It dispatches their messages, passes received snapshots to the Raft
+ * core, tells the core when a follower has installed one, and chooses how much of the log to keep. An error thrown here means a
+ * failed or corrupt disk, and stops the node.
  */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { CorruptionError } from '../../lib/errors.ts';
@@ -24,7 +24,6 @@ import { type EndedTransfer, SnapshotSender } from './sender.ts';
 
 export type SnapshotEnvelope = EnvelopeOf<'snapshotPart' | 'snapshotAck' | 'snapshotEnd'>;
 
-/** What {@link SnapshotTransfer} needs of its node. */
 export interface TransferContext extends EventSink {
   readonly env: Pick<NodeEnv, 'transport' | 'wake'>;
   readonly options: Pick<NodeOptions, 'rules'>;
@@ -78,15 +77,15 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Installs the snapshot that the core has accepted. After a shortage it is called again, even if only the log write after the
-   * installation failed.
+   * Installs the snapshot that the core has accepted. If a resource runs out, it is called again, even if only the log write
+   * after the installation failed.
    */
   install({ position }: InstalledSnapshot): void {
     const { index } = position;
     const { checkpoints, saving, raft, machine } = this.#node;
-    // Installed before the shortage.
+    // An earlier attempt has already installed the snapshot.
     if (checkpoints.position.index >= index) return;
-    // An older snapshot in progress would be finished after this one.
+    // An older snapshot in progress would otherwise be finished after this one.
     saving.abort();
     checkpoints.install(
       defined(this.receiver.arrived, 'the snapshot that the core has accepted').file,
@@ -95,13 +94,16 @@ export class SnapshotTransfer {
     raft.step(this.#node.nowMs, { kind: 'applied', index });
   }
 
-  /** Ends the transfer of a received snapshot once the core has no more output: it is durable then, or was rejected. */
+  /**
+   * Ends the transfer of a received snapshot once the core has no more output. By then, the snapshot is either durable or
+   * rejected.
+   */
   settleArrivals(): void {
     const { arrived } = this.receiver;
     if (arrived === undefined || this.#node.room.isInstalling) return;
     if (arrived.position.index <= this.#node.raft.status.commit)
       this.#sendEnd(this.receiver.settle('installed'));
-    // Rejected: it came from a deposed leader.
+    // The core rejected the snapshot, because it came from a deposed leader.
     else this.receiver.clear();
   }
 
@@ -135,7 +137,7 @@ export class SnapshotTransfer {
     // The core may probe a follower again during a long transfer, which continues meanwhile. Once the follower accepts entries of the
     // log, it needs no snapshot.
     const behind = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
-    // Its first acknowledgement of an entry may come before that of the snapshot.
+    // A follower's first acknowledgement of an entry may arrive before its acknowledgement of the snapshot.
     for (const [peer, index] of this.sender.positions)
       if (!behind.has(peer)) this.#retention.delivered(peer, index, nowMs);
     const isNeeded = (peer: NodeId, of: number): boolean => of === term && behind.has(peer);
@@ -146,7 +148,7 @@ export class SnapshotTransfer {
     if (ended.length > 0 || this.sender.deadlineMs <= nowMs) env.wake();
   }
 
-  /** The index up to which the log may be compacted after a snapshot. */
+  /** Returns the index up to which the log may be compacted after a snapshot. */
   logFloor(saved: SavedSnapshot): LogIndex {
     const { raft, store, machine, room } = this.#node;
     this.sender.closeUnused(saved.snapshotIndex);
@@ -161,12 +163,14 @@ export class SnapshotTransfer {
     this.receiver.clear();
   }
 
-  /** Runs a step of receiving a snapshot, and aborts the transfer after a shortage. */
+  /** Runs a step of receiving a snapshot, and aborts the transfer if a resource is exhausted. */
   #receiving(run: () => void): void {
     if (!this.#node.room.tryInBackground('receiving a snapshot', run)) this.receiver.giveUp();
   }
 
-  /** Runs a step of sending a snapshot. After a shortage all transfers end, and the core probes the followers again. */
+  /**
+   * Runs a step of sending a snapshot. If a resource is exhausted, all transfers end, and the core probes the followers again.
+   */
   #sending(run: () => void): void {
     const { raft, room, nowMs } = this.#node;
     if (room.tryInBackground('sending a snapshot', run)) return;

@@ -1,4 +1,4 @@
-/** A node knows of the same newest checkpoint as its store. */
+/** Checks that a node and its store agree on the newest checkpoint. */
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { Checkpoints } from '../../../src/node/snapshot/checkpoints.ts';
@@ -6,7 +6,7 @@ import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { newDisk, openStore } from '../../storage/lsm/lsm-support.ts';
 import { VersionWriter } from '../../support/version-model.ts';
 
-test('a checkpoint counts that became durable because a put had to take the time, also when it is given up', () => {
+test('a checkpoint that a put has forced to become durable counts, even if it is then aborted', () => {
   const store = openStore(newDisk());
   const checkpoints = new Checkpoints(store);
   const writer = new VersionWriter([store.engine]);

@@ -1,4 +1,4 @@
-/** The log waits for followers that are catching up behind a snapshot, and for nobody for ever. */
+/** Checks that log compaction waits for followers that are catching up from a snapshot, but never indefinitely. */
 import { describe, expect, test } from 'vitest';
 import { LogRetention, type RetentionView } from '../../../src/node/snapshot/log-retention.ts';
 import type { PeerProgress } from '../../../src/raft/messages.ts';
@@ -20,14 +20,14 @@ function peer(id: number, match: number): PeerProgress {
 }
 
 describe('LogRetention', () => {
-  test('keeps what trails behind a snapshot, and not below the beginning', () => {
+  test('keeps the trailing entries before a snapshot, and never returns a negative index', () => {
     const retention = new LogRetention();
     expect(retention.floor(VIEW)).toBe(990);
     expect(retention.floor({ ...VIEW, trailingEntries: 0 })).toBe(1000);
     expect(retention.floor({ ...VIEW, snapshotIndex: 4 })).toBe(0);
   });
 
-  test('keeps what is behind a snapshot on its way, within four times the usual', () => {
+  test('keeps the entries after a snapshot in transfer, up to four times the usual number', () => {
     const retention = new LogRetention();
     for (let i = 0; i < 5; i++) retention.floor(VIEW);
     expect(retention.floor({ ...VIEW, sending: new Map([[2, 700]]) })).toBe(700);
@@ -40,7 +40,7 @@ describe('LogRetention', () => {
     expect(retention.floor({ ...VIEW, sending: both })).toBe(700);
   });
 
-  test('waits for nobody with a log that is too large, for its data or for the disk', () => {
+  test('waits for no follower if the log is too large for its data or for the disk', () => {
     const retention = new LogRetention();
     const floor = (view: Partial<RetentionView>): number =>
       retention.floor({ ...VIEW, sending: new Map([[2, 700]]), ...view });
@@ -51,7 +51,7 @@ describe('LogRetention', () => {
     expect(floor({ walBytes: 2000, spareBytes: 1999 })).toBe(990);
   });
 
-  test('waits for a snapshot on its way while four newer ones are saved, however far apart', () => {
+  test('waits for a snapshot in transfer while four newer ones are saved, however far apart', () => {
     const retention = new LogRetention();
     const sending = new Map([[2, 1000]]);
     const floors = [1000, 2000, 4000, 8000, 16_000, 32_000].map((snapshotIndex) =>
@@ -60,7 +60,7 @@ describe('LogRetention', () => {
     expect(floors).toEqual([990, 1000, 1000, 1000, 1000, 31_990]);
   });
 
-  test('keeps what a follower needs that has just got a snapshot, as long as it comes nearer', () => {
+  test('keeps the entries that a follower needs after its snapshot, as long as it makes progress', () => {
     const retention = new LogRetention();
     retention.delivered(2, 700, 0);
     expect(retention.floor({ ...VIEW, peers: [peer(2, 650)] })).toBe(700);
@@ -69,7 +69,7 @@ describe('LogRetention', () => {
     expect(retention.floor({ ...VIEW, nowMs: 110_001, peers: [peer(2, 750)] })).toBe(990);
   });
 
-  test('forgets a follower that has caught up or is no member any more', () => {
+  test('forgets a follower that has caught up or is no longer a member', () => {
     for (const peers of [[peer(2, 990)], [peer(3, 1)]]) {
       const retention = new LogRetention();
       retention.delivered(2, 700, 0);

@@ -1,13 +1,13 @@
-/** Snapshots so large that they fill the windows of both sides several times. */
+/** Tests snapshots so large that they fill the windows of both sides several times. */
 import { describe, expect, test } from 'vitest';
 import { arrivesOverLosses, bad, installed, runUntilParts, withSnapshot } from '../late-follower.ts';
 
 describe('a follower far behind', { timeout: 120_000 }, () => {
-  test('gets 64 MiB over links that lose every tenth frame, and no heartbeat is late for it', () => {
+  test('receives 64 MiB over links that lose every tenth frame, without delaying a heartbeat', () => {
     arrivesOverLosses(1024);
   });
 
-  test('goes on where it was after a crash, and after a power cut', () => {
+  test('resumes the transfer after a crash, and after a power cut', () => {
     for (const isPowerCut of [false, true]) {
       const { network, watch, totalBytes } = withSnapshot({ rows: 4400, rowBytes: 10_000 });
       bad(network, { jitterMs: 20 });
@@ -17,7 +17,7 @@ describe('a follower far behind', { timeout: 120_000 }, () => {
       network.run(network.nowMs + 200);
       network.start(3);
       expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
-      // 24 MiB may not have been durable, 16 were under way; the name of the file may have been lost in a power cut.
+      // Up to 24 MiB may not have been durable, and 16 MiB were in flight. A power cut may also lose the file's directory entry.
       const again = isPowerCut ? totalBytes : 40.5 * 1024 * 1024;
       expect(watch.partBytes.get(3)).toBeLessThan(totalBytes + again);
     }

@@ -1,4 +1,4 @@
-/** Whole nodes in virtual time: followers that fell far behind get their snapshot once, whatever happens to either side. */
+/** Checks on whole nodes in virtual time that a follower far behind gets its snapshot once, whatever happens to either side. */
 import { putOf } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
@@ -15,7 +15,7 @@ import {
 } from '../late-follower.ts';
 import { writeOf } from '../../../src/net/request-kinds.ts';
 
-/** A snapshot every hundred entries, and hardly any log after it. */
+/** These options save a snapshot every hundred entries, and keep hardly any log. */
 const MANY_SNAPSHOTS = {
   rows: 40,
   rowBytes: 30_000,
@@ -38,20 +38,23 @@ describe('a follower far behind', () => {
     expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
   });
 
-  test('gets 8 MiB over links that lose every tenth frame, and no heartbeat is late for it (P77)', () => {
+  test('receives 8 MiB over links that lose every tenth frame, without delaying a heartbeat', () => {
     arrivesOverLosses(128);
   });
 
-  test.each([1, 2, 3, 4])('gets it through links that lose, double and mix up: seed %i', (seed) => {
-    const { network } = withSnapshot({ rows: 60, rowBytes: 30_000, seed });
-    bad(network, { loss: 0.1, duplicate: 0.2, reorder: 1, jitterMs: 5 });
-    expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
-    network.heal();
-    network.run(network.nowMs + 3000);
-    expect(network.host(3).running.stateHash === network.host(1).running.stateHash).toBe(true);
-  });
+  test.each([1, 2, 3, 4])(
+    'receives its snapshot over links that lose, duplicate and reorder frames: seed %i',
+    (seed) => {
+      const { network } = withSnapshot({ rows: 60, rowBytes: 30_000, seed });
+      bad(network, { loss: 0.1, duplicate: 0.2, reorder: 1, jitterMs: 5 });
+      expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
+      network.heal();
+      network.run(network.nowMs + 3000);
+      expect(network.host(3).running.stateHash === network.host(1).running.stateHash).toBe(true);
+    },
+  );
 
-  test('does not stand for election while parts come, though every heartbeat is late behind them', () => {
+  test('starts no election while parts arrive, even if they delay every heartbeat', () => {
     const { network, watch } = withSnapshot({ rows: 900, rowBytes: 10_000 });
     const leader = network.elected();
     network.messages.lose(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
@@ -64,7 +67,7 @@ describe('a follower far behind', () => {
     expect(network.leader?.id).toBe(leader.id);
   });
 
-  test('refuses one whose members make no sense, lives on, and takes a better one', () => {
+  test('rejects a snapshot with an invalid configuration, keeps running, and accepts a valid one', () => {
     const { network, watch } = withSnapshot({ rows: 3, rowBytes: 10 });
     const leader = network.elected();
     const path = `data/snapshots/snapshot-${'1000'.padStart(20, '0')}.jsonl`;
@@ -76,14 +79,14 @@ describe('a follower far behind', () => {
     expect(network.host(3).running.status().storage).toBe('ok');
     const why = 'n3 snapshot: refuses the snapshot of n';
     expect(watch.eventsWith(why)[0]).toContain(': Cannot read snapshot 1000: its configuration is invalid');
-    // The next snapshot of the leader comes out of its own memory.
+    // The leader writes its next snapshot from its own memory.
     expect(network.ask(leader.id, writeOf(putOf('new', '1'))).kind).toBe('done');
     expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
     expect(network.runUntil(() => installed(network), 120_000)).toBe(true);
     expect(watch.ends.at(-1)).toBe('installed');
   });
 
-  test('that does not come back is given up, and asked again when it does (P72)', () => {
+  test('has its transfer aborted while it is down, and restarted when it returns', () => {
     const { network, watch } = withSnapshot({ rows: 300, rowBytes: 10_000 });
     const leader = network.elected();
     runUntilParts(network, watch, 1_000_000);
@@ -99,7 +102,7 @@ describe('a follower far behind', () => {
     expect(modeOfThird(leader)).toBe('replicate');
   });
 
-  test('is not sent all of it again when it is so slow that the core looks again where it stands', () => {
+  test('is not sent the whole snapshot again if it is so slow that the core probes it again', () => {
     const { network, watch, totalBytes } = withSnapshot({
       rows: 400,
       rowBytes: 10_000,
@@ -124,7 +127,7 @@ describe('a follower far behind', () => {
     expect(modeOfThird(leader)).toBe('replicate');
   });
 
-  test('goes on with the next leader, whose snapshot has the same bytes', () => {
+  test('resumes the transfer with the next leader, whose snapshot has the same bytes', () => {
     const { network, watch, totalBytes } = withSnapshot({ rows: 800, rowBytes: 10_000 });
     bad(network, { jitterMs: 20 });
     const first = network.elected();
@@ -136,7 +139,7 @@ describe('a follower far behind', () => {
     expect((watch.partBytes.get(3) ?? 0) - before).toBeLessThan(totalBytes - before + 16 * SLICE);
   });
 
-  test('gets it when the leader loses its leadership meanwhile and wins it back', () => {
+  test('receives its snapshot even if the leader loses and regains leadership meanwhile', () => {
     const { network, watch } = withSnapshot({ rows: 800, rowBytes: 10_000 });
     const random = new Random('leaders');
     network.elected();
@@ -158,7 +161,7 @@ describe('a follower far behind', () => {
 });
 
 describe('a leader', () => {
-  test('whose snapshot is damaged on disk sends none of it, says so and stops; the other takes over', () => {
+  test('whose snapshot is damaged on disk sends none of it, reports the damage and stops, and another node takes over', () => {
     const { network, watch } = withSnapshot({ rows: 300, rowBytes: 10_000 });
     network.isolate(3);
     const leader = network.elected();
@@ -174,7 +177,7 @@ describe('a leader', () => {
     expect(network.runUntil(() => installed(network), 30_000)).toBe(true);
   });
 
-  test('closes the snapshot that it has sent when there is a newer one, for that takes room on the disk', () => {
+  test('closes a sent snapshot when there is a newer one, to free its disk space', () => {
     const { network } = withSnapshot({ rows: 3, rowBytes: 10 });
     const leader = network.elected();
     expect(network.runUntil(() => installed(network), 20_000)).toBe(true);
@@ -184,7 +187,7 @@ describe('a leader', () => {
     expect(leader.fs.openFiles).toBe(openFiles - 1);
   });
 
-  test('keeps the log that a follower needs behind its snapshot, though many more snapshots are saved (P78)', () => {
+  test('keeps the log that a follower needs after its snapshot, although many more snapshots are saved', () => {
     const { network, watch } = withSnapshot(MANY_SNAPSHOTS);
     const leader = network.elected();
     network.link(leader.id, 3, { jitterMs: 50 });
@@ -197,7 +200,7 @@ describe('a leader', () => {
     expect(watch.eventsWith(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
     expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
     expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
-    // And when it has caught up, the log is let go again.
+    // Once the follower has caught up, the log is compacted again.
     network.link(leader.id, 3, { jitterMs: 1 });
     network.link(3, leader.id, { jitterMs: 1 });
     for (let i = 0; i < 250; i++) network.ask(leader.id, writeOf(putOf(`z${i % 7}`, `z${i}`)));
@@ -205,7 +208,7 @@ describe('a leader', () => {
     expect(last.index - first).toBeLessThan(115);
   });
 
-  test('keeps it also for one that goes on behind a snapshot, and whose word that it has it is lost', () => {
+  test('keeps the log for a follower that has installed a snapshot, even if its confirmation is lost', () => {
     const { network, watch } = withSnapshot(MANY_SNAPSHOTS);
     const leader = network.elected();
     const ends: number[] = [];

@@ -1,6 +1,6 @@
 /**
- * A sender and a receiver of snapshots with a bad link between them, in virtual time and without nodes. What happens to
- * each envelope is for the test.
+ * Connects a snapshot sender and a receiver over a faulty link, in virtual time and without nodes. The test decides what happens
+ * to each envelope.
  */
 import { assert } from '../../../src/lib/assert.ts';
 import { equalBytes } from '../../../src/lib/bytes.ts';
@@ -17,7 +17,7 @@ import { MemoryStore } from '../../../src/storage/memory-store.ts';
 
 export type Part = Extract<Envelope, { readonly kind: 'snapshotPart' }>;
 
-/** What becomes of one envelope: the delays of its copies in milliseconds; none when it is lost. */
+/** The delivery of one envelope. It has one delay for each copy that arrives, and none if the envelope is lost. */
 export interface Fate {
   readonly delaysMs: readonly number[];
   readonly isDamaged?: boolean;
@@ -44,13 +44,13 @@ export class TransferRig {
   receiver: SnapshotReceiver;
   nowMs = 0;
   term = 3;
-  /** Of the receiver. */
+  /** The receiver's commit index. */
   commit = 0;
-  /** The fate of the nth envelope, counted over both directions. */
+  /** Decides how the nth envelope is delivered, counting both directions. */
   fate: (number: number, envelope: Envelope) => Fate = () => GOOD;
-  /** Whether the snapshot is of use to the sender's core. */
+  /** Whether the sender's core still needs the snapshot to be sent. */
   isNeeded = true;
-  /** The receiver's node is busy: nothing is installed. */
+  /** While the receiver's node is busy, it installs nothing. */
   isBusy = false;
   sentParts = 0;
   envelopes = 0;
@@ -61,7 +61,7 @@ export class TransferRig {
   readonly #ownStore: MemoryStore;
   #onWay: { readonly atMs: number; readonly to: number; readonly envelope: Envelope }[] = [];
 
-  /** @param length about so many bytes are to be sent */
+  /** @param length the approximate size of the snapshot in bytes */
   constructor(length: number) {
     this.#ownStore = new MemoryStore({ fs: this.ownFs, directory: DIRECTORY });
     const lines = Array.from({ length: Math.ceil(length / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
@@ -81,7 +81,7 @@ export class TransferRig {
     return { term, wants: (index) => index > commit };
   }
 
-  /** The core asks for a transfer. */
+  /** Starts a transfer, as the core would request it. */
   start(): this {
     const open = (): SnapshotSource => this.#ownStore.openSource();
     const snapshot = { position: POSITION, logBase: 9, open };
@@ -89,14 +89,14 @@ export class TransferRig {
     return this;
   }
 
-  /** Runs a millisecond at a time until the transfer is over. @returns how it ended; undefined when it is not over by then */
+  /** Runs until the transfer ends, and returns its result. Returns undefined if it has not ended within `withinMs`. */
   run(withinMs = 60_000): EndedTransfer | undefined {
     const untilMs = this.nowMs + withinMs;
     while (this.ended.length === 0 && this.nowMs < untilMs) this.step();
     return this.ended[0];
   }
 
-  /** What is due now; then time goes on until anything is due, unless it is over. */
+  /** Does the work that is due now. Unless the transfer has ended, it then advances the time until more work is due. */
   step(): void {
     this.#deliver();
     const news = this.receiver.advance(this.view);
@@ -113,7 +113,7 @@ export class TransferRig {
     this.nowMs = Math.max(this.nowMs + 1, this.receiver.isVerifying ? 0 : Math.min(dueMs, this.nowMs + 1000));
   }
 
-  /** The receiving process begins anew; the disk is as it was. */
+  /** Restarts the receiving process on the same disk. */
   restartReceiver(): void {
     this.receiver.clear();
     this.#store = new MemoryStore({ fs: this.fs, directory: DIRECTORY });
@@ -121,7 +121,7 @@ export class TransferRig {
     this.sender.connected(RECEIVER, this.nowMs);
   }
 
-  /** The leader restarts, leads a later term, and is asked for the snapshot again. */
+  /** Restarts the leader in a later term, and starts the transfer again. */
   restartSender(): void {
     this.sender.clear();
     this.sender = new SnapshotSender();
@@ -129,7 +129,7 @@ export class TransferRig {
     this.start();
   }
 
-  /** Whether what was installed is what was to be sent. */
+  /** Whether the installed snapshot equals the one that was sent. */
   get isSame(): boolean {
     return this.installs === 1 && equalBytes(this.fs.peek(this.ownPath), this.bytes);
   }
@@ -178,7 +178,7 @@ export class TransferRig {
   }
 }
 
-/** A part with one bit flipped. */
+/** Returns a copy of a part with one bit flipped. */
 function damaged(envelope: Envelope): Envelope {
   if (envelope.kind !== 'snapshotPart' || envelope.bytes.length === 0) return envelope;
   const bytes = envelope.bytes.slice();

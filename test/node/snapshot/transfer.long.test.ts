@@ -1,4 +1,4 @@
-/** Snapshots arrive whole and as they were sent, whatever the link does to their parts, and no transfer is left without an end. */
+/** Checks that snapshots arrive complete and unchanged, whatever the link does to their parts, and that every transfer ends. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -21,7 +21,7 @@ tryMore();
 
 const SLICE = SNAPSHOT_SLICE_BYTES;
 const MIB = 1024 * 1024;
-/** What may be under way at once, in parts. */
+/** The number of parts that may be in flight at once. */
 const WINDOW_PARTS = MIB / SLICE;
 const LOST: Fate = { delaysMs: [] };
 const FAULTS: readonly Fate[] = [
@@ -31,7 +31,7 @@ const FAULTS: readonly Fate[] = [
   { delaysMs: [7] },
 ];
 
-/** The parts that a transfer over a good link consists of; the first is the offer. */
+/** Returns the parts of a transfer over a good link. The first part is the offer. */
 function partsOf(rig: TransferRig): readonly Part[] {
   const parts: Part[] = [];
   rig.fate = (_number, envelope) => {
@@ -42,7 +42,7 @@ function partsOf(rig: TransferRig): readonly Part[] {
   return parts;
 }
 
-describe('a snapshot on its way', () => {
+describe('a snapshot in transfer', () => {
   test('over a good link is offered, sent once, and installed', () => {
     const rig = new TransferRig(20 * SLICE).start();
     expect(rig.run()).toMatchObject({ ok: true, peer: 2 });
@@ -51,7 +51,7 @@ describe('a snapshot on its way', () => {
     expect(rig.fs.list('snapshots')).toEqual(rig.ownFs.list('snapshots'));
   });
 
-  test('survives any one fault of any one envelope, at the cost of what was under way', () => {
+  test('survives any single fault of any envelope, and resends at most what was in flight', () => {
     const length = 5 * SLICE;
     for (const fault of FAULTS) {
       for (let at = 0; at < 20; at++) {
@@ -79,7 +79,7 @@ describe('a snapshot on its way', () => {
     }
   });
 
-  test('survives losses, doubles, delays, damage and restarts of both sides', () => {
+  test('survives losses, duplicates, delays, corruption and restarts of both sides', () => {
     for (let seed = 0; seed < often(90); seed++) {
       const random = new Random(`transfer ${seed}`);
       const rig = new TransferRig(random.int(1, 40) * 100_000).start();
@@ -93,7 +93,7 @@ describe('a snapshot on its way', () => {
       };
       for (let i = 0; i < 100_000 && rig.ended.length === 0; i++) {
         rig.step();
-        // Its heartbeats are answered.
+        // The follower responds to heartbeats.
         rig.sender.messageReceived(2, rig.nowMs);
         if (random.chance(0.003)) rig.restartReceiver();
         if (random.chance(0.003)) rig.restartSender();
@@ -103,7 +103,7 @@ describe('a snapshot on its way', () => {
     }
   });
 
-  test('arrives over a link that loses every tenth envelope, sent a few times over', () => {
+  test('arrives over a link that loses every tenth envelope, and is sent only a few times over', () => {
     const random = new Random('loss');
     const rig = new TransferRig(8 * MIB).start();
     rig.fate = () => (random.chance(0.1) ? LOST : GOOD);
@@ -113,7 +113,7 @@ describe('a snapshot on its way', () => {
 });
 
 describe('SnapshotSender', () => {
-  test('has a mebibyte on its way, and fills a link over a long way with it', () => {
+  test('keeps a mebibyte in flight, which fills a link with high latency', () => {
     const rig = new TransferRig(16 * MIB).start();
     let sent = 0;
     let most = 0;
@@ -124,11 +124,11 @@ describe('SnapshotSender', () => {
     };
     expect(rig.run()?.ok).toBe(true);
     expect(most).toBeLessThanOrEqual(MIB);
-    // A round trip of ten milliseconds for each mebibyte, and some to begin and to end.
+    // Each mebibyte takes a round trip of ten milliseconds, and the start and the end take a few more.
     expect(rig.nowMs).toBeLessThan(16 * 11 + 100);
   });
 
-  test('asks what is there as soon as a part behind a lost one has arrived', () => {
+  test("requests the receiver's offset as soon as a part after a lost one has arrived", () => {
     const rig = new TransferRig(20 * SLICE).start();
     let lost = 0;
     rig.fate = (_number, envelope) => {
@@ -138,13 +138,13 @@ describe('SnapshotSender', () => {
     };
     expect(rig.run()?.ok).toBe(true);
     expect(lost).toBe(1);
-    // Silence is noticed after half a second.
+    // A timeout would have taken half a second.
     expect(rig.nowMs).toBeLessThan(50);
   });
 
-  test('waits for a slow follower, and gives up one that is silent (P72)', () => {
+  test('waits for a slow follower, and aborts the transfer to a silent one', () => {
     const rig = new TransferRig(20 * SLICE).start();
-    // Each part takes two seconds; the follower's heartbeat replies come.
+    // Each part takes two seconds, but the follower keeps responding to heartbeats.
     rig.fate = (_number, envelope) => ({ delaysMs: [envelope.kind === 'snapshotPart' ? 2000 : 1] });
     expect(rig.run(200_000)?.ok).toBe(true);
     const dead = new TransferRig(20 * SLICE).start();
@@ -157,7 +157,7 @@ describe('SnapshotSender', () => {
     expect(dead.sender.isIdle).toBe(true);
   });
 
-  test('gives up a follower that answers and takes nothing', () => {
+  test('aborts the transfer to a follower that responds but makes no progress', () => {
     const rig = new TransferRig(20 * SLICE).start();
     rig.fate = (_number, { kind }) => (kind === 'snapshotAck' ? LOST : GOOD);
     for (let i = 0; i < 100_000 && rig.ended.length === 0; i++) {
@@ -169,7 +169,7 @@ describe('SnapshotSender', () => {
     ]);
   });
 
-  test('waits for the end while the follower installs, and gives up in time when none comes', () => {
+  test('waits while the follower installs, and times out if no confirmation comes', () => {
     const rig = new TransferRig(3 * SLICE).start();
     rig.isBusy = true;
     for (let i = 0; i < 20 || rig.nowMs < 20_000; i++) rig.step();
@@ -185,7 +185,7 @@ describe('SnapshotSender', () => {
     });
   });
 
-  test('asks for the end again when it was lost', () => {
+  test('requests the confirmation again if it was lost', () => {
     const rig = new TransferRig(3 * SLICE).start();
     let lost = 0;
     rig.fate = (_number, { kind }) => (kind === 'snapshotEnd' && lost++ < 2 ? LOST : GOOD);
@@ -193,7 +193,7 @@ describe('SnapshotSender', () => {
     expect([rig.installs, lost]).toEqual([1, 3]);
   });
 
-  test('drops a transfer that is of no use any more, and tells the core nothing', () => {
+  test('drops a transfer that is no longer needed, without reporting it to the core', () => {
     const rig = new TransferRig(20 * SLICE).start();
     for (let i = 0; i < 5; i++) rig.step();
     rig.isNeeded = false;
@@ -202,7 +202,7 @@ describe('SnapshotSender', () => {
     expect(rig.ended).toEqual([]);
   });
 
-  test('goes on with a transfer that is asked for once more', () => {
+  test('continues a transfer that is requested a second time', () => {
     const rig = new TransferRig(40 * SLICE).start();
     while (rig.sentParts < 8) rig.step();
     rig.start();
@@ -210,7 +210,7 @@ describe('SnapshotSender', () => {
     expect(rig.sentParts).toBe(Math.ceil(rig.bytes.length / SLICE));
   });
 
-  test('goes on with a transfer while the log continues behind it, and begins another when it does not', () => {
+  test('continues a transfer while the log has the entries after it, and otherwise begins a new one', () => {
     const rig = new TransferRig(40 * SLICE).start();
     while (rig.sentParts < 8) rig.step();
     const position = { index: 15, term: 3 };
@@ -221,7 +221,7 @@ describe('SnapshotSender', () => {
     expect(rig.run()?.ok).toBe(true);
   });
 
-  test('goes on with a file that newer snapshots have superseded and removed', () => {
+  test('continues to send a file that newer snapshots have superseded and removed', () => {
     const rig = new TransferRig(40 * SLICE).start();
     while (rig.sentParts < 8) rig.step();
     rig.ownFs.remove(rig.ownPath);
@@ -231,7 +231,7 @@ describe('SnapshotSender', () => {
     expect(rig.ownFs.openFiles).toBe(0);
   });
 
-  test('never sends a byte of a damaged snapshot, and says what is wrong with it', () => {
+  test('sends no byte of a damaged snapshot, and reports the damage', () => {
     for (const at of [3, SLICE + 5, 5 * SLICE]) {
       const rig = new TransferRig(5 * SLICE);
       const bytes = rig.bytes.slice();
@@ -261,9 +261,9 @@ describe('SnapshotSender', () => {
     expect(rig.installs).toBe(0);
   });
 
-  test('begins again when all together is damaged, and gives up when it stays so', () => {
+  test('restarts if the checksum of the whole snapshot fails, and aborts if it keeps failing', () => {
     const rig = new TransferRig(3 * SLICE).start();
-    // Damage that the checksum of the part agrees with.
+    // The part is corrupted in a way that its own checksum does not detect.
     let isForged = true;
     const take = rig.receiver.receive.bind(rig.receiver);
     rig.receiver.receive = (from, part, view) => {
@@ -287,7 +287,7 @@ describe('SnapshotSender', () => {
 });
 
 describe('SnapshotReceiver', () => {
-  test('holds no part in memory: 32 MiB pass through a few', () => {
+  test('keeps no parts in memory, so that 32 MiB need only a few MiB', () => {
     setFlagsFromString('--expose-gc');
     const collect: unknown = runInNewContext('gc');
     if (typeof collect !== 'function') throw new Error('A garbage collector was expected');
@@ -322,7 +322,7 @@ describe('SnapshotReceiver', () => {
     }
   });
 
-  test('holds what has arrived on disk, and goes on from there with a new sender that has the same bytes', () => {
+  test('keeps received parts on disk, and resumes with a new sender that has the same bytes', () => {
     const rig = new TransferRig(24 * MIB).start();
     while (rig.sentParts < 300) rig.step();
     rig.restartSender();
@@ -331,7 +331,7 @@ describe('SnapshotReceiver', () => {
     expect(rig.sentParts - before).toBeLessThan(385 - 300 + WINDOW_PARTS + 8);
   });
 
-  test('goes on after a restart of its own with all but what a power cut might have taken', () => {
+  test('resumes after its own restart, except for the bytes that a power cut may have lost', () => {
     const rig = new TransferRig(24 * MIB).start();
     while (rig.sentParts < 300) rig.step();
     rig.restartReceiver();
@@ -341,7 +341,7 @@ describe('SnapshotReceiver', () => {
     expect(rig.sentParts - before).toBeLessThan(385 - 300 + UNSYNCED_BYTES_MAX / SLICE + WINDOW_PARTS + 2);
   });
 
-  test('takes no part of an older transfer into a newer one, whenever it comes (P73)', () => {
+  test('never mixes a part of an older transfer into a newer one, whenever it arrives', () => {
     const old = partsOf(new TransferRig(3 * SLICE));
     const rig = new TransferRig(5 * SLICE);
     rig.start();
@@ -350,7 +350,7 @@ describe('SnapshotReceiver', () => {
     rig.fate = () => {
       for (const part of old) {
         const answer = rig.receiver.receive(1, part, rig.view);
-        // Only before the newer transfer has begun does anybody listen to it.
+        // The old part is acknowledged only before the newer transfer has begun.
         if (answer?.kind === 'snapshotAck') replayed += 1;
       }
       return GOOD;
@@ -360,7 +360,7 @@ describe('SnapshotReceiver', () => {
     expect(replayed).toBeLessThanOrEqual(old.length);
   });
 
-  test('receives one at a time: the newest of the latest leader', () => {
+  test('receives one snapshot at a time, and prefers the newest one of the latest leader', () => {
     const rig = new TransferRig(3 * SLICE);
     const [offer] = partsOf(new TransferRig(3 * SLICE));
     if (offer === undefined) throw new Error('An offer was expected');
@@ -376,7 +376,7 @@ describe('SnapshotReceiver', () => {
     expect([rig.fs.list('snapshots').length, rig.fs.openFiles]).toEqual([1, 1]);
   });
 
-  test('refuses in words what is too large and what it has, and does not answer a deposed leader', () => {
+  test('declines with a reason a snapshot that is too large or not needed, and ignores a deposed leader', () => {
     const rig = new TransferRig(SLICE);
     const [offer] = partsOf(new TransferRig(SLICE));
     if (offer === undefined) throw new Error('An offer was expected');
@@ -394,7 +394,7 @@ describe('SnapshotReceiver', () => {
     expect(rig.fs.list('snapshots')).toEqual([]);
   });
 
-  test('promises nothing of one that is not in place yet, and wants no other meanwhile', () => {
+  test('does not confirm a snapshot before it is installed, and accepts no other one meanwhile', () => {
     const rig = new TransferRig(SLICE).start();
     rig.isBusy = true;
     const [offer] = partsOf(new TransferRig(SLICE));
@@ -412,7 +412,7 @@ describe('SnapshotReceiver', () => {
     expect(answer(9, 9)).toMatchObject({ kind: 'snapshotEnd', outcome: 'installed' });
   });
 
-  test('tells a sender of a later format so, and the sender leaves it in peace for a while', () => {
+  test('rejects a snapshot in a newer format, and the sender pauses before it retries', () => {
     const rig = new TransferRig(SLICE).start();
     const take = rig.receiver.advance.bind(rig.receiver);
     rig.receiver.advance = (view) => {
@@ -427,7 +427,7 @@ describe('SnapshotReceiver', () => {
     expect(rig.envelopes).toBeLessThan(10);
   });
 
-  test('gives up what the log has brought meanwhile, and its space', () => {
+  test('discards a partial snapshot and frees its space once the log has caught up', () => {
     const rig = new TransferRig(20 * SLICE).start();
     while (rig.sentParts < 8) rig.step();
     expect(rig.fs.openFiles).toBe(1);
@@ -441,7 +441,7 @@ function open(): never {
   throw new Error('the newer snapshot is opened');
 }
 
-/** CRC-32 of zero bytes, computed bit by bit: not by the code under test. */
+/** Computes the CRC-32 of zero bytes bit by bit, independently of the code under test. */
 function crcOfZeros(bytes: Uint8Array): number {
   let crc = 0xffff_ffff;
   for (let i = 0; i < bytes.length * 8; i++) crc = crc & 1 ? (crc >>> 1) ^ 0xedb8_8320 : crc >>> 1;
