@@ -87,10 +87,7 @@ export function ownLatin1(text: string): Buffer {
 
 /** Above this length, Buffer is faster than a loop. */
 const LOOP_CHARS_MAX = 256;
-/**
- * This test is free for strings that V8 stores with one byte per character. Matching the narrow characters instead would take 0.4
- * ms per megabyte.
- */
+/** This test is free for V8's one-byte strings. Matching the narrow characters instead would take 0.4 ms per megabyte. */
 // oxlint-disable-next-line no-control-regex -- every byte is one of these
 const WIDE = /[^\0-\xff]/;
 
@@ -159,10 +156,7 @@ export function writeUint64(view: DataView, offset: number, value: number): void
   view.setUint32(offset + 4, Math.floor(value / HIGH), true);
 }
 
-/**
- * The inverse of {@link writeUint64}. Untrusted bytes may yield an unsafe integer (above 2^53 - 1), so callers must check the
- * result.
- */
+/** The inverse of {@link writeUint64}. Untrusted bytes may yield an integer above 2^53 - 1, so callers must check it. */
 export function readUint64(view: DataView, offset: number): number {
   return view.getUint32(offset, true) + view.getUint32(offset + 4, true) * HIGH;
 }

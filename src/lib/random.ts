@@ -4,10 +4,7 @@
  */
 import { at } from './assert.ts';
 
-/**
- * Randomness for delays and timeouts. Users can choose the seed and repeat it across runs, so it must not be used to generate
- * ids.
- */
+/** Randomness for delays and timeouts. Users can repeat its seed across runs, so it must not be used to generate ids. */
 export type Delays = Pick<Random, 'ratio'>;
 
 /**

@@ -5,10 +5,7 @@
 import { CorruptionError } from './errors.ts';
 import { sanitize } from './text.ts';
 
-/**
- * @param name names the value in the error message
- * @throws CorruptionError if the value is invalid
- */
+/** Returns the value if it is valid, and otherwise throws a CorruptionError that refers to it as `name`. */
 export type Shape<T> = (value: unknown, name: string) => T;
 
 interface Optional<T> {

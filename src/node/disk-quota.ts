@@ -105,10 +105,7 @@ export class DiskRoom {
   #checkSpaceAtMs = -Infinity;
   /** The free space on the disk at the last check, or Infinity if the file system does not report it. */
   freeBytes: number = Infinity;
-  /**
-   * The free space that the log and the history may still use. The rest is reserved for the next checkpoint and for the cluster
-   * itself.
-   */
+  /** The free space that log and history may still use. The rest is reserved for the next checkpoint and the cluster. */
   spareBytes: number = Infinity;
   /** The reason why the node has stopped using the disk, or undefined if it has not. */
   failure: string | undefined;
@@ -179,10 +176,7 @@ export class DiskRoom {
     else this.#logEvent('has room on its disk again', { kind: 'diskSpace', isLow: false });
   }
 
-  /**
-   * Whether a snapshot that the core has accepted is waiting to be installed. Until it is, no later entry can be applied and no
-   * checkpoint can be written.
-   */
+  /** Whether an accepted snapshot waits to be installed. Until then, no later entry is applied and no checkpoint written. */
   get isInstalling(): boolean {
     return this.#waiting.some(({ snapshot }) => snapshot !== undefined);
   }
@@ -323,10 +317,7 @@ export class DiskRoom {
     }
   }
 
-  /**
-   * Runs background work, which events refer to as `what`. Returns false if a resource is exhausted, and the caller must then
-   * abort the work.
-   */
+  /** Runs the background work named `what`. Returns false if a resource is exhausted, so that the caller aborts the work. */
   tryInBackground(what: string, run: () => void): boolean {
     try {
       run();

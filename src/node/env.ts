@@ -17,10 +17,7 @@ export interface NodeEnv {
   /** Generates election timeouts. */
   readonly random: Delays;
   readonly ids: Ids;
-  /**
-   * Generates session ids, which clients must not be able to predict. Only a run that will be replayed may derive them from a
-   * seed.
-   */
+  /** Generates session ids, which clients must not be able to predict. Only a replayable run may derive them from a seed. */
   readonly secrets: Pick<Ids, 'uint32'>;
   /** The monotonic clock. The node reads it again within a turn, because a slow disk may have blocked the thread. */
   readonly nowMs: () => number;
@@ -76,17 +73,11 @@ export interface NodeOptions {
    */
   readonly listensAloneMs?: number;
   readonly requestTimeoutMs: number;
-  /**
-   * The number of entries applied between two snapshots. It is exceeded if the store is large, and not reached if the engine's
-   * memory fills up.
-   */
+  /** A snapshot is saved after this many entries, or later if the store is large, or sooner if the engine's memory is full. */
   readonly snapshotEntries: number;
   /** The number of entries before a snapshot that stay in the log, for followers that are slightly behind. Default 10,000. */
   readonly trailingEntries?: number;
-  /**
-   * The number of old revisions that stay readable, unless the history gets too large. The leader compacts older ones. Default
-   * 100,000.
-   */
+  /** The leader compacts all but this many old revisions, and more if the history gets too large. Default 100,000. */
   readonly historyRevisions?: number;
   /** A fixed size limit of the history. By default the limit follows the size of the data and the free space. */
   readonly historyBytesMax?: number;

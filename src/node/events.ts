@@ -28,10 +28,7 @@ export type NodeEventDetail =
       readonly isPreVote: boolean;
       readonly rejection: VoteRejection | undefined;
     }
-  /**
-   * A pre-vote timed out with only these `votes`. `needed` is the size of a majority, or of each majority in a joint
-   * configuration.
-   */
+  /** A pre-vote timed out with only these `votes`. `needed` is the size of each majority (two in a joint configuration). */
   | { readonly kind: 'noQuorum'; readonly votes: readonly number[]; readonly needed: readonly number[] }
   /** The leader has advanced its commit index. */
   | { readonly kind: 'commit'; readonly index: number }
@@ -81,10 +78,7 @@ export interface NodeEvent {
 
 /** Where the parts of a node log their events. */
 export interface EventSink {
-  /**
-   * @param text a sentence without its subject, which is the node
-   * @param detail defaults to {@link NOTICE}
-   */
+  /** `text` is a sentence without its subject, which is the node. `detail` defaults to {@link NOTICE}. */
   logEvent(level: EventLevel, kind: string, text: string, detail?: NodeEventDetail): void;
 }
 
@@ -133,10 +127,7 @@ const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
   drop: 3,
 };
 
-/**
- * Returns the level of an event of the Raft core.
- * @param isLeader whether it happened on the leader, which reports membership changes for the whole cluster
- */
+/** Returns the level of an event of the Raft core. The leader reports membership changes for the whole cluster. */
 export function levelOf(event: Event, isLeader: boolean): EventLevel {
   if (event.kind === 'config' && isLeader) return 1;
   // A pre-vote is not binding, and the candidate reports its result.

@@ -362,10 +362,7 @@ export class Handshakes {
     return undefined;
   }
 
-  /**
-   * Returns the reason to reject a hello, or undefined if it is accepted. Records the directory with which a member first
-   * connects.
-   */
+  /** Returns the reason to reject a hello, if there is one. Records the directory with which a member first connects. */
   #objection(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const { cluster, id } = this.#options;
     if (from === id) return `n${from} is this node`;

@@ -159,10 +159,7 @@ function lossOf({ newest }: WalDamage, earlier: LossNote | undefined): LossNote 
   return { lost: { index: Math.max(end.index, findUnrestoredIndex(earlier, end)), term }, vote };
 }
 
-/**
- * Returns the end of an earlier loss, or 0 if a log up to `last` has restored it. The record of a restored loss stays until the
- * next start.
- */
+/** Returns the end of an earlier loss, or 0 if a log up to `last` has restored it. Its record stays until the next start. */
 function findUnrestoredIndex(earlier: LossNote | undefined, last: LogPosition): LogIndex {
   return earlier !== undefined && RULES.mustAbstain(earlier.lost, last) ? earlier.lost.index : 0;
 }

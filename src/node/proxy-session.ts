@@ -60,10 +60,7 @@ export class OwnSession {
   #isSending = false;
   readonly #waiting: Deque<Write> = new Deque(WAITING_MAX);
 
-  /**
-   * @param submit passes a write with its session to the node, which may retry it
-   * @param opening the request that opens the session
-   */
+  /** `submit` passes a write with its session to the node, which may retry it. `opening` opens the session. */
   constructor(submit: Submit, opening: WriteRequest = OPEN_NODE_SESSION) {
     this.#opening = opening;
     this.#submit = submit;

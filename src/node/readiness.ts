@@ -8,10 +8,7 @@ import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import { NEWEST, type Requests } from './requests.ts';
 
-/**
- * The time limit for the leader to respond and for this node to catch up. A health check with a timeout of 600 ms still gets the
- * reason.
- */
+/** The leader must respond, and this node catch up, within this time, so that a 600 ms health check still gets the reason. */
 const READY_MS_MAX = 500;
 
 export interface ExclusionContext {

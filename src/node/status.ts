@@ -75,10 +75,7 @@ export function localStatusOf(node: StatusContext, timerTotalMs: number): Requir
   return { ...status, local };
 }
 
-/**
- * The cells of the last status are cached. The screen refreshes many times a second, and a one-megabyte command takes
- * milliseconds to decode.
- */
+/** The cells are cached, since the screen refreshes many times a second and a 1 MB command takes milliseconds to decode. */
 const shownCells: WeakMap<StatusContext, readonly LogEntrySummary[]> = new WeakMap();
 
 function cellsOf(node: StatusContext): readonly LogEntrySummary[] {

@@ -417,7 +417,7 @@ describe('a node that lost its directory', () => {
     expect(textsOf(made, third, 'refuse').at(-1)).toContain('new data directory');
   });
 
-  test("is reported with the remedy to remove it, unless too few voters are left to commit the removal", () => {
+  test('is reported with the remedy to remove it, unless too few voters are left to commit the removal', () => {
     const made = network(5);
     made.elected();
     const problemsAfterLossOf = (id: number): string => {

@@ -58,10 +58,7 @@ export type Fields = Readonly<Record<string, Field>>;
 
 /** The schema of a `T`. The type checker requires it to declare exactly the variants and fields of `T`. */
 export type Layout<T, Whole = Required<T>> = Declaration & {
-  /**
-   * This property exists only at compile time. `whole` requires the optional fields too, since their values would otherwise be
-   * lost.
-   */
+  /** This exists only at compile time. `whole` requires the optional fields too, whose values would otherwise be lost. */
   readonly type?: { readonly takes: (value: T) => void; readonly gives: T; readonly whole: Whole };
 };
 

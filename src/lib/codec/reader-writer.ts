@@ -1,7 +1,4 @@
-/**
- * Encodes single fields, little-endian, and decodes them with every check that untrusted bytes need. Whole messages are declared
- * with schema.ts.
- */
+/** Encodes single fields, little-endian, and decodes them with every check that untrusted bytes need. */
 import { assert, at } from '../assert.ts';
 import { type OwnBytes, fromLatin1, latin1At, textOf, uint32At, utf8, writeLatin1 } from '../bytes.ts';
 import { OxideError } from '../errors.ts';
@@ -165,10 +162,7 @@ export class BinaryReader {
   #offset: number;
   #dataView: DataView | undefined;
 
-  /**
-   * @param bytes must not change, because the byte strings read from it are views
-   * @param what names the message in errors
-   */
+  /** `bytes` must not change, because the byte strings read from it are views. `what` names the message in errors. */
   constructor(bytes: Uint8Array, start: number, end: number, what: string) {
     this.#bytes = bytes;
     this.#offset = start;
@@ -198,10 +192,7 @@ export class BinaryReader {
     return name;
   }
 
-  /**
-   * Reads the number of items that follow. A count above `max`, or one that the remaining bytes cannot hold, is rejected before
-   * anything is allocated.
-   */
+  /** Reads a count of items. A count above `max`, or too large for the remaining bytes, is rejected before any allocation. */
   count(max: number, itemBytesMin: number): number {
     const count = uint32At(this.#bytes, this.#take(4));
     if (count > max || count * itemBytesMin > this.#end - this.#offset)

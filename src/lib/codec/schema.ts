@@ -165,26 +165,17 @@ export function named<L extends Declaration>(name: string, layout: L): L {
   return { ...layout, name };
 }
 
-/**
- * Adds a condition that the type cannot express. `problem` describes what is wrong with a value, or returns undefined if it is
- * valid.
- */
+/** Adds a condition that the type cannot express. `problem` describes an invalid value, and is undefined for a valid one. */
 export function checked<T>(of: Layout<T>, problem: (value: T) => string | undefined): Layout<T> {
   return { kind: 'checked', of, problem };
 }
 
-/**
- * Converts a value to another type for its encoding. `back` is the inverse, and returns undefined for anything that `to` never
- * returns.
- */
+/** Encodes a value as another type. `back` is the inverse of `to`, and returns undefined for what `to` never returns. */
 export function via<T, U>(of: Layout<U>, to: (value: T) => U, back: (form: U) => T | undefined): Layout<T> {
   return { kind: 'via', of, to, back };
 }
 
-/**
- * A recursive schema, at most `depthMax` levels deep. The caller gives `bytesMin`, the length of its shortest encoding, which
- * cannot be computed yet.
- */
+/** A recursive schema, at most `depthMax` levels deep. Its shortest encoding, `bytesMin`, cannot be computed yet. */
 export function nested<T>(of: () => Layout<T>, bytesMin: number, depthMax: number): Layout<T> {
   return { kind: 'nested', of, bytesMin, depthMax };
 }
@@ -203,10 +194,7 @@ export function custom<T>(of: Layout<T>, form: BinaryForm<T>): Layout<T> {
 export interface Codec<T> {
   /** The result has an ArrayBuffer of its own. */
   readonly encode: (value: T) => OwnBytes;
-  /**
-   * This is several times as fast as `encode`. Short results share a buffer of a few kilobytes, which any one of them keeps
-   * alive.
-   */
+  /** This is several times as fast as `encode`. Short results share, and keep alive, a buffer of a few kilobytes. */
   readonly encodeShared: (value: T) => Uint8Array;
   /**
    * Byte strings in the result are views of `from`. They keep it alive, and it must not change while they are in use.

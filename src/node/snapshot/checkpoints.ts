@@ -24,10 +24,7 @@ const VERSIONS_AN_ENTRY = 4;
 /** A store with more versions than this writes one version per applied entry. Otherwise a node would mostly write checkpoints. */
 const SMALL_VERSIONS_MAX = 30_000;
 
-/**
- * The memory engine writes checkpoints as text. These are the overhead of one version, and the growth of a key or value in
- * base64.
- */
+/** The memory engine writes checkpoints as text, with an overhead for each version, and keys and values in base64. */
 const LINE_BYTES = 96;
 const TEXT_FACTOR = 4 / 3;
 
@@ -38,10 +35,7 @@ export class Checkpoints {
   readonly config: Config | undefined;
   readonly #store: CheckpointStore;
 
-  /**
-   * @param store is owned by this object from now on
-   * @throws CorruptionError if the configuration of its newest checkpoint is invalid
-   */
+  /** Takes ownership of `store`. Throws CorruptionError if the configuration of its newest checkpoint is invalid. */
   constructor(store: CheckpointStore) {
     this.#store = store;
     this.engine = store.engine;
@@ -78,10 +72,7 @@ export class Checkpoints {
     return (bytes + historyBytes) * TEXT_FACTOR + count * LINE_BYTES;
   }
 
-  /**
-   * Returns an upper bound of what the engine's next compaction writes. That is its two upper levels, but never more than all
-   * data.
-   */
+  /** Returns the most that the engine's next compaction can write: its two upper levels, but never more than all data. */
   mergeBytes({ bytes, historyBytes }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'memory') return 0;

@@ -168,10 +168,7 @@ export class SnapshotSaving {
     this.#saved(index, waiting, nowMs);
   }
 
-  /**
-   * Aborts the current snapshot, because a newer one was received or the node is stopping. Pending requests wait for the next
-   * snapshot.
-   */
+  /** Aborts the current snapshot, as when a newer one was received. Its requests wait for the next snapshot. */
   abort(): void {
     this.#saving?.writer.abort();
     this.#loggedBytes += this.#saving?.loggedBytes ?? 0;
@@ -212,10 +209,7 @@ export class SnapshotSaving {
     this.#requests = [];
   }
 
-  /**
-   * Returns whether the log is long enough for a snapshot to pay off. `entryCount` entries were applied since the newest
-   * snapshot.
-   */
+  /** Returns whether a snapshot pays off, given that `entryCount` entries were applied since the newest one. */
   #isDue(entryCount: number, nowMs: number): boolean {
     const { checkpoints, options, room } = this.#node;
     if (checkpoints.isDue || entryCount >= Math.max(options.snapshotEntries, checkpoints.costEntries))

@@ -94,10 +94,7 @@ export class SnapshotTransfer {
     raft.step(this.#node.nowMs, { kind: 'applied', index });
   }
 
-  /**
-   * Ends the transfer of a received snapshot once the core has no more output. By then, the snapshot is either durable or
-   * rejected.
-   */
+  /** Ends an incoming transfer once the core has no more output. By then, the snapshot is either durable or rejected. */
   settleArrivals(): void {
     const { arrived } = this.receiver;
     if (arrived === undefined || this.#node.room.isInstalling) return;
