@@ -75,7 +75,7 @@ export function describeFailure(
     ...(campaign.broken === undefined ? [] : [`--broken ${campaign.broken}`]),
     ...(omit.length === 0 ? [] : [`--omit ${omit.join(',')}`]),
   ];
-  lines.push(`Again: oxide-kv sim --seed ${seed} ${options.join(' ')} --trace`);
+  lines.push(`To reproduce: oxide-kv sim --seed ${seed} ${options.join(' ')} --trace`);
   return lines;
 }
 

@@ -12,7 +12,7 @@ import { UsageError } from './failure.ts';
 export const CLIENT_TLS_OPTIONS: Options = {
   '--ca FILE': 'Use TLS, and verify the nodes with this CA certificate (default $OXIDE_KV_CA)',
   '--cert FILE': 'The certificate of this client, if the nodes require one (default $OXIDE_KV_CERT)',
-  '--key FILE': 'Its private key (default $OXIDE_KV_KEY)',
+  '--key FILE': 'The private key for --cert (default $OXIDE_KV_KEY)',
 };
 
 /** The files of {@link CLIENT_TLS_OPTIONS} and the environment; empty for plain text. */
@@ -27,7 +27,7 @@ export function clientTlsOf(args: Args, env: NodeJS.ProcessEnv): Certificates {
 /** For commands that open client ports. */
 export const SERVER_TLS_OPTIONS: Options = {
   '--cert FILE': 'Require TLS from clients, and use this server certificate',
-  '--key FILE': 'Its private key',
+  '--key FILE': 'The private key for --cert',
   '--client-ca FILE': 'Require client certificates signed by this CA',
 };
 

@@ -65,8 +65,7 @@ export async function playScript(options: {
   const count = script.filter(({ act }) => act?.kind === 'expect').length;
   const atMs = cluster.time?.nowMs() ?? 0;
   if (json) context.out.json({ ok: true, expectations: count, atMs });
-  else
-    context.err.line(`The script ran to its end in ${(atMs / 1000).toFixed(3)} s, and all expectations held`);
+  else context.err.line(`The script completed in ${(atMs / 1000).toFixed(3)} s, and all expectations held`);
 }
 
 function print(what: ScriptLine | ClusterEvent, json: boolean, { out }: Context): void {

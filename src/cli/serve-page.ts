@@ -10,7 +10,7 @@ import { watchForStop } from './show-cluster.ts';
 
 /** The options that say where the page is served. */
 export const SERVER_OPTIONS: Options = {
-  '--host HOST': 'Address to listen on (default 127.0.0.1; 0.0.0.0 lets a class in)',
+  '--host HOST': 'Address to listen on (default 127.0.0.1; use 0.0.0.0 to let other machines connect)',
   '--port PORT': 'Port to listen on (default 9080, or the next free one)',
   '--name NAME': 'Another host name that browsers may use, such as that of a proxy',
 };

@@ -25,7 +25,7 @@ export function fenced(requests: Requests, held: Compare, lose: () => OxideError
           if (!done.result.succeeded) throw lose();
           const [result] = done.result.responses;
           if (result === undefined || result.kind === 'range')
-            throw new OxideError('unknown', 'The answer is empty');
+            throw new OxideError('unknown', 'The response is empty');
           return read({ ...done, result });
         },
       ),

@@ -12,9 +12,11 @@ import { dial } from '../net/tls.ts';
 import { type ConnectionOptions, ForeignError, SilenceError } from './node-connection.ts';
 
 /** A node's peer port closes a client's connection without sending anything. */
-const SILENT = 'it hung up without an answer: is it the port for clients, and does it want TLS (ca)?';
+const SILENT =
+  'it closed the connection without a response: is it the port for clients, and does it want TLS (ca)?';
 /** A node that rejects the client's certificate also just closes, after the client already regards the handshake as complete. */
-const UNACCEPTED = 'it hung up without an answer: does it accept the certificate of this client?';
+const UNACCEPTED =
+  'it closed the connection without a response: does it accept the certificate of this client?';
 /** An HTTP/2 server begins with a SETTINGS frame. These are the type of that frame and the offset of the type field. */
 const SETTINGS = 4;
 const TYPE_AT = 3;

@@ -91,12 +91,12 @@ export class ClusterIdentity {
     if (nodeCount !== undefined && nodeCount !== record.nodes && nodeCount !== present) {
       const began = present === record.nodes ? '' : `, which began with ${record.nodes}`;
       throw new StorageError(
-        `Cannot open "${dataDir}": it holds a cluster of ${present} ${present === 1 ? 'node' : 'nodes'}${began}, not ${nodeCount}; leave the number out, or choose another directory`,
+        `Cannot open "${dataDir}": it holds a cluster of ${present} ${present === 1 ? 'node' : 'nodes'}${began}, not ${nodeCount}; omit the number of nodes, or choose another directory`,
       );
     }
     if (engine !== undefined && engine !== record.engine) {
       throw new StorageError(
-        `Cannot open "${dataDir}": its data are kept by the engine "${record.engine}", not "${engine}"; leave the engine out, or choose another directory`,
+        `Cannot open "${dataDir}": its data were written by the engine "${record.engine}", not "${engine}"; omit the engine option, or choose another directory`,
       );
     }
     return found;

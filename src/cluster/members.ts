@@ -62,7 +62,7 @@ export class Members {
 
   remove(id: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<void> {
     return this.#inTurn(timeoutMs, async (change) => {
-      this.#host.logAct(id, { kind: 'remove' }, 'is taken out of the cluster');
+      this.#host.logAct(id, { kind: 'remove' }, 'is being removed from the cluster');
       await change.handOverFrom(id);
       await change.make([{ kind: 'remove', node: id }], (status) => findMemberRole(status, id) === undefined);
       await this.#host.forgetNode(id, keepData);
@@ -73,7 +73,7 @@ export class Members {
   replace(old: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
     return this.#inTurn(timeoutMs, async (change) => {
       const id = await this.#start();
-      this.#host.logAct(id, { kind: 'replace', old }, `is to take the place of n${old}`);
+      this.#host.logAct(id, { kind: 'replace', old }, `will replace n${old}`);
       try {
         await change.make(
           [{ kind: 'addLearner', node: id, address: '' }],

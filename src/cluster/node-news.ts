@@ -2,7 +2,7 @@
 
 /** The text for each act. */
 export const NODE_NEWS = {
-  crash: 'crashes: memory gone, disk stays',
+  crash: 'crashes: it loses its memory, and keeps its disk',
   restart: 'restarts from its disk',
   freeze: 'freezes, as in a long garbage collection',
   thaw: 'thaws',
@@ -14,21 +14,21 @@ export type NodeNewsKind = keyof typeof NODE_NEWS;
 
 /** The text for a removed node. */
 export function removalText(keepData: boolean): string {
-  return keepData ? 'is gone; its data are kept' : 'is gone, and its data with it';
+  return keepData ? 'is removed; its data are kept' : 'is removed, and its data are deleted';
 }
 
 /** For acts on the disk or the clock of a node. */
 export const HARDWARE_NEWS = {
   disk: {
-    healthy: 'has a sound disk again',
+    healthy: 'has a healthy disk again',
     slow: 'has a slow disk: it delays each write',
     full: 'has a full disk',
     failing: 'has a disk that will fail at the next write',
   },
   clock: {
-    normal: 'has a clock that is right again',
-    fast: 'has a clock that goes ten times too fast',
-    slow: 'has a clock that goes ten times too slowly',
+    normal: 'has a clock that runs at the normal rate again',
+    fast: 'has a clock that runs ten times too fast',
+    slow: 'has a clock that runs ten times too slowly',
     gaining: 'has a clock that gains three minutes an hour',
     losing: 'has a clock that loses three minutes an hour',
   },

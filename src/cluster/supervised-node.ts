@@ -237,7 +237,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   /** Rejects calls after the cluster has stopped: another process may use the data. */
   #checkOurs(): DirectoryLock {
     if (this.#lock !== undefined) return this.#lock;
-    throw new OxideError('closed', `Node ${this.id} was stopped for good, or removed`);
+    throw new OxideError('closed', `Node ${this.id} was stopped permanently, or removed`);
   }
 
   /** Stops the node cleanly, for good. */

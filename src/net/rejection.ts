@@ -19,7 +19,7 @@ const CODES: ReadonlyMap<RefusalReason, ErrorCode> = new Map([
 /** The error for a refusal, or for a result of the wrong kind. @param act what failed: "write" */
 export function refusal(result: QueryResult | OperationResult, act = 'read keys'): OxideError {
   if (result.kind !== 'refused')
-    return new OxideError('unknown', `Cannot ${act}: the answer is of kind "${result.kind}"`);
+    return new OxideError('unknown', `Cannot ${act}: the response is of kind "${result.kind}"`);
   return new OxideError(CODES.get(result.reason) ?? 'bad_request', `Cannot ${act}: ${reasonOf(result)}`);
 }
 
@@ -36,7 +36,7 @@ function reasonOf({
     case 'tooManyLeases':
       return 'the store has reached its limit of keys with a time to live';
     case 'rangeTooLarge':
-      return `the answer would be larger than resultBytesMax, which is ${LIMITS.resultBytesMax}; request less at a time`;
+      return `the response would be larger than resultBytesMax, which is ${LIMITS.resultBytesMax}; request less at a time`;
     case 'tooManyVisits':
     case 'tooManyChanges':
     case 'leaseFull':

@@ -45,7 +45,7 @@ export class StateAudit {
   get problem(): string | undefined {
     if (this.#differing.length === 0) return undefined;
     const others = this.#differing.map((id) => `n${id}`).join(' and ');
-    return `It has another state than ${others} at entry ${this.#index}: one of them is wrong`;
+    return `Its state differs from that of ${others} at entry ${this.#index}: one of them is wrong`;
   }
 
   /** Starts a check if one is due. Call it on the leader, with the last index of its log. */
@@ -91,7 +91,9 @@ export class StateAudit {
     const before = this.#differing;
     this.#differing = received.filter((member) => this.#hashes.get(member) !== own);
     if (this.#differing.some((other) => this.#supporters(other, received) >= majority(members.length)))
-      throw new DiskDamageError(`At entry ${this.#index} a majority has another state than this node`);
+      throw new DiskDamageError(
+        `At entry ${this.#index} the state of a majority differs from that of this node`,
+      );
     if (this.#differing.some((other) => !before.includes(other)))
       report(defined(this.problem, 'a difference'));
   }

@@ -170,10 +170,10 @@ export class DiskRoom {
     this.#isLow = isLow;
     if (isLow)
       this.#logEvent(
-        `refuses writes, ${this.describe('space')}: the rest is kept for its next snapshot and for elections; make room`,
+        `refuses writes, ${this.describe('space')}: the rest is kept for its next snapshot and for elections; free some space`,
         { kind: 'diskSpace', isLow: true },
       );
-    else this.#logEvent('has room on its disk again', { kind: 'diskSpace', isLow: false });
+    else this.#logEvent('has free disk space again', { kind: 'diskSpace', isLow: false });
   }
 
   /** Whether an accepted snapshot waits to be installed. Until then, no later entry is applied and no checkpoint written. */

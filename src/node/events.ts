@@ -182,7 +182,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
     case 'term':
       return `moves to term ${event.term}: ${event.why}`;
     case 'noQuorum':
-      return `${namesOf(event.by)} cannot elect anybody: ${event.why}`;
+      return `${namesOf(event.by)} cannot elect a leader: ${event.why}`;
     case 'vote': {
       const verb = event.granted ? 'grants' : 'refuses';
       const what = event.pre ? 'pre-vote' : 'vote';
@@ -195,7 +195,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
     case 'transfer':
       return `leadership to n${event.to}: ${event.why}`;
     case 'quiesce':
-      return `${event.isQuiesced ? 'falls asleep' : 'wakes'}: ${event.why}`;
+      return `${event.isQuiesced ? 'quiesces' : 'wakes'}: ${event.why}`;
     case 'stall':
     case 'corruption':
       return event.why;
@@ -206,7 +206,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
     case 'logRestored':
       return `votes again: ${event.why}`;
     case 'truncate':
-      return `drops its log after ${event.after}: ${event.why}`;
+      return `truncates its log after ${event.after}: ${event.why}`;
     case 'reject':
       return `rejects entries of n${event.peer}: ${event.why}`;
     case 'snapshot':

@@ -54,7 +54,7 @@ function obstacleOf(node: ReadinessContext): string | undefined {
   const { raft, room } = node;
   const exclusion = exclusionOf(node);
   if (exclusion !== undefined) return exclusion;
-  if (raft.lossObstacle !== undefined) return `It takes part in no election: ${raft.lossObstacle}`;
+  if (raft.lossObstacle !== undefined) return `It does not take part in elections: ${raft.lossObstacle}`;
   if (room.isWaiting) return room.problem;
   return raft.leader === 0 ? (node.handshakes.peerRefusal ?? 'It knows no leader') : undefined;
 }

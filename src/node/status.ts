@@ -94,7 +94,7 @@ function problemsOf({ raft, room, peers, env }: StatusContext): readonly string[
   const stop = room.failure === undefined ? [] : [`It has stopped: ${room.failure}`];
   const lacking = room.problem === undefined ? [] : [room.problem];
   const obstacle = isVoter(raft.log.config, raft.status.id) ? raft.lossObstacle : undefined;
-  const lost = obstacle === undefined ? [] : [`It takes part in no election: ${obstacle}`];
+  const lost = obstacle === undefined ? [] : [`It does not take part in elections: ${obstacle}`];
   return [...stop, ...lacking, ...lost, ...peers.problems(env.nowMs()), ...(env.problems?.() ?? [])];
 }
 

@@ -68,7 +68,7 @@ export class Follower implements RoleState {
         peer: snapshot.from,
         index: position.index,
         why: keepLog
-          ? 'the log agrees with it and continues after it'
+          ? 'the log matches the snapshot and continues after it'
           : 'the log was too far behind and starts over',
       });
     }

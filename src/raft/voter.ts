@@ -20,7 +20,7 @@ export function answerVote(core: Core, message: MessageOf<'vote'>, heardMs: numb
     term: message.term,
     why:
       rejection?.why ??
-      (message.pre ? 'no leader heard, and its log is no older' : `first to ask in term ${message.term}`),
+      (message.pre ? 'no leader heard, and its log is up-to-date' : `first to ask in term ${message.term}`),
   });
   if (message.pre) {
     // A granted pre-vote carries the requested term; a refused one the current term, which the candidate may not know.

@@ -124,7 +124,7 @@ function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void
   }
   if (engine !== undefined && found.engine !== engine) {
     throw new StorageError(
-      `Cannot open data directory "${path}": its data are kept by the engine "${found.engine}", not "${engine}"; leave the engine out, or choose another directory`,
+      `Cannot open data directory "${path}": its data were written by the engine "${found.engine}", not "${engine}"; omit the engine option, or choose another directory`,
     );
   }
 }

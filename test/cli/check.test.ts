@@ -64,7 +64,7 @@ describe('oxide-kv check', () => {
     expect(await check(STALE)).toEqual({
       code: 1,
       out: [
-        'Not linearizable: key "k". Of 3 operations, these show it:',
+        'Not linearizable: key "k". Of 3 operations, these show the violation:',
         '  #1  0.000 ms to 1.500 ms    process 1   set "k" to "a"',
         '  #2  2.000 ms to 3.000 ms    process 1   set "k" to "b"',
         '  #3  13.000 ms to 14.000 ms  process 12  get "k" saw "a"',

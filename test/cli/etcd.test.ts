@@ -99,7 +99,7 @@ describe('flags', () => {
     ['--listen-client-urls https://127.0.0.1:0', 1, 'needs --cert-file and --key-file, or --auto-tls'],
     ['--listen-client-urls https://127.0.0.1:0 --auto-tls --client-cert-auth', 1, 'needs --trusted-ca-file'],
     ['--listen-client-urls https://127.0.0.1:0 --cert-file none --key-file none', 1, 'Cannot use TLS'],
-    ['--listen-metrics-urls https://127.0.0.1:0', 1, 'Cannot honour https'],
+    ['--listen-metrics-urls https://127.0.0.1:0', 1, 'Cannot use https'],
     ['--watch-progress-notify-interval 5', 1, 'expected a time'],
     ['--time paused', 1, 'expected running or stopped'],
   ])('%s ends with %i: %s', async (line, code, message) => {

@@ -21,7 +21,7 @@ test('prints what happened, and that it was the same', async () => {
   const { code, out, err } = await replay(`oxide-kv replay "${text}"\n`, '--plain');
   expect(code).toBe(0);
   expect(out).toMatch(/^0\.\d{3} n\d .* ⇒ leader in term 1/m);
-  expect(err).toMatch(/^The same run up to 0\.400 s: its hash is [0-9a-f]{16}\n$/);
+  expect(err).toMatch(/^Replayed the run up to 0\.400 s: its hash is [0-9a-f]{16}\n$/);
 });
 
 test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
@@ -29,7 +29,7 @@ test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
   async (page) => {
     expect(await runHere(['replay', page + text, '--plain'])).toMatchObject({
       code: 0,
-      err: expect.stringContaining('The same run'),
+      err: expect.stringContaining('Replayed the run'),
     });
   },
 );

@@ -31,7 +31,7 @@ test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n
     const { code, err } = await play(
       [...script, 'set fruit fig', 'run until fruit = fig on n1 within 3s'].join('\n'),
     );
-    expect({ code, err }).toEqual({ code: 0, err: expect.stringContaining('The script ran to its end') });
+    expect({ code, err }).toEqual({ code: 0, err: expect.stringContaining('The script completed') });
   },
 );
 

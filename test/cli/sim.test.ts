@@ -55,7 +55,7 @@ describe('sim', () => {
     );
     expect(code).toBe(1);
     expect(out).toMatch(/^Seed \d+ violates [a-z]+/m);
-    const again = /^Again: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
+    const again = /^To reproduce: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
     expect(again).toContain('--broken lets-match-go-back');
     expect(again).toMatch(/ --omit \d/);
     const replayed = await runWords(...again.split(' '));

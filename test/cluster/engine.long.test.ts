@@ -19,7 +19,7 @@ test('one node by itself remembers its engine too', async () => {
   };
   await (await startSingleNode({ ...options, engine: 'lsm' })).stop();
   await expect(startSingleNode({ ...options, engine: 'memory' })).rejects.toThrow(
-    'its data are kept by the engine "lsm", not "memory"',
+    'its data were written by the engine "lsm", not "memory"',
   );
   await (await startSingleNode(options)).stop();
 });
@@ -28,7 +28,7 @@ test('a data directory of a cluster in memory is not opened as a tree', async ()
   const dataDir = temporaryDirectory();
   await (await started({ nodes: 1, dataDir })).stop();
   await expect(Cluster.start({ nodes: 1, dataDir, engine: 'lsm' })).rejects.toThrow(
-    'its data are kept by the engine "memory", not "lsm"',
+    'its data were written by the engine "memory", not "lsm"',
   );
   const again = await started({ dataDir, engine: 'memory' });
   expect(again.nodes).toHaveLength(1);

@@ -42,7 +42,7 @@ describe('Cluster.start({ engine })', () => {
         ),
     );
     await first.stop();
-    const why = `Cannot open "${dataDir}": its data are kept by the engine "lsm", not "memory"; leave the engine out, or choose another directory`;
+    const why = `Cannot open "${dataDir}": its data were written by the engine "lsm", not "memory"; omit the engine option, or choose another directory`;
     await expect(Cluster.start({ dataDir, engine: 'memory' })).rejects.toThrow(why);
     const again = await started({ dataDir });
     expect(await again.client().getText('key 7')).toBe('value 7');

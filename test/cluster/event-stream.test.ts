@@ -42,7 +42,7 @@ describe('EventStream', () => {
 
   it('counts what a group without a majority asks again and again, until a role changes there', () => {
     const { stream, told } = listened();
-    const text = 'n1 n2 cannot elect anybody: 2 votes, 3 needed';
+    const text = 'n1 n2 cannot elect a leader: 2 votes, 3 needed';
     for (let i = 0; i < 37; i++) add(stream, 1 + (i % 2), i, text, 'noQuorum');
     add(stream, 4, 40, 'follower ⇒ candidate', 'role');
     add(stream, 1, 41, text, 'noQuorum');

@@ -76,7 +76,7 @@ describe('Cluster.start() and stop()', () => {
     `);
     expect(code, out).toBe(0);
     expect(out.trim()).toBe(
-      `Cannot open "${directory}": it holds a cluster of 1 node, not 3; leave the number out, or choose another directory`,
+      `Cannot open "${directory}": it holds a cluster of 1 node, not 3; omit the number of nodes, or choose another directory`,
     );
     await expect(Cluster.start({ dataDir: join(directory, 'node-1') })).rejects.toThrow(
       /it is the directory of a single node, not of a cluster/,

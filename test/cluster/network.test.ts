@@ -241,7 +241,7 @@ describe('Cluster.isolate()', () => {
       events.some(({ node, kind, text }) => node === id && kind === 'role' && text.includes('⇒ pre-vote')),
     );
     // And again, which is one piece of news that counts.
-    const text = `n${id} cannot elect anybody: 1 vote, 2 needed`;
+    const text = `n${id} cannot elect a leader: 1 vote, 2 needed`;
     await until('it has asked three times', () =>
       events.some((event) => event.text === text && event.times === 3),
     );

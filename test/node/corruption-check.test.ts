@@ -88,7 +88,7 @@ describe('StateAudit', () => {
       const others = [1, 2, 3].filter((id) => id !== odd);
       for (const id of others)
         expect(replicas.told).toContain(
-          `n${id}: It has another state than n${odd} at entry 10: one of them is wrong`,
+          `n${id}: Its state differs from that of n${odd} at entry 10: one of them is wrong`,
         );
     },
   );
@@ -101,7 +101,7 @@ describe('StateAudit', () => {
     expect(replicas.wrong).toEqual([]);
     expect(replicas.told).toHaveLength(2);
     expect(replicas.audits.get(2)?.problem).toBe(
-      'It has another state than n1 at entry 10: one of them is wrong',
+      'Its state differs from that of n1 at entry 10: one of them is wrong',
     );
   });
 

@@ -58,7 +58,7 @@ describe('DataDirectory', () => {
     expect(again.engine).toBe(engine);
     const other = engine === 'lsm' ? 'memory' : 'lsm';
     expect(() => open(worst(fs), { engine: other })).toThrow(
-      `Cannot open data directory "${PATH}": its data are kept by the engine "${engine}", not "${other}"; leave the engine out, or choose another directory`,
+      `Cannot open data directory "${PATH}": its data were written by the engine "${engine}", not "${other}"; omit the engine option, or choose another directory`,
     );
   });
 

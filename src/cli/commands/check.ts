@@ -121,7 +121,7 @@ function linesOf(verdict: Verdict, history: readonly Operation[]): readonly stri
       const shown = storyLines(explanation.lines.slice(0, STORY_LINES_MAX), history);
       const more = explanation.lines.length - STORY_LINES_MAX;
       return [
-        `Not linearizable: ${keysText(keys)}. Of ${count}, these show it:`,
+        `Not linearizable: ${keysText(keys)}. Of ${count}, these show the violation:`,
         ...shown,
         ...(more > 0 ? [`… and ${more} more`] : []),
         explanation.reason,

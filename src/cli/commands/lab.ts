@@ -27,12 +27,12 @@ export const command: CliCommand = {
   positionals: ['[init]', '[FILE]'],
   description: [
     `init [FILE]: writes the skeleton of a Raft node in TypeScript to FILE (default ${DEFAULT_FILE}), for you to complete with Figure 2 of the paper. It never replaces a file.`,
-    '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is told as the shortest run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. The same code and seed give the same report.',
+    '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. The same code and seed give the same report.',
     'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C. Elsewhere it runs once. The exit code of a single check is 0 if all stages held, and 1 if not. FILE is run as a program with your permissions, so check the code of others in a container.',
   ],
   options: {
     '--once': 'Check once and exit, also in a terminal',
-    '--seed N': 'Selects the runs that are tried (default 1)',
+    '--seed N': 'Seed of the simulated runs (default 1)',
     '--json': 'Check once, and print the result as JSON',
   },
   examples: {

@@ -16,9 +16,9 @@ export const command: CliCommand = {
   name: 'lesson',
   positionals: ['[check|link]', '[FILE]'],
   description: [
-    'FILE: serves the page until Ctrl-C, and opens your level in a browser. A level is a text of some twenty lines: src/demo/lessons/README.md shows one, and explains it.',
+    'FILE: serves the page until Ctrl-C, and opens your level in a browser. A level is a text file of about twenty lines; src/demo/lessons/README.md explains the format.',
     'link FILE: prints a link that contains the level, for oxide-kv.html. For a class, append its fragment ("#" and the rest) to the address that "oxide-kv learn" prints.',
-    'check FILE: tests a level by playing it. The solution must solve the level. It must fail if any one action is left out, and also if the broken rule is restored. The first tries that the file lists must fail, too. A failed check names the line or the goal, and says why. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
+    'check FILE: tests a level by playing it. The solution must solve the level. It must fail if any one action is left out, and also if the broken rule is restored. The wrong attempts that the file lists must fail, too. A failed check names the line or the goal, and says why. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
   ],
   options: { ...SERVER_OPTIONS, '--json': 'Print the link or the findings as JSON' },
   examples: {

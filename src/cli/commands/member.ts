@@ -90,7 +90,7 @@ function alreadyThere(status: StatusDocument, id: number, addr: string): Command
 async function list(args: Args, context: Context): Promise<number> {
   const status = await withCluster(args, context, (client) => client.status());
   if (!Array.isArray(status['members']))
-    throw new CommandError('unknown', 'Cannot read the answer: it has no members');
+    throw new CommandError('unknown', 'Cannot read the response: it has no members');
   const members = membersIn(status);
   const leader = Number(valueAt(status, 'leader', 'id') ?? 0);
   if (args.has('json')) {

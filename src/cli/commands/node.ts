@@ -39,7 +39,7 @@ export const command: CliCommand = {
     'Runs one node until Ctrl-C or SIGTERM. Start one node on every machine, all with the same set of addresses; a majority must run before the cluster accepts writes. The node advertises --addr to its peers and --client-addr to clients, so they must be able to reach these addresses. If the host name in --addr does not resolve yet, as in a new container, the node waits until it does; --listen 0.0.0.0 avoids the wait.',
     'Ids: without --id the nodes get 1, 2, 3… in the order of their addresses (--addr and --peers), sorted by host and then by port number. So every node must be given the same addresses, written the same way ("localhost" and "127.0.0.1" differ). With --id N this node has id N and the peers take the other ids in that order. Peers may carry their ids as ID=HOST:PORT. A node must keep its id as long as it keeps its data.',
     'With --cluster NAME the nodes identify each other by that name and their ids. So two nodes may use different addresses for the same peer, and addresses may change later: a node that has moved connects to the others and keeps working. To announce its new address to all nodes, run `oxide-kv member remove ID` and `member add ID ADDR`. Without --cluster, all addresses together identify the cluster: a node whose address has changed is refused.',
-    'With --join the node joins a running cluster: it waits until `oxide-kv member add ID ADDR` adds it, and learns everything else from the log. It needs an --id that no node ever had. With --cluster, any one member is enough for --peers. Without it, --peers must list all founders (the initial members), written as in their own options. The other nodes need no new options: in a running cluster the log defines the members, and --peers only supplies their addresses.',
+    'With --join the node joins a running cluster: it waits until `oxide-kv member add ID ADDR` adds it, and learns everything else from the log. It needs an --id that no node ever had. With --cluster, any one member is enough for --peers. Without it, --peers must list all initial members, written as in their own options. The other nodes need no new options: in a running cluster the log defines the members, and --peers only supplies their addresses.',
     'A node that has lost its data must be removed with `oxide-kv member remove ID`, and added again. Start it with the same options as before and --join. With --id but without --cluster, its own address must be among the --peers.',
     'Data stays in ./oxide-kv-node-HOST-PORT (from --addr) unless --data says otherwise. With --json, standard output has one line once the node listens: {"event":"ready","id":2,"addr":"127.0.0.1:8002","client":"127.0.0.1:9002"}.',
   ],
@@ -48,7 +48,7 @@ export const command: CliCommand = {
     '--client-addr HOST:PORT': `The address that it advertises to clients, including etcd clients (default: --addr with its port plus ${CLIENT_PORT_OFFSET})`,
     '--listen HOST[:PORT]':
       'The address to listen on for peers, if it differs from --addr, such as 0.0.0.0 in a container',
-    '--client-listen HOST[:PORT]': 'The same for clients (default: the host of --listen)',
+    '--client-listen HOST[:PORT]': 'The address to listen on for clients (default: the host of --listen)',
     '-p, --peers HOST:PORT…':
       'The other nodes, separated by spaces or commas; the list may include this node. Without peers, the node forms a cluster of one after five seconds, unless members of an existing cluster contact it first',
     '--id N': 'Id of this node (default: from the order of the addresses)',
@@ -65,7 +65,7 @@ export const command: CliCommand = {
     ...PROBES_OPTION,
     '--no-forward': 'Followers reject requests with "Not a leader", and name the leader',
     '--election-ms MS':
-      'Election timeouts are random, from MS to twice that (default 250); raise it for slow networks, on all nodes alike',
+      'Election timeouts are random, from MS to twice that (default 250); raise it for slow networks, to the same value on all nodes',
     '--heartbeat-ms MS': 'Heartbeat interval (default 50, or a fifth of --election-ms if that is less)',
     '--lease-reads':
       'Serve reads with a lease, without a round trip to a majority; requires a clock drift below 10 %; set it on all nodes or on none',

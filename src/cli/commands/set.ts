@@ -9,7 +9,7 @@ export const command: CliCommand = {
   positionals: ['KEY', 'VALUE'],
   description: [
     'Sets KEY to VALUE, and prints the new revision of the store. With exit code 0, a majority of the nodes has the write on disk.',
-    'VALUE "-" stands for all bytes of standard input. If no answer arrives in time, the outcome is unknown (exit code 75, code "unknown" with --json).',
+    'VALUE "-" stands for all bytes of standard input. If no response arrives in time, the outcome is unknown (exit code 75, code "unknown" with --json).',
   ],
   options: {
     ...CLIENT_OPTIONS,

@@ -45,14 +45,14 @@ export const command: CliCommand = {
   positionals: [],
   description: [
     'Runs a cluster in virtual time for each seed, with crashes, power cuts, partitions, lost and duplicated messages, slow and failing disks, pauses and clock drift, and checks the invariants of Raft and of the store after every event. A seed gives exactly the same run on every machine.',
-    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (whole nodes); membership, disk, lease and damage run whole nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper run cores and whole nodes without pre-vote, check-quorum and leader stickiness. A violation is reported with its seed, and with the shortest script that reproduces it.',
+    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper run cores and complete nodes without pre-vote, check-quorum and leader stickiness. A violation is reported with its seed, and with the shortest script that reproduces it.',
   ],
   options: {
     '--seeds LIST': 'Seeds to run, as 1..1000 or 7,9 (default 1..1000)',
     '--seed N': 'Run this seed only',
     '--profile NAME': `One of ${PROFILES.join(', ')} (default core)`,
     '--jobs N': 'Threads (default: one for each processor)',
-    '--broken NAME': 'Break this rule of Raft or duty of a node; "list" prints all',
+    '--broken NAME': 'Break this safety rule of Raft or of a node; "list" prints all rules',
     '--omit LIST': 'With --seed: skip the faults with these numbers',
     '--trace': 'With --seed: print every event',
     '--rerun-every N': `Run every Nth seed twice, and compare the runs (default ${DOUBLED_EVERY}, 0: none)`,
@@ -61,7 +61,7 @@ export const command: CliCommand = {
   },
   examples: {
     'oxide-kv sim --seeds 1..4000': 'A minute of the Raft core',
-    'oxide-kv sim --profile full --seeds 1..200': 'Whole nodes, disks and clients',
+    'oxide-kv sim --profile full --seeds 1..200': 'Complete nodes, with disks and clients',
     'oxide-kv sim --broken forgets-its-vote': 'Break a rule, and see whether the checks catch it',
     'oxide-kv sim --seed 7 --trace': 'All events of one run',
   },

@@ -46,7 +46,7 @@ export const command: CliCommand = {
     '--wait TIME': 'Wait until the endpoints are ready, for at most this long, such as 30s',
     '--node': 'Show only the endpoints, and whether they are ready',
     ...CLIENT_OPTIONS,
-    '--timeout MS': `Timeout for the answer of a node (default ${ANSWER_MS_MAX})`,
+    '--timeout MS': `Timeout for the response of a node (default ${ANSWER_MS_MAX})`,
   },
   examples: {
     'oxide-kv status': 'The node on this machine, and the others',

@@ -20,7 +20,7 @@ export const command: CliCommand = {
   name: 'two-phase',
   positionals: [],
   description: [
-    'Ann and Bob have accounts on two clusters, which know nothing of each other. Money moves between them, coordinators crash at the worst moments, and other clients find out the decision. After each step you see all keys of both clusters. The last step shows the textbook protocol, which blocks while the machine with the decision is down.',
+    'Ann and Bob have accounts on two independent clusters. Coordinators transfer money between the accounts and crash halfway, and other clients recover the decision. After each step you see all keys of both clusters. The last step shows the textbook protocol, which blocks while the machine with the decision is down.',
     'Enter shows the next step; without a terminal all steps are printed. The clusters are real, and are deleted at the end. `sharded()` runs the same code.',
   ],
   options: {},
@@ -56,15 +56,15 @@ class Presentation {
       `Ann has 100 on shard A, and Bob has 100 on shard B. Each shard is a cluster of its own; no log has both.`,
     );
     await this.#as('carl', pay(10), 2);
-    await this.#show(`Carl moves 10 from Ann to Bob, and dies after "prepare": a lock beside Bob holds his new sum.
-Was it paid? Carl's record on shard A decides. It says 0, and the lock is of transaction 1: not yet.
-A read does not wait. Bob has ${await this.#sumOf('bob')}.`);
+    await this.#show(`Carl moves 10 from Ann to Bob, and crashes after the prepare phase. A lock on Bob's key holds his new balance.
+Carl's record on shard A decides whether the money was paid. It says 0 and the lock belongs to transaction 1, so
+the transfer is not committed. A read does not wait for the lock. Bob has ${await this.#sumOf('bob')}.`);
     await this.#as('dora', pay(5));
     await this.#show(`Dora wants to pay Bob 5. She waits three seconds for Carl. Then she writes "1 aborted" on his record, undoes
-his lock, and pays. If Carl only slept, he comes too late: his record has changed, so he cannot decide.`);
+his lock, and pays. If Carl was only paused, he can no longer commit, because his record has changed.`);
     await this.#as('eve', pay(20), 3);
     await this.#show(
-      `Eve moves 20, and dies right after "decide": Ann's shard has it, and Bob's does not know yet.`,
+      `Eve moves 20, and crashes right after her decision to commit. Ann's shard knows it, but Bob's does not yet.`,
     );
     const sum = await this.#sumOf('bob');
     await this.#show(`It is paid, because her record says "1 committed". The next read of Bob finds the lock, looks up the record, and
@@ -76,13 +76,13 @@ applies the write that the lock holds. Bob has ${sum}.`);
     const silence = new Promise(
       (resolve) => void setTimeout(resolve, SILENCE_MS, '… no answer for two seconds'),
     );
-    await this.#say(`Now the textbook, which keeps the decision on one machine. So does shard A: it has a single node, which goes
-down after Finn has prepared. Did he pay? Shard B cannot know, and must not guess.
+    await this.#say(`The textbook protocol keeps the decision on one machine. To show that, shard A has a single node, which
+goes down after Finn has prepared. Did he pay? Shard B cannot know, and must not guess.
 Bob has ${String(await Promise.race([reading, silence]))}.`);
     await machine.restart();
     const late = await reading;
-    const end = `The machine is back, and Bob has ${late}. With three nodes on shard A another one would have led after
-half a second. That is all that two-phase commit was missing.`;
+    const end = `The machine is back, and Bob has ${late}. With three nodes on shard A, another one would have become
+leader after half a second. Replicating the decision keeps two-phase commit from blocking.`;
     await this.#show(end, true);
   }
 

@@ -9,13 +9,13 @@ import { TIME_OPTION } from '../test-server.ts';
 export const HONOURED_FLAGS: Options = {
   '--listen-client-urls URLS':
     'Where to serve clients: http://HOST:PORT, https://HOST:PORT or unix://PATH, separated by commas. Port 0 is any free port (default http://localhost:2379)',
-  '--listen-client-http-urls URLS': 'More URLs of the same kind',
+  '--listen-client-http-urls URLS': 'More client URLs, as for --listen-client-urls',
   '--advertise-client-urls URLS':
     'The client URLs in the member list (default: the one that the client has used)',
   '--listen-metrics-urls URLS': 'Where to serve only /health, /livez, /readyz and /metrics',
   '--name NAME': 'The name in the member list (default "default")',
   '--cert-file FILE': 'The server certificate for https URLs',
-  '--key-file FILE': 'Its private key',
+  '--key-file FILE': 'The private key for --cert',
   '--trusted-ca-file FILE': 'Require client certificates signed by this CA',
   '--client-cert-auth': 'Require client certificates; needs --trusted-ca-file',
   '--auto-tls': 'Generate a self-signed server certificate',

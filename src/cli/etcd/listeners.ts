@@ -24,7 +24,7 @@ export function readListeners(args: Args): TestStoreOptions['listen'] {
   const probes = listSockets(readUrls(args, 'listen-metrics-urls'));
   if (probes.some(({ scheme }) => scheme === 'https'))
     throw new UsageError(
-      'Cannot honour https in --listen-metrics-urls: use http, or ask an https client URL for /metrics',
+      'Cannot use https in --listen-metrics-urls: use http, or ask an https client URL for /metrics',
     );
   // etcd, too, ignores the TLS flags without an https URL.
   const tls = urls.some(({ scheme }) => scheme === 'https') ? readTls(args) : undefined;

@@ -104,7 +104,8 @@ export class EtcdConnection implements NodeConnection {
       return this.close(new ForeignError('it does not accept this user and password'));
     const status = await statusBy(calls);
     if (status.kind === 'failed') return this.close(foreignIn(status));
-    if (status.kind !== 'answered') return this.close(new Error('it hung up without an answer'));
+    if (status.kind !== 'answered')
+      return this.close(new Error('it closed the connection without a response'));
     const { expected } = this.#options;
     if (expected !== undefined && clusterIn(status.answer) !== expected.cluster)
       return this.close(new OxideError('other_cluster', expected.mismatch));

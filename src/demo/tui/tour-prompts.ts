@@ -71,7 +71,10 @@ export function checkFaults(
     if (hardware.disk !== 'healthy')
       return { text: `The disk of n${id} is ${hardware.disk}. Repair it.`, command: `disk n${id} healthy` };
     if (hardware.clock !== 'normal')
-      return { text: `The clock of n${id} is wrong. Set it right.`, command: `clock n${id} normal` };
+      return {
+        text: `The clock of n${id} runs at the wrong rate. Repair it.`,
+        command: `clock n${id} normal`,
+      };
     if (state === 'frozen') return askOnNode(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
     if ((state === 'crashed' || state === 'stopped') && !mayBeDown.some((node) => node.id === id))
       return askOnNode(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');

@@ -94,7 +94,7 @@ export class DiskFaults {
           return undefined;
         this.#repairable.add(id);
         scheduler.crash(id);
-        return `rot the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flipRecent' })}`;
+        return `corrupt the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flipRecent' })}`;
       },
       /** Its syncs do nothing until the power is cut. */
       lyingDisk: (id, random) => {

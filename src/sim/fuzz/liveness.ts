@@ -56,7 +56,7 @@ interface Healthy {
 /** Lets all nodes complete pending membership changes: before that it is unknown which majority counts. */
 function endChanges(run: RunState): void {
   const { scheduler, plan } = run;
-  scheduler.remark('let changes of members come to an end');
+  scheduler.remark('let membership changes finish');
   scheduler.network.heal(plan.calm);
   for (const { id, isUp } of scheduler.nodes) {
     scheduler.mendDisk(id);
@@ -241,7 +241,7 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
 
 function bringBack(run: RunState): void {
   const { scheduler, supervisor, plan, workload } = run;
-  scheduler.remark('bring all back');
+  scheduler.remark('recover all nodes');
   // Damage may be detected only now, and then the node must be restarted.
   supervisor.release();
   scheduler.network.heal(plan.calm);

@@ -212,11 +212,11 @@ export class Nemesis {
       },
       trap: (_, random) => {
         for (let i = random.int(1, 3); i > 0; i--) this.#traps.push((id) => this.#crashSoon(id, random));
-        return 'crash whoever drops the end of its log';
+        return 'crash the next node that truncates its log';
       },
       rotTrap: (_, random) => {
         this.#traps.push((id) => this.#rotSoon(id, random));
-        return 'rot the log of whoever drops its end';
+        return 'corrupt the log of the next node that truncates it';
       },
       crash: (id) => {
         if (!scheduler.node(id).isUp) return undefined;

@@ -60,7 +60,7 @@ function checkShortage(
     });
   }
   watch.run(shortageMs + ANSWER_ELECTIONS * plan.electionMs, true);
-  scheduler.remark('nothing lacks any more');
+  scheduler.remark('resources are available again');
   for (const { id } of nodes) scheduler.mendDisk(id);
   // Each node notices the end by itself, and reports it to the leader in its next heartbeat reply.
   watch.run((shortage.keepsLeader ? ANSWER_ELECTIONS : ELECTIONS) * plan.electionMs, false);

@@ -35,7 +35,7 @@ export function rotDeposedLeader(run: RunState): void {
   if (nemesis.disks.damaged.size > 0) return;
   supervisor.hold();
   const { id } = leaderOf(run).raft;
-  scheduler.remark(`depose n${id}, and then rot its log`);
+  scheduler.remark(`depose n${id}, and then corrupt its log`);
   const others = plan.nodes.filter((other) => other !== id);
   for (const other of others) {
     scheduler.network.cut(id, other);

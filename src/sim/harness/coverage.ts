@@ -29,7 +29,7 @@ export function createIncompleteError({ spentMs, tried, places, isLoading, lines
 With simulate({ timeoutMs: ${seconds}_000 }, …) it may take up to that long. Raise the test runner's timeout to match.`;
   const why =
     places !== undefined
-      ? `No fault found, but only ${tried} of ${places} places were tried. Give the test ${seconds} s.`
+      ? `No fault found, but only ${tried} of ${places} fault points were tried. Give the test ${seconds} s.`
       : isLoading
         ? `A module was still loading after ${spent}. Give the test ${seconds} s.`
         : `A run does not end in time: its test still waits after ${spent}. Does it wait for a server that never returns? If not, give the test ${seconds} s.`;

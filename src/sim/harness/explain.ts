@@ -42,7 +42,7 @@ export async function explained(
 
 ${story.lines.join('\n')}
 
-${real}Again, only this one:  OXIDE_SEED=${seed}
+${real}Repeat only this seed: OXIDE_SEED=${seed}
 Watch the store:       npx oxide-kv replay ${save(`seed-${seed}-${failed.log.hash.slice(0, 4)}.okv`, await text())}
 `,
   );

@@ -91,7 +91,7 @@ export const COMMANDS: readonly StageCommand[] = [
   onMessages('release', '', 'release the held messages'),
   onMessages('deliver', 'next', 'let it arrive at once'),
   onMessages('duplicate', 'append n1>n2', 'let it arrive twice'),
-  simulatedOnly(plain('undo', 'undo your last act', { kind: 'undo' })),
+  simulatedOnly(plain('undo', 'undo your last action', { kind: 'undo' })),
   plain('tour', 'open the tour', { kind: 'tour' }),
   simulatedOnly(plain('share', 'copy this run, to replay it', { kind: 'share' })),
   ...CONDITIONS.map(({ form, says }): StageCommand => ({

@@ -162,7 +162,7 @@ export class Recording {
     if (position.actCount > this.#keptCount)
       throw new OxideError(
         'too_large',
-        `the recording is full: it ends after ${this.#keptCount} acts, before that moment`,
+        `the recording is full: it ends after ${this.#keptCount} actions, before that moment`,
       );
     return [...this.#frames.flatMap(unpacked), ...this.#newest].slice(0, position.actCount);
   }

@@ -46,7 +46,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
         format: 3,
         identity: { cluster: 'test', nodeId: 1, incarnation: 'first-life' },
         engine: kind,
-        founders: [1, 2, 3],
+        initialMembers: [1, 2, 3],
         members: { index: 4, text: 'n1 n2 n3' },
         leftovers: [],
         verified: verify,

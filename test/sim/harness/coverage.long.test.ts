@@ -38,7 +38,7 @@ test('a simulation that runs out of time fails, and says how much time it needs'
   const error = await failureOf({ timeoutMs: 2000 }, jobs(150, true));
   expect(error).toMatchObject({ name: 'OxideError', code: 'simulation_incomplete' });
   expect(error.message).toMatch(
-    /^No fault found, but only \d+ of \d+ places were tried\. Give the test \d+ s\.\n/,
+    /^No fault found, but only \d+ of \d+ fault points were tried\. Give the test \d+ s\.\n/,
   );
   const [, seconds] = /simulate\(\{ timeoutMs: (\d+)_000 \}/.exec(error.message) ?? [];
   const found = await failureOf({ timeoutMs: Number(seconds) * 1000 }, jobs(0, true));
