@@ -1,7 +1,8 @@
 /**
- * Back-pressure for one connection of any protocol. Memory is reserved before each step of a response is encoded: one result of the
- * node, one page of a list, or one batch of changes. A step that does not fit is dropped, and is read again when there is room. The
- * result of a write cannot be read again, so one that does not fit is kept as it is, and is encoded when there is room.
+ * Admission control (back-pressure) for one connection of any protocol. Memory is reserved before each step of a response is
+ * encoded. A step is one result from the node, one page of a list, or one batch of changes. A step that does not fit is dropped,
+ * and is read again when memory is available. The result of a write cannot be read again, so a result that does not fit is kept
+ * unencoded until memory is available.
  */
 import { type HistoryPosition, type Operation, RANGE_BYTES_MAX } from '../kv/operation.ts';
 import { Deque } from '../lib/deque.ts';
@@ -27,9 +28,9 @@ import {
 } from './memory-budget.ts';
 import { boundResult, measureReply } from './response-bytes.ts';
 
-/** The overhead of a piece of a request or of a response: it is a buffer of its own. */
+/** The overhead of each chunk of a request or response, which is a separate buffer. */
 const PIECE_BYTES = 256;
-/** The part of a connection's reservation for each write that remains after a smaller result. */
+/** The factor by which a connection's reservation per write shrinks after a smaller result. */
 const RESERVATION_DECAY = 7 / 8;
 /** Clients must not repeat the write, so the code is that of an unknown outcome. */
 const RESULT_DROPPED = failed(
@@ -47,14 +48,14 @@ interface Answer {
   readonly unsentBytes: number;
 }
 
-/** Work that waits at a gate until there is room for it. */
+/** A permit for work that waits in admission control until memory is available. */
 export class Pass {
   readonly begin: () => void;
   /** The bytes of keys and values for which memory is reserved when the work begins. */
   readonly bytes: number;
-  /** What is left of that reservation. Only the gate changes it. */
+  /** The unused part of that reservation. Only {@link Gate} changes this field. */
   heldBytes = 0;
-  /** Whether the work has begun and has not left yet. Only the gate changes it. */
+  /** Whether the work has begun and is not finished yet. Only {@link Gate} changes this field. */
   hasBegun = false;
 
   constructor(begin: () => void, bytes = 0) {
@@ -87,28 +88,28 @@ class CountedWatch implements Watch {
   }
 }
 
-/** The connection behind the gates. */
+/** The connection whose work is subject to admission control. */
 export interface GateOwner {
-  /** Measures the responses that its client has not read. */
+  /** Measures the responses that the client has not read. */
   readonly unsentBytes: () => number;
   /** Closes the connection at once. */
   readonly destroy: () => void;
-  /** How many bytes its encoding takes for one byte of a key or value. Default: 1. */
+  /** The number of encoded bytes per byte of a key or value. Default: 1. */
   readonly expansion?: number;
 }
 
-/** The gates of one connection, and the memory of its requests. */
+/** Holds the two admission controllers of one connection, and accounts for the memory of its requests. */
 export class Gates {
   readonly limits: ServerLimits;
-  /** Shared by all clients. */
+  /** All clients of the server share this budget. */
   readonly budget: MemoryBudget;
   readonly requests: Gate;
-  /** For open-ended calls, such as watches. Their unread answers count here only, so that no other request waits for them. */
+  /** Admits open-ended calls, such as watches. Their unread responses count only here, so that they delay no other request. */
   readonly streams: Gate;
   readonly #open: Set<Answer> = new Set();
   #heldBytes = 0;
 
-  /** @param budget shared by all clients; default: one for this client alone */
+  /** @param budget the budget of all clients; by default, the connection gets its own */
   constructor(limits: ServerLimits, owner: GateOwner, budget: MemoryBudget = new MemoryBudget(limits)) {
     this.limits = limits;
     this.budget = budget;
@@ -135,22 +136,21 @@ export class Gates {
     this.#open.delete(answer);
   }
 
-  /** See {@link Gate.look}. */
   look(): void {
     this.requests.look();
     this.streams.look();
   }
 
-  /** The client has disconnected: drops its waiting work, and frees the memory of its responses. */
+  /** Drops the waiting work of a client that has disconnected, and frees the memory of its responses. */
   close(): void {
     this.requests.close();
     this.streams.close();
   }
 
   /**
-   * Reserves memory for a piece of a request.
+   * Reserves memory for a chunk of a request.
    *
-   * @returns the bytes for {@link release}; undefined when a limit is reached, and the request must be rejected
+   * @returns the bytes to pass to {@link release}, or undefined if a limit is reached and the request must be rejected
    */
   hold(pieceBytes: number): number | undefined {
     const bytes = pieceBytes + PIECE_BYTES;
@@ -191,18 +191,18 @@ export class Gate implements PoolMember {
   /** Reads whose results did not fit. They are repeated one at a time, which keeps their order. */
   readonly #rereads: Deque<Submission> = new Deque(Infinity);
   #isRereading = false;
-  /** Writes whose results may not fit, and all writes behind them. */
+  /** Writes whose results may not fit, and all writes queued behind them. */
   readonly #writes: Deque<Submission> = new Deque(Infinity);
   /**
-   * The most that a write reserves. It falls while results are small, and rises with a large one. It only paces the writes, so that
-   * few results must be kept: the limit on memory does not depend on it.
+   * The most that a write reserves. The value falls while results are small, and rises with a large result. It only throttles
+   * writes so that few results must be kept. The memory limit does not depend on it.
    */
   #writeBytesMax: number = RANGE_BYTES_MAX;
-  /** Results of writes that wait for room to be encoded. No further write begins before them. */
+  /** Results of writes that wait for memory to be encoded. No further write begins until they are sent. */
   readonly #results: Deque<KeptResult> = new Deque(Infinity);
-  /** The bytes of those results. They count as pending requests, so they never take the room that they wait for. */
+  /** The size of `#results`. It counts as request memory, so that the results never occupy the pool that they wait for. */
   #keptBytes = 0;
-  /** The unread bytes at the last measurement, and all steps since. */
+  /** The unread bytes at the last measurement, plus all steps reserved since then. */
   #unreadBytes = 0;
   /** The reservations for results that the node has not delivered yet. */
   #heldBytes = 0;
@@ -235,15 +235,15 @@ export class Gate implements PoolMember {
     return bytes !== undefined && !this.#fits(this.#expand(bytes), 0);
   }
 
-  /** Whether the connection may take another request. If not, it can wait with {@link enter}. */
+  /** Whether the connection may accept another request. If not, the connection can wait with {@link enter}. */
   get isOpen(): boolean {
     return !this.#hasWaitingWrites && this.#hasRoomToRead();
   }
 
-  /** Begins the work of a pass now, or once the limits allow it. The pass must {@link leave}. */
+  /** Begins the work of a permit now, or once the limits allow it. The caller must call {@link leave} afterwards. */
   enter(pass: Pass): void {
     if (this.#isClosed) return;
-    // Most passes begin at once, and never enter the set of those that wait.
+    // Most permits are granted at once, and never enter the waiting set.
     if (this.#isAdmitting || this.#waiting.size > 0) this.#waiting.add(pass);
     else {
       this.#isAdmitting = true;
@@ -253,7 +253,7 @@ export class Gate implements PoolMember {
     this.#admit();
   }
 
-  /** The work of a pass is done or canceled: frees what is left of its reservation. */
+  /** Frees the unused reservation of a permit whose work is done or canceled. */
   leave(pass: Pass): void {
     if (pass.hasBegun) this.#begunCount -= 1;
     else this.#waiting.delete(pass);
@@ -264,11 +264,11 @@ export class Gate implements PoolMember {
   }
 
   /**
-   * Reserves memory for a step of a response, which the caller must hand to the connection in this turn.
+   * Reserves memory for a step of a response. The caller must write the step to the connection in this event loop turn.
    *
-   * @param bytes the size of its keys and values
-   * @param pass a pass that has reserved memory for it
-   * @returns false if there is no room. The caller then drops the step, and waits with a pass for as many bytes.
+   * @param bytes the size of the step's keys and values
+   * @param pass a permit that has already reserved memory for the step
+   * @returns false if the step does not fit. The caller then drops it, and waits with a permit for that many bytes.
    */
   reserve(bytes: number, pass?: Pass): boolean {
     const stepBytes = this.#expand(bytes);
@@ -293,7 +293,7 @@ export class Gate implements PoolMember {
     operation: Operation | undefined = operationIn(request)?.operation,
   ): void {
     if (request.kind === 'query') {
-      // In V8, a spread with a further field costs a tenth of a small read.
+      // In V8, an object spread with an extra field would add a tenth to the cost of a small read.
       const { forward, timeoutMs } = options;
       return service.submit(request, { forward, timeoutMs, hasRoom: this.#hasRoomToRead }, (reply) => {
         const bytes = measureReply(reply);
@@ -310,7 +310,7 @@ export class Gate implements PoolMember {
     service.submit(request, options, done);
   }
 
-  /** Opens a watch of the node, which counts against the budget until it ends. Without memory, it ends at once with `overloaded`. */
+  /** Opens a watch that counts against the budget until it ends. If memory is exhausted, the watch fails with `overloaded`. */
   watch(
     service: Pick<NodeService, 'watch'>,
     request: WatchRequest,
@@ -336,8 +336,8 @@ export class Gate implements PoolMember {
   }
 
   /**
-   * Replaces the reservations of past steps by the bytes that are really unread, and begins the waiting work that fits. It must not
-   * be called between a reservation and the write of its step.
+   * Replaces the reservations of past steps by the bytes that are really unread, and begins the waiting work that fits. This
+   * method must not be called between a reservation and the write of its step.
    */
   look(): void {
     if (this.#isClosed) return;
@@ -354,7 +354,6 @@ export class Gate implements PoolMember {
     this.#owner.destroy();
   }
 
-  /** See {@link Gates.close}. */
   close(): void {
     this.#count(-this.#unreadBytes, -this.#heldBytes);
     this.#isClosed = true;
@@ -372,7 +371,7 @@ export class Gate implements PoolMember {
     return this.#writes.length > 0 || this.#results.length > 0;
   }
 
-  /** The reservation of the first write that waits. */
+  /** The reservation that the first waiting write needs. */
   get #nextWriteBytes(): number | undefined {
     const write = this.#writes.peek();
     return write && Math.min(write.bytes, this.#writeBytesMax);
@@ -382,7 +381,7 @@ export class Gate implements PoolMember {
     return this.#pool.clamp(bytes * (this.#owner.expansion ?? 1));
   }
 
-  /** @param heldBytes the connection's own reservations that count against it. Results that exist already go before those. */
+  /** @param heldBytes the connection's own reservations that count against it. Existing results pass 0, and so have priority. */
   #fits(bytes: number, heldBytes: number): boolean {
     if (this.#isClosed || this.#unreadBytes >= this.#limits.writeBufferBytesMax) return false;
     return this.#pool.fits(bytes, this.#unreadBytes + (bytes > 0 ? heldBytes : 0));
@@ -393,7 +392,7 @@ export class Gate implements PoolMember {
     this.#unreadBytes += unreadBytes;
     this.#heldBytes += heldBytes;
     this.#pool.usedBytes += unreadBytes + heldBytes;
-    // Small responses are measured only now and then, which keeps them cheap.
+    // Small responses are measured only occasionally, which keeps them cheap.
     if (unreadBytes <= 0 || this.#isLookDue || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
     this.#isLookDue = true;
     setImmediate(() => {
@@ -402,7 +401,9 @@ export class Gate implements PoolMember {
     });
   }
 
-  /** Reserves memory for a result that the node has yet to deliver. @returns the reserved bytes; undefined if there is no room */
+  /**
+   * Reserves memory for a result that the node has yet to deliver. Returns the reserved bytes, or undefined if they do not fit.
+   */
   #hold(bytes: number): number | undefined {
     const heldBytes = this.#expand(bytes);
     if (!this.#fits(heldBytes, this.#heldBytes)) return undefined;
@@ -417,9 +418,9 @@ export class Gate implements PoolMember {
     this.#admit();
   }
 
-  /** Begins the waiting work that fits: first that of requests that have begun. */
+  /** Begins the waiting work that fits. Requests that are already in progress go first. */
   #admit(): void {
-    // Work that is done at once calls this method again, and the loop below goes on.
+    // Work that completes synchronously re-enters this method. The outer call's loop then continues.
     if (this.#isAdmitting || !this.isWaiting) return;
     this.#isAdmitting = true;
     while (this.#sendKeptResult() || this.#beginReread() || this.#beginWrite() || this.#beginWaitingPass());
@@ -469,7 +470,7 @@ export class Gate implements PoolMember {
     return true;
   }
 
-  /** A result shares its strings with the store only if that is in memory and on this node, so it counts with its full size. */
+  /** A result shares its strings only with a local in-memory store, so it always counts with its full size. */
   #keepResult(result: KeptResult): void {
     if (this.#isClosed || !this.#budget.hold(result.bytes, this.#keptBytes))
       return result.done(RESULT_DROPPED);

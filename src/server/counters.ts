@@ -5,11 +5,12 @@ import { Histogram } from '../lib/histogram.ts';
 import type { ErrorReply, NodeService, Request } from '../net/protocol.ts';
 import { CALL_OUTCOMES, type CallOutcome } from './etcd/errors.ts';
 
-/** Clients whose traffic is remembered after they have left. */
+/** The number of known clients above which the disconnected ones are forgotten. */
 const GONE_MAX = 1024;
 
 /**
- * Counts requests or calls: begun, and ended by outcome. Every outcome starts at 0, since monitoring needs that to compute rates.
+ * Counts started requests or calls, and finished ones by outcome. Every outcome starts at 0, which monitoring needs to compute
+ * rates.
  */
 export class Tally<Label extends string> {
   begun = 0;
@@ -23,13 +24,11 @@ export class Tally<Label extends string> {
     this.ended.set(outcome, (this.ended.get(outcome) ?? 0) + 1);
   }
 
-  /** How many have not ended. */
   get pending(): number {
     return [...this.ended.values()].reduce((rest, count) => rest - count, this.begun);
   }
 }
 
-/** The requests of one kind, and their durations. */
 export interface RequestFigures {
   readonly tally: Tally<'ok' | ErrorCode>;
   readonly durations: Histogram;
@@ -41,7 +40,7 @@ function requestFigures(): RequestFigures {
   return { tally: new Tally(REQUEST_OUTCOMES), durations: new Histogram() };
 }
 
-/** One for each server. */
+/** The metrics of one server. */
 export class ServerFigures {
   readonly requests: Readonly<Record<Request['kind'], RequestFigures>> = {
     query: requestFigures(),
@@ -55,7 +54,7 @@ export class ServerFigures {
   readonly #calls: Map<object, Tally<CallOutcome>> = new Map();
   readonly traffic: ClientTraffic = new ClientTraffic();
 
-  /** Wraps a service, to count the requests of all protocols. */
+  /** Wraps a service so that it counts the requests of all protocols. */
   counting(service: NodeService, findOverload: () => ErrorReply | undefined = () => undefined): NodeService {
     return {
       get facts() {
@@ -86,7 +85,7 @@ export class ServerFigures {
     };
   }
 
-  /** The calls of a method of etcd's API. */
+  /** Returns the counters for a method of etcd's API. */
   callsOf(method: object): Tally<CallOutcome> {
     const tally = this.#calls.get(method) ?? new Tally(CALL_OUTCOMES);
     this.#calls.set(method, tally);
@@ -94,7 +93,7 @@ export class ServerFigures {
   }
 }
 
-/** The bytes received from and sent to one address, or all. */
+/** The traffic of one client address, or of all clients. */
 export interface Traffic {
   readonly connections: number;
   readonly receivedBytes: number;
@@ -103,15 +102,17 @@ export interface Traffic {
 
 interface Client {
   readonly sockets: Set<Socket>;
-  /** Of the connections that are closed. */
+  /** The byte counts cover only closed connections. */
   receivedBytes: number;
   sentBytes: number;
 }
 
-/** The traffic of clients, by address. Sockets count their bytes, so it costs nothing until it is read. */
+/**
+ * Tracks the traffic of clients by address. Sockets count their own bytes, so tracking costs nothing until the totals are read.
+ */
 export class ClientTraffic {
   readonly #clients: Map<string, Client> = new Map();
-  /** Of clients that are forgotten. */
+  /** These byte counts preserve the traffic of forgotten clients. */
   #receivedBytes = 0;
   #sentBytes = 0;
   refusedCount = 0;
@@ -130,12 +131,12 @@ export class ClientTraffic {
     });
   }
 
-  /** By address. */
+  /** The traffic of each client address. */
   get clients(): ReadonlyMap<string, Traffic> {
     return new Map(Array.from(this.#clients, ([address, client]) => [address, trafficOf(client)]));
   }
 
-  /** Of all clients since the server was opened. */
+  /** The traffic of all clients since the server was opened. */
   get total(): Traffic {
     let [connections, receivedBytes, sentBytes] = [0, this.#receivedBytes, this.#sentBytes];
     for (const client of this.clients.values()) {

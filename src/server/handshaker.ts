@@ -1,4 +1,4 @@
-/** The TLS handshakes of a server, on sockets that it has already accepted. */
+/** Performs the TLS handshakes of a server on sockets that it has already accepted. */
 import type { Socket } from 'node:net';
 import { type Server, type TLSSocket, createServer } from 'node:tls';
 import { type Certificates, checkCertificates } from '../net/tls.ts';
@@ -7,7 +7,9 @@ export class Handshaker {
   readonly #server: Server;
   readonly #waiting: Map<string, (inside: Socket) => void> = new Map();
 
-  /** @param certificates with `ca`, every client must present a certificate. Throws as {@link checkCertificates} */
+  /**
+   * If the certificates include `ca`, every client must present a certificate. Throws the errors of {@link checkCertificates}.
+   */
   constructor(certificates: Certificates) {
     checkCertificates(certificates);
     const mustShow = certificates.ca !== undefined;
@@ -18,11 +20,14 @@ export class Handshaker {
       ALPNProtocols: ['h2', 'http/1.1'],
     });
     this.#server.on('secureConnection', (inside) => this.#done(inside));
-    // Node.js closes the connection of a client that fails.
+    // Node.js itself closes a connection whose handshake fails.
     this.#server.on('tlsClientError', () => undefined);
   }
 
-  /** Begins a handshake on a socket whose first bytes are still to be read. `done` is not called if it fails: the socket closes. */
+  /**
+   * Begins a handshake on a socket that has not been read yet. If the handshake fails, the socket closes and `done` is not
+   * called.
+   */
   begin(socket: Socket, done: (inside: Socket) => void): void {
     const name = nameOf(socket);
     this.#waiting.set(name, done);
@@ -39,7 +44,7 @@ export class Handshaker {
   }
 }
 
-/** No two open connections to one port have the same. */
+/** Returns a key that is unique among the open connections to one port. */
 function nameOf({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }

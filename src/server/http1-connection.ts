@@ -1,4 +1,4 @@
-/** A client that speaks HTTP/1.1, such as curl or a client of etcd's JSON gateway. Node.js parses the requests. */
+/** Serves a client that speaks HTTP/1.1, such as curl or a client of etcd's JSON gateway. Node.js parses the requests. */
 import { type IncomingMessage, type ServerResponse, createServer } from 'node:http';
 import { Deque } from '../lib/deque.ts';
 import { FIELDS_BYTES_MAX } from '../net/http2/hpack.ts';
@@ -11,41 +11,43 @@ import { Gates } from './admission.ts';
 import { Pace } from './idle-timeout.ts';
 import type { FairSocket } from './turns.ts';
 
-/** A long answer leaves in pieces, between which the node does other work. */
+/** A long response is sent in chunks of this size, so that the node can do other work in between. */
 const PIECE_BYTES = 262_144;
-/** The memory that Node.js takes for a request besides its head and body: measured. */
+/** The measured memory that Node.js uses for a request, besides its headers and body. */
 const REQUEST_BYTES = 2048;
-/** Base64 takes a third more than the bytes, and the rest is for names. */
+/** Base64 adds a third to the size. The remainder allows for field names. */
 const BASE64_EXPANSION = 1.5;
 
 interface Exchange {
   readonly listener: HttpListener;
   readonly answer: HttpAnswer;
   readonly response: ServerResponse;
-  /** The part of the memory budget that its head takes. */
+  /** The part of the memory budget that the request's headers use. */
   readonly heldBytes: number;
 }
 
-/** See {@link Connection}. */
 export class Http1Connection implements Connection {
   readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
   readonly #client: Client;
   readonly #pace: Pace;
   readonly #route: typeof serveHttp;
-  /** Requests without a whole answer. Each waits for the end of those before it, and so sees what they have done (RFC 9112, §9.3.2). */
+  /** Requests without a complete response. Each waits for the earlier ones, and so sees their effects (RFC 9112, §9.3.2). */
   readonly #exchanges: Deque<Exchange> = new Deque(Infinity);
-  /** The newest, the only one that may be incomplete. */
+  /** The newest exchange, which is the only one whose request may be incomplete. */
   #newest: Exchange | undefined;
   /** How long the client's input has been left unread, and when that was last checked. */
   #pausedMs = 0;
   #checkedAtMs: number;
-  /** What the socket had read when nothing was begun. */
+  /** The socket's `bytesRead` when the last exchange ended. */
   #restBytes = 0;
   #headBegunAtMs: number | undefined;
   #isFinishing = false;
 
-  /** @param socket whose first bytes are still to be read @param route serves each request */
+  /**
+   * @param socket a socket that has not been read yet
+   * @param route serves each request
+   */
   constructor(
     socket: FairSocket,
     host: ConnectionHost,
@@ -67,7 +69,7 @@ export class Http1Connection implements Connection {
     this.#client = { context, gates, nowMs, runInTurn: (task) => socket.runInTurn(task) };
     socket.once('close', () => {
       gates.close();
-      // Node.js reports only the answer that was in progress.
+      // Node.js reports the close only for the response that was in progress.
       while (this.#exchanges.length > 0) this.#endFirst();
     });
     // The server times out slow clients itself, and requires no Host header.
@@ -87,13 +89,13 @@ export class Http1Connection implements Connection {
     const isHeadBegun = this.#exchanges.length === 0 && this.#socket.bytesRead > this.#restBytes;
     this.#headBegunAtMs = isHeadBegun ? (this.#headBegunAtMs ?? nowMs()) : undefined;
     const isLate = nowMs() - (this.#headBegunAtMs ?? Infinity) > limits.lineMs;
-    // Behind an endless answer so many others may wait that Node.js reads no further, and does not see the client go.
+    // So many requests may queue behind an endless response that Node.js stops reading, and misses the client's disconnect.
     const isDeaf = pace === 'silent' && this.#socket.isBlocked;
     if (pace === 'stalled' || isLate || isDeaf) this.destroy();
     else if (pace === 'silent' && this.#exchanges.length === 0) this.finish();
   }
 
-  /** Answers a request that does not arrive in time, and ends the connection. */
+  /** Fails a request that does not arrive in time, and ends the connection. */
   #endIfLate(): void {
     const { listener, response } = this.#newest ?? {};
     if (listener?.isLate !== true || response === undefined) return;
@@ -126,10 +128,10 @@ export class Http1Connection implements Connection {
     if (this.#exchanges.length === 1) listener.begin();
     request.on('data', (chunk: Buffer) => listener.data(chunk));
     request.on('end', () => listener.end());
-    // A reset is the client's right; 'close' follows.
+    // A client may reset its connection. The 'close' event follows every error.
     for (const side of [request, response]) side.on('error', () => undefined);
     response.on('close', () => {
-      if (this.#exchanges.length === 0) return; // the connection is gone
+      if (this.#exchanges.length === 0) return; // The connection has closed.
       this.#endFirst();
       this.#restBytes = this.#socket.bytesRead;
       this.#exchanges.peek()?.listener.begin();
@@ -138,12 +140,12 @@ export class Http1Connection implements Connection {
     });
   }
 
-  /** Reads no further requests while too many wait for their answers. */
+  /** Stops reading while too many requests wait for their responses. */
   #limitPipeline(): void {
     this.#socket.holdInput(this.#exchanges.length > this.#host.limits.inFlightMax);
   }
 
-  /** The oldest exchange is over: frees its memory. */
+  /** Removes the oldest exchange and frees its memory. */
   #endFirst(): void {
     const first = this.#exchanges.shift();
     first?.listener.close();
@@ -164,7 +166,7 @@ class Http1Answer implements HttpAnswer {
   }
 
   get unsentBytes(): number {
-    // A piece keeps the whole body in memory, also the part that was sent.
+    // A chunk retains the whole body in memory, including the part that was sent.
     const keptBytes = this.#response.writableLength + (this.#pieces[0]?.byteOffset ?? 0);
     return this.#pieces.reduce((sum, { length }) => sum + length, keptBytes);
   }
@@ -201,7 +203,7 @@ class Http1Answer implements HttpAnswer {
     const piece = this.#pieces.shift();
     if (response.destroyed) return;
     if (this.#isEnded && this.#pieces.length === 0) return void response.end(piece);
-    // To a fast reader every write succeeds at once, and all the thread's other work would wait for the last.
+    // With a fast reader every write completes at once, so the connection must yield or it would block the thread's other work.
     if (piece !== undefined) return void response.write(piece, () => setImmediate(() => this.#write()));
     this.#isWriting = false;
     const onSent = this.#onSent;

@@ -1,4 +1,4 @@
-/** A client that speaks HTTP/2: gRPC, or the JSON gateway. */
+/** Serves a client that speaks HTTP/2, for gRPC or the JSON gateway. */
 import { encodeFields } from '../net/http2/hpack.ts';
 import { type HeaderField, Http2Code } from '../net/http2/frames.ts';
 import { TALK } from '../net/client-stream.ts';
@@ -14,7 +14,7 @@ import { Pace } from './idle-timeout.ts';
 import { TalkCall } from './native/stream.ts';
 import type { FairSocket } from './turns.ts';
 
-/** How long calls that require a leader go on without one: three of etcd's election timeouts. */
+/** How long calls that require a leader survive without one. This equals three of etcd's election timeouts. */
 const LEADERLESS_MS = 3000;
 /** The memory that an open stream and its call take, besides the request and the response. */
 const STREAM_BYTES = 2048;
@@ -36,7 +36,7 @@ export class Http2ClientConnection implements Connection {
   #unfinishedSinceMs = 0;
   #finishedAtMs: number | undefined;
 
-  /** @param socket whose first bytes are still to be read */
+  /** @param socket a socket that has not been read yet */
   constructor(socket: FairSocket, host: ConnectionHost, context: Context) {
     this.#socket = socket;
     this.#host = host;
@@ -57,7 +57,7 @@ export class Http2ClientConnection implements Connection {
     const pace = this.#pace.look();
     const { facts, tests } = this.#client.context.service;
     if (facts.leader !== 0) this.#leaderSeenAtMs = nowMs();
-    // A store for tests has waited for an election on its own clock before it reports no leader.
+    // The test server has already waited for an election on its own clock when it reports no leader.
     const isLeaderless =
       nowMs() - this.#leaderSeenAtMs > LEADERLESS_MS || (facts.leader === 0 && tests !== undefined);
     for (const call of this.#calls) call.check(isLeaderless);
@@ -73,7 +73,6 @@ export class Http2ClientConnection implements Connection {
     else if (pace === 'silent' && this.#isIdle) this.finish();
   }
 
-  /** Whether nothing is under way. */
   get #isIdle(): boolean {
     if (this.#requests.size > 0) return false;
     return Array.from(this.#calls).every((call) => call instanceof TalkCall && call.isIdle);
@@ -139,7 +138,7 @@ class Http2Answer implements HttpAnswer {
   readonly #stream: Http2Stream;
   readonly #isHead: boolean;
 
-  /** @param isHead whether only the head of the answer is wanted */
+  /** @param isHead whether the request is a HEAD request, whose response has no body */
   constructor(stream: Http2Stream, isHead: boolean) {
     this.#stream = stream;
     this.#isHead = isHead;

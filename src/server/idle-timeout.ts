@@ -1,8 +1,8 @@
 /**
- * Detects clients that have stalled or are idle, by the counters of their sockets, which are compared at intervals.
+ * Detects stalled and idle clients by comparing the counters of their sockets at intervals.
  *
- * Data held back by the client's flow-control windows (HTTP/2) are not in the socket, and may wait without a time limit: the
- * client may be paused in a debugger. The gate limits their size, and TCP keep-alive detects a dead machine.
+ * Data held back by the client's HTTP/2 flow-control windows is not in the socket. It may wait without a time limit, because the
+ * client may be paused in a debugger. Admission control limits its size, and TCP keep-alive detects a dead machine.
  */
 import type { Socket } from 'node:net';
 import type { ConnectionHost } from './connection.ts';
@@ -16,7 +16,7 @@ export class Pace {
   readonly #host: Pick<ConnectionHost, 'limits' | 'nowMs'>;
   #sentBytes = 0;
   #readBytes = 0;
-  /** Since when the client has read nothing of the data in the socket; undefined while there are none. */
+  /** The time since which the client has read none of the data in the socket, or undefined while the socket is empty. */
   #waitingSinceMs: number | undefined;
 
   constructor(socket: Counters, host: Pick<ConnectionHost, 'limits' | 'nowMs'>) {

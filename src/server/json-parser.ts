@@ -1,4 +1,4 @@
-/** A strict JSON parser (RFC 8259): refuses duplicate names, deep nesting, lone surrogates, and numbers out of range. */
+/** A strict JSON parser (RFC 8259). It rejects duplicate names, deep nesting, lone surrogates, and numbers out of range. */
 import { OxideError } from '../lib/errors.ts';
 import { parseJson as parseJsonText, shown } from '../lib/validate.ts';
 
@@ -11,9 +11,8 @@ export type JsonValue =
   | readonly JsonValue[]
   | { readonly [name: string]: JsonValue };
 
-/** Nesting of arrays and objects. */
 export const JSON_DEPTH_MAX = 32;
-/** Values in one text, which limits the memory for `[[],[],…`. A request has about a dozen. */
+/** The most values in one text, which limits the memory for `[[],[],…`. A request has about a dozen. */
 export const JSON_VALUES_MAX = 1024;
 
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
@@ -23,7 +22,7 @@ const CONTROL = /[\u0000-\u001f]/;
 const SURROGATE = /\p{Surrogate}/u;
 
 export interface JsonOptions {
-  /** Instead of {@link JSON_VALUES_MAX}. */
+  /** Overrides {@link JSON_VALUES_MAX}. */
   readonly valuesMax?: number;
   /** Returns integers beyond the safe range as strings, instead of rounding them. */
   readonly keepsDigits?: boolean;
@@ -128,7 +127,7 @@ class Parser {
     return SURROGATE.test(value) ? this.#fail('a lone surrogate in a string', start) : value;
   }
 
-  /** Whether the quote at `index` follows an odd number of backslashes. Each run of them is counted once: linear. */
+  /** Whether the quote at `index` follows an odd number of backslashes. Each run is counted once, so parsing stays linear. */
   #isEscaped(index: number): boolean {
     let first = index;
     while (this.#text[first - 1] === '\\') first -= 1;
@@ -156,7 +155,7 @@ class Parser {
     return value;
   }
 
-  /** Skips space and, if the next character is `wanted`, takes it. */
+  /** Skips whitespace, and consumes the next character if it is `wanted`. */
   #take(wanted: string): boolean {
     this.#skipSpace();
     if (this.#text[this.#position] !== wanted) return false;

@@ -7,33 +7,35 @@ const [QUOTE, BACKSLASH, OPEN, CLOSE, OPEN_LIST, CLOSE_LIST] = Array.from('"\\{}
 );
 const SPACES: ReadonlySet<number> = new Set(Array.from(' \t\r\n', (char) => char.charCodeAt(0)));
 
-/** Call {@link push} with each piece. */
 export class JsonSplitter {
   readonly #bytesMax: number;
   readonly #take: (text: Uint8Array) => void;
-  /** Of an object that is not complete. Copies, as in {@link MessageSplitter}. */
+  /** The parts of the incomplete object. They are copies, as in {@link MessageSplitter}. */
   #parts: Uint8Array[] = [];
   #bytes = 0;
   #depth = 0;
   #isInString = false;
   #isEscaped = false;
 
-  /** @param bytesMax of one object @param take gets each one */
+  /**
+   * @param bytesMax the size limit of one object
+   * @param take is called with each complete object
+   */
   constructor(bytesMax: number, take: (text: Uint8Array) => void) {
     this.#bytesMax = bytesMax;
     this.#take = take;
   }
 
-  /** Bytes received of the incomplete object. */
+  /** The number of bytes received of the incomplete object. */
   get restBytes(): number {
     return this.#bytes;
   }
 
   /**
-   * Takes the next piece.
+   * Processes the next chunk.
    *
-   * @returns how many objects it completes.
-   * @throws OxideError for input that is not an object, or too long
+   * @returns how many objects the chunk completes
+   * @throws OxideError if the input is not an object, or is too long
    */
   push(chunk: Uint8Array): number {
     let count = 0;

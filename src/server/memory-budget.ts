@@ -11,7 +11,7 @@ interface BudgetLimits {
 
 /** A connection may have this many bytes of unread responses even while others have exhausted the pool. */
 export const GUARANTEED_RESPONSE_BYTES = 65_536;
-/** The same for pending requests. It is enough for the largest request in base64. */
+/** The guaranteed share for pending requests. It is enough for the largest request in base64. */
 const GUARANTEED_REQUEST_BYTES = 4_194_304;
 /** The interval at which waiting connections are checked. Sockets emit no event when a client reads in small steps. */
 const POLL_MS_MIN = 10;
@@ -49,7 +49,7 @@ export class MemoryBudget {
    * Reserves memory for a part of a request until {@link release}.
    *
    * @param ownBytes the bytes that the connection holds already
-   * @returns false if there is no room, and the request must be rejected
+   * @returns false if the bytes do not fit, and the request must be rejected
    */
   hold(bytes: number, ownBytes = 0): boolean {
     if (this.usedBytes + bytes > this.#bytesMax) return false;
@@ -84,9 +84,9 @@ export class MemoryBudget {
 export interface PoolMember {
   /** The bytes of responses that the client has not read. */
   readonly unreadBytes: number;
-  /** Whether something waits for memory or for the client. */
+  /** Whether the connection has work that waits for memory or for the client. */
   readonly isWaiting: boolean;
-  /** Whether it waits only because of other connections. */
+  /** Whether that work waits only because of other connections. */
   readonly isStarved: boolean;
   /** Measures the unread bytes, and begins the waiting work that fits. */
   look(): void;
@@ -141,12 +141,12 @@ export class ResponsePool {
     this.#members.delete(member);
   }
 
-  /** A client has read something, so waiting work may soon fit. */
+  /** Resets the polling interval after a client has read something, because waiting work may soon fit. */
   pollSooner(): void {
     this.#pollMs = POLL_MS_MIN;
   }
 
-  /** A member was granted memory, so it has not starved. It moves behind the others that wait. */
+  /** Records that a member was granted memory and so is not starved, and moves it behind the other waiting members. */
   served(member: PoolMember): void {
     this.pollSooner();
     const history = this.#members.get(member);
@@ -156,7 +156,9 @@ export class ResponsePool {
     this.#members.set(member, history);
   }
 
-  /** While a member has starved for too long, evicts those that have been behind for as long, the largest first. */
+  /**
+   * While a member has starved for too long, evicts the members that have left responses unread for as long, the largest first.
+   */
   check(nowMs: number, isFull: () => boolean): void {
     const starved: PoolMember[] = [];
     const behind: PoolMember[] = [];

@@ -1,5 +1,5 @@
 /**
- * The page of `/metrics`, in the text format of Prometheus: the counters of a node and its server, and the values of `status`.
+ * Renders `/metrics` in the text format of Prometheus, from the counters of a node and its server and the values of `status`.
  * Metrics that also exist in etcd have etcd's names, so that its dashboards and alerts work.
  */
 import { BUCKET_SECONDS, Histogram } from '../lib/histogram.ts';
@@ -10,14 +10,13 @@ import { ETCD_VERSION } from '../lib/version.ts';
 import { METHODS } from './etcd/methods.ts';
 import type { ServerFigures } from './counters.ts';
 
-/** The content type of the page. */
 export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
 type Labels = Readonly<Record<string, string | number>>;
 type Sample = readonly [labels: Labels, value: number];
 type Kind = 'gauge' | 'counter' | 'histogram';
 
-/** The whole page. @param node undefined for a node without counters */
+/** Renders the whole page. `node` is undefined for a node without counters. */
 export function metricsText(
   status: NodeStatus,
   node: NodeFigures | undefined,
@@ -125,7 +124,7 @@ function requestLines({ requests }: ServerFigures): readonly string[] {
   ];
 }
 
-/** Those of etcd's API, by gRPC and by HTTP. */
+/** Formats the counters for calls of etcd's API, over both gRPC and HTTP. */
 function callLines(figures: ServerFigures): readonly string[] {
   const started: Sample[] = [];
   const handled: Sample[] = [];
@@ -144,7 +143,7 @@ function callLines(figures: ServerFigures): readonly string[] {
   ];
 }
 
-/** As gRPC writes it: `OK`, `NotFound`. */
+/** Spells an outcome as gRPC does, for example `OK` or `NotFound`. */
 function codeName(outcome: CallOutcome): string {
   return outcome === 'ok' ? 'OK' : `${outcome.charAt(0).toUpperCase()}${outcome.slice(1)}`;
 }
@@ -171,7 +170,7 @@ function clientLines({ traffic }: ServerFigures): readonly string[] {
   ];
 }
 
-/** The nodes of one process share it. */
+/** All nodes in one process report the same values. */
 function processLines(): readonly string[] {
   const { user, system } = process.cpuUsage();
   return [
@@ -192,7 +191,7 @@ function family(name: string, kind: Kind, help: string, samples: readonly Sample
   return [...headOf(name, kind, help), ...samples.map((sample) => lineOf(name, sample))];
 }
 
-/** Each bucket holds those before it, too. */
+/** Buckets are cumulative, as Prometheus requires. */
 function histogram(
   name: string,
   help: string,
@@ -215,7 +214,7 @@ function headOf(name: string, kind: Kind, help: string): readonly string[] {
 }
 
 function lineOf(name: string, [labels, value]: Sample): string {
-  // Quotes, backslashes and ends of lines are written as in JSON.
+  // Quotes, backslashes and newlines are escaped as in JSON.
   const pairs = Object.entries(labels).map(([label, text]) => `${label}=${JSON.stringify(String(text))}`);
   return `${name}${pairs.length === 0 ? '' : `{${pairs.join(',')}}`} ${value}`;
 }

@@ -16,14 +16,14 @@ const METHODS = ['GET', 'POST', 'HEAD', 'PUT', 'PATCH', 'DELETE', 'OPTIONS', 'TR
 /** The first bytes of all protocols but JSON. */
 const BEGINNINGS: readonly (readonly [text: string, protocol: Protocol])[] = [
   ['PRI * HTTP/2', 'http2'],
-  // A record with a handshake, of any version of TLS.
+  // These bytes begin a handshake record in any version of TLS.
   ['\u0016\u0003', 'tls'],
   ...METHODS.map((method) => [`${method} `, 'http1'] as const),
 ];
 
 /**
- * The protocol of a client that has sent `text`; undefined while that is not certain. A client of an unknown protocol is answered
- * in JSON lines, which people can read.
+ * Detects the protocol of a client that has sent `text`, or returns undefined if more bytes are needed. A client of an unknown
+ * protocol is answered in JSON lines, which people can read.
  */
 export function protocolOf(text: string): Protocol | undefined {
   const known = BEGINNINGS.find(([beginning]) => text.startsWith(beginning));
@@ -31,7 +31,7 @@ export function protocolOf(text: string): Protocol | undefined {
   return BEGINNINGS.some(([beginning]) => beginning.startsWith(text)) ? undefined : 'json';
 }
 
-/** A connection of any protocol. */
+/** A connection that detects its protocol, and then delegates to that protocol's connection. */
 export class AnyConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;
@@ -39,7 +39,7 @@ export class AnyConnection implements Connection {
   #sinceMs: number;
   readonly #listen = (): void => this.#read();
   #head: Buffer = Buffer.alloc(0);
-  /** Set once the protocol is known. */
+  /** The protocol's connection, once the protocol is known. */
   #inner: Connection | undefined;
 
   constructor(socket: Socket, host: ConnectionHost) {
@@ -47,7 +47,7 @@ export class AnyConnection implements Connection {
     this.#host = host;
     this.#sinceMs = host.nowMs();
     socket.on('error', () => {
-      // A reset is the client's right; 'close' follows and does the work.
+      // A client may reset its connection. The 'close' event follows and cleans up.
     });
     socket.on('end', () => {
       if (this.#inner === undefined) socket.end();
@@ -85,7 +85,7 @@ export class AnyConnection implements Connection {
     if (protocol !== undefined) this.#speak(protocol);
   }
 
-  /** Hands the connection over, with all that was read. */
+  /** Hands the socket over to a protocol, including the bytes that were already read. */
   #speak(protocol: Protocol): Connection {
     const socket = this.#socket;
     socket.off('readable', this.#listen);

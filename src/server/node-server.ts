@@ -1,6 +1,6 @@
 /**
- * The server of a node: one TCP port in its thread, for clients of every protocol. Limits connections and their idle time;
- * mux.ts serves them.
+ * The server of a node listens on one TCP port, in the node's thread, for clients of every protocol. It limits the number of
+ * connections and their idle time, and mux.ts serves them.
  */
 import { type Server, type Socket, createServer } from 'node:net';
 import { type Address, ListenError } from '../net/address.ts';
@@ -18,14 +18,14 @@ import { TurnScheduler } from './turns.ts';
 
 export interface ServerSettings {
   readonly host: string;
-  /** 0 takes any free port; see {@link NodeServer.port}. */
+  /** Port 0 selects any free port. See {@link NodeServer.port}. */
   readonly port: number;
   readonly service: NodeService;
-  /** Forward requests to the leader; false: answer "Not a leader" with its address. */
+  /** Whether to forward requests to the leader. Otherwise the server responds "Not a leader" with the leader's address. */
   readonly forward: boolean;
   /** How long to wait for a port that is about to be released. Default 0. */
   readonly patienceMs?: number;
-  /** Limit of connections from one other machine; overrides {@link SERVER_LIMITS}. */
+  /** The limit on connections from one remote address. It overrides {@link SERVER_LIMITS}. */
   readonly connectionsPerAddress?: number;
   /** Accepts TLS only, with this certificate; with `ca`, clients must present a certificate, too. Default: plain text. */
   readonly tls?: Certificates;
@@ -40,12 +40,12 @@ const SWEEP_MS_MAX = 1_000;
 const KEEP_ALIVE_MS = 60_000;
 const RETRY_MS = 2;
 
-/** An open server. Owns its port, its connections and one timer until {@link close}. */
+/** A listening server. It owns its port, its connections and one timer until {@link close}. */
 export class NodeServer {
   readonly port: number;
   readonly #server: Server;
   readonly #host: ConnectionHost;
-  /** Open connections, and the address that each counts for. */
+  /** Maps each open connection to the address whose limit it counts against. */
   readonly #connections: Map<AnyConnection, string> = new Map();
   readonly #perAddress: AddressCounts;
   readonly #refused: Set<Connection> = new Set();
@@ -62,7 +62,7 @@ export class NodeServer {
     const { tls, probes = [], patienceMs = 0 } = options;
     const handshaker = tls === undefined ? undefined : new Handshaker(tls);
     const listener = createServer({
-      allowHalfOpen: true, // `nc` closes its side first and still wants its answers
+      allowHalfOpen: true, // `nc` half-closes first and still expects its responses.
       noDelay: true,
       keepAlive: true,
       keepAliveInitialDelay: KEEP_ALIVE_MS,
@@ -108,7 +108,7 @@ export class NodeServer {
     this.#sweep.unref();
   }
 
-  /** The first port for probes; undefined without one. */
+  /** The first probe port, or undefined if there is none. */
   get probePort(): number | undefined {
     return this.#probes[0]?.port;
   }
@@ -167,7 +167,7 @@ export class NodeServer {
     });
   }
 
-  /** Answers in a line of JSON, whatever the client's protocol: it may not have sent anything yet. */
+  /** Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything yet. */
   #refuse(socket: Socket, why: string): void {
     this.#host.figures.traffic.refusedCount += 1;
     if (this.#refused.size >= this.#host.limits.refusedMax) return void socket.destroy();
@@ -180,7 +180,10 @@ export class NodeServer {
     connection.refuse({ kind: 'error', code: 'overloaded', message: `Cannot accept connection: ${why}` });
   }
 
-  /** Advances the server's clock by at most two sweeps: after a pause of the thread, waiting input does not count as late. */
+  /**
+   * Checks all timeouts. The clock advances by at most two intervals, so that input is not late just because the thread was
+   * paused.
+   */
   #check(): void {
     const nowMs = performance.now();
     this.#nowMs += Math.min(nowMs - this.#sweptAtMs, 2 * this.#sweepMs);
@@ -192,7 +195,7 @@ export class NodeServer {
   }
 }
 
-/** Opens a port, which another may be about to release. */
+/** Opens a port, and retries while it is in use, because its previous owner may be about to release it. */
 async function patiently<T>(patienceMs: number, open: () => Promise<T>): Promise<T> {
   const untilMs = performance.now() + patienceMs;
   for (;;) {
@@ -206,17 +209,16 @@ async function patiently<T>(patienceMs: number, open: () => Promise<T>): Promise
   }
 }
 
-/** Counts connections by remote address, without those from this machine. */
+/** Counts connections by remote address. Connections from this machine are not counted. */
 export class AddressCounts {
   readonly #perAddressMax: number;
   readonly #counts: Map<string, number> = new Map();
 
-  /** @param perAddressMax connections that one address may have at once */
   constructor(perAddressMax: number) {
     this.#perAddressMax = perAddressMax;
   }
 
-  /** @returns the address for {@link leave}; undefined when it has reached its limit */
+  /** Counts a connection. Returns the address to pass to {@link leave}, or undefined if that address has reached its limit. */
   enter({
     remoteAddress = '',
     localAddress = '',

@@ -1,6 +1,6 @@
 /**
- * Refuses a client that sends plain text to a port for TLS. Such a client is not authenticated, so it gets one fixed reply in its
- * own protocol and never reaches the code that serves requests.
+ * Rejects a client that sends plain text to a TLS port. Such a client is not authenticated, so it gets one fixed reply in its own
+ * protocol and never reaches the code that serves requests.
  */
 import { FieldReader, encodeFields } from '../net/http2/hpack.ts';
 import { Flag, Frame, Http2Code, Http2Error, unwrap } from '../net/http2/frames.ts';

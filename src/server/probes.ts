@@ -1,5 +1,5 @@
 /**
- * The port for probes: health, readiness and metrics by plain HTTP, without access to the data. A kubelet, a load balancer or
+ * The probe port serves health, readiness and metrics over plain HTTP, without access to the data. A kubelet, a load balancer or
  * Prometheus needs no certificate there, even if clients do.
  */
 import { type Server, type Socket, createServer } from 'node:net';
@@ -14,14 +14,16 @@ import { FairSocket } from './turns.ts';
 
 /** Beyond this number the oldest connection is closed, so that silent connections cannot keep a probe out. */
 const CONNECTIONS_MAX = 64;
-/** The port has a budget of its own: strangers cannot take the memory of clients, and probes are answered under overload. */
+/**
+ * The port has its own budget, so that unauthenticated peers cannot use the memory of clients, and probes work under overload.
+ */
 const LIMITS = { inFlightMax: 1, readBufferBytesMax: 524_288, clientsBytesMax: 67_108_864 };
 
 export class ProbePort {
   readonly port: number;
   readonly #server: Server;
   readonly #host: ConnectionHost;
-  /** The oldest comes first. */
+  /** The connections are in order of age, the oldest first. */
   readonly #connections: Set<Http1Connection> = new Set();
 
   private constructor(server: Server, port: number, host: ConnectionHost) {
@@ -38,12 +40,11 @@ export class ProbePort {
     return new ProbePort(server, await listenOn(server, address), host);
   }
 
-  /** Closes connections that are too slow, or idle for too long. To be called periodically. */
+  /** Closes connections that are too slow or have been idle for too long. The server calls this periodically. */
   check(): void {
     for (const connection of this.#connections) connection.check();
   }
 
-  /** Closes the port and its connections. */
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     for (const connection of this.#connections) connection.destroy();

@@ -1,33 +1,35 @@
-/** A request that is arriving: the received part takes memory, and the rest has a deadline. */
+/** Limits a request that is still arriving. The received part counts against the memory budget, and the rest has a deadline. */
 import type { Gates } from './admission.ts';
 
 /** Tracks the received bytes of one HTTP request, or of a stream of requests. */
 export class Arrival {
   readonly #gates: Gates;
   readonly #nowMs: () => number;
-  /** Since when a request is incomplete; undefined between those of a stream, Infinity after the only one. */
+  /**
+   * When the incomplete request began. It is undefined between the requests of a stream, and Infinity once no more are expected.
+   */
   #sinceMs: number | undefined;
-  /** Of the incomplete request: the bytes received, and when the last piece arrived. */
+  /** The bytes received of the incomplete request, and the time of its last chunk. */
   #bytes = 0;
   #activeAtMs = 0;
   /** See {@link Gates.hold}. */
   #heldBytes = 0;
 
-  /** @param isAwaited whether one request must arrive. A stream may stay silent */
+  /** @param isAwaited whether a request must arrive; a stream may stay silent */
   constructor(gates: Gates, nowMs: () => number, isAwaited: boolean) {
     this.#gates = gates;
     this.#nowMs = nowMs;
     this.#sinceMs = isAwaited ? nowMs() : undefined;
   }
 
-  /** Whether a request has stalled, or is too slow: each byte received gives the rest a millisecond more. */
+  /** Whether a request has stalled or is too slow. Each byte received extends the deadline by a millisecond. */
   get isLate(): boolean {
     const sinceMs = this.#sinceMs ?? Infinity;
     const beginMs = Math.max(sinceMs, Math.min(this.#activeAtMs, sinceMs + this.#bytes));
     return this.#nowMs() - beginMs > this.#gates.limits.lineMs;
   }
 
-  /** Keeps a piece. @returns false when the memory limit is reached, and the request must be rejected */
+  /** Reserves memory for a chunk. Returns false if the memory limit is reached, and the request must be rejected. */
   take(bytes: number): boolean {
     const heldBytes = this.#gates.hold(bytes);
     if (heldBytes === undefined) return false;
@@ -38,19 +40,19 @@ export class Arrival {
     return true;
   }
 
-  /** The only request is complete. It takes memory until {@link release}. */
+  /** Clears the deadline once the only request is complete. The request holds its memory until {@link release}. */
   complete(): void {
     this.#sinceMs = Infinity;
   }
 
-  /** The complete requests of a stream were taken out. @param restBytes received of the next one */
+  /** Frees the memory of a stream's complete requests. `restBytes` is the part of the next request that has already arrived. */
   leave(restBytes: number): void {
     this.#release(Math.max(0, this.#heldBytes - restBytes));
     this.#bytes = restBytes;
     this.#sinceMs = restBytes === 0 ? undefined : this.#nowMs();
   }
 
-  /** Frees the memory; no further piece is expected. */
+  /** Frees the memory when no further chunk is expected. */
   release(): void {
     this.#release(this.#heldBytes);
     this.complete();

@@ -1,4 +1,4 @@
-/** How much memory the keys and values of a response take on their way to a client. */
+/** Estimates how much memory the keys and values of a response take on their way to a client. */
 import { singleKeyOf } from '../lib/key-range.ts';
 import {
   type Change,
@@ -14,20 +14,18 @@ import { LIMITS, type Reply } from '../net/protocol.ts';
 
 /** The overhead of a change besides its key and values. */
 const CHANGE_BYTES = 64;
-/** The changes that the watches of one call read again at a time, after their client was slow. */
+/** The most bytes of changes that the watches of one call read again at a time, after their client was slow. */
 const BATCH_BYTES_MAX = 1_048_576;
 
-/** The size of a list of changes. */
 export function bytesIn(changes: readonly Change[]): number {
   return sum(changes, bytesOf);
 }
 
-/** The size of one change. */
 export function bytesOf({ key, value, previous }: Change): number {
   return CHANGE_BYTES + key.length + value.length + (previous?.value.length ?? 0);
 }
 
-/** Selects the paused watches that are resumed together. @param paused each with the size of the changes that it has dropped */
+/** Selects the paused watches to resume together. `paused` maps each watch to the size of the changes that it has dropped. */
 export function selectBatch<W>(paused: ReadonlyMap<W, number>): {
   readonly watches: readonly W[];
   readonly bytes: number;
@@ -42,7 +40,6 @@ export function selectBatch<W>(paused: ReadonlyMap<W, number>): {
   return { watches, bytes };
 }
 
-/** The size of the data in a reply. */
 export function measureReply(reply: Reply): number {
   return reply.kind === 'read' || reply.kind === 'done' ? measureResult(reply.result) : 0;
 }
@@ -63,7 +60,7 @@ function measureRow(row: KeyValue | undefined): number {
   return row === undefined ? 0 : ROW_BYTES + row.key.length + row.value.length;
 }
 
-/** An upper bound for the bytes of the rows that a write returns. It is 0 for most writes. */
+/** Returns an upper bound for the bytes of the key-values that a write returns. The bound is 0 for most writes. */
 export function boundResult(operation: Operation | TxnStep): number {
   if (operation.kind === 'txn') {
     const bytes = Math.max(sum(operation.success, boundResult), sum(operation.failure, boundResult));

@@ -1,16 +1,19 @@
-/** The connection of a client that speaks TLS. It waits for the handshake, and then holds the connection inside of TLS. */
+/** The connection of a client that speaks TLS. It waits for the handshake, and then delegates to the connection inside TLS. */
 import type { Socket } from 'node:net';
 import type { Connection, ConnectionHost } from './connection.ts';
 
-/** A client that has begun a handshake. The handshake times out after `lineMs`. */
+/** The handshake times out after `lineMs`. */
 export class SecureConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;
   readonly #begunAtMs: number;
-  /** After the handshake. */
+  /** The decrypted connection, which exists after the handshake. */
   #inside: Connection | undefined;
 
-  /** @param socket whose first bytes are still to be read @param speak serves the client after the handshake */
+  /**
+   * @param socket a socket that has not been read yet
+   * @param speak serves the client after the handshake
+   */
   constructor(socket: Socket, host: ConnectionHost, speak: (inside: Socket) => Connection) {
     this.#socket = socket;
     this.#host = host;

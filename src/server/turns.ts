@@ -21,7 +21,7 @@ export class TurnScheduler {
   readonly #nowMs: () => number;
   /** Holds at most one task for each connection. */
   readonly #waiting: Deque<Task> = new Deque(Infinity);
-  /** Undefined until the first task of a turn runs. */
+  /** The end of the current turn, or undefined until its first task runs. */
   #turnEndsAtMs: number | undefined;
 
   constructor(nowMs: () => number = () => performance.now()) {
@@ -63,7 +63,7 @@ export class FairSocket extends Duplex {
   readonly #scheduler: TurnScheduler;
   /** Work for input that was already handed over. No further input is handed over until this work is done. */
   readonly #tasks: Deque<Task> = new Deque(Infinity);
-  /** The rest of the last read. The socket is paused while there is one. */
+  /** The unprocessed rest of the last read. The socket is paused until it is empty. */
   #input: Buffer = NOTHING;
   #hasInputEnded = false;
   #wantsInput = false;
@@ -105,7 +105,7 @@ export class FairSocket extends Duplex {
     this.#schedule();
   }
 
-  /** Runs work that is expensive for the size of its request in this connection's turn. It is dropped if the connection closes. */
+  /** Runs expensive work in this connection's turn. The work is dropped if the connection closes. */
   runInTurn(task: Task): void {
     this.#tasks.push(task);
     this.#schedule();

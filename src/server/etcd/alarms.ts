@@ -1,6 +1,7 @@
 /**
- * etcd's `Alarm`. A node raises no alarms: `Status` and `/readyz` report its problems, and it accepts writes again by itself when
- * its disk has room. The test server lets clients raise `NOSPACE`, so that they can test how they handle a full store.
+ * Implements etcd's `Alarm`. A node raises no alarms, because `Status` and `/readyz` report its problems, and it accepts writes
+ * again by itself when its disk has free space. The test server lets clients raise `NOSPACE`, so that they can test how they
+ * handle a full store.
  */
 import { EtcdError } from '../../net/etcd-errors.ts';
 import * as m from '../../net/etcd-messages.ts';
@@ -14,7 +15,7 @@ const CANNOT_RAISE = new EtcdError(
   'only the alarm NOSPACE can be raised, and only in the test server: start "oxide-etcd"',
 );
 
-/** Lists the alarms, or raises or clears one and answers with it. */
+/** Lists the alarms, or raises or clears one and returns it. */
 export const Alarm = unary(
   m.AlarmRequest,
   m.AlarmResponse,

@@ -1,20 +1,21 @@
-/** One call of a method, by gRPC or by the JSON gateway: its request goes through the client's gate, and its errors become answers. */
+/**
+ * Runs one call of a method, over gRPC or the JSON gateway. The request passes admission control, and errors become responses.
+ */
 import { Deque } from '../../lib/deque.ts';
 import { type Gates, Pass } from '../admission.ts';
 import { type Context, type Input, type Method, type Output, isOpenEnded } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import { type CallOutcome, TOO_MANY_CLIENTS, TOO_MANY_REQUESTS, errorFor } from './errors.ts';
 
-/** The messages of a stream that are taken before other connections get their turn. One frame can hold thousands. */
+/** How many messages of a stream are processed before other connections get their turn. One frame can hold thousands. */
 const MESSAGES_PER_STEP = 64;
 const NO_REQUEST = new EtcdError('invalidArgument', 'the call ended without a request');
 
-/** The output of a call, with its outcome. */
 export interface CallOutput extends Output<unknown> {
   readonly outcome: CallOutcome;
 }
 
-/** The client of a call. All calls of one connection share it. */
+/** The per-connection state that all calls of a client share. */
 export interface Client {
   readonly context: Context;
   readonly gates: Gates;
@@ -24,7 +25,7 @@ export interface Client {
   readonly nowMs: () => number;
 }
 
-/** The error for a request beyond the memory limits. */
+/** Returns the error for a request that exceeds the memory limits. */
 export function overloadIn({ budget }: Gates): EtcdError {
   return budget.isFull ? TOO_MANY_CLIENTS : TOO_MANY_REQUESTS;
 }
@@ -82,7 +83,7 @@ export function openCall(
   return {
     take(request) {
       if (steps !== undefined) return steps.run(() => take(request));
-      // There is one answer, so there is one request.
+      // A unary call has only one request, so further ones are ignored.
       if (hasRequest) return;
       hasRequest = true;
       if (isOpenEnded(method)) return take(request);

@@ -15,32 +15,36 @@ import { type EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
 import { UNEXPECTED, failureOf } from './errors.ts';
 import type { Header } from '../../net/etcd-messages.ts';
 
-/** A message of etcd's API in Protobuf and JSON. */
+/** Encodes and decodes a message of etcd's API in Protobuf and JSON. */
 export type Codec<T> = ProtobufCodec<T> & JsonCodec<T>;
 
-/** The client of a call. */
 export interface Caller {
-  /** How long the client waits; undefined if it has not said. */
+  /** The client's timeout, or undefined if it has set none. */
   readonly timeoutMs: number | undefined;
-  /** Reserves memory for the results. It is absent if they are not sent to the client. */
+  /** Reserves memory for the results. The field is absent if the results are not sent to the client. */
   readonly gate?: Gate;
   /** See {@link SubmitOptions.isInternal}. */
   readonly isInternal?: boolean;
   fail(error: EtcdError): void;
 }
 
-/** Where the answers to a call go. After {@link finish}, {@link fail}, or the end of the call, they are dropped. */
+/** Receives the responses of a call. Responses after {@link finish}, {@link fail} or the end of the call are dropped. */
 export interface Output<A> extends Caller {
   /** Bytes of responses that the client has not read yet. */
   readonly unsentBytes: number;
-  /** Reserves memory for the answers. All open-ended calls of a connection share one gate, and all others another. */
+  /**
+   * Reserves memory for the responses. The open-ended calls of a connection share one controller, and all other calls share
+   * another.
+   */
   readonly gate: Gate;
   /** Calls `then` once when no response is left unsent, which may be at once. */
   whenSent(then: () => void): void;
-  /** The client no longer waits. */
+  /** Whether the call has ended, so that the client no longer waits. */
   readonly isOver: boolean;
   send(answer: Sparse<A>): void;
-  /** Present if a message begins with its length. Each part must then be measured before the first one is sent. */
+  /**
+   * Only transports that prefix a message with its length have this method. All parts must then be measured before any is sent.
+   */
   measurePart?(part: Sparse<A>): void;
   /** Sends a part of the only message, which {@link finish} completes. A list may continue in the following parts. */
   sendPart(part: Sparse<A>): void;
@@ -48,26 +52,29 @@ export interface Output<A> extends Caller {
   finish(): void;
 }
 
-/** The input of a call: its messages, their end, and the end of the call. */
+/** Receives the requests of a call, the end of those requests, and the end of the call. */
 export interface Input<Q> {
-  /** @throws EtcdError for a message that is refused */
+  /** @throws EtcdError if the request is rejected */
   take(request: Q): void;
   end?(): void;
-  /** Called once, whatever the reason. */
+  /** Is called exactly once when the call ends, for any reason. */
   close?(): void;
 }
 
 export interface Method<Q, A> {
   readonly request: Codec<Q>;
   readonly response: Codec<A>;
-  /** Whether there may be any number of answers; otherwise there is one, to one request. */
+  /** Whether the method may send any number of responses. Otherwise it is unary. */
   readonly isStream: boolean;
-  /** The response may wait for other clients without limit, as for a lock: other requests must not queue behind it. */
+  /**
+   * Is set if the response may wait indefinitely for other clients, as for a lock. Other requests must not queue behind such a
+   * call.
+   */
   readonly mayWait?: true;
   open(context: Context, output: Output<A>): Input<Q>;
 }
 
-/** Whether a call goes on until it is ended. It does not count as a pending request of its client. */
+/** Whether a call may stay open indefinitely. Such a call does not count as a pending request of its client. */
 export function isOpenEnded({
   isStream,
   mayWait,
@@ -75,7 +82,7 @@ export function isOpenEnded({
   return isStream || mayWait === true;
 }
 
-/** A method with one answer to one request. */
+/** Defines a method with one request and one response. */
 export function unary<Q, A>(
   request: Codec<Q>,
   response: Codec<A>,
@@ -95,14 +102,13 @@ export function answer<A>(output: Output<A>, value: Sparse<A>): void {
   output.finish();
 }
 
-/** The result of its kind. */
 type Of<R, K> = Extract<R, { readonly kind: K }>;
 
 function isOf<R extends { readonly kind: string }, K extends string>(result: R, kind: K): result is Of<R, K> {
   return result.kind === kind;
 }
 
-/** One for each connection. */
+/** Gives methods access to the node. Each connection has its own context. */
 export class Context {
   readonly figures: ServerFigures;
   readonly service: NodeService;
@@ -115,9 +121,8 @@ export class Context {
   readonly #scheme: 'http' | 'https';
 
   /**
-   * @param forward whether requests go on to the leader
-   * @param socket of the client; by default one of this machine
-   * @param figures of the server
+   * @param forward whether requests are forwarded to the leader
+   * @param socket the client's socket; by default, the client is assumed to be local
    */
   constructor(
     service: NodeService,
@@ -134,7 +139,7 @@ export class Context {
     this.#clusterId = fnv64(utf8(service.facts.cluster));
   }
 
-  /** The header of a response. @param revision of the store; by default the newest that this node has */
+  /** Builds a response header. The revision defaults to the newest that this node has. */
   header(revision?: number): TypeOf<typeof Header> {
     const { id, term, revision: newest } = this.service.facts;
     return {
@@ -145,7 +150,7 @@ export class Context {
     };
   }
 
-  /** Where this client reaches a node that listens on `address`, which may be a wildcard address. */
+  /** Returns the URL at which this client reaches a node that listens on `address`, which may be a wildcard address. */
   urlOf(address: string): string {
     return `${this.#scheme}://${addressFrom(this.#dialled, address)}`;
   }
@@ -160,13 +165,13 @@ export class Context {
     return { forward: this.forward, timeoutMs, isInternal };
   }
 
-  /** Sends an operation through the log. `done` gets its result, or the caller an error. */
+  /** Sends an operation through the log. Calls `done` with the result, or fails the caller. */
   write<O extends Operation>(
     operation: O,
     caller: Caller,
     done: (result: Of<OperationResult, O['kind']>) => void,
   ): void {
-    // Clients of etcd cannot number their writes: without `repeat`, their outcome would be unknown after a change of leader.
+    // Clients of etcd have no sessions. Without `repeat`, the outcome of their writes would be unknown after a leader change.
     const { timeoutMs, isInternal } = caller;
     const options = { forward: this.forward, timeoutMs, repeat: this.forward, isInternal };
     const onReply = (reply: Reply): void => {
@@ -178,7 +183,7 @@ export class Context {
     else caller.gate.submit(this.service, writeOf(operation), options, onReply, operation);
   }
 
-  /** A linearizable read; with `isLocal`, a serializable read from this node's state. */
+  /** Runs a linearizable read or, with `isLocal`, a serializable read from this node's state. */
   read<Q extends Query>(
     query: Q,
     isLocal: boolean,

@@ -13,7 +13,7 @@ const NO_LEADER_KEY = new EtcdError('unknown', '"leader" field must be provided'
 const NOT_LEADER = new EtcdError('unknown', 'election: not leader');
 const NOBODY_LEADS = new EtcdError('unknown', 'election: no leader');
 
-/** A method that answers when its client is the first in a queue. */
+/** Defines a method that responds when its client reaches the front of a queue. */
 function queueing<Q extends Parameters<Queueing['take']>[0], A>(
   request: Codec<Q>,
   response: Codec<A>,
@@ -29,7 +29,7 @@ function queueing<Q extends Parameters<Queueing['take']>[0], A>(
   };
 }
 
-/** `v3lockpb.Lock`. */
+/** Implements the service `v3lockpb.Lock`. */
 export const Lock = {
   Lock: queueing(m.LockRequest, m.LockResponse, (context, { key }, revision) => ({
     header: context.header(revision),
@@ -42,7 +42,7 @@ export const Lock = {
   ),
 };
 
-/** `v3electionpb.Election`. */
+/** Implements the service `v3electionpb.Election`. */
 export const Election = {
   Campaign: queueing(m.CampaignRequest, m.CampaignResponse, (context, place) => {
     const { name, key, lease, createRevision: rev, enteredRevision } = place;

@@ -1,67 +1,61 @@
-/** Errors as etcd's clients know them: they compare the code of gRPC and the text. */
+/** The errors of etcd's API. Clients compare both the gRPC code and the text, so both must match etcd's. */
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { CODES, EtcdError } from '../../net/etcd-errors.ts';
 import type { ErrorReply } from '../../net/protocol.ts';
 import { NO_LEADER as NOBODY_LEADS, TIMED_OUT } from '../../net/request-kinds.ts';
 
-/** How a call ended; `canceled`: the client has hung up. */
+/** How a call ended. `canceled` means that the client disconnected. */
 export type CallOutcome = 'ok' | 'canceled' | keyof typeof CODES;
 
-/** All outcomes of a call. */
 export const CALL_OUTCOMES: readonly CallOutcome[] = [
   'ok',
   'canceled',
   ...Object.keys(CODES).filter((name): name is keyof typeof CODES => name in CODES),
 ];
 
-/** For plain-text requests on a TLS port. */
-/** A key may not be empty. */
 export const NO_KEY: EtcdError = new EtcdError('invalidArgument', 'etcdserver: key is not provided');
-/** For a call that requires a leader while there is none. */
 export const NO_LEADER: EtcdError = new EtcdError('unavailable', 'etcdserver: no leader');
-/** The node is out of touch with its cluster. Clients fail over to another node, which they would not do after "no leader". */
+/** The node has lost contact with its cluster. Clients fail over to another node, which they would not do after "no leader". */
 export const UNHEALTHY: EtcdError = new EtcdError('unavailable', 'etcdserver: unhealthy cluster');
-/** Certainly without effect: the client may try again. */
+/** The request has certainly had no effect, so the client may retry it. */
 export const TOO_MANY_REQUESTS: EtcdError = new EtcdError(
   'resourceExhausted',
   'etcdserver: too many requests',
 );
 
-/** Like {@link TOO_MANY_REQUESTS}, when all clients together have reached the memory limit. */
+/** Replaces {@link TOO_MANY_REQUESTS} when all clients together have reached the memory limit. */
 export const TOO_MANY_CLIENTS: EtcdError = new EtcdError(
   'resourceExhausted',
   'etcdserver: too many requests of all clients',
   503,
 );
-/** For a request that does not arrive completely in time. */
 export const UNFINISHED: EtcdError = new EtcdError(
   'deadlineExceeded',
   'etcdserver: the request did not arrive in time',
   408,
 );
 
-/** For calls that need authentication to be enabled. */
 export const NOT_ENABLED: EtcdError = new EtcdError(
   'failedPrecondition',
   'etcdserver: authentication is not enabled',
 );
-/** For a reply of the store that does not fit the request. */
+/** The store's reply does not match the request. */
 export const UNEXPECTED: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected answer of the store');
 
 /**
- * An error as etcd's lock and election services return it. They are clients of the other services, and pass on only the text. The
- * code is kept only if a retry may succeed, later or at another node.
+ * Converts an error to the form in which etcd's lock and election services return it. Those services are clients of the others,
+ * and pass on only the text. The code is kept only if a retry may succeed, later or at another node.
  */
 export function secondHand(error: EtcdError): EtcdError {
   const isRefusal = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
   return isRefusal ? new EtcdError('unknown', error.message) : error;
 }
 
-/** What etcd calls a timeout, with a leader or without. */
+/** The messages that etcd would report as a timeout, with or without a leader. */
 const LATE: ReadonlySet<string> = new Set([TIMED_OUT.message, NOBODY_LEADS.message]);
 
-/** Why a node did not carry out a request. After `unavailable` clients retry reads, but not writes that may have happened. */
+/** Converts a node's error to etcd's. After `unavailable`, clients retry reads, but not writes that may have taken effect. */
 export function failureOf({ code, message }: ErrorReply): EtcdError {
   switch (code) {
     case 'too_large':

@@ -1,4 +1,4 @@
-/** gRPC's health checks, as Kubernetes and clients that choose a server make them. */
+/** Implements gRPC's health checks, which Kubernetes and load-balancing clients use. */
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import type { NodeService, Reply, Request as NodeRequest } from '../../net/protocol.ts';
 import { type Context, type Input, type Output, answer, unary } from './context.ts';
@@ -15,8 +15,8 @@ const LOOK_MS = 1000;
 const UNKNOWN_SERVICE = new EtcdError('notFound', 'unknown service');
 
 /**
- * The names of services, and the request that checks each. Etcd has only the first. Kubernetes restarts a pod that is not live,
- * which does not help a node that waits for its peers: `liveness` is about the node itself.
+ * Maps each service name to the request that checks it. etcd has only the first name. `liveness` checks only the node itself,
+ * because Kubernetes restarts a pod that is not live, which does not help a node that waits for its peers.
  */
 const SERVICES: ReadonlyMap<string, Question> = new Map([
   ['', 'ready'],
@@ -24,7 +24,7 @@ const SERVICES: ReadonlyMap<string, Question> = new Map([
   ['liveness', 'status'],
 ]);
 
-/** `grpc.health.v1.Health`. */
+/** Implements the service `grpc.health.v1.Health`. */
 export const Health = {
   Check: unary(HealthCheckRequest, HealthCheckResponse, (context, { service }, output) => {
     const question = SERVICES.get(service);
@@ -58,7 +58,7 @@ function ask(service: NodeService, kind: Question, listener: Listener): void {
   );
 }
 
-/** Why a node is not alive, or not ready, by its reply. */
+/** Returns the reason why the node is not live or not ready, or undefined if the reply shows no problem. */
 export function problemIn(reply: Reply): string | undefined {
   if (reply.kind === 'error') return reply.message;
   if (reply.kind !== 'status' || reply.status.storage !== 'failed') return undefined;
@@ -69,7 +69,7 @@ export function problemIn(reply: Reply): string | undefined {
 class Monitor {
   readonly #service: NodeService;
   readonly #question: Question;
-  /** Each with the last status that it got. */
+  /** Maps each listener to the last status that it received. */
   readonly #listeners: Map<Listener, Response['status'] | undefined> = new Map();
   #timer: NodeJS.Timeout | undefined;
 
@@ -78,7 +78,7 @@ class Monitor {
     this.#question = question;
   }
 
-  /** @returns ends it */
+  /** Adds a listener, and returns a function that removes it. */
   listen(listener: Listener): () => void {
     this.#listeners.set(listener, undefined);
     this.#timer ??= setInterval(() => this.#look(), LOOK_MS).unref();

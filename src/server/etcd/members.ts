@@ -1,4 +1,4 @@
-/** etcd's service for the members of a cluster, with the changes that `oxide-kv member` makes. */
+/** Implements etcd's membership service, with the same changes that `oxide-kv member` makes. */
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import { addressOf, addressText } from '../../net/address.ts';
 import {
@@ -30,19 +30,23 @@ const NOT_READY = new EtcdError(
   'failedPrecondition',
   'etcdserver: can only promote a learner member which is in sync with leader',
 );
-/** How long a change waits for the one before it, and a promotion for the learner: no longer than half of the time that the client gives. */
+/**
+ * How long a change waits for the previous change, or a promotion for the learner. The wait is at most half of the client's
+ * timeout.
+ */
 const PATIENCE_MS = 2500;
 const RETRY_MS = 100;
 
 type MemberChange = Extract<Request, { readonly kind: 'changeMembers' }>['changes'][number];
 type Member = TypeOf<typeof m.Member>;
 
-/** `etcdserverpb.Cluster`. */
+/** Implements the service `etcdserverpb.Cluster`. */
 export const Cluster = {
   MemberList: unary(m.Empty, m.MembersResponse, (context, _request, output) =>
     membersOf(context, output, (members) => answer(output, { header: context.header(0), members })),
   ),
-  // In etcd the members choose the id of a new one. Here the next one that is free is given to the node when it is started.
+  // In etcd the cluster chooses a new member's id. Here the member gets the next free id, and its node must be started with that
+  // id.
   MemberAdd: unary(
     m.MemberAddRequest,
     m.MemberAddResponse,
@@ -83,7 +87,6 @@ export const Cluster = {
   ),
 };
 
-/** Requests the status of this node. */
 export function statusOf(context: Context, caller: Caller, done: (status: NodeStatus) => void): void {
   context.service.submit({ kind: 'status' }, context.optionsFor(caller), (reply) => {
     if (reply.kind === 'status') done(reply.status);
@@ -104,14 +107,14 @@ function memberOf(context: Context, { id, role, address, client }: MemberStatus)
   return {
     ID: BigInt(id),
     name: tests?.name === undefined ? `n${id}` : `${tests.name}${id === 1 ? '' : `-${id}`}`,
-    // Threads of one process have no address for each other, and clients want one.
+    // Nodes in the threads of one process have no peer address, but clients expect one.
     peerURLs: [`http://${address === '' ? `n${id}` : address}`],
     clientURLs: sharedUrls?.length === 0 ? [context.dialledUrl] : (sharedUrls ?? ownUrls),
     isLearner: isLearner(role),
   };
 }
 
-/** Makes a change, after the one that is under way. `done` gets the members that there are then. */
+/** Changes the membership after any pending change, and calls `done` with the resulting members. */
 function change(
   context: Context,
   output: Output<never>,
@@ -138,13 +141,13 @@ function refusalOf(reply: ErrorReply, { kind }: MemberChange): EtcdError {
   return reply.code === 'cannot_remove_last_server' ? LAST_MEMBER : failureOf(reply);
 }
 
-/** Etcd's ids are longer than ours. */
+/** Converts a 64-bit member id of etcd's API to a node id, which has a smaller range. */
 function nodeIn(id: bigint): number {
   if (id < 1n || id > LIMITS.nodeIdMax) throw NO_MEMBER;
   return Number(id);
 }
 
-/** A node has one address for the others. */
+/** Parses a list of peer URLs. A node has exactly one peer address. */
 function addressIn([url = '', ...others]: readonly string[]): string {
   const address = addressOf(url.replace(/^https?:\/\//, ''));
   if (address === undefined || others.length > 0) throw BAD_URLS;

@@ -13,7 +13,7 @@ import { TOO_MANY_REQUESTS, UNHEALTHY } from './errors.ts';
 import type { LeaderRequest, LeaderResponse } from '../../net/etcd-messages.ts';
 import { rowOf } from './operations.ts';
 
-/** Unread answers at which a client gets only the newest value. */
+/** Once this many bytes of responses are unread, the client gets only the newest value. */
 const UNREAD_BYTES_MAX = 1_048_576;
 
 /** The leader of an election is the candidate whose key was created first. */
@@ -22,15 +22,14 @@ export function leaderOf(name: string): RangeQuery {
   return { ...rowsIn(keysWith(`${name}/`)), sortTarget: 'createRevision', sortOrder: 'ascending', limit: 1 };
 }
 
-/** One call of `Observe`. */
 export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   readonly #context: Context;
   readonly #output: Output<TypeOf<typeof LeaderResponse>>;
   #name: string | undefined;
-  /** The row that was sent last. */
+  /** The key-value that was sent last. */
   #sent: Pick<KeyValue, 'key' | 'modRevision'> | undefined;
   #watch = ENDED_WATCH;
-  /** With which it reads who leads. */
+  /** The permit for the read that finds the leader. */
   #pass: Pass | undefined;
 
   constructor(context: Context, output: Output<TypeOf<typeof LeaderResponse>>) {
@@ -38,7 +37,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
     this.#output = output;
   }
 
-  /** There is one request. */
+  /** Only the first request of a call counts. */
   take({ name }: TypeOf<typeof LeaderRequest>): void {
     if (this.#name !== undefined) return;
     this.#name = name;
@@ -50,7 +49,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
     this.#leave();
   }
 
-  /** Reads who leads, once the client has read what it was sent. */
+  /** Reads the current leader, once the client has read all earlier responses. */
   #look(name: string): void {
     this.#watch.cancel();
     const pass = new Pass(() =>
@@ -80,7 +79,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
     this.#output.send({ header: this.#context.header(revision), kv: rowOf(leader) });
   }
 
-  /** Waits for what comes after a revision. @param leader its key; undefined while there is none */
+  /** Watches for changes after a revision. `leader` is the leader's key, or undefined while there is no leader. */
   #follow(name: string, leader: string | undefined, after: number): void {
     const { service, forward } = this.#context;
     const range = leader === undefined ? keysWith(`${name}/`) : keyOnly(leader);

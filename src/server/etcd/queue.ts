@@ -1,7 +1,7 @@
 /**
- * The queue behind locks and elections: each client in it has the key `NAME/LEASE`, and the client whose key was created first
- * holds the lock or leads. Etcd's clients that lock by themselves, as `etcdctl` does, make the same keys, and wait in the same
- * queue.
+ * The queue behind locks and elections. Each client in the queue has the key `NAME/LEASE`, and the client whose key was created
+ * first holds the lock or leads. Clients that implement locks themselves, as `etcdctl` does, create the same keys and wait in the
+ * same queue.
  */
 import { KEY_LEASES_END, deletionOf, isAt, isEmpty, putOf, rowsIn, txnOf } from '../../kv/operation.ts';
 import { keyOnly, keysWith } from '../../lib/key-range.ts';
@@ -10,38 +10,38 @@ import type { Caller, Context, Input, Output } from './context.ts';
 import { EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, secondHand } from './errors.ts';
 
-/** TTL of the lease for a client that brings none. The client does not know this lease, so it cannot renew it. */
+/** The TTL of the lease for a client that supplies none. The client does not know this lease, so it cannot renew it. */
 const TTL_SECONDS = 60;
 const EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
-/** The results of cancelled requests are ignored. */
+/** The caller for the cleanup after a canceled call, whose errors are ignored. */
 const NOBODY: Caller = { timeoutMs: undefined, isInternal: true, fail: () => undefined };
 
-/** The caller of a lock or election call: its errors pass through {@link secondHand}. */
+/** Wraps the caller of a lock or election call, so that its errors pass through {@link secondHand}. */
 export function callerOf(output: Caller): Caller {
   return { timeoutMs: output.timeoutMs, fail: (error) => output.fail(secondHand(error)) };
 }
 
-/** A client that stands in line. */
+/** A client's request to join a queue. */
 interface Candidate {
   readonly name: string;
-  /** 0n for a new one. */
+  /** The value 0n asks for a new lease. */
   readonly lease: bigint;
   readonly value?: string;
 }
 
 /** The key of a client in a queue. */
 export interface Place {
-  /** Of the queue. */
+  /** The name of the lock or election. */
   readonly name: string;
   readonly key: string;
   readonly lease: bigint;
   readonly createRevision: number;
-  /** Of the write with which this call has entered the queue. */
+  /** The revision of the write with which this call entered the queue. */
   readonly enteredRevision: number;
 }
 
 /**
- * One call that waits for its turn. It watches its own key and the one before it, which costs nothing until one of them is
+ * One call that waits for its turn. The call watches its own key and the preceding key, which costs nothing until either is
  * deleted.
  */
 export class Queueing implements Input<Candidate> {
@@ -49,7 +49,7 @@ export class Queueing implements Input<Candidate> {
   readonly #output: Output<never>;
   readonly #caller: Caller;
   readonly #done: (place: Place, revision: number) => void;
-  /** What this call has to take back if its client gives up. */
+  /** The queue entry that this call must delete if its client gives up. */
   #place: Place | undefined;
   #endWait: () => void = () => undefined;
 
@@ -72,18 +72,19 @@ export class Queueing implements Input<Candidate> {
     });
   }
 
-  /** The client has its answer, or has disconnected. */
+  /** Ends the wait, and leaves the queue if the client disconnected before its turn. */
   close(): void {
     this.#endWait();
     const place = this.#place;
     this.#place = undefined;
     if (place === undefined) return;
-    // Another call with the same lease may have taken over the key, perhaps at another node. It has written it then.
+    // Another call with the same lease, perhaps at another node, may have taken over the key. That call has then rewritten the
+    // key.
     const isOurs = isAt(place.key, place.enteredRevision);
     this.#context.write(txnOf([isOurs], [deletionOf(place.key)]), NOBODY, () => undefined);
   }
 
-  /** A lease has one place in a queue, and keeps it when its client asks again. */
+  /** A lease has one entry in a queue, and keeps its position when the client asks again. */
   #enter(name: string, lease: bigint, value: string): void {
     if (lease < KEY_LEASES_END) return this.#caller.fail(REFUSALS.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;
@@ -94,7 +95,7 @@ export class Queueing implements Input<Candidate> {
       const row = own?.kind === 'range' ? own.rows[0] : undefined;
       const createRevision = row?.createRevision ?? revision;
       const place = { name, key, lease, createRevision, enteredRevision: revision };
-      // A key that was there may hold the lock already, from an earlier call: then this one has nothing to take back.
+      // An existing key may already hold the lock from an earlier call, so this call must not delete it.
       if (createRevision === revision) this.#place = place;
       if (this.#output.isOver) this.close();
       else if (isFirst) this.#finish(place, revision);
@@ -102,7 +103,7 @@ export class Queueing implements Input<Candidate> {
     });
   }
 
-  /** Finds the key before this one, and waits until either is deleted. */
+  /** Finds the preceding key in the queue, and waits until that key or the call's own key is deleted. */
   #look(place: Place, hasWaited: boolean): void {
     const own = { ...rowsIn(keyOnly(place.key)), keysOnly: true };
     const ahead = {
@@ -127,7 +128,7 @@ export class Queueing implements Input<Candidate> {
     });
   }
 
-  /** The key stays. */
+  /** Completes the call and leaves its key in the store. */
   #finish(place: Place, revision: number): void {
     this.#place = undefined;
     this.#done(place, revision);
@@ -161,8 +162,8 @@ export class Queueing implements Input<Candidate> {
 }
 
 /**
- * A random lease id. It is a safe integer: clients of the gateway write ids as plain numbers, and those from 2^53 on would be
- * rounded. The highest bit is set, so that all ids look alike in hexadecimal.
+ * Generates a random lease id. The id is a safe integer, because gateway clients write ids as plain numbers, which are rounded
+ * from 2^53 on. The highest bit is set, so that all ids have the same length in hexadecimal.
  */
 export function newLeaseId(): bigint {
   const [id = 0n] = crypto.getRandomValues(new BigUint64Array(1));

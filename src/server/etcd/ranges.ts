@@ -1,6 +1,7 @@
 /**
- * Reads ranges, however long. One result of the store must fit into one frame between nodes; a longer list is read in pages at
- * one revision. The next page is read when the client has taken the last one, so a list of any length needs the memory of one page.
+ * Reads ranges of any length. One result of the store must fit into one frame between nodes, so a longer list is read in pages at
+ * one revision. The next page is read when the client has consumed the previous one, so any list needs only the memory of one
+ * page.
  */
 import { PAGE_ROWS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
@@ -31,7 +32,7 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
   });
 }
 
-/** Whether the answer is a part of the range, without sorting and filters: those need all rows at once. */
+/** Whether a query can be read in pages. Sorting and filters need all key-values at once. */
 function isInKeyOrder(query: RangeQuery): boolean {
   return query.sortTarget === 'key' && query.sortOrder !== 'descending' && !hasFilter(query);
 }
@@ -52,7 +53,7 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
           const lastKey = rows.at(-1)?.key;
           const restCount = rowsLeft - rows.length;
           if (lastKey === undefined || restCount === 0) done();
-          // A closure would keep the rows of this page while the client does not read.
+          // A closure would retain the key-values of this page until the client reads.
           else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, restCount));
         });
       };

@@ -1,6 +1,6 @@
 /**
- * etcd's `Snapshot`: sends the state of this node as a file for `snapshot restore`, followed by its SHA-256. While a
- * client leaves too many parts unread, the node produces no more: so a slow client costs little memory.
+ * Implements etcd's `Snapshot`, which sends the state of this node as a file for `snapshot restore`, followed by its SHA-256. The
+ * node pauses while the client leaves too many parts unread, so a slow client costs little memory.
  */
 import { createHash } from 'node:crypto';
 import { NEWEST_REVISION } from '../../kv/operation.ts';
@@ -12,11 +12,11 @@ import { Pass } from '../admission.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
 import { failureOf } from './errors.ts';
 
-/** How long it waits for the leader, which knows the writes that were acknowledged before. */
+/** How long the call waits for the leader, which ensures that the snapshot includes all acknowledged writes. */
 const LEADER_MS = 1000;
-/** Unread parts at which the next one waits for the client. */
+/** Once this many bytes are unread, the next part waits for the client. */
 const UNREAD_BYTES_MAX = 1_048_576;
-/** How long a client may leave them unread, while the node keeps versions for it. */
+/** How long a client may leave parts unread. The node must retain old versions during that time. */
 const STALL_MS = 300_000;
 
 const STALLED = new EtcdError(
@@ -28,16 +28,15 @@ const IN_VIRTUAL_TIME = new EtcdError(
   'the demo cannot stream a snapshot: use "oxide-kv export"',
 );
 
-/** One call of `Snapshot`. */
 export class Snapshot implements Input<unknown> {
   readonly #context: Context;
   readonly #output: Output<TypeOf<typeof SnapshotResponse>>;
   readonly #hash = createHash('sha256');
   #hasRequest = false;
   #backup: Backup | undefined;
-  /** For the next part, or for the end if the client reads nothing. */
+  /** Schedules the next part, or fails the call if the client reads nothing. */
   #timer: NodeJS.Timeout | undefined;
-  /** The pass with which the last part has waited for memory. */
+  /** The permit with which the last part waited for memory. */
   #pass: Pass | undefined;
 
   constructor(context: Context, output: Output<TypeOf<typeof SnapshotResponse>>) {
@@ -45,11 +44,11 @@ export class Snapshot implements Input<unknown> {
     this.#output = output;
   }
 
-  /** There is one request. */
+  /** Only the first request of a call counts. */
   take(): void {
     if (this.#hasRequest) return;
     this.#hasRequest = true;
-    // Without a leader the client gets the state that this node has, as from an etcd.
+    // Without a leader, the client gets this node's local state, as it would from etcd.
     const caller: Caller = { timeoutMs: LEADER_MS, fail: () => this.#begin() };
     this.#context.read(NEWEST_REVISION, false, caller, () => this.#begin());
   }
@@ -67,7 +66,7 @@ export class Snapshot implements Input<unknown> {
     else this.#continue(this.#backup);
   }
 
-  /** @param restMs during which other work has the thread: as long as the last slice took */
+  /** @param restMs the pause that lets other work use the thread; callers pass the duration of the last slice */
   #continue(backup: Backup, restMs = 0): void {
     clearTimeout(this.#timer);
     if (!this.#output.isOver) this.#timer = setTimeout(() => this.#work(backup), restMs);
@@ -79,7 +78,7 @@ export class Snapshot implements Input<unknown> {
     const tookMs = performance.now() - begunMs;
     if (step === undefined) return this.#continue(backup, tookMs);
     if (step.kind === 'error') return this.#output.fail(failureOf(step));
-    // A part cannot be read again, but a node makes few backups at once: each keeps one part while it waits.
+    // A part cannot be read again, so each backup keeps one part while it waits. A node runs only a few backups at once.
     this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_MS).unref();
     const { gate } = this.#output;
     const pass: Pass = new Pass(() => {

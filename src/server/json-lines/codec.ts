@@ -1,11 +1,11 @@
 /**
- * The JSON-lines protocol, from a line to a request; replies.ts encodes the replies. Knows nothing of sockets.
+ * Decodes the requests of the JSON-lines protocol, without any I/O. replies.ts encodes the replies.
  *
  *   {"Set":{"key":"a","value":"1"}}                        {"status":"ok","index":7,"revision":5}
  *   {"Get":{"key":"a"}}                                    {"status":"ok","data":"1"} | {"status":"not_found"}
  *   {"Delete":{"key":"a"}}                                 {"status":"ok","index":8,"revision":6,"existed":true}
  *   {"Scan":{"prefix":"a","after":"a7"?,"limit":10}}       {"status":"ok","revision":20,"data":[{"key":"a8","value":"1",…}],"more":false}
- *                                                          a row is {"key","value","revision","created","version","lease"?}
+ *                                                          a key-value is {"key","value","revision","created","version","lease"?}
  *   {"Cas":{"key":"a","expected":"1"|null,"value":"2"}}    {"status":"ok","index":9,"revision":7} |
  *                                                          {"status":"error","code":"compare_failed","message":"…","actual":"3"|null}
  *   {"Txn":{"if":[{"key":"a","value":"1"|null},{"key":"a","token":7}],"then":[{"Set":{…}},{"Get":{…}},{"Delete":{…}}],"else":[…]}}
@@ -17,8 +17,8 @@
  *   {"AbortTx":{"tx_id":"t"}}                              {"status":"ok","tx_id":"t","decision":"abort","decide_index":7}
  *   {"Lock":{"name":"a","ttl_ms":30000,"token":7?}}        {"status":"ok","index":10,"revision":7,"token":7} | compare_failed
  *   {"Unlock":{"name":"a","token":7}}                      the same
- *   {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":20}, then {"revision":21,"key":"a","value":"1"|null,…}…: rows
- *                                                          "previous":true: each with "previous":"0"|null, the value before
+ *   {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":20}, then {"revision":21,"key":"a","value":"1"|null,…}… per change
+ *                                                          "previous":true adds "previous":"0"|null, the value before
  *   "OpenSession" | {"OpenSession":{}}                     {"status":"ok","session":17}
  *   "Status" | {"Status":{}}                               {"status":"ok","data":{"raft":{"id":1,…},"data_bytes":42,…}}
  *   "Ready" | {"Ready":{}}                                 {"status":"ok","index":14} | unavailable, with the reason
@@ -33,8 +33,8 @@
  * permanent, and a Cas keeps its remaining time. `"session":{"id":17,"seq":3,"acked_below":2}` in a write makes a retry harmless.
  * `"encoding":"base64"` in a body makes its key, prefix, value and expected base64, and the reply's data too; without it, data
  * that is not UTF-8 comes back as base64. A reply with base64 in it says `"encoding":"base64"`. `"serializable":true` in a Get or
- * Scan has this node answer from its own state, which may be old, even without a leader. A request about keys waits for those
- * that were sent before it, but not with `"concurrent":true`. The others never wait.
+ * Scan reads this node's own state, which may be stale, even without a leader. A request about keys waits for those
+ * that were sent before it, but not with `"concurrent":true`. Other requests never wait.
  */
 import { latin1, textOf, utf8 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../lib/errors.ts';
@@ -87,16 +87,16 @@ import { parseJson } from '../json-parser.ts';
 import { encodeReply } from './replies.ts';
 import { abortTx, beginTx, decideTx } from './named-transactions.ts';
 
-/** Rows of a `Scan` without a limit of its own. */
+/** The default limit of a `Scan`. */
 const SCAN_ROWS_DEFAULT = 1000;
 
 const anyText = text();
 
-/** Only the canonical form: Node's decoder would skip invalid characters. */
+/** Accepts only canonical base64, because Node's decoder would skip invalid characters. */
 const base64: Shape<Uint8Array> = (value, name) => {
   const bytes = Buffer.from(anyText(value, name), 'base64');
   if (bytes.toString('base64') !== value) misfit(value, name, 'canonical base64');
-  return new Uint8Array(bytes); // a copy: small buffers are windows into Node's shared pool
+  return new Uint8Array(bytes); // Copy, because small buffers are views of Node's shared pool.
 };
 const plain: Shape<Uint8Array> = (value, name) => utf8(anyText(value, name));
 
@@ -112,7 +112,7 @@ function within<T>(shape: Shape<T>, sizeOf: (value: T) => number, limit: keyof t
   };
 }
 
-/** A node, as a number or as its digits. */
+/** Validates a node id, which is a number or a string of digits. */
 const node: Shape<number> = (value, name) => {
   const id = typeof value === 'string' && /^[1-9]\d{0,9}$/.test(value) ? Number(value) : value;
   if (isNatural(id) && id >= 1 && id <= LIMITS.nodeIdMax) return id;
@@ -138,7 +138,7 @@ function changeOf(change: Extract<Request, { readonly kind: 'changeMembers' }>['
   return { kind: 'changeMembers', changes: [change] };
 }
 
-/** Options of every request. */
+/** The options that every request accepts. */
 const manner = { encoding: optional(oneOf('base64')), concurrent: optional(flag) };
 const serializable = optional(flag);
 const ttl = natural(1, 1000 * LEASE_TTL_SECONDS_MAX);
@@ -160,7 +160,7 @@ const DECISIONS: Readonly<Record<string, Shape<'committed' | 'aborted'>>> = {
 
 type Operations = Readonly<Record<string, Shape<Request | ParsedRequest | ParsedWatch>>>;
 
-/** The body of each operation, and the request that it is. @param data how keys and values are spelled */
+/** Builds the validators that convert the body of each operation to a request. `data` decodes keys and values. */
 function operationsWith(data: Shape<Uint8Array>, isBase64: boolean): Operations {
   const key = within(data, ({ length }) => length, 'keyBytesMax');
   const value = within(data, ({ length }) => length, 'requestBytesMax');
@@ -185,7 +185,7 @@ function operationsWith(data: Shape<Uint8Array>, isBase64: boolean): Operations 
       (body) => {
         const { key: name, value: wanted, lease } = putIn(body);
         const expected = body.expected === null ? undefined : latin1(body.expected);
-        // A rejection has the present value.
+        // A failed comparison reports the current value.
         return operate({ ...casOf(name, expected, wanted, lease), prevKv: true }, body.session, isBase64);
       },
     ),
@@ -212,7 +212,7 @@ function operationsWith(data: Shape<Uint8Array>, isBase64: boolean): Operations 
   };
 }
 
-/** Something with its kind in front: `{"Put":{…}}`. */
+/** Builds a validator for an externally tagged value, such as `{"Put":{…}}`. */
 function taggedOf<T>(kinds: Readonly<Record<string, Shape<T>>>): Shape<T> {
   return (of, name) => {
     const { operation, body } = tagged(of);
@@ -224,7 +224,7 @@ function taggedOf<T>(kinds: Readonly<Record<string, Shape<T>>>): Shape<T> {
   };
 }
 
-/** Null for a key that is absent. */
+/** Also accepts null, which stands for an absent key. */
 function orAbsent(value: Shape<Uint8Array>): Shape<Uint8Array | null> {
   return (found, name) => (found === null ? null : value(found, name));
 }
@@ -239,7 +239,7 @@ function transactionOf(
   const held = via(objectOf({ key, token: natural(1) }), (it) => isHeldWith(latin1(it.key), it.token));
   const compare: Shape<Compare> = (of, name) =>
     (isObject(of) && of['token'] !== undefined ? held : valued)(of, name);
-  /** Each is like the request of the same name. */
+  /** Each step has the same form as the request of the same name. */
   const steps: Readonly<Record<string, Shape<TxnStep>>> = {
     Set: via(objectOf({ key, value, ttl_ms: optional(ttl) }), putIn),
     Get: via(objectOf({ key }), (it) => rowsIn(keyOnly(latin1(it.key)))),
@@ -272,7 +272,7 @@ const addition: Shape<Request> = via(
   },
 );
 
-/** Operations for programs and about the cluster: without data that is text or base64, and never waiting for others. */
+/** The session and cluster operations. They carry no keys or values, and never wait for other requests. */
 const OTHERS: Operations = {
   OpenSession: via(objectOf({}), () => OPEN_SESSION),
   Status: via(objectOf({}), () => ({ kind: 'status' })),
@@ -290,11 +290,11 @@ const OTHERS: Operations = {
 const OPERATIONS = { text: operationsWith(plain, false), base64: operationsWith(base64, true) };
 
 /**
- * Reads a request. The result shares no memory with `line`.
+ * Decodes a request. The result shares no memory with `line`.
  *
- * @param line without its end
- * @throws OxideError `bad_request` when it is malformed: the sender does not speak this protocol, and its further
- * input must be ignored; `unavailable` when it speaks an earlier one; `too_large` when it is well-formed and over a limit
+ * @param line a line without its line terminator
+ * @throws OxideError `bad_request` if the line is malformed, after which the sender's further input must be ignored; `too_large`
+ * if the request is well-formed but exceeds a limit
  */
 export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
   const json = textOf(line);
@@ -323,7 +323,7 @@ function named<T>(table: Readonly<Record<string, T>>, name: string): T | undefin
   return Object.hasOwn(table, name) ? table[name] : undefined;
 }
 
-/** Takes the external tag off: `{"Get":{…}}`, or `"Status"` for an operation without fields. */
+/** Splits off the external tag of `{"Get":{…}}`, or of `"Status"` for an operation without fields. */
 function tagged(value: unknown): { readonly operation: string; readonly body: unknown } {
   if (typeof value === 'string') return { operation: value, body: {} };
   if (!isObject(value)) return refuse('an object with one operation expected');
@@ -333,7 +333,7 @@ function tagged(value: unknown): { readonly operation: string; readonly body: un
   return { operation: first[0], body: first[1] };
 }
 
-/** Names and values from outside are part of the message. */
+/** The message is sanitized because it includes names and values from the client. */
 function refuse(what: string): never {
   throw new OxideError('bad_request', `Cannot read request: ${sanitize(what)}`);
 }

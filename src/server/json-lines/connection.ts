@@ -1,6 +1,6 @@
 /**
- * One client that speaks JSON lines: bytes in, requests to the node, replies out in the order of the requests.
- * Socket events only feed the splitter and the queue of replies; the server's sweep calls {@link JsonConnection.check}.
+ * Serves a client that speaks JSON lines. Requests go to the node, and replies are sent in the order of the requests.
+ * Socket events only feed the splitter and the queue of replies; the server periodically calls {@link JsonConnection.check}.
  *
  *   socket ─► LineSplitter ─► decodeRequest ─► NodeService.submit
  *                                   │                 │ done
@@ -29,18 +29,17 @@ import type { ParsedRequest, ParsedWatch } from './operations.ts';
 import { encodeReply } from './replies.ts';
 import { bytesIn } from '../response-bytes.ts';
 
-/** The place of one request in the order of replies. */
+/** The position of one request in the order of replies. */
 interface Slot {
-  /** Undefined until there is a reply. */
+  /** The encoded reply, or undefined until there is one. */
   text: string | undefined;
   /** The memory that is reserved for the request until there is a reply. */
   readonly requestBytes: number;
 }
 
 /**
- * `open`: reading requests. `ended`: no more requests (the client half-closed, or the server closes), replies still go.
- * `refused`: after a malformed line; what follows it is never looked at. `watching`: the same after a
- * watch, until that ends.
+ * While the input is `open`, the connection reads requests. It has `ended` when the client half-closes or the server closes, and
+ * pending replies are still sent. Further input is ignored after a malformed line (`refused`) and during a watch (`watching`).
  */
 type Input = 'open' | 'ended' | 'refused' | 'watching';
 
@@ -48,9 +47,9 @@ type Input = 'open' | 'ended' | 'refused' | 'watching';
 type Phase = 'write' | 'read' | 'serializableRead';
 
 const WRITE_BYTES_MAX = 262_144;
-/** The bytes of unanswered requests at which further lines wait. */
+/** Once unanswered requests take this many bytes, further lines wait. */
 const REQUEST_BYTES_MAX = 8_388_608;
-/** JSON spells a control character as `\u0001`. */
+/** JSON escapes a control character in six bytes, as in `\u0001`. */
 const ESCAPE_EXPANSION = 6;
 
 export class JsonConnection implements Connection {
@@ -61,24 +60,26 @@ export class JsonConnection implements Connection {
   readonly #slots: Deque<Slot>;
   /** Requests that wait for those before them. */
   readonly #waiting: { readonly parsed: ParsedRequest; readonly slot: Slot }[] = [];
-  /** Requests in flight at the node, without concurrent ones: all of one {@link Phase}. */
+  /** The number of requests in flight at the node, not counting concurrent ones. They all belong to one {@link Phase}. */
   #inFlight = 0;
   #phase: Phase = 'write';
   #requestBytes = 0;
-  /** Whether the connection waits for its gate to open. */
+  /** Whether the connection is waiting in admission control. */
   #isAtGate = false;
   #input: Input = 'open';
   #peerEnded = false;
   #outputEnded = false;
   #destroyed = false;
-  /** Of replies that are complete and not yet written. */
+  /** The length of the replies that are complete but not yet written. */
   #waitingChars = 0;
   #writing = false;
   /** The rest of a batch that is longer than one write. */
   #unwritten: Buffer | undefined;
   #watch: Watch | undefined;
   #beginWatch: (() => void) | undefined;
-  /** Changes of the watch are not all written yet: until then it gets no more, so a slow reader costs no memory. */
+  /**
+   * Whether changes of the watch are still unwritten. The watch gets no more until then, so a slow reader costs no extra memory.
+   */
   #isTelling = false;
   #flushQueued = false;
   #activeAtMs: number;
@@ -98,13 +99,13 @@ export class JsonConnection implements Connection {
     };
     this.#gates = new Gates(host.limits, owner, host.budget);
     this.#lines = new LineSplitter(host.limits.lineBytesMax);
-    // More for the refusal of a malformed line, or for the changes and the end of a watch.
+    // The extra slots hold the rejection of a malformed line, or the changes and the end of a watch.
     this.#slots = new Deque(host.limits.inFlightMax + 2);
     this.#activeAtMs = host.nowMs();
     socket.on('data', (chunk) => this.#onData(chunk));
     socket.on('end', () => this.#onEnd());
     socket.on('error', () => {
-      // A reset is the client's right; 'close' follows and does the work.
+      // A client may reset its connection. The 'close' event follows and cleans up.
     });
     socket.on('close', () => {
       this.#destroyed = true;
@@ -115,25 +116,23 @@ export class JsonConnection implements Connection {
     });
   }
 
-  /** Sends `reply` without a request and closes: the server has too many clients. */
+  /** Sends `reply` without a request and closes the connection. The server calls this when it has too many clients. */
   refuse(reply: Reply): void {
     this.#input = 'refused';
     this.#answer(reply);
   }
 
-  /** Takes no further requests; closes once the pending replies are written. */
   finish(): void {
     if (this.#input !== 'refused') this.#input = 'ended';
     this.#endIfDone();
   }
 
-  /** Closes at once; pending replies are lost. */
   destroy(): void {
     this.#socket.destroy();
   }
 
   get #unsentBytes(): number {
-    // The rest of a batch keeps all of it in memory.
+    // The unwritten rest of a batch retains the whole batch in memory.
     const batchBytes = this.#unwritten?.buffer.byteLength ?? 0;
     return this.#waitingChars + batchBytes + this.#socket.writableLength;
   }
@@ -150,7 +149,7 @@ export class JsonConnection implements Connection {
       if (nowMs - this.#lineBegunAtMs > limits.lineMs)
         this.#fail(`line not finished within ${limits.lineMs} ms`);
     } else if (this.#input === 'watching') {
-      // A client that has ended its half may be gone, and then an empty line is answered with a reset.
+      // A client that has half-closed may be gone. If so, writing an empty line provokes a reset.
       if (this.#peerEnded && nowMs - this.#activeAtMs > limits.writeStallMs) this.#write('\n');
     } else if (this.#slots.length === 0 && nowMs - this.#activeAtMs > limits.idleMs) {
       this.finish();
@@ -159,7 +158,7 @@ export class JsonConnection implements Connection {
 
   #onData(chunk: Buffer): void {
     this.#activeAtMs = this.#host.nowMs();
-    if (this.#input !== 'open') return; // read and forgotten: unread bytes would turn the close into a reset
+    if (this.#input !== 'open') return; // Discard it: unread bytes would turn the close into a reset.
     this.#lines.push(chunk);
     this.#pump();
   }
@@ -170,7 +169,7 @@ export class JsonConnection implements Connection {
     this.#endIfDone();
   }
 
-  /** Takes requests while the limits allow, and reads the socket only as long. */
+  /** Processes requests while the limits allow, and otherwise pauses the socket. */
   #pump(): void {
     if (this.#destroyed) return;
     while (this.#input === 'open' && this.#hasRoom()) {
@@ -184,7 +183,7 @@ export class JsonConnection implements Connection {
       this.#hold(0);
     }
     if (this.#input === 'open' && !this.#hasRoom()) {
-      this.#lineBegunAtMs = undefined; // the client is not late while the server does not read
+      this.#lineBegunAtMs = undefined; // The client is not late while the server does not read.
       this.#socket.pause();
       this.#awaitGate();
     } else {
@@ -199,7 +198,7 @@ export class JsonConnection implements Connection {
     const pass: Pass = new Pass(() => {
       this.#isAtGate = false;
       gate.leave(pass);
-      // The gate may open while a line is being handled.
+      // The permit may be granted while a line is being handled.
       queueMicrotask(() => this.#pump());
     });
     gate.enter(pass);
@@ -218,7 +217,7 @@ export class JsonConnection implements Connection {
     else if (!mayBeginLine(rest[0])) return this.#fail(foreign(rest));
     else this.#lineBegunAtMs ??= this.#host.nowMs();
     if (!this.#peerEnded) return;
-    // `printf '"Status"' | nc` sends no line end. An object shows its own end: a cut one does not parse.
+    // `printf '"Status"' | nc` sends no newline. Accepting the line is safe, because a truncated request does not parse.
     this.#handle(rest);
     if (this.#input === 'open') this.#input = 'ended';
   }
@@ -228,7 +227,7 @@ export class JsonConnection implements Connection {
     if (!mayBeginLine(line[0])) return this.#fail(foreign(line));
     const parsed = this.#decode(line);
     if (parsed === undefined) return;
-    // A line that had begun goes on.
+    // A line that has already reserved memory is served even if the budget is now full.
     const mayPass = this.#heldBytes > 0 || ('request' in parsed && isAboutNode(parsed.request));
     const { budget } = this.#host;
     if (!mayPass && budget.isFull) return this.#answer(CROWDED);
@@ -240,7 +239,7 @@ export class JsonConnection implements Connection {
     this.#ask(parsed, this.#claim(requestBytes));
   }
 
-  /** @returns false when all clients together have sent too much */
+  /** Replaces the reservation for the unfinished line. Returns false if the memory budget is exhausted. */
   #hold(lineBytes: number): boolean {
     const { budget } = this.#host;
     budget.release(this.#heldBytes);
@@ -259,7 +258,7 @@ export class JsonConnection implements Connection {
     let sent: HistoryPosition | undefined = after === undefined ? undefined : { after, skip };
     let pass: Pass | undefined;
     const onEvent = (event: WatchEvent): void => {
-      // The server closes: only the first line is still awaited.
+      // The server is closing, so only the first line of the watch is still sent.
       if (slot === undefined && this.#input !== 'watching') return;
       const bytes = event.kind === 'changes' ? bytesIn(event.changes) : 0;
       const isDropped = event.kind === 'changes' && !gate.reserve(bytes, pass);
@@ -320,7 +319,7 @@ export class JsonConnection implements Connection {
     if (this.#inFlight === 0) this.#beginWatch?.();
   }
 
-  /** The request of a line; undefined when it was rejected. */
+  /** Decodes a line. If the line is invalid, sends the error and returns undefined. */
   #decode(line: Uint8Array): ParsedRequest | ParsedWatch | undefined {
     try {
       return decodeRequest(line);
@@ -332,7 +331,7 @@ export class JsonConnection implements Connection {
     }
   }
 
-  /** Takes the next place in the order of replies. */
+  /** Takes the next slot in the order of replies. */
   #claim(requestBytes = 0): Slot {
     const slot: Slot = { text: undefined, requestBytes };
     const claimed = this.#slots.push(slot);
@@ -344,13 +343,13 @@ export class JsonConnection implements Connection {
     this.#refuseInput('bad_request', `Cannot read request: ${what}`);
   }
 
-  /** The last answer of this connection: nothing behind the offending bytes is executed. */
+  /** Sends the last response of this connection. Nothing after the offending bytes is executed. */
   #refuseInput(code: ErrorReply['code'], message: string): void {
     this.#input = 'refused';
     this.#answer({ kind: 'error', code, message });
   }
 
-  /** Sends a line that answers no request. */
+  /** Sends a reply that does not come from the node. */
   #answer(reply: Reply): void {
     this.#complete(this.#claim(), encodeReply(reply));
   }
@@ -370,7 +369,7 @@ export class JsonConnection implements Connection {
     });
   }
 
-  /** Writes the replies that are next in order: one write for all that are ready, one write at a time. */
+  /** Writes all replies that are ready and next in order as one batch. Only one write is in progress at a time. */
   #flush(): void {
     if (this.#writing || this.#destroyed) return;
     let batch = '';
@@ -391,7 +390,7 @@ export class JsonConnection implements Connection {
     this.#pump();
   }
 
-  /** In pieces, so that a slow reader of a long reply still shows progress. */
+  /** Writes a batch in chunks, so that a slow reader of a long reply still shows progress. */
   #write(batch: string | Buffer): void {
     const isLong = typeof batch !== 'string' && batch.length > WRITE_BYTES_MAX;
     this.#unwritten = isLong ? batch.subarray(WRITE_BYTES_MAX) : undefined;
@@ -404,11 +403,11 @@ export class JsonConnection implements Connection {
 
   #onWritten(error: Error | null | undefined): void {
     this.#writing = false;
-    if (error) return; // the socket is being destroyed
+    if (error) return; // The socket is being destroyed.
     this.#activeAtMs = this.#host.nowMs();
     const rest = this.#unwritten;
     if (rest === undefined) return this.#flush();
-    // To a fast reader every write succeeds at once, and all the thread's other work would wait for the last.
+    // With a fast reader every write completes at once, so the connection must yield or it would block the thread's other work.
     this.#writing = true;
     setImmediate(() => this.#write(rest));
   }
@@ -434,7 +433,9 @@ function classify(request: Request): Phase {
   return request.kind === 'query' && request.serializable === true ? 'serializableRead' : 'read';
 }
 
-/** An object, a string, or space in front of one. Judged on the first byte: noise need not end its line to be refused. */
+/**
+ * A line begins with an object, a string or whitespace. Checking the first byte rejects garbage without waiting for a newline.
+ */
 function mayBeginLine(byte: number | undefined): boolean {
   return byte === 0x7b || byte === 0x22 || isSpace(byte);
 }
@@ -443,7 +444,7 @@ function isSpace(byte: number | undefined): boolean {
   return byte === 0x20 || byte === 0x09 || byte === 0x0d;
 }
 
-/** The error for a client whose protocol the server does not know. */
+/** Returns the error message for a client whose protocol the server does not know. */
 function foreign(bytes: Uint8Array): string {
   const begin = Buffer.from(bytes.subarray(0, 16)).toString('latin1');
   if (begin.startsWith('\u0016\u0003')) return 'this port does not use TLS';

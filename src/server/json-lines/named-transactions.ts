@@ -1,7 +1,7 @@
 /**
- * Named transactions. `BeginTx` commits one in a single entry of the log and leaves a record of it, the key `\0tx\0NAME`, for a
- * day. So a retry with the same name gets the same answer and changes nothing, and a transaction that was aborted first can never
- * commit.
+ * Implements named transactions. `BeginTx` commits a transaction in a single log entry, and records it for a day under the key
+ * `\0tx\0NAME`. So a retry with the same name gets the same response and changes nothing, and a transaction that was aborted
+ * first can never commit.
  */
 import { latin1, latin1OfText } from '../../lib/bytes.ts';
 import { keyOnly } from '../../lib/key-range.ts';
@@ -13,10 +13,10 @@ const RECORD_MS = 86_400_000;
 type Decision = 'committed' | 'aborted';
 
 /**
- * Decides a transaction unless it is decided.
+ * Decides a transaction, unless it is already decided.
  *
- * @param outcome to decide on; undefined only reads
- * @param answer makes the answer from the outcome in the record; undefined if there is none
+ * @param outcome the decision to record, or undefined to only read the record
+ * @param answer builds the response from the recorded decision, which is undefined if there is no record
  */
 function decide(
   id: string,
@@ -40,7 +40,7 @@ function decide(
   });
 }
 
-/** `BeginTx`. @param writes the last one of each key counts */
+/** Implements `BeginTx`. If a key is written several times, the last write wins. */
 export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): ParsedRequest {
   const last = new Map(writes.map((write) => [write.kind === 'put' ? write.key : write.range.start, write]));
   return decide(id, 'committed', [...last.values()], (found, revision) =>
@@ -50,14 +50,14 @@ export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): Par
   );
 }
 
-/** `DecideTx`: aborts a transaction before it commits, or confirms that it has committed. */
+/** Implements `DecideTx`, which aborts a transaction before it commits, or confirms that it has committed. */
 export function decideTx(id: string, wanted: Decision): ParsedRequest {
   return decide(id, wanted === 'aborted' ? wanted : undefined, [], (found, index) =>
     found === wanted ? { status: 'ok', index } : refusalOf(id, found),
   );
 }
 
-/** `AbortTx`: confirms that a transaction was aborted. None is ever pending. */
+/** Implements `AbortTx`, which only confirms that a transaction was aborted, because no transaction is ever pending. */
 export function abortTx(id: string): ParsedRequest {
   return decide(id, undefined, [], (found, revision) =>
     found === 'aborted'

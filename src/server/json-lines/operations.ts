@@ -1,4 +1,4 @@
-/** JSON requests about keys: operations, queries and watches, and the lines for their results. */
+/** Builds the operations, queries and watches for JSON requests about keys, and encodes their results as lines. */
 import { unreachable } from '../../lib/assert.ts';
 import { fromLatin1, latin1, textOf, toBase64 } from '../../lib/bytes.ts';
 import type { OxideError } from '../../lib/errors.ts';
@@ -20,25 +20,24 @@ import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protoco
 import { writeOf } from '../../net/request-kinds.ts';
 import { encodeMismatch, encodePage, encodeReply, encodeValue } from './replies.ts';
 
-/** A request, and how to write its reply. */
 export interface ParsedRequest {
   readonly request: Request;
-  /** Writes the reply as a line without its end. */
+  /** Encodes the reply as a line without its newline. */
   readonly encode: (reply: Reply) => string;
-  /** It does not wait for earlier requests, nor do later ones wait for it. */
+  /** A concurrent request does not wait for earlier requests, and later requests do not wait for it. */
   readonly isConcurrent?: boolean;
 }
 
-/** A watch, which occupies the connection, and how to write its events: as any number of lines. */
+/** A watch occupies its connection. Each of its events is encoded as any number of lines. */
 export interface ParsedWatch {
   readonly watch: WatchRequest;
   readonly encode: (event: WatchEvent) => string;
 }
 
 /**
- * An operation, and how to write its result.
+ * Builds the request for a write operation.
  *
- * @param encodeTxn writes the result of a transaction; default: the result of each step
+ * @param encodeTxn encodes the result of a transaction; by default, the result of each step is listed
  */
 export function operate(
   operation: Operation,
@@ -57,7 +56,7 @@ export function operate(
   };
 }
 
-/** The result of an operation, or of a step in a transaction. */
+/** Encodes the result of an operation, or of a step in a transaction. */
 function lineOf(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
   if (result.kind === 'refused') return refused(refusal(result, 'write'));
   if (result.kind === 'range') return encodeValue(result.rows[0]?.value, isBase64);
@@ -70,7 +69,9 @@ function lineOf(result: OperationResult | TxnStepResult, index: number, isBase64
   return `${done},"succeeded":${result.succeeded},"results":[${results.join(',')}]}`;
 }
 
-/** An operation on a lock. @param txn takes, renews or frees it. @param token of its holder; undefined to take it */
+/**
+ * Builds a request whose transaction acquires, renews or releases a lock. `token` is the holder's token, or undefined to acquire.
+ */
 export function lockOf(
   txn: Txn,
   token: number | undefined,
@@ -87,13 +88,11 @@ export function lockOf(
   });
 }
 
-/** Options of a read. */
 interface Reading {
   /** See `ReadRequest`. */
   readonly serializable?: boolean;
 }
 
-/** A query, and how to write its result. */
 function ask(
   query: Query,
   { serializable }: Reading,
@@ -105,14 +104,13 @@ function ask(
   };
 }
 
-/** The value of a key. */
 export function getOf(body: Reading & { readonly key: Uint8Array }, isBase64: boolean): ParsedRequest {
   return ask({ kind: 'row', key: latin1(body.key) }, body, (result) =>
     result.kind === 'row' ? encodeValue(result.row?.value, isBase64) : refused(refusal(result)),
   );
 }
 
-/** A page of the rows with a prefix, after a key. */
+/** Builds a request for one page of the key-values that have a prefix and come after a key. */
 export function scanOf(
   body: Reading & { readonly prefix: Uint8Array; readonly after?: Uint8Array; readonly limit: number },
   isBase64: boolean,
@@ -123,7 +121,7 @@ export function scanOf(
   );
 }
 
-/** A watch that writes one line for each change. */
+/** Builds a watch that writes one line for each change. */
 export function watchOf(
   body: { readonly prefix: Uint8Array; readonly after?: number; readonly previous?: boolean },
   isBase64: boolean,
@@ -148,7 +146,7 @@ export function watchOf(
   };
 }
 
-/** The revision, the key and its value, and on request the value before; in base64 if one of them is no text. */
+/** Encodes a change, with the previous value if requested. If the key or a value is not UTF-8, all of them are in base64. */
 function changeLine(change: Change, isBase64: boolean, hasPrevious: boolean): string {
   const { version, previous } = change;
   const { revision, ...facts } = factsOf(change);

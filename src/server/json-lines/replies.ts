@@ -4,7 +4,7 @@ import { fromLatin1, textOf, toBase64 } from '../../lib/bytes.ts';
 import { type PageResult, factsOf } from '../../kv/operation.ts';
 import type { NodeStatus, Reply } from '../../net/protocol.ts';
 
-/** A reply as one line, without its end, and without a result, which each kind of request encodes itself. */
+/** Encodes a reply as one line without its newline. The line omits the result, which each kind of request encodes itself. */
 export function encodeReply(reply: Reply): string {
   switch (reply.kind) {
     case 'ok':
@@ -26,7 +26,6 @@ export function encodeReply(reply: Reply): string {
   }
 }
 
-/** The value of a key, or that it is absent. */
 export function encodeValue(value: Uint8Array | undefined, base64: boolean): string {
   if (value === undefined) return '{"status":"not_found"}';
   const text = base64 ? undefined : textOf(value);
@@ -34,7 +33,7 @@ export function encodeValue(value: Uint8Array | undefined, base64: boolean): str
   return `{"status":"ok","data":${JSON.stringify(text)}}`;
 }
 
-/** A page of rows, in one encoding: the first that is not UTF-8 makes all of them base64. */
+/** Encodes a page of key-values. If any key or value is not UTF-8, all of them are in base64. */
 export function encodePage(page: PageResult, base64: boolean): string {
   const lines: string[] = [];
   for (const row of page.rows) {
@@ -47,7 +46,7 @@ export function encodePage(page: PageResult, base64: boolean): string {
   return `{"status":"ok","revision":${page.revision},"data":[${lines.join(',')}],"more":${page.more}${encoding}}`;
 }
 
-/** Why a compare-and-set changed nothing. @param actual the value that the key has; undefined: none */
+/** Encodes the error of a failed compare-and-set. `actual` is the key's value, or undefined if the key is absent. */
 export function encodeMismatch(actual: Uint8Array | undefined, base64: boolean): string {
   const error = { status: 'error', code: 'compare_failed' };
   if (actual === undefined) {
@@ -59,13 +58,13 @@ export function encodeMismatch(actual: Uint8Array | undefined, base64: boolean):
   return JSON.stringify({ ...error, message, actual: toBase64(actual), encoding: 'base64' });
 }
 
-/** A status as programs and people read it: in snake_case, without fields for internal use. */
+/** Converts a status to its public form, which is in snake_case and has no internal fields. */
 export function documentOf({ raft, ...status }: NodeStatus): Readonly<Record<string, unknown>> {
   const { config: _config, isQuiesced: _isQuiesced, role, ...others } = raft;
   return allSnakeCased({ raft: { ...others, role: snakeCase(role) }, ...status });
 }
 
-/** Puts all names in snake_case, and null for undefined. */
+/** Converts all field names to snake_case, and undefined to null. */
 function snakeCased(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(snakeCased);
   return typeof value === 'object' && value !== null ? allSnakeCased(value) : (value ?? null);

@@ -1,6 +1,6 @@
 /**
- * The node's end of the protocol with one client, over any transport: passes the client's requests and watches to the node, and collects
- * the replies and events for it. client/multiplexer.ts is the other end.
+ * The node's end of the native protocol with one client, over any transport. It passes the client's requests and watches to the
+ * node, and collects the replies and events. client/multiplexer.ts is the other end.
  */
 import type { Change, HistoryPosition } from '../../kv/operation.ts';
 import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
@@ -18,12 +18,15 @@ import { bytesIn, selectBatch } from '../response-bytes.ts';
 interface OpenWatch {
   readonly id: number;
   source: Watch;
-  /** The client was sent everything before it. Undefined until a watch from now on has begun. */
+  /**
+   * The client was sent everything before this position. For a watch without a start revision, it is undefined until the watch
+   * begins.
+   */
   sent: HistoryPosition | undefined;
 }
 
 export interface ClientTalkOptions {
-  /** Called when there is something to send: see {@link ClientTalk.takeItems}. */
+  /** Is called when there are items to send. See {@link ClientTalk.takeItems}. */
   readonly onItems: () => void;
   /**
    * Whether too much output is unread. The client then gets no further changes until {@link ClientTalk.resume}. Default: never.
@@ -31,7 +34,7 @@ export interface ClientTalkOptions {
   readonly isFull?: () => boolean;
   /** Reserves memory for changes. Default: there is no limit. */
   readonly gate?: Gate;
-  /** Default: requests are forwarded to the leader. */
+  /** By default, requests are forwarded to the leader. */
   readonly submit?: SubmitOptions;
 }
 
@@ -40,9 +43,9 @@ export class ClientTalk {
   readonly #options: ClientTalkOptions;
   readonly #submit: SubmitOptions;
   readonly #watches: Map<number, OpenWatch> = new Map();
-  /** Those whose last changes were dropped because the client reads too slowly, and how many bytes these had. */
+  /** The watches that dropped their last changes because the client reads too slowly, with the size of those changes. */
   readonly #held: Map<OpenWatch, number> = new Map();
-  /** The pass with which watches in `#held` wait for memory, and those that read their changes again under it. */
+  /** The watches in `#held` wait for this permit, and those in `#resumed` read their changes again under it. */
   #pass: Pass | undefined;
   readonly #resumed: Set<OpenWatch> = new Set();
   #items: NodeItem[] = [];
@@ -57,7 +60,7 @@ export class ClientTalk {
     return this.#watches.size;
   }
 
-  /** Takes what the client has sent. */
+  /** Processes the items that the client has sent. */
   take(items: readonly ClientItem[]): void {
     for (const item of items) this.#take(item);
   }
@@ -80,7 +83,7 @@ export class ClientTalk {
     const { after, skip = 0 } = request;
     const sent = after === undefined ? undefined : { after, skip };
     const watch: OpenWatch = { id, source: ENDED_WATCH, sent };
-    // If a client gives two watches the same number, the second replaces the first.
+    // If a client gives two watches the same id, the second replaces the first.
     this.#take({ kind: 'cancel', id });
     this.#watches.set(id, watch);
     const source = this.#service.watch(request, this.#submit, (event) => this.#onEvent(watch, event));
@@ -108,7 +111,7 @@ export class ClientTalk {
     return isReserved;
   }
 
-  /** A watch got its next event, or has ended. */
+  /** Records that a watch got its next event or has ended, and releases the permit after the last resumed watch. */
   #settle(watch: OpenWatch): void {
     if (this.#resumed.delete(watch) && this.#resumed.size === 0) this.#leave();
   }
@@ -142,7 +145,6 @@ export class ClientTalk {
     this.#options.gate?.enter(this.#pass);
   }
 
-  /** Queues an item for the client. */
   enqueue(item: NodeItem): void {
     this.#items.push(item);
     this.#options.onItems();
@@ -155,7 +157,7 @@ export class ClientTalk {
     return items;
   }
 
-  /** The client is gone. */
+  /** Cancels all watches after the client has disconnected. */
   close(): void {
     for (const { source } of this.#watches.values()) source.cancel();
     this.#watches.clear();

@@ -1,7 +1,7 @@
 /**
- * A client of this store in another process: one gRPC call with many requests and watches in a message. A client that does not read its
- * answers waits, and costs a bounded amount of memory: its further messages are left unread, and its watches drop changes, which they
- * read again later.
+ * Serves a native client in another process over one gRPC call, whose messages each carry many requests and watches. A client
+ * that does not read its responses costs a bounded amount of memory. Its further messages are left unread, and its watches drop
+ * changes, which they read again later.
  */
 import { Deque } from '../../lib/deque.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -27,15 +27,15 @@ import type { Client } from '../etcd/call.ts';
 import { Pass } from '../admission.ts';
 import { documentOf } from '../json-lines/replies.ts';
 
-/** Unread answers at which watches wait for the client. */
+/** Once this many bytes of responses are unread, watches wait for the client. */
 const UNREAD_BYTES_MAX = 1_048_576;
-/** The items that are taken before other connections get their turn. One message can hold many thousands. */
+/** How many items are processed before other connections get their turn. One message can hold many thousands. */
 const ITEMS_PER_STEP = 64;
 const HEAD = encodeFields([
   { name: ':status', value: '200' },
   { name: 'content-type', value: 'application/grpc' },
 ]);
-/** `RESOURCE_EXHAUSTED` */
+/** The gRPC status `RESOURCE_EXHAUSTED`. */
 const FAILED = 8;
 const SECOND = failed('bad_request', 'Only one Talk call is allowed per connection');
 const STOPPING = failed('unavailable', 'The node is stopping');
@@ -46,26 +46,29 @@ export class TalkCall implements StreamListener {
   readonly #talk: ClientTalk;
   readonly #arrival: Arrival;
   readonly #messages = new MessageSplitter(CLIENT_MESSAGE_BYTES_MAX, (message) => this.#receive(message));
-  /** The present message, and how many of its items were taken. */
+  /** The items of the current message, and how many of them were processed. */
   #items: readonly ClientItem[] = [];
   #takenCount = 0;
-  /** Messages behind it, each with what `Gates.release` takes. */
+  /** The queued messages, each with the reservation to pass to `Gates.release`. */
   readonly #waiting: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(
     Infinity,
   );
-  /** Requests whose answers are not handed to the connection yet. */
+  /** The number of requests whose responses are not handed to the connection yet. */
   #inFlight = 0;
   /** The part of the unsent bytes that may be events of watches. */
   #eventBytes = 0;
-  /** The pass with which the call waits for its gate to open. */
+  /** The permit with which the call waits in admission control. */
   #pass: Pass | undefined;
   #isDue = false;
   /** How many more items may be taken before the call waits for its next turn. */
   #stepItemsLeft = ITEMS_PER_STEP;
-  /** `ended`: the client sends nothing more. `stopping`: the node takes no further requests. */
+  /** In state `ended`, the client sends nothing more. In state `stopping`, the node accepts no further requests. */
   #state: 'open' | 'ended' | 'stopping' | 'over' = 'open';
 
-  /** @param valueOf the value of a header field, if the call has it @param isSecond whether its connection has such a call already */
+  /**
+   * @param valueOf returns the value of a request header
+   * @param isSecond whether the connection already has such a call
+   */
   constructor(
     stream: Http2Stream,
     valueOf: (name: string) => string | undefined,
@@ -96,12 +99,11 @@ export class TalkCall implements StreamListener {
       this.#refuse(failed('other_cluster', `This node belongs to cluster ${shown(cluster)}`));
   }
 
-  /** Whether the client has neither requests nor watches here. */
   get isIdle(): boolean {
     return this.#inFlight === 0 && this.#talk.watchCount === 0;
   }
 
-  /** The unread bytes that count as those of watches; the rest counts as responses. */
+  /** The unread bytes that are attributed to watches. The rest count as responses. */
   get unsentBytes(): number {
     this.#eventBytes = Math.min(this.#eventBytes, this.#stream.unsentBytes);
     return this.#eventBytes;
@@ -144,10 +146,10 @@ export class TalkCall implements StreamListener {
     this.#talk.close();
   }
 
-  /** @param message a view of what has arrived */
+  /** @param message a view of the receive buffer */
   #receive(message: Uint8Array): void {
     if (this.#state === 'over') return;
-    // Entries of the log are views of it, and would keep all that arrived with it.
+    // Log entries are views of the message, and would retain the whole receive buffer without this copy.
     const copy = new Uint8Array(message);
     if (!this.#isBehind) {
       this.#items = decodeClientItems(copy);
@@ -159,7 +161,7 @@ export class TalkCall implements StreamListener {
     this.#waiting.push({ message: copy, heldBytes });
   }
 
-  /** Takes the client's items while the limits allow. */
+  /** Processes the client's items while the limits allow. */
   #work(): void {
     while (this.#stepItemsLeft > 0 && this.#hasRoom) {
       const item = this.#items[this.#takenCount];
@@ -198,7 +200,7 @@ export class TalkCall implements StreamListener {
     return this.#inFlight < limits.inFlightMax && requests.isOpen;
   }
 
-  /** Whether something that has arrived is not taken yet. */
+  /** Whether some received items are not processed yet. */
   get #isBehind(): boolean {
     return this.#takenCount < this.#items.length || this.#waiting.length > 0;
   }
@@ -219,7 +221,7 @@ export class TalkCall implements StreamListener {
     return this.#client.gates.budget.isFull && !mayPass ? CROWDED : undefined;
   }
 
-  /** Sends all items of the node's present turn together, at its end. */
+  /** Sends all items of the node's current turn together, at the end of that turn. */
   #flushSoon(): void {
     if (this.#isDue) return;
     this.#isDue = true;
@@ -240,7 +242,7 @@ export class TalkCall implements StreamListener {
     this.#goOn();
   }
 
-  /** @returns the bytes that they take */
+  /** Sends items, and returns their encoded size in bytes. */
   #send(items: readonly NodeItem<RemoteReply>[]): number {
     let bytes = 0;
     for (const message of items.length > 0 ? encodeNodeItems(items) : []) {
@@ -255,7 +257,7 @@ export class TalkCall implements StreamListener {
     this.#goOn();
   }
 
-  /** The client has read something, or was answered. */
+  /** Continues the work after the client has read something or a request was answered. */
   #goOn(): void {
     if (this.#state === 'over') return;
     this.#talk.resume();
@@ -272,18 +274,18 @@ export class TalkCall implements StreamListener {
     if (isDone && (this.#state === 'ended' || this.#state === 'stopping')) this.#finish(endFields(0));
   }
 
-  /** @throws errors that the client has not caused */
+  /** Fails the call with an error that the client has caused, and rethrows any other error. */
   #failBy(error: unknown): void {
     if (!(error instanceof OxideError)) throw error;
     this.#fail(error.message);
   }
 
-  /** Takes nothing of the call. */
+  /** Rejects the call before any of its requests is processed. */
   #refuse(why: ErrorReply): void {
     this.#finish(refusalFields(why));
   }
 
-  /** Ends the call, whose requests may have had effects. */
+  /** Fails the call. Its requests may have taken effect. */
   #fail(why: string): void {
     this.#finish(endFields(FAILED, why));
   }
@@ -296,7 +298,7 @@ export class TalkCall implements StreamListener {
   }
 }
 
-/** A status goes as a document: see {@link RemoteReply}. */
+/** A status is sent as a JSON document. See {@link RemoteReply}. */
 function remoteItem(item: NodeItem): NodeItem<RemoteReply> {
   if (item.kind === 'event') return item;
   const { id, reply } = item;
