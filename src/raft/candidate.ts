@@ -11,7 +11,7 @@ import { majority } from './quorum.ts';
 
 export class Candidate implements RoleState {
   readonly kind: 'preCandidate' | 'candidate';
-  /** A candidate no longer counts the old leader as alive, so it refuses no vote because of it. */
+  /** A candidate no longer considers the old leader alive, so leader stickiness never makes it reject a vote. */
   readonly heardMs: number = -Infinity;
   readonly #core: Core;
   readonly #transitions: Transitions;
@@ -20,17 +20,18 @@ export class Candidate implements RoleState {
   readonly #votes: { readonly from: NodeId; readonly granted: boolean }[] = [];
 
   /**
-   * Requests the vote of every other voter. For a real election, term and own vote are already recorded.
+   * Requests the vote of every other voter. For a real election, the caller has already recorded the new term and this node's
+   * vote for itself.
    *
-   * @param transfer the round in which the leader chose this node as its successor; undefined after an election timeout
+   * @param transfer the heartbeat round in which the leader chose this node as its successor; undefined after an election timeout
    */
   constructor(core: Core, transitions: Transitions, pre: boolean, transfer: LeaderRound | undefined) {
     this.kind = pre ? 'preCandidate' : 'candidate';
     this.#core = core;
     this.#transitions = transitions;
     this.#term = pre ? core.term + 1 : core.term;
-    // A request for real votes leaves once the term and the log it names are durable: a candidate that forgot its term in a
-    // crash could win the same term twice, with two logs. A pre-vote depends on no write.
+    // A request for real votes is sent only once the term and the log that it names are durable. A candidate that forgot its term
+    // in a crash could win the same term twice, with two different logs. A pre-vote depends on no write.
     const { last } = core.log;
     const body: MessageBody =
       transfer === undefined ? { kind: 'vote', pre, last } : { kind: 'vote', pre, last, transfer };
@@ -38,7 +39,7 @@ export class Candidate implements RoleState {
       if (pre) core.send(peer, body, this.#term);
       else core.sendWhenDurable(peer, body, this.#term);
     }
-    // Its own vote counts only once it is durable, like any other.
+    // The candidate's own vote counts only once it is durable, like any other vote.
     core.sendWhenDurable(core.id, { kind: 'voteReply', pre, granted: true }, this.#term);
   }
 
@@ -101,7 +102,7 @@ export class Candidate implements RoleState {
     if (result === 'won' && isPre)
       return this.#transitions.becomeCandidate(false, { kind: 'preVoteWon', ...tally });
     if (result === 'won') return this.#transitions.becomeLeader({ kind: 'electionWon', ...tally });
-    // In the paper a candidate that was refused stays a candidate, until it hears from a leader or times out (§5.2).
+    // In the paper, a rejected candidate stays a candidate until it hears from a leader or times out (§5.2).
     if (result === 'lost' && core.config.preVote)
       this.#transitions.becomeFollower(core.term, 0, { kind: 'electionLost', term });
   }

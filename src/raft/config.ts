@@ -5,61 +5,67 @@ import type { Config } from './membership.ts';
 import type { HardState, LogPosition, LostLog } from './messages.ts';
 import type { Rules } from './rules.ts';
 
-/** The initial state of a replica, as read from its disk; zeros and empty lists for a new replica. */
+/** The initial state of a replica, as read from its disk. A new replica has zeros and empty lists. */
 export interface RaftOptions {
   readonly id: NodeId;
-  /** The first voters of the cluster; empty for a node that waits to be added. */
+  /** The initial voters of the cluster. The list is empty for a node that waits to be added. */
   readonly voters: readonly NodeId[];
   readonly nowMs: number;
   readonly hard: HardState;
-  /** End of the newest snapshot; zeros without one. */
+  /** The last entry that the newest snapshot covers. Index and term are 0 if there is no snapshot. */
   readonly base: LogPosition;
   /** The configuration in effect at `base`, from the snapshot. Without a snapshot, `voters` is used. */
   readonly baseConfig?: Config;
-  /** The log after `base`. */
+  /** The log entries after `base`. */
   readonly entries: readonly Entry[];
   /**
-   * Entries that the disk has lost and this node may have acknowledged: until they are restored, the node abstains from
-   * elections.
+   * The entries that the disk has lost and that this node may have acknowledged. The node abstains from elections until they are
+   * restored.
    */
   readonly abstainBelow?: LostLog | undefined;
-  /** Seeded for this node alone: two nodes with equal random numbers would tie their elections for ever. */
+  /** The source of election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
   readonly random: Delays;
   readonly ids: Ids;
   readonly config?: Partial<RaftConfig> | undefined;
-  /** For lessons and tests only. */
+  /** Only lessons and tests replace the rules. */
   readonly rules?: Rules | undefined;
 }
 
 /** Settings of a replica. All nodes of a cluster should have the same timeouts. */
 export interface RaftConfig {
-  /** Election timeouts are drawn from [electionMs, 2 × electionMs) (§5.2). */
+  /** Election timeouts are chosen at random from [electionMs, 2 × electionMs) (§5.2). */
   readonly electionMs: number;
-  /** Must be well below `electionMs`. */
+  /** The interval between heartbeats. It must be at most half of `electionMs`. */
   readonly heartbeatMs: number;
-  /** Limit for the bytes of entries in one append; a single larger entry is still sent. */
+  /** The maximum size of the entries in one AppendEntries message. A single larger entry is still sent. */
   readonly appendBytesMax: number;
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
-  /** A leader refuses proposals that exceed this; with nothing uncommitted it accepts one of any size. */
+  /**
+   * A leader rejects proposals that would take its uncommitted entries above this size. If nothing is uncommitted, it accepts one
+   * proposal of any size.
+   */
   readonly uncommittedBytesMax: number;
-  /** Enables lease reads (thesis §6.4.1). The same on all nodes, whose clocks must not drift apart by more than `leaseDrift`. */
+  /**
+   * Enables lease reads (thesis §6.4.1). All nodes must have the same setting, and their clocks must not drift apart by more than
+   * `leaseDrift`.
+   */
   readonly leaseReads: boolean;
   /** The fraction by which the fastest clock may run ahead of the slowest, from 0 to below 1. */
   readonly leaseDrift: number;
   /**
-   * A leader steps down when a disk write takes longer than this. By default twice `electionMs`: if the write blocks the thread,
-   * the leader sends no heartbeats, and after that time every follower has started an election.
+   * A leader steps down when a disk write takes longer than this. The default is twice `electionMs`, because a write that blocks
+   * the thread also stops the heartbeats, and after that time every follower has started an election.
    */
   readonly storageStallMs: number;
   /**
-   * After this long without work, heartbeats and election timers stop; 0 for never. Ignored with `leaseReads`, which needs
-   * heartbeats.
+   * Heartbeats and election timers stop after the cluster has been idle for this long. 0 disables quiescence, and so does
+   * `leaseReads`, which needs heartbeats.
    */
   readonly quiesceAfterMs: number;
   /**
-   * Election timeouts are drawn from a range that begins `timeoutOffset` times `electionMs` later, and is `timeoutSpread` times
-   * `electionMs` wide. Lessons give nodes ranges that do not overlap, so that they time out in a known order.
+   * Shifts the range of election timeouts by `timeoutOffset` × `electionMs`. The range is `timeoutSpread` × `electionMs` wide.
+   * Lessons give the nodes ranges that do not overlap, so that they time out in a known order.
    */
   readonly timeoutOffset: number;
   readonly timeoutSpread: number;
@@ -107,7 +113,7 @@ export const RAFT_CONFIG: RaftConfig = {
   noop: true,
 };
 
-/** The chosen settings, completed with defaults. */
+/** Completes the chosen settings with defaults. */
 export function raftConfigOf(chosen: Partial<RaftConfig>): RaftConfig {
   const electionMs = chosen.electionMs ?? RAFT_CONFIG.electionMs;
   return { ...RAFT_CONFIG, storageStallMs: 2 * electionMs, ...chosen };

@@ -28,13 +28,13 @@ import type {
 import type { RoleCause } from './role-cause.ts';
 import { RULES, type Rules } from './rules.ts';
 
-/** Election timeouts for which a node with a slow disk lets others stand for election first. */
+/** For this many election timeouts, a node with a slow disk lets other nodes campaign first. */
 const STAND_BACK_ELECTIONS = 10;
-/** Election timeouts that it waits longer than others meanwhile. */
+/** During that time, the node's own election timeout is longer by this many times `electionMs`. */
 const STAND_BACK_PATIENCE = 2;
 
 const NO_ENTRIES: readonly Entry[] = [];
-/** Greater than any position in a log. */
+/** A position that is greater than any position in a log. */
 const AFTER_EVERY_LOG: LogPosition = { index: Infinity, term: Infinity };
 
 /** A message without its header, which the core fills in. */
@@ -44,17 +44,18 @@ export type MessageBody = Message extends infer M
     : never
   : never;
 
-/** The message of one kind. */
 export type MessageOf<K extends Message['kind']> = Extract<Message, { readonly kind: K }>;
 
 /** A message that each role handles in its own way. A request for a vote is handled alike in all roles. */
 export type RoleMessage = Exclude<Message, { readonly kind: 'vote' }>;
 
-/** The transitions between roles (Figure 4). The calling role must return at once afterwards: it has been replaced. */
+/** The transitions between roles (Figure 4). A transition replaces the calling role, which must therefore return immediately. */
 export interface Transitions {
   becomeFollower(term: Term, leader: NodeId, cause: RoleCause): void;
   /**
-   * May be refused: then the role does not change. `transfer`: the round in which the leader chose this node as its successor.
+   * Starts an election or a pre-vote. If this node must not campaign now, its role does not change.
+   *
+   * @param transfer the heartbeat round in which the leader chose this node as its successor
    */
   becomeCandidate(pre: boolean, cause: RoleCause, transfer?: LeaderRound): void;
   becomeLeader(cause: RoleCause): void;
@@ -63,17 +64,17 @@ export interface Transitions {
 /** One role of a replica, with the state that only this role needs. */
 export interface RoleState {
   readonly kind: Role;
-  /** When this replica last had proof of a live leader; -Infinity for never. */
+  /** The time at which this replica last had proof of a live leader, or -Infinity if it never had. */
   readonly heardMs: number;
-  /** A message of the current term. */
+  /** Handles a message of the current term. */
   receive(message: RoleMessage): void;
-  /** The timer of this role has fired. */
+  /** Called when the election timer or the heartbeat timer fires. */
   deadlinePassed(): void;
-  /** Ends quiescence: the timer of this replica starts again. */
+  /** Ends quiescence and restarts the timer of this replica. */
   wake(why: string): void;
-  /** Called before output is taken: sends what can be sent. */
+  /** Sends pending messages. It is called before the host takes the output. */
   flush?(): void;
-  /** The role ends: reports the outcomes of its pending requests. */
+  /** Reports the outcomes of pending requests. It is called when the role ends. */
   leave?(): void;
 }
 
@@ -84,35 +85,35 @@ export class Core {
   readonly log: Readonly<RaftLog>;
   readonly stickiness: LeaderStickiness;
   /**
-   * The pending request to transfer leadership. It outlives the role: whether the target leads is known only after this node has
-   * stepped down, at `leftMs`.
+   * The pending request to transfer leadership. It outlives the leader role, because this node learns whether the target has won
+   * only after it has stepped down, at `leftMs`.
    */
   handover: { readonly id: number; readonly to: NodeId; leftMs: number | undefined } | undefined;
   readonly #random: Delays;
   readonly #ids: Ids;
 
   nowMs: number;
-  /** The election timer of a follower or candidate, the heartbeat timer of a leader. */
+  /** When the timer fires: the election timer of a follower or candidate, or the heartbeat timer of a leader. */
   deadlineMs: number = Infinity;
   leader: NodeId = 0;
-  /** Committed entries up to here were given to the host to apply (`applying` in etcd's log). */
+  /** The last committed index that was given to the host to apply (`applying` in etcd's log). */
   applying: LogIndex;
-  /** A write has failed: this replica never votes or acknowledges again. */
+  /** Whether a write has failed. After a failure this replica never votes or acknowledges again. */
   failed = false;
-  /** Quiescent: no timer runs, and `deadlineMs` is Infinity until an input ends it. */
+  /** Whether the replica is quiesced. No timer runs then, and `deadlineMs` is Infinity until an input ends quiescence. */
   isAsleep = false;
-  /** Whether a shortage (disk space, file descriptors or memory) keeps this node from writing. */
+  /** Whether this node cannot write because it has run out of disk space, file descriptors or memory. */
   isShort = false;
   /** Whether a request at this node waits for entries to be applied. */
   isAwaited = false;
   /** When the host last reported {@link isShort}. */
   #shortReportedMs = -Infinity;
-  /** Until then this node lets others stand for election first, because its disk is slow. */
+  /** Until this time the node lets other nodes campaign first, because its disk is slow. */
   #standBackUntilMs = -Infinity;
 
   /** The part of the log that the disk has lost, as long as rule `mustAbstain` applies to it. */
   #lost: LostLog | undefined;
-  /** Whether the next write has to contain it. */
+  /** Whether the next write must persist `#lost`. */
   #isLossNews = false;
 
   #term: Term;
@@ -121,9 +122,9 @@ export class Core {
   #snapshot: InstalledSnapshot | undefined;
   #seq = 0;
   #persistedSeq = 0;
-  /** This node has never run before. */
+  /** Whether this node has never run before. */
   readonly #isFresh: boolean;
-  /** Writes given to the host and not yet reported as durable, oldest first. */
+  /** The writes that were given to the host and are not yet reported as durable, oldest first. */
   #writing: {
     readonly seq: number;
     readonly mark: LogMark;
@@ -133,7 +134,7 @@ export class Core {
   /** The hard state on disk. */
   durable: HardState;
   readonly #held: HeldMessages = new HeldMessages();
-  /** Messages to this replica itself, whose writes are durable: {@link Raft} receives them. */
+  /** Messages from this replica to itself whose writes are durable. {@link Raft} delivers them. */
   toSelf: Message[] = [];
   #send: Message[] = [];
   #outcomes: RequestOutcome[] = [];
@@ -184,7 +185,7 @@ export class Core {
     return isAlone && last.index > 0 && configIndex <= commit && this.lossObstacle === undefined;
   }
 
-  /** Every other member, learners included. */
+  /** The other members, including learners. */
   get peers(): readonly NodeId[] {
     return membersOf(this.log.config).filter((id) => id !== this.id);
   }
@@ -197,7 +198,7 @@ export class Core {
     return this.#vote;
   }
 
-  /** Raises the term, or records the one vote of this term. Durable before any reply that depends on it leaves. */
+  /** Raises the term, or records the vote of this term. The change is durable before any reply that depends on it is sent. */
   setTerm(term: Term, vote: NodeId): void {
     assert(term >= this.#term, 'Terms never go back');
     if (term === this.#term && vote === this.#vote) return;
@@ -207,7 +208,8 @@ export class Core {
   }
 
   /**
-   * Why this replica abstains from elections: it may have lost votes or acknowledged entries. Undefined if it does not abstain.
+   * The reason why this replica abstains from elections after it may have lost votes or acknowledged entries. It is undefined if
+   * the replica does not abstain.
    */
   get lossObstacle(): string | undefined {
     const lost = this.#lost;
@@ -221,16 +223,16 @@ export class Core {
   }
 
   /**
-   * Notes that this node is not an initial member. If its log is empty, it abstains: it may be a former member that lost its
-   * disk.
+   * Records that this node is not an initial member. If its log is empty, it abstains from elections, because it may be a former
+   * member that lost its disk.
    */
   disown(): void {
     if (this.log.last.index === 0) this.#lost ??= this.rules.lostBeforeJoining(AFTER_EVERY_LOG);
   }
 
   /**
-   * Notes the position at which a leader begins to replicate to this empty log (rule `lostBeforeJoining`). The next write
-   * persists it.
+   * Records the position at which a leader begins to replicate to this empty log (rule `lostBeforeJoining`). The next write
+   * persists the position.
    */
   join(position: LogPosition): void {
     const lost = this.#lost;
@@ -241,7 +243,7 @@ export class Core {
   }
 
   /**
-   * Notes a leader's report that this node's disk has lost acknowledged entries. The next write persists the loss.
+   * Records a leader's report that this node's disk has lost acknowledged entries. The next write persists the loss.
    *
    * @returns false if the loss was already known
    */
@@ -264,7 +266,7 @@ export class Core {
     });
   }
 
-  /** Draws a new election timeout, once for each reset, so that ties between candidates break (§5.2). */
+  /** Restarts the election timer with a new random timeout, so that split votes do not repeat (§5.2). */
   resetElectionTimer(): void {
     const { electionMs, timeoutOffset, timeoutSpread } = this.config;
     // The offset and a slow disk change only how long a node waits, never whether it may win.
@@ -273,20 +275,21 @@ export class Core {
     this.deadlineMs = this.nowMs + electionMs * (1 + patience + timeoutSpread * this.#random.ratio());
   }
 
-  /** A random 32-bit id. The chance that an earlier life of this node drew the same one is one in four billion. */
+  /** Returns a random 32-bit id. The chance that this node chose the same id before a restart is one in four billion. */
   randomId(): number {
     return this.#ids.uint32();
   }
 
   /**
-   * Notes whether the host has a shortage. Time that writes spend waiting for a shortage to end does not count as disk latency.
+   * Records whether the host has run out of a resource. The time that writes wait for the resource does not count as disk
+   * latency.
    */
   setShort(isShort: boolean): void {
     this.isShort = isShort;
     this.#shortReportedMs = this.nowMs;
   }
 
-  /** Age of the oldest write that is not durable; 0 without one. */
+  /** The age of the oldest write that is not durable yet, or 0 if there is none. */
   get writeAgeMs(): number {
     const [oldest] = this.#writing;
     return oldest === undefined ? 0 : this.#ageMs(oldest);
@@ -302,7 +305,7 @@ export class Core {
   }
 
   /**
-   * Lets other nodes stand for election first, for {@link STAND_BACK_ELECTIONS} election timeouts.
+   * Lets other nodes campaign first, for {@link STAND_BACK_ELECTIONS} election timeouts.
    *
    * @returns false if this node was already doing so
    */
@@ -318,8 +321,8 @@ export class Core {
   }
 
   /**
-   * Answers a leader, whose lease may depend on the answer. With lease reads, a new node waits until its first write is durable.
-   * Otherwise it would look new again after a crash, and break its promise not to vote.
+   * Replies to a leader, whose lease may depend on the reply. With lease reads, a new node waits until its first write is
+   * durable. Otherwise it would look new again after a crash, and break its promise not to vote.
    */
   answer(to: NodeId, body: MessageBody): void {
     if (this.config.leaseReads && this.#isFresh && this.#persistedSeq === 0) this.sendWhenDurable(to, body);
@@ -327,8 +330,8 @@ export class Core {
   }
 
   /**
-   * Sends a message once all changes so far are durable: vote grants, append acknowledgements, and a candidate's vote for
-   * itself. Dropped if the term has moved on by then, since replies to an old term are ignored.
+   * Sends a message once all changes so far are durable, as votes and acknowledgements require. The message is dropped if the
+   * term has changed by then, since replies to an old term are ignored.
    */
   sendWhenDurable(to: NodeId, body: MessageBody, term: Term = this.#term): void {
     this.#held.hold(withHeader(body, this.id, to, term));
@@ -338,7 +341,6 @@ export class Core {
     this.#outcomes.push(outcome);
   }
 
-  /** Fails these requests with `reason`. */
   refuse(ids: readonly number[], reason: Refusal): void {
     for (const id of ids) this.#outcomes.push({ id, ok: false, reason });
   }
@@ -356,17 +358,18 @@ export class Core {
     this.#snapshotTo.push(to);
   }
 
-  /** Replaces the log's beginning by a snapshot; the next write carries it to the host. */
+  /** Replaces the beginning of the log with a snapshot. The next write passes the snapshot to the host. */
   installSnapshot(position: LogPosition, config: Config, keepLog: boolean): void {
-    // The disk may hold another log up to there, if the entries that agree are only in the next write, or if that has an earlier
-    // snapshot too: then nothing of it may stay.
+    // The log on disk may differ from the log in memory: the entries that match the snapshot may not have been given to the host
+    // yet, or the next write may already contain a snapshot that discards the log. In both cases the log on disk must be
+    // discarded.
     const keepsDisk = keepLog && this.log.isGiven(position.index + 1) && this.#snapshot?.keepLog !== false;
     this.log.reset(position, config, keepLog, this.#term);
     this.applying = position.index;
     this.#snapshot = { position, keepLog: keepsDisk };
   }
 
-  /** Every write up to `seq` is durable. @returns how long the slowest of them took */
+  /** Records that every write up to `seq` is durable. @returns how long the slowest of them took, in milliseconds */
   persisted(seq: number): number {
     assert(seq <= this.#seq, 'A write was reported as durable before it was drained');
     this.#persistedSeq = Math.max(this.#persistedSeq, seq);
@@ -386,14 +389,15 @@ export class Core {
   }
 
   /**
-   * The log of `leader` contradicts committed entries, so acknowledged writes are lost. This replica stops, and keeps its data.
+   * Stops this replica and keeps its data. It is called when the log of `leader` contradicts committed entries, which means that
+   * acknowledged writes are lost.
    */
   contradict(leader: NodeId, why: string): void {
     this.event({ kind: 'corruption', leader, why });
     this.fail();
   }
 
-  /** A write has failed: this replica never votes or acknowledges again, and messages that wait for a write are dropped. */
+  /** Stops this replica from ever voting or acknowledging again, and drops the messages that wait for a write. */
   fail(): void {
     this.failed = true;
     this.#held.clear();
@@ -401,7 +405,7 @@ export class Core {
     this.deadlineMs = Infinity;
   }
 
-  /** Takes all output since the last call, except {@link toSelf}; undefined when there is none. */
+  /** Takes all output since the last call, except {@link toSelf}. Returns undefined if there is none. */
   take(): Output | undefined {
     if (this.#lost !== undefined) this.#settleLoss();
     const write = this.#takeWrite();

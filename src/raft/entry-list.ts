@@ -1,11 +1,11 @@
 /**
- * The entries of a log in memory. It stores chunk and offset of each, and creates {@link Entry} objects on demand: a node keeps
- * hundreds of thousands of entries, and the garbage collector would move every object twice.
+ * The entries of a log in memory. The list stores the chunk and offset of each entry, and creates {@link Entry} objects on
+ * demand. A node keeps hundreds of thousands of entries, and the garbage collector would have to move every object twice.
  */
 import { at } from '../lib/assert.ts';
 import { type Entry, type Term, entryAt, sizeOfEntry, termOfEntry } from './entry.ts';
 
-/** Like an array of entries, with positions from 0. It keeps their chunks alive. */
+/** Behaves like an array of entries, indexed from 0. It keeps the chunks of its entries alive. */
 export class EntryList {
   readonly #chunks: Uint8Array[] = [];
   readonly #starts: number[] = [];
@@ -18,13 +18,12 @@ export class EntryList {
     return this.#starts.length;
   }
 
-  /** The term of an entry; undefined when there is none. */
   termAt(position: number): Term | undefined {
     const chunk = this.#chunks[position];
     return chunk === undefined ? undefined : termOfEntry(chunk, at(this.#starts, position));
   }
 
-  /** The size of an entry in bytes. It must exist. */
+  /** Returns the size in bytes of an entry, which must exist. */
   sizeAt(position: number): number {
     return sizeOfEntry(at(this.#chunks, position), at(this.#starts, position));
   }
@@ -40,13 +39,11 @@ export class EntryList {
     return entries;
   }
 
-  /** Drops all but the first `length`. */
   truncate(length: number): void {
     this.#chunks.length = length;
     this.#starts.length = length;
   }
 
-  /** Drops the first `count`. */
   dropFirst(count: number): void {
     this.#chunks.splice(0, count);
     this.#starts.splice(0, count);

@@ -12,11 +12,11 @@
 import { at } from '../lib/assert.ts';
 import { concatBytes, readUint64, uint32At, uint64At, writeUint64 } from '../lib/bytes.ts';
 
-/** Identifies a node of the cluster: 1 and up, never reused. 0 stands for no node. */
+/** Identifies a node of the cluster. Ids start at 1 and are never reused. 0 means no node. */
 export type NodeId = number;
-/** Raft's logical clock, 1 and up; 0 before the first election (Raft §5.1). */
+/** Raft's logical clock. Terms start at 1, and the term is 0 before the first election (Raft §5.1). */
 export type Term = number;
-/** Position in the log, 1 and up; 0 is before the first entry. */
+/** A position in the log. The first entry has index 1. */
 export type LogIndex = number;
 
 /** A leader's term begins with a `noop` (§8). A `command` is opaque to Raft, and a `config` lists the members (§6). */
@@ -25,8 +25,8 @@ export type EntryKind = 'noop' | 'command' | 'config';
 const KINDS: readonly EntryKind[] = ['noop', 'command', 'config'];
 
 /**
- * An entry. Immutable. Its bytes are `chunk[start..end)`, and neighbouring entries share a chunk: a node keeps a hundred thousand
- * entries, and a view for each would cost more memory than the rest of the entry.
+ * An immutable log entry. Its bytes are `chunk[start..end)`, and neighbouring entries share a chunk. A node keeps a hundred
+ * thousand entries, and a view for each would cost more memory than the rest of the entry.
  */
 export class Entry {
   readonly term: Term;
@@ -45,17 +45,17 @@ export class Entry {
     this.end = end;
   }
 
-  /** Bytes of `encoded`. */
+  /** The length of `encoded` in bytes. */
   get size(): number {
     return this.end - this.start;
   }
 
-  /** The whole entry in the binary form above. */
+  /** The whole entry, encoded as described at the top of this file. */
   get encoded(): Uint8Array {
     return this.chunk.subarray(this.start, this.end);
   }
 
-  /** The state machine's command, or a configuration; empty for a no-op. */
+  /** The encoded command or configuration. It is empty for a no-op. */
   get payload(): Uint8Array {
     return this.chunk.subarray(this.start + ENTRY_HEADER_BYTES, this.end);
   }
@@ -63,7 +63,7 @@ export class Entry {
 
 export const ENTRY_HEADER_BYTES = 21;
 
-/** Makes an entry, encoding it. `payload` is copied. */
+/** Creates and encodes an entry. `payload` is copied. */
 export function makeEntry(fields: {
   readonly term: Term;
   readonly index: LogIndex;
@@ -76,7 +76,9 @@ export function makeEntry(fields: {
   return new Entry(term, index, kind, encoded, 0, encoded.length);
 }
 
-/** Makes command entries with indexes from `first` on, in one chunk, so that they are sent and written without a copy. */
+/**
+ * Creates command entries with indexes from `first` on. They share one chunk, so that they are sent and written without a copy.
+ */
 export function makeCommands(term: Term, first: LogIndex, payloads: readonly Uint8Array[]): readonly Entry[] {
   let total = 0;
   for (const payload of payloads) total += ENTRY_HEADER_BYTES + payload.length;
@@ -110,17 +112,17 @@ function write(
   bytes.set(payload, offset + ENTRY_HEADER_BYTES);
 }
 
-/** Size in bytes of the valid entry that begins at `chunk[start]`. */
+/** Reads the size in bytes of the valid entry that begins at `chunk[start]`. */
 export function sizeOfEntry(chunk: Uint8Array, start: number): number {
   return ENTRY_HEADER_BYTES + uint32At(chunk, start);
 }
 
-/** The term of such an entry. */
+/** Reads the term of the valid entry that begins at `chunk[start]`. */
 export function termOfEntry(chunk: Uint8Array, start: number): Term {
   return uint64At(chunk, start + 5);
 }
 
-/** The entry that begins at `chunk[start]`. */
+/** Reads the valid entry that begins at `chunk[start]`. */
 export function entryAt(chunk: Uint8Array, start: number): Entry {
   const end = start + sizeOfEntry(chunk, start);
   const kind = at(KINDS, at(chunk, start + 4));
@@ -157,7 +159,7 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
   return entries;
 }
 
-/** The inverse of {@link decodeEntries}. A view if the entries are contiguous in one chunk, else a copy. */
+/** The inverse of {@link decodeEntries}. Returns a view if the entries are contiguous in one chunk, and a copy otherwise. */
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   const [first] = entries;
   if (first === undefined) return new Uint8Array(0);

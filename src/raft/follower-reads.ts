@@ -1,16 +1,17 @@
 /**
- * Linearizable reads at a follower (thesis §6.4, last paragraph): it requests a read index from the leader. The reads of one turn
- * share a request, which is repeated until it is answered. When the leader changes, all waiting reads are refused.
+ * Linearizable reads at a follower (thesis §6.4, last paragraph). The follower requests a read index from the leader. Reads that
+ * arrive together share one request, which is repeated until the leader replies. When the leader changes, all waiting reads are
+ * rejected.
  */
 import { InFlight } from '../lib/in-flight.ts';
 import type { Core, MessageOf } from './core.ts';
 import type { NodeId, Term } from './entry.ts';
 
-/** Pending requests. Further reads wait until one is answered. */
+/** The maximum number of requests in flight. Further reads wait until the leader replies to one. */
 const REQUESTS_MAX = 64;
-/** Limit for waiting reads. The host's own limit is much lower. */
+/** The maximum number of waiting reads. The host's own limit is much lower. */
 export const READS_MAX = 1_048_576;
-/** Request ids reserved for one run of a node. */
+/** The number of request ids that are reserved for each start of a node. */
 const IDS_PER_RUN = 2 ** 20;
 
 interface ReadRequest {
@@ -20,16 +21,16 @@ interface ReadRequest {
 
 export class FollowerReads {
   readonly #core: Core;
-  /** By request id, oldest first. */
+  /** The requests in flight by their id, oldest first. */
   #requests: InFlight<ReadRequest> = new InFlight();
   /** Reads that are not part of a request yet. */
   #queued: number[] = [];
-  /** Number of waiting reads. */
+  /** The number of waiting reads. */
   waiting = 0;
-  /** The leader that gets the requests, and its term. An answer in another term is void, even from the same leader. */
+  /** The leader that gets the requests, and its term. A reply in another term is invalid, even from the same leader. */
   #leader: NodeId = 0;
   #term: Term = 0;
-  /** Never repeats an id of an earlier run: a late reply to the old request would give too low an index. */
+  /** An id from before a restart must not be reused, because a late reply to the old request would give too low an index. */
   #nextId: number | undefined;
 
   constructor(core: Core) {
@@ -48,7 +49,7 @@ export class FollowerReads {
     this.#core.refuse(ids.slice(room), { kind: 'tooManyReads', readsMax: READS_MAX });
   }
 
-  /** Receives the leader's answer. A duplicate is ignored. */
+  /** Handles the leader's reply. A duplicate is ignored. */
   answered({ id, index }: MessageOf<'readReply'>): void {
     const request = this.#requests.get(id);
     if (request === undefined) return;
@@ -57,7 +58,7 @@ export class FollowerReads {
     for (const read of request.ids) this.#core.outcome({ id: read, ok: true, kind: 'readable', index });
   }
 
-  /** Called on a heartbeat: resends unanswered requests, since a request or its answer may have been lost. */
+  /** Resends pending requests when a heartbeat arrives, since a request or its reply may have been lost. */
   repeat(): void {
     const { nowMs, config } = this.#core;
     for (const [id, request] of this.#requests) {
@@ -67,7 +68,7 @@ export class FollowerReads {
     }
   }
 
-  /** Called before output is taken, when reads wait: sends a request for the new ones, or refuses all if the leader has changed. */
+  /** Sends a request for the new reads, or rejects all reads if the leader has changed. It is called before output is taken. */
   flush(): void {
     this.#checkLeader();
     if (this.#queued.length === 0 || this.#requests.size >= REQUESTS_MAX) return;

@@ -1,4 +1,7 @@
-/** A follower: appends the leader's entries, acknowledges them once durable, and stands for election after a timeout (§5.2, §5.3). */
+/**
+ * A follower appends the leader's entries, acknowledges them once they are durable, and starts an election after a timeout (§5.2,
+ * §5.3).
+ */
 import { unreachable } from '../lib/assert.ts';
 import type { Core, MessageOf, RoleMessage, RoleState, Transitions } from './core.ts';
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
@@ -17,14 +20,14 @@ export class Follower implements RoleState {
   /** The heartbeat round in which the leader allowed this follower to quiesce. */
   #sleepRound: Round = 0;
 
-  /** @param reads of this replica; they outlive the role */
+  /** @param reads the pending reads of this replica, which outlive the role */
   constructor(core: Core, transitions: Transitions, reads: FollowerReads) {
     this.#core = core;
     this.#transitions = transitions;
     this.#reads = reads;
   }
 
-  /** When a leader was last heard; -Infinity for never. During quiescence the leader counts as alive. */
+  /** When this follower last heard from a leader, or -Infinity if it never did. During quiescence the leader counts as alive. */
   get heardMs(): number {
     return this.#core.isAsleep ? this.#core.nowMs : this.#heardMs;
   }
@@ -88,7 +91,11 @@ export class Follower implements RoleState {
     this.#core.event({ kind: 'quiesce', isQuiesced: false, why });
   }
 
-  /** Notes that the leader of the current term is alive. @param round 0 for a message without one, such as a snapshot */
+  /**
+   * Records that the leader of the current term is alive.
+   *
+   * @param round 0 for a message that belongs to no heartbeat round, such as a snapshot
+   */
   hear(leader: NodeId, round: Round): void {
     const core = this.#core;
     core.leader = leader;
@@ -103,17 +110,18 @@ export class Follower implements RoleState {
   #heartbeat(message: MessageOf<'heartbeat'>): void {
     const core = this.#core;
     const { from, round, commit } = message;
-    // Only the leader of the current term sends heartbeats. While it is alive, there is no reason to stand for election (§5.2).
+    // Only the leader of the current term sends heartbeats. While it is alive, there is no reason to start an election (§5.2).
     this.hear(from, round);
-    // Only entries that an append of this leader has verified are committed: after them may be entries of an old leader.
+    // Commit only entries that an append from this leader has verified, because later entries may be from an old leader.
     this.#commitTo(core.rules.heartbeatCommit(commit, core.log.mark, core.term));
     if (round === 0) return;
-    // An answer would wake the leader: it is sent only if this follower cannot quiesce.
+    // A reply would wake the leader, so it is sent only if this follower cannot quiesce.
     if (message.quiesce === true && this.#maySleep(commit)) return this.#sleep(round);
-    // Answers of a majority prove that no other leader had been elected when this round began, which reads need (thesis §6.4).
+    // Replies from a majority prove that no other leader had been elected when this round began. Reads rely on that (thesis
+    // §6.4).
     const reply = { kind: 'heartbeatReply', round } as const;
     core.answer(from, core.isShort ? { ...reply, short: true } : reply);
-    // The leader is alive, so it can answer requests that were lost.
+    // The leader is alive, so this is a good time to resend read requests that may have been lost.
     this.#reads.repeat();
   }
 
@@ -132,7 +140,10 @@ export class Follower implements RoleState {
     core.event({ kind: 'quiesce', isQuiesced: true, why: 'the cluster is idle' });
   }
 
-  /** The leader transfers leadership to this node (thesis §3.10). No pre-vote: voters that hear the leader would refuse it. */
+  /**
+   * Starts an election because the leader transfers leadership to this node (thesis §3.10). It skips the pre-vote, which voters
+   * that still hear from the leader would reject.
+   */
   #takeOver(message: MessageOf<'timeoutNow'>): void {
     const core = this.#core;
     const { from, term, round } = message;
@@ -143,14 +154,16 @@ export class Follower implements RoleState {
     this.#transitions.becomeCandidate(false, { kind: 'transfer', from }, transfer);
   }
 
-  /** Figure 2, AppendEntries, receiver steps 2 to 5. */
+  /** Implements steps 2 to 5 of the AppendEntries receiver in Figure 2. */
   #append(message: MessageOf<'append'>): void {
     const { log, rules } = this.#core;
     const { prev, entries, from, round } = message;
-    // A leader's log has no gaps, and its terms never fall. Anything else is a fault of the sender, and must not reach the disk.
+    // A leader's log has no gaps, and its terms never decrease. Anything else is a bug in the sender, and must not reach the
+    // disk.
     const problem = this.#problemOf(message);
     if (problem !== undefined) return this.#core.drop(message, problem);
-    // Committed entries never change (§5.4.3). If the leader has others, some node has lost data: this one stops and keeps its own.
+    // Committed entries never change (§5.4.3). If the leader has different ones, some node has lost data, so this node stops and
+    // keeps its own.
     const contradiction = this.#contradiction(entries);
     if (contradiction !== undefined) return this.#stop(from, contradiction);
     this.#core.join(prev);
@@ -166,20 +179,20 @@ export class Follower implements RoleState {
           : `entry ${prev.index} has term ${own}, the leader's has ${prev.term}`;
       this.#core.event({ kind: 'reject', peer: from, why });
       const reject = { kind: 'appendReject', rejected: prev.index, hint, round } as const;
-      // After this answer the leader no longer counts the lost entries as acknowledged, so the loss must be durable first.
+      // After this reply the leader no longer counts the lost entries as acknowledged, so the loss must be durable first.
       if (this.#core.lossObstacle === undefined) return this.#core.answer(from, reject);
       return this.#core.sendWhenDurable(from, { ...reject, lost: true });
     }
-    // Steps 3 and 4. Entries that match stay: a delayed append must not truncate what later ones have brought.
+    // Steps 3 and 4. Matching entries are kept, because a delayed append must not truncate entries that later appends have added.
     const ownLast = log.last.index;
     const configIndex = log.configIndex;
     log.accept(message.term, Math.max(prev.index, log.base.index));
     this.#merge(isBehindBase ? entries.filter((entry) => entry.index > log.base.index) : entries);
     if (log.configIndex !== configIndex) this.#reportConfig(from, configIndex);
-    // Step 5. The logs are known to agree only up to the last entry of this message: after it may be entries of an old leader.
+    // Step 5. The logs are known to match only up to the last entry of this message. Later entries may be from an old leader.
     const verified = rules.verifiedIndex({ prevIndex: prev.index, entryCount: entries.length, ownLast });
     this.#commitTo(rules.followerCommit(message.commit, verified, log.last.index));
-    // The leader counts this copy towards a majority, so the answer waits until the entries are durable.
+    // The leader counts this copy towards a majority, so the reply waits until the entries are durable.
     this.#acknowledge(from, Math.max(verified, log.base.index), round);
   }
 
@@ -189,8 +202,8 @@ export class Follower implements RoleState {
   }
 
   /**
-   * The disk has lost acknowledged entries up to `index`: this node abstains from elections (rule `mustAbstain`), and its next
-   * rejection makes the leader send them again.
+   * Handles the leader's notice that this node's disk has lost acknowledged entries up to `index`. The node then abstains from
+   * elections (rule `mustAbstain`), and its next rejection makes the leader send the entries again.
    */
   #noteLoss(message: MessageOf<'lossNotice'>): void {
     const core = this.#core;
@@ -207,7 +220,7 @@ export class Follower implements RoleState {
       });
   }
 
-  /** Why an append is malformed, independently of the log; undefined when it is well-formed. */
+  /** Returns why an append is malformed, regardless of the log, or undefined if it is well-formed. */
   #problemOf({ prev, entries, term }: MessageOf<'append'>): string | undefined {
     let last = prev;
     for (const entry of entries) {
@@ -219,10 +232,11 @@ export class Follower implements RoleState {
     return last.term > term ? NO_ORDER : undefined;
   }
 
-  /** The first of these entries that differs from a committed one. */
+  /** Returns the first of these entries that differs from a committed entry. */
   #contradiction(entries: readonly Entry[]): Entry | undefined {
     const { log } = this.#core;
-    // Terms never decrease in a log, so no entry before the last committed one has a later term: this covers compacted ones too.
+    // Terms never decrease in a log, so no committed entry has a later term than the last one. This check also covers compacted
+    // entries.
     const termMax = log.term(log.commit) ?? Infinity;
     return entries.find(
       ({ index, term }) => index <= log.commit && (term > termMax || differs(log.term(index), term)),

@@ -7,7 +7,7 @@ import type { Message } from './messages.ts';
 
 interface Held {
   readonly message: Message;
-  /** The write that must be durable first; undefined until the next drain numbers it. */
+  /** The write that must be durable first. It is undefined until the next drain assigns it. */
   readonly seq: number | undefined;
 }
 
@@ -21,7 +21,7 @@ export class HeldMessages {
   /** Holds a message until all changes so far are durable. */
   hold(message: Message): void {
     const last = this.#held.at(-1);
-    // Of several acknowledgements in one turn the leader needs only the newest.
+    // If several acknowledgements are produced before the next drain, the leader needs only the newest.
     if (
       message.kind === 'appendReply' &&
       last?.seq === undefined &&
@@ -51,7 +51,7 @@ export class HeldMessages {
 
   /**
    * Takes the messages that may be sent now, in order. Drops messages of a term before `term`, which the receiver would ignore,
-   * except answers to pre-votes.
+   * except replies to pre-votes.
    */
   release(term: Term, mayLeave: (seq: number) => boolean): readonly Message[] {
     const waiting: Held[] = [];
@@ -66,7 +66,6 @@ export class HeldMessages {
     return leaving;
   }
 
-  /** Drops all messages. */
   clear(): void {
     this.#held = [];
   }
@@ -93,9 +92,7 @@ function replaces(later: Message, earlier: Message): boolean {
   return true;
 }
 
-/**
- * Joins two messages of the same purpose. Appends may have arrived out of order, so the highest numbers count.
- */
+/** Merges two messages with the same purpose. Appends may have arrived out of order, so the highest index and round are kept. */
 function joined(earlier: Message, later: Message): Message {
   if (earlier.kind === 'appendReply' && later.kind === 'appendReply') {
     const match = Math.max(earlier.match, later.match);

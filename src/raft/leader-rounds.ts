@@ -1,7 +1,7 @@
 /**
- * The heartbeat rounds of a leader, and what depends on them: linearizable reads, its own and those of followers (thesis §6.4),
- * the lease (§6.4.1), and check-quorum (§6.2). Every heartbeat and append carries the number of the newest round; an answer
- * proves that its sender still followed this leader after the round began.
+ * The heartbeat rounds of a leader, and the features that depend on them: linearizable reads at the leader and at followers
+ * (thesis §6.4), the lease (§6.4.1), and check-quorum (§6.2). Every heartbeat and append carries the number of the newest round.
+ * A reply proves that its sender still followed this leader after the round began.
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
@@ -9,44 +9,42 @@ import { READS_MAX } from './follower-reads.ts';
 import type { ReadMode, Round } from './messages.ts';
 import { type Progress, progressOf } from './progress.ts';
 
-/** Limit of rounds that no majority has answered yet. Above it, reads wait for the next heartbeat. */
+/** The maximum number of rounds that no majority has acknowledged yet. Above it, reads wait for the next heartbeat. */
 const ROUNDS_OPEN_MAX = 64;
-/** Limit of pending requests of followers. Further ones are ignored, and repeated by the followers. */
+/** The maximum number of pending read requests from followers. Further requests are ignored, and the followers repeat them. */
 const REQUESTS_MAX = 4_096;
 
 interface PendingRead {
-  /** The follower that sent the request; 0 for this node. */
+  /** The follower that sent the request, or 0 for a read at the leader. */
   readonly from: NodeId;
   readonly id: number;
   readonly index: LogIndex;
   readonly round: Round;
 }
 
-/** Other classes get it as `Readonly<LeaderRounds>`. */
 export class LeaderRounds {
   readonly #core: Core;
-  /** Index of the no-op with which this term begins: once it is committed, so is everything before it (§8). */
+  /** The index of the no-op with which this term begins. Once it is committed, so is every entry before it (§8). */
   readonly noop: LogIndex;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   newest: Round = 0;
-  /** The send time of the newest round that a majority has answered. This node was certainly the leader at that time. */
+  /** The send time of the newest round that a majority has acknowledged. This node was certainly the leader at that time. */
   quorumSentMs: number;
-  /** Until then, followers that do not answer do not count as lost. */
+  /** Until this time, check-quorum does not count silent followers as lost. */
   #excusedMs = -Infinity;
-  /** End of the lease; -Infinity without one. */
+  /** When the lease expires, or -Infinity if there is no lease. */
   leaseUntilMs: number = -Infinity;
-  /** `timeoutNow` was sent to the target of a transfer: no new round begins. */
+  /** Whether `timeoutNow` was sent to the target of a transfer. No new round begins while this is set. */
   isFrozen = false;
-  /** Rounds not answered by a majority yet, oldest first. */
+  /** The rounds that no majority has acknowledged yet, oldest first. */
   #open: { readonly round: Round; readonly sentMs: number }[] = [];
-  /** The newest round at the last transfer: no lease rests on it or an earlier one. */
+  /** The newest round at the time of the last transfer. No lease is based on this round or an earlier one. */
   #transferRound: Round = 0;
-  /** In the order of their rounds. */
+  /** The pending reads, in the order of their rounds. */
   #reads: PendingRead[] = [];
-  /** The followers' requests among them. */
+  /** Identifies the requests from followers in `#reads`, so that repeated requests are ignored. */
   readonly #requests: Set<string> = new Set();
 
-  /** @param progress kept by the leader */
   constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>, noop: LogIndex) {
     this.#core = core;
     this.#progress = progress;
@@ -61,7 +59,7 @@ export class LeaderRounds {
   /**
    * When a majority was last known to follow this leader, for check-quorum. If the leader's own process was paused and sent
    * nothing, that must not count against the followers. So the result is at most one heartbeat interval before the oldest
-   * unanswered round.
+   * unacknowledged round.
    */
   get provedMs(): number {
     const { nowMs, config } = this.#core;
@@ -69,17 +67,17 @@ export class LeaderRounds {
     return Math.max(this.quorumSentMs, sentMs, this.#excusedMs);
   }
 
-  /** Check-quorum does not expect answers before `untilMs`: see the input `busy`. */
+  /** Tells check-quorum not to expect replies before `untilMs`. See the input `busy`. */
   excuse(untilMs: number): void {
     this.#excusedMs = untilMs;
   }
 
-  /** Begins a round. `quiesce`: the last one before quiescence. */
+  /** Begins a round. @param quiesce whether this is the last round before quiescence */
   start(quiesce = false): void {
     const { stickiness, term, nowMs, config } = this.#core;
     this.newest += 1;
     stickiness.begin(term, this.newest);
-    // Without check-quorum, an isolated leader begins rounds for ever. Reads do not need the old ones, and there is no lease.
+    // Without check-quorum, an isolated leader begins rounds forever. Reads do not need the old rounds, and there is no lease.
     if (!config.checkQuorum && this.#open.length >= ROUNDS_OPEN_MAX) this.#open.shift();
     this.#open.push({ round: this.newest, sentMs: nowMs });
     for (const progress of this.#progress.values()) this.heartbeat(progress, quiesce);
@@ -96,7 +94,7 @@ export class LeaderRounds {
     this.#send(progress, this.newest, quiesce);
   }
 
-  /** Sends a follower the commit index, in a heartbeat that needs no answer. */
+  /** Sends a follower the commit index, in a heartbeat that needs no reply. */
   sendCommit(progress: Progress): void {
     this.#send(progress, 0, false);
   }
@@ -108,7 +106,7 @@ export class LeaderRounds {
     else this.#core.send(progress.id, { kind: 'heartbeat', commit, round });
   }
 
-  /** A follower has answered `round`. */
+  /** Records that a follower has acknowledged `round`. */
   answered(progress: Progress, round: Round): void {
     progress.heardMs = this.#core.nowMs;
     if (round <= progress.answered) return;
@@ -116,7 +114,7 @@ export class LeaderRounds {
     this.confirm();
   }
 
-  /** Reads at this node: confirmed by the lease at once, or by a round that begins after now. */
+  /** Handles reads at the leader. A valid lease confirms them immediately. Otherwise they wait for a round that begins later. */
   read(ids: readonly number[], mode: ReadMode): void {
     const { nowMs } = this.#core;
     const validUntilMs = this.leaseUntilMs;
@@ -129,7 +127,7 @@ export class LeaderRounds {
     for (const id of ids) this.#core.outcome({ id, ok: true, kind: 'readable', index, validUntilMs });
   }
 
-  /** A follower requests a read index. A repeated request is ignored. */
+  /** Handles a follower's request for a read index. A repeated request is ignored. */
   readFor(from: NodeId, id: number): void {
     const request = `${from}/${id}`;
     if (this.#requests.size >= REQUESTS_MAX || this.#requests.has(request)) return;
@@ -139,7 +137,8 @@ export class LeaderRounds {
 
   /**
    * Called when `timeoutNow` is sent to the target of a transfer. No round begins until {@link thaw}, since voters that heard a
-   * later round would refuse the target. The rounds so far no longer support a lease: leader-stickiness.ts explains why.
+   * later round would reject the target. The rounds so far no longer support a lease, for the reason given in
+   * leader-stickiness.ts.
    */
   freeze(): void {
     this.isFrozen = true;
@@ -147,33 +146,35 @@ export class LeaderRounds {
     if (!this.#core.rules.mayLeaseOn(this.newest, this.#transferRound)) this.leaseUntilMs = -Infinity;
   }
 
-  /** The transfer was aborted, or quiescence is over. No round was sent meanwhile, so missing answers do not count. */
+  /**
+   * Resumes rounds after an aborted transfer or after quiescence. No round was sent meanwhile, so missing replies do not count.
+   */
   thaw(): void {
     const { nowMs, config } = this.#core;
     this.isFrozen = false;
     this.quorumSentMs = Math.max(this.quorumSentMs, nowMs - config.heartbeatMs);
   }
 
-  /** The cluster quiesces: open rounds will not be answered. */
+  /** Drops the open rounds when the cluster quiesces, since followers will not reply to them. */
   sleep(): void {
     this.#open = [];
   }
 
-  /** Called before output is taken: all new reads share one round. */
+  /** Begins one round for all new reads. It is called before output is taken. */
   flush(): void {
     const last = this.#reads.at(-1);
     if (last === undefined || last.round <= this.newest || this.isFrozen) return;
     if (this.#open.length < ROUNDS_OPEN_MAX) this.start();
   }
 
-  /** Leadership ends: this node's own reads are refused. Followers refuse theirs when they notice the change. */
+  /** Rejects this node's own reads when leadership ends. Followers reject theirs when they notice the change. */
   leave(): void {
     const own = this.#reads.filter(({ from }) => from === 0).map(({ id }) => id);
     this.#core.refuse(own, { kind: 'lostLeadership', mayCommit: false });
     this.#reads = [];
   }
 
-  /** Closes the rounds that a majority has answered, renews the lease and answers reads. */
+  /** Closes the rounds that a majority has acknowledged, renews the lease and completes the confirmed reads. */
   confirm(): void {
     const { rules, quorums, id, nowMs, config } = this.#core;
     if (this.#open.length === 0 && this.#reads.length === 0) return;

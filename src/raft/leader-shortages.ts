@@ -1,6 +1,6 @@
 /**
- * Tracks which voters cannot write because of a shortage of disk space, file descriptors or memory, as they report in their answers
- * to heartbeats. It does not influence what is committed.
+ * Tracks which voters cannot write because they have run out of disk space, file descriptors or memory. Followers report this in
+ * their replies to heartbeats. It does not influence what is committed.
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
@@ -12,11 +12,10 @@ export class LeaderShortages {
   readonly #core: Core;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   readonly #beganMs: number;
-  /** The oldest proposal, and since when no majority can write it. */
+  /** The index of the oldest pending proposal, and the time since which no majority has been able to write it. */
   #stuck: { readonly index: LogIndex; readonly sinceMs: number } | undefined;
   #outdoneSinceMs = Infinity;
 
-  /** @param progress kept by the leader */
   constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>) {
     this.#core = core;
     this.#progress = progress;
@@ -32,8 +31,9 @@ export class LeaderShortages {
   }
 
   /**
-   * How long this node has been unable to write while a majority without it can; 0 if that is not the case. To be called at each
-   * heartbeat. Only a lasting difference counts: when a common shortage ends, nodes notice it at different times.
+   * Returns how long this node has been unable to write while a majority of other nodes can, or 0 if that is not the case. It
+   * must be called at each heartbeat. Only a lasting difference matters, because nodes that share a disk notice at different
+   * times that it has space again.
    */
   outdoneMs(): number {
     const { isShort, nowMs } = this.#core;
@@ -48,10 +48,11 @@ export class LeaderShortages {
   }
 
   /**
-   * A heartbeat is due.
+   * Called when a heartbeat is due.
    *
-   * @param oldest index of the oldest uncommitted proposal; undefined without one
-   * @returns true if no majority has been able to write it for an election timeout: then the waiting proposals should fail
+   * @param oldest the index of the oldest uncommitted proposal, if there is one
+   * @returns true if no majority has been able to write that proposal for an election timeout, so the waiting proposals should
+   * fail
    */
   heartbeat(oldest: LogIndex | undefined): boolean {
     const { nowMs, config } = this.#core;
@@ -64,7 +65,7 @@ export class LeaderShortages {
     const { nowMs, config } = this.#core;
     const progress = this.#progress.get(voter);
     if (progress === undefined || progress.isShort) return false;
-    // A new leader has no answers yet, and assumes that all can write.
+    // A new leader has no replies yet, and assumes that all voters can write.
     return nowMs - Math.max(progress.heardMs, this.#beganMs) < config.electionMs;
   }
 }

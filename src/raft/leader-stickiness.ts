@@ -1,25 +1,26 @@
 /**
- * Leader stickiness: a voter does not help to depose a leader that it has heard within an election timeout (thesis §4.2.3). With
- * leases this is a promise that outlasts changes of its role and term (thesis §6.4.1).
+ * Leader stickiness: a voter does not help to depose a leader that it has heard from within an election timeout (thesis §4.2.3).
+ * With lease reads this is a promise not to vote, which outlasts changes of the voter's role and term (thesis §6.4.1).
  *
- * Why leases that rely on these promises stay safe with leadership transfer, however late a `timeoutNow` arrives:
+ * Leases stay safe during a leadership transfer, however late a `timeoutNow` arrives. Leader L of term T sends `timeoutNow` in
+ * its newest round R. It begins no other round until the transfer is over, and never again bases a lease on rounds up to R. If
+ * the transfer fails, L begins round R + 1, and has a lease again only once a quorum Q has acknowledged a round above R.
  *
- *   Leader L of term T sends `timeoutNow` in its newest round R. Until the transfer is over it begins no other round, and from
- *   then on no lease rests on rounds up to R. If the transfer fails, L begins round R + 1, and has a lease again only once a
- *   quorum Q has answered a round above R. Suppose that `timeoutNow`, or the target's request for votes, arrives late: the
- *   target needs a majority, which shares a voter v with Q.
- *   - If v heard the later round first, it refuses, because the request names R, and v has heard a higher round. This includes
- *     L itself, which counts the rounds it has begun, and the target, whose own vote obeys the same rule.
- *   - If v voted first, it is in term T + 1, never answers the round in term T, and is no member of Q.
- *   - If v restarted in between and has forgotten what it heard, it does not vote for an election timeout.
- *   So a lease and a late transfer exclude each other, without any assumption about clocks or delays.
+ * Suppose that `timeoutNow`, or the target's RequestVote, arrives late. The target needs a majority, which shares a voter v with
+ * Q.
+ * - If v heard the later round first, it rejects the request, which names the lower round R. This includes L itself, which
+ *   counts the rounds that it has begun, and the target, whose own vote obeys the same rule.
+ * - If v voted first, it is in term T + 1. It never acknowledges the round of term T, so it is not a member of Q.
+ * - If v restarted in between and has forgotten what it heard, it does not vote for an election timeout.
+ *
+ * So a lease and a late transfer exclude each other, without any assumption about clocks or delays.
  */
 import type { RaftConfig } from './config.ts';
 import type { Term } from './entry.ts';
 import type { LeaderRound, Round } from './messages.ts';
 import type { Rules } from './rules.ts';
 
-/** What leader stickiness reads of the core. */
+/** The part of the core that leader stickiness reads. */
 interface StickinessContext {
   readonly config: RaftConfig;
   readonly rules: Rules;
@@ -29,15 +30,15 @@ interface StickinessContext {
 
 export class LeaderStickiness {
   readonly #core: StickinessContext;
-  /** The newest term whose leader was heard, and the highest round of that leader. */
+  /** The newest term whose leader this replica has heard from, and the highest round of that leader. */
   #term: Term = 0;
   #round: Round = 0;
   #heardMs = -Infinity;
   readonly #startedMs: number;
-  /** Until then a promise from before the restart may be in force. */
+  /** Until this time, a promise not to vote from before the restart may still be in force. */
   readonly #forgottenUntilMs: number;
 
-  /** @param isFresh this node has never run before */
+  /** @param isFresh whether this node has never run before */
   constructor(core: StickinessContext, isFresh: boolean) {
     const { rules, nowMs, config } = core;
     const { electionMs, leaseReads } = config;
@@ -48,13 +49,13 @@ export class LeaderStickiness {
       : -Infinity;
   }
 
-  /** Notes that the leader of `term` was heard, in its round `round`. */
+  /** Records a message that the leader of `term` sent in `round`. */
   hear(term: Term, round: Round, nowMs: number): void {
     this.begin(term, round);
     this.#heardMs = nowMs;
   }
 
-  /** Notes that this replica, as the leader of `term`, has begun `round`. This is not a promise to withhold its vote. */
+  /** Records that this replica, as the leader of `term`, has begun `round`. This is not a promise to withhold its vote. */
   begin(term: Term, round: Round): void {
     if (term < this.#term) return;
     this.#round = term > this.#term ? round : Math.max(this.#round, round);
@@ -62,10 +63,10 @@ export class LeaderStickiness {
   }
 
   /**
-   * Why this replica must not vote now; undefined when it may.
+   * Returns why this replica must not vote now, or undefined if it may.
    *
-   * @param roleMs when its role last had proof of a live leader
-   * @param term of the election
+   * @param roleMs when its current role last had proof of a live leader
+   * @param term the term of the election
    * @param transfer the round in which the leader chose the candidate as its successor; undefined after an election timeout
    */
   obstacle(roleMs: number, term: Term, transfer: LeaderRound | undefined): string | undefined {

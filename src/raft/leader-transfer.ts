@@ -1,6 +1,7 @@
 /**
- * Leadership transfer (thesis §3.10): the leader lets the target catch up, sends it `timeoutNow`, so that it stands for election
- * at once, and gives up after an election timeout. Why a late `timeoutNow` does no harm is explained in leader-stickiness.ts.
+ * Leadership transfer (thesis §3.10). The leader lets the target catch up and then sends it `timeoutNow`, which makes it start an
+ * election immediately. The leader gives up after an election timeout. leader-stickiness.ts explains why a late `timeoutNow` does
+ * no harm.
  */
 import { assert } from '../lib/assert.ts';
 import type { Core } from './core.ts';
@@ -11,7 +12,7 @@ import type { Refusal, Role, TransferProblem } from './messages.ts';
 import { membersOf, successorsIn } from './membership.ts';
 import { type Progress, progressOf } from './progress.ts';
 
-/** After it stepped down, the old leader waits so many election timeouts for a message of the next one. */
+/** After it has stepped down, the old leader waits this many election timeouts for a message from the next leader. */
 const WAIT_ELECTIONS = 2;
 
 export class LeaderTransfer {
@@ -19,12 +20,13 @@ export class LeaderTransfer {
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   readonly #rounds: Readonly<LeaderRounds>;
   readonly #shortages: LeaderShortages;
-  /** The target; 0 without a transfer. During one the leader refuses proposals, so that the target can catch up. */
+  /**
+   * The target, or 0 if there is no transfer. During a transfer the leader rejects proposals, so that the target can catch up.
+   */
   to: NodeId = 0;
-  /** When to give up; Infinity without a transfer. */
+  /** When the transfer is aborted, or Infinity if there is no transfer. */
   deadlineMs: number = Infinity;
 
-  /** The leader owns `progress`, `rounds` and `shortages`. */
   constructor(
     core: Core,
     progress: ReadonlyMap<NodeId, Progress>,
@@ -37,7 +39,7 @@ export class LeaderTransfer {
     this.#shortages = shortages;
   }
 
-  /** Begins a transfer, or refuses it with a reason. If `to` is 0, the target is the most up-to-date voter. */
+  /** Begins a transfer, or rejects it with a reason. If `to` is 0, the target is the most up-to-date voter. */
   begin(id: number, to: NodeId): void {
     const { nowMs, config, log } = this.#core;
     const refuse = (reason: Refusal): void => this.#core.refuse([id], reason);
@@ -45,7 +47,7 @@ export class LeaderTransfer {
     const target = to === 0 ? this.#best() : to;
     const problem = this.#problemOf(target);
     if (problem !== undefined) return refuse({ kind: 'invalidTarget', problem, node: target });
-    // An election needs writes.
+    // An election cannot succeed unless the target and a majority can persist their votes.
     if (this.#shortages.lacksWriteQuorum || this.#progress.get(target)?.isShort === true)
       return refuse({ kind: 'shortage', mayCommit: false });
     this.to = target;
@@ -57,19 +59,19 @@ export class LeaderTransfer {
     this.#core.event({ kind: 'transfer', to: target, phase: 'started', why });
   }
 
-  /** Called during a transfer, before output is taken: sends `timeoutNow` once the target has the whole log. */
+  /** Sends `timeoutNow` once the target has the whole log. It is called during a transfer, before output is taken. */
   flush(): void {
     if (this.#rounds.isFrozen) return;
     const { log } = this.#core;
     if (this.#problemOf(this.to) !== undefined) return this.#giveUp('it is no longer a voter');
-    // Committed too, so that no write ends as `unknown`.
+    // The log must also be committed, so that no client's write ends with an unknown outcome.
     const isReady = this.#progress.get(this.to)?.match === log.last.index && log.commit === log.last.index;
     if (!isReady) return;
     this.#rounds.freeze();
     this.#sendTimeoutNow(this.to);
   }
 
-  /** A heartbeat is due. */
+  /** Aborts an overdue transfer or resends `timeoutNow`. It is called when a heartbeat is due. */
   heartbeat(): void {
     const { nowMs, config } = this.#core;
     if (this.to === 0) return;
@@ -77,7 +79,10 @@ export class LeaderTransfer {
     if (this.#rounds.isFrozen) this.#sendTimeoutNow(this.to);
   }
 
-  /** This leader steps down: lets the target or the best voter take over, so that the cluster need not wait for an election timeout. */
+  /**
+   * Sends `timeoutNow` to the target or the best voter when this leader steps down, so that the cluster need not wait for an
+   * election timeout.
+   */
   notifySuccessor(): void {
     const to = this.to === 0 ? this.#best() : this.to;
     if (to !== 0) this.#sendTimeoutNow(to);
@@ -103,7 +108,10 @@ export class LeaderTransfer {
     return membersOf(log.config).includes(target) ? 'not_voter' : 'not_member';
   }
 
-  /** The voter with most of the log, preferably one that answers and can write; 0 if no other voter may lead. */
+  /**
+   * Returns the voter with the highest match index, preferably one that is reachable and can write, or 0 if there is no other
+   * voter.
+   */
   #best(): NodeId {
     const { log, id, nowMs, config } = this.#core;
     const answers = (one: Progress): boolean => !one.isShort && one.hasAnswered(nowMs, config.electionMs);
@@ -129,7 +137,7 @@ export function settleHandover(core: Core, handover: NonNullable<Core['handover'
     core.handover = undefined;
     return core.outcome({ id, ok: true, kind: 'transferred', leader: to });
   }
-  // Another node leads, or this node stands for election itself.
+  // The transfer has failed if another node leads, if this node campaigns or has failed, or if no leader appears in time.
   if (core.leader !== 0 || role !== 'follower' || core.failed || isLate) abortHandover(core);
 }
 

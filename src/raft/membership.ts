@@ -1,7 +1,7 @@
 /**
- * Configurations: the members of the cluster, as entries of the log (§6, thesis §4.3). A change of voters goes through a joint
- * configuration, in which majorities of both the old and the new voters must agree. Pure functions: the leader and the rules decide
- * when a change is allowed.
+ * A configuration lists the members of the cluster, and is stored as an entry of the log (§6, thesis §4.3). A change of voters
+ * goes through a joint configuration, in which majorities of both the old and the new voters must agree. This file has only pure
+ * functions. The leader and the rules decide when a change is allowed.
  */
 import { textOf, utf8 } from '../lib/bytes.ts';
 import {
@@ -18,38 +18,38 @@ import {
 } from '../lib/validate.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 
-/** A configuration. Its lists are sorted. `promoting` is a subset of `learners`; `outgoing` may overlap any list. */
+/** The lists of a configuration are sorted. `promoting` is a subset of `learners`, and `outgoing` may overlap any other list. */
 export interface Config {
   readonly voters: readonly NodeId[];
-  /** The old voters, in a joint configuration; else empty. */
+  /** The old voters of a joint configuration. The list is empty in any other configuration. */
   readonly outgoing: readonly NodeId[];
   /** Members that receive the log without a vote (thesis §4.2.1). */
   readonly learners: readonly NodeId[];
   /** Learners that become voters when they have caught up. */
   readonly promoting: readonly NodeId[];
-  /** Network addresses, opaque to Raft; missing where the host knows them from elsewhere. */
+  /** The network addresses, which are opaque to Raft. An address is missing if the host knows it from elsewhere. */
   readonly addresses: ReadonlyMap<NodeId, string>;
   /**
-   * Index of the entry that added each member; missing for the initial members. If a node is removed and added again, this tells
-   * the new membership from the old one.
+   * The index of the entry that added each member, except the initial members. If a node is removed and added again, the index
+   * distinguishes the new membership from the old one.
    */
   readonly since: ReadonlyMap<NodeId, LogIndex>;
 }
 
-/** A change that an operator requests. Several in one request take effect together. */
+/** A change that an operator requests. Several changes in one request take effect together. */
 export type MemberChange =
-  /** Joins as a learner and is made a voter when it has caught up. */
+  /** Adds a learner that is promoted to a voter when it has caught up. */
   | { readonly kind: 'add'; readonly node: NodeId; readonly address: string }
-  /** Joins as a learner and stays one. */
+  /** Adds a learner that is not promoted automatically. */
   | { readonly kind: 'addLearner'; readonly node: NodeId; readonly address: string }
-  /** Makes a learner a voter at once. */
+  /** Promotes a learner to a voter immediately. */
   | { readonly kind: 'promote'; readonly node: NodeId }
   | { readonly kind: 'remove'; readonly node: NodeId };
 
 /** Why a change is invalid, as a code for programs. */
 export type ChangeProblem =
   | 'named_twice'
-  /** No majority of the new voters has answered lately. */
+  /** No majority of the new voters has replied recently. */
   | 'no_majority'
   | 'already_member'
   | 'not_member'
@@ -57,14 +57,14 @@ export type ChangeProblem =
   | 'too_many_members'
   | 'empty_change';
 
-/** Largest number of members, learners included. */
+/** The maximum number of members, including learners. */
 export const MEMBERS_MAX = 15;
 const ADDRESS = /^[^]{0,256}$/;
 
-/** The groups of voters, each of which must agree by a majority: one, or two while joint. */
+/** The groups of voters, each of which must agree by a majority. A joint configuration has two groups, and any other has one. */
 export type Quorums = readonly (readonly NodeId[])[];
 
-/** The first configuration of a cluster. */
+/** Creates the first configuration of a cluster. */
 export function bootstrapConfig(
   voters: readonly NodeId[],
   addresses: ReadonlyMap<NodeId, string> = new Map(),
@@ -79,17 +79,16 @@ export function isJoint(config: Config): boolean {
   return config.outgoing.length > 0;
 }
 
-/** All nodes that receive the log, sorted. */
+/** Returns all nodes that receive the log, sorted. */
 export function membersOf(config: Config): readonly NodeId[] {
   return sorted([...config.voters, ...config.outgoing, ...config.learners]);
 }
 
-/** Whether this node may stand for election and vote for itself. */
+/** Whether a node is among the voters, or among the old voters of a joint configuration. */
 export function isVoter(config: Config, id: NodeId): boolean {
   return config.voters.includes(id) || config.outgoing.includes(id);
 }
 
-/** Whether a change adds a node. */
 export function isAddition(
   change: MemberChange,
 ): change is Extract<MemberChange, { readonly address: string }> {
@@ -97,11 +96,11 @@ export function isAddition(
 }
 
 /**
- * The configuration to append for `changes`: a joint one when voters change, a plain one otherwise.
+ * Returns the configuration to append for `changes`. It is a joint configuration if the voters change.
  *
- * @param config not joint
- * @param index of the entry that will hold it
- * @returns the problem and its node when a change is invalid
+ * @param config the current configuration, which must not be joint
+ * @param index the index of the entry that will hold the new configuration
+ * @returns the problem and the node concerned if a change is invalid
  */
 export function configAfter(
   config: Config,
@@ -156,7 +155,7 @@ export function configAfter(
   return { ok: true, config: ofMembers(next) };
 }
 
-/** The configuration that leaves joint consensus: the new voters alone. */
+/** Returns the configuration that leaves joint consensus, which has only the new voters. */
 export function configAfterJoint(joint: Config): Config {
   return ofMembers({ ...joint, outgoing: [] });
 }
@@ -171,7 +170,7 @@ function ofMembers(config: Config): Config {
   };
 }
 
-/** A human-readable form: `n1 n2 n3`, `joint: n1 n2 n3 → n1 n2 n4 learning: n5`. */
+/** Formats a configuration for people, such as `n1 n2 n3` or `joint: n1 n2 n3 → n1 n2 n4 learning: n5`. */
 export function describeConfig(config: Config): string {
   const parts = [names(config.voters)];
   if (isJoint(config)) parts.unshift(`joint: ${names(config.outgoing)} →`);
@@ -183,7 +182,7 @@ function names(ids: readonly NodeId[]): string {
   return ids.map((id) => `n${id}`).join(' ');
 }
 
-/** The payload of a config entry: JSON, so that the log is human-readable. */
+/** Encodes the payload of a config entry. It is JSON, so that people can read it in the log. */
 export function encodeConfig(config: Config): Uint8Array {
   return utf8(JSON.stringify(plainConfig(config)));
 }
@@ -201,14 +200,15 @@ function mapOf<T>(shape: Shape<T>): Shape<ReadonlyMap<NodeId, T>> {
   return via(listOf(pairOf(natural(1), shape)), (pairs) => new Map(pairs));
 }
 
-/** Reads what {@link plainConfig} returns. */
+/** Validates and reads the result of {@link plainConfig}. */
 export const CONFIG: Shape<Config> = via(
   objectOf({
     voters: IDS,
     outgoing: IDS,
     learners: IDS,
     promoting: IDS,
-    // Ignored. A log may still have the configurations from before its last witness was removed: see cluster/witness-check.ts.
+    // This field is ignored. An old log may have configurations from before its last witness was removed
+    // (cluster/witness-check.ts).
     witnesses: optional(IDS),
     addresses: mapOf(text(ADDRESS)),
     since: mapOf(natural(1)),
@@ -224,7 +224,7 @@ export const CONFIG: Shape<Config> = via(
   },
 );
 
-/** Plain data for JSON, which {@link CONFIG} reads. */
+/** Converts a configuration to plain data for JSON, which {@link CONFIG} reads. */
 export function plainConfig(config: Config): unknown {
   return { ...config, addresses: [...config.addresses], since: [...config.since] };
 }
@@ -233,7 +233,7 @@ function sorted(ids: Iterable<NodeId>): readonly NodeId[] {
   return [...new Set(ids)].toSorted((a, b) => a - b);
 }
 
-/** The voters other than this node, which may lead after it. */
+/** Returns the voters other than this node, which may succeed it as leader. */
 export function successorsIn({ voters }: Config, own: NodeId): readonly NodeId[] {
   return voters.filter((id) => id !== own);
 }

@@ -1,6 +1,6 @@
 /**
- * The messages between peers, and the inputs and outputs of the core. Closed unions: the compiler shows every place that must
- * handle a new variant. Names follow Figure 2 of the paper (Ongaro and Ousterhout 2014).
+ * The messages between peers, and the inputs and outputs of the core. They are closed unions, so the compiler shows every place
+ * that must handle a new variant. Names follow Figure 2 of the paper (Ongaro and Ousterhout 2014).
  */
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 import type { ChangeProblem, Config, MemberChange } from './membership.ts';
@@ -13,22 +13,22 @@ export interface LogPosition {
 }
 
 /**
- * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `accTerm`. That is the last term
- * in which this node accepted entries. Of two marks with the same accTerm the shorter is a prefix of the longer. Without the
- * term, a late report that entry 5 is durable could mean an entry 5 that was replaced since. So reports for an older accTerm are
- * ignored (CockroachDB's `LogMark`, against etcd's ABA race).
+ * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `accTerm`, the last term in which
+ * this node accepted entries. Of two marks with the same `accTerm`, the shorter is a prefix of the longer. Without the term, a
+ * late report that entry 5 is durable could refer to an entry 5 that has been replaced since. So reports for an older `accTerm`
+ * are ignored (CockroachDB's `LogMark`, which prevents etcd's ABA race).
  */
 export interface LogMark {
   readonly accTerm: Term;
   readonly index: LogIndex;
 }
 
-/** Must be durable before any reply that depends on it is sent (Figure 2, "persistent state"). */
+/** The state that must be durable before any reply that depends on it is sent (Figure 2, "persistent state"). */
 export interface HardState {
   readonly term: Term;
-  /** The candidate that this node voted for in `term`; 0 for none. */
+  /** The candidate that this node voted for in `term`, or 0 if it has not voted. */
   readonly vote: NodeId;
-  /** The commit index when it was written: a lower bound. */
+  /** The commit index at the time of the write. It is a lower bound of the current one. */
   readonly commit: LogIndex;
 }
 
@@ -47,7 +47,7 @@ interface Header {
   readonly term: Term;
 }
 
-/** The number of a leader's heartbeat round in its term, from 1: it serves reads, leases and check-quorum. 0 before the first. */
+/** The number of a leader's heartbeat round within its term, starting at 1. Reads, leases and check-quorum rely on rounds. */
 export type Round = number;
 
 /** A heartbeat round of the leader of `term`. */
@@ -57,7 +57,7 @@ export interface LeaderRound {
 }
 
 export type Message = Header &
-  /** `transfer`: the round in which the leader sent this candidate `timeoutNow`. */
+  /** `vote` is RequestVote. Its `transfer` is the round in which the leader sent this candidate `timeoutNow`. */
   (
     | {
         readonly kind: 'vote';
@@ -74,8 +74,8 @@ export type Message = Header &
         readonly round: Round;
       }
     /**
-     * `match`: up to this index the log equals the leader's and is durable. `awaited`: a request at the follower waits for these entries,
-     * see the {@link Input} of this name.
+     * The follower's log matches the leader's and is durable up to `match`. `awaited` means that a request at the follower waits
+     * for these entries (see the {@link Input} of that name).
      */
     | {
         readonly kind: 'appendReply';
@@ -84,8 +84,8 @@ export type Message = Header &
         readonly awaited?: true;
       }
     /**
-     * `hint`: the position to try next; skips a whole term of conflicts (§5.3, last paragraph). `lost`: the disk has lost
-     * acknowledged entries after the hint.
+     * `hint` is the position to try next, which skips a whole term of conflicts (§5.3, last paragraph). `lost` means that the
+     * follower's disk has lost acknowledged entries after the hint.
      */
     | {
         readonly kind: 'appendReject';
@@ -95,8 +95,8 @@ export type Message = Header &
         readonly lost?: true;
       }
     /**
-     * `round` 0: it belongs to no round, only carries the commit index, and is not answered. `quiesce`: the last heartbeat before
-     * quiescence; a follower that is up to date stops its timer and does not answer.
+     * A heartbeat with `round` 0 only carries the commit index, and gets no reply. `quiesce` marks the last heartbeat before
+     * quiescence, on which an up-to-date follower stops its timer and does not reply.
      */
     | {
         readonly kind: 'heartbeat';
@@ -104,11 +104,13 @@ export type Message = Header &
         readonly round: Round;
         readonly quiesce?: true;
       }
-    /** `short`: a shortage keeps the follower from writing. */
+    /** `short` means that the follower cannot write because it has run out of a resource, such as disk space. */
     | { readonly kind: 'heartbeatReply'; readonly round: Round; readonly short?: true }
-    /** To a follower whose disk has lost entries that it had acknowledged, up to `index`. */
+    /** Tells a follower that its disk has lost entries up to `index` that it had acknowledged. */
     | { readonly kind: 'lossNotice'; readonly index: LogIndex; readonly round: Round }
-    /** Leadership transfer: stand for election at once. `round`: the leader's newest (thesis §3.10). */
+    /**
+     * Tells the target of a leadership transfer to start an election now. `round` is the leader's newest round (thesis §3.10).
+     */
     | { readonly kind: 'timeoutNow'; readonly round: Round }
     /** A follower requests a read index (thesis §6.4). It never uses an `id` twice. */
     | { readonly kind: 'readRequest'; readonly id: number }
@@ -121,13 +123,13 @@ export interface SnapshotArrival {
   /** The leader's term when it sent the snapshot. */
   readonly term: Term;
   readonly position: LogPosition;
-  /** In effect at `position` (§7: a snapshot carries the latest configuration that it covers). */
+  /** The configuration in effect at `position`. A snapshot carries the latest configuration that it covers (§7). */
   readonly config: Config;
 }
 
 /**
- * How a read is confirmed: `index` by a round of heartbeats (ReadIndex); `lease` by the leader's lease if it is valid, otherwise
- * like `index`.
+ * How a read is confirmed. `index` uses a round of heartbeats (ReadIndex). `lease` uses the leader's lease if it is valid, and
+ * otherwise falls back to `index`.
  */
 export type ReadMode = 'index' | 'lease';
 
@@ -139,8 +141,8 @@ export type Input =
   /** Each proposal has exactly one {@link RequestOutcome}. Payloads are copied. */
   | { readonly kind: 'propose'; readonly proposals: readonly Proposal[] }
   /**
-   * Linearizable reads. Each has one outcome, with the index that the host must have applied before it reads. A follower gets the
-   * index from its leader. `mode` is `index` by default.
+   * Requests linearizable reads. Each read has one outcome, with the index that the host must have applied before it reads. A
+   * follower gets the index from its leader. `mode` is `index` by default.
    */
   | { readonly kind: 'read'; readonly ids: readonly number[]; readonly mode?: ReadMode }
   /**
@@ -149,46 +151,46 @@ export type Input =
    */
   | { readonly kind: 'changeMembers'; readonly id: number; readonly changes: readonly MemberChange[] }
   /**
-   * Transfers leadership to the voter `to`, 0 for the most up-to-date one. The {@link RequestOutcome} is `transferred` once it
-   * leads.
+   * Transfers leadership to the voter `to`, or to the most up-to-date voter if `to` is 0. The {@link RequestOutcome} is
+   * `transferred` once the target leads.
    */
   | { readonly kind: 'transfer'; readonly id: number; readonly to: NodeId }
-  /** Stand for election now, for an operator or a lesson. */
+  /** Starts an election now, at the request of an operator or a lesson. */
   | { readonly kind: 'campaign' }
-  /** The election timer fires now, before its deadline. A leader has none, and ignores this. */
+  /** Fires the election timer before its deadline. A leader has no election timer, and ignores this input. */
   | { readonly kind: 'timeout' }
   /** Every {@link Write} up to `seq` is durable. */
   | { readonly kind: 'persisted'; readonly seq: number }
   /**
-   * Whether a shortage (disk space, file descriptors or memory) keeps this node from writing. Writes that wait for the shortage
-   * to end do not count as slow, provided that the host reports the end before it reports them as `persisted`.
+   * Reports whether this node cannot write because it has run out of disk space, file descriptors or memory. Writes that wait for
+   * the resource do not count as slow, provided that the host reports the recovery before it reports them as `persisted`.
    */
   | { readonly kind: 'shortage'; readonly isShort: boolean }
   /**
-   * Whether a request at this node waits for entries to be applied. Then its leader sends it each new commit index at once, and not
-   * only with the next message.
+   * Reports whether a request at this node waits for entries to be applied. If so, the leader sends this node each new commit
+   * index immediately, and not only with the next message.
    */
   | { readonly kind: 'awaited'; readonly isAwaited: boolean }
   /**
-   * A peer reports that this node was once removed from the cluster. If its log is empty, it has lost its disk: it no longer
-   * counts as an initial member, and waits for a leader like a node that is added.
+   * A peer reports that this node was once removed from the cluster. If its log is empty, the node has lost its disk. It then no
+   * longer counts as an initial member, and waits for a leader like a node that is added.
    */
   | { readonly kind: 'removedBefore' }
   /**
-   * Other members reject this node: it has lost its data, or is no longer a member. If it leads and its log names it as the only
-   * voter, it steps down. With other voters nothing needs to be done: it can lead only if they elect it.
+   * Other members reject this node, because it has lost its data or is no longer a member. If it leads and its log names it as
+   * the only voter, it steps down. If there are other voters, nothing needs to be done, since it can lead only if they elect it.
    */
   | { readonly kind: 'refused'; readonly why: string }
-  /** A write failed. Final: this core never votes, acknowledges or leads again. */
+  /** A write failed. This core never votes, acknowledges or leads again. */
   | { readonly kind: 'persistFailed' }
   /** Every entry up to `index` is applied. */
   | { readonly kind: 'applied'; readonly index: LogIndex }
   /**
-   * The host has done long work that every replica does at the same position of the log. The others may be busy with it until
-   * `untilMs`: a leader does not step down because they do not answer.
+   * The host has done slow work that every replica does at the same position of the log. The other replicas may be busy with it
+   * until `untilMs`, so a leader does not step down if they do not reply before then.
    */
   | { readonly kind: 'busy'; readonly untilMs: number }
-  /** The host has a snapshot up to `index`: the core drops those entries. */
+  /** The host has a snapshot up to `index`, so the core drops those entries. */
   | { readonly kind: 'compact'; readonly index: LogIndex }
   /** The leader of `term` has sent a part of a snapshot. It counts as a heartbeat, since heartbeats may be queued behind it (§7). */
   | { readonly kind: 'snapshotPart'; readonly from: NodeId; readonly term: Term }
@@ -196,26 +198,26 @@ export type Input =
   | { readonly kind: 'snapshotArrived'; readonly snapshot: SnapshotArrival }
   /** The host has sent a whole snapshot to `peer`, or has given up. */
   | { readonly kind: 'snapshotSent'; readonly peer: NodeId; readonly ok: boolean }
-  /** The connection to a peer broke: messages in flight are lost. */
+  /** The connection to a peer broke, and the messages in flight are lost. */
   | { readonly kind: 'unreachable'; readonly peer: NodeId };
 
 export interface Proposal {
   readonly id: number;
   readonly payload: Uint8Array;
-  /** The proposal frees disk space, so the leader accepts it even during a shortage. */
+  /** The proposal frees disk space, so the leader accepts it even if no majority can write at the moment. */
   readonly makesRoom?: true;
 }
 
-/** State machine and log are replaced by the snapshot that arrived with this position. */
+/** Tells the host to replace the state machine and the log with the snapshot that arrived with this position. */
 export interface InstalledSnapshot {
   readonly position: LogPosition;
-  /** Entries after it stay. */
+  /** Whether the entries after the snapshot are kept. */
   readonly keepLog: boolean;
 }
 
 /**
- * To be made durable as one unit, in the order of `seq`: first the snapshot, then the hard state, then the log is truncated
- * after `append.after` and the entries are appended. Owned by the host once drained.
+ * Changes that the host must make durable as one unit, in the order of `seq`. The host writes the snapshot, then the hard state,
+ * and then truncates the log after `append.after` and appends the entries. The host owns a write once it has drained it.
  */
 export interface Write {
   readonly seq: number;
@@ -223,18 +225,20 @@ export interface Write {
   readonly mark: LogMark;
   readonly snapshot?: InstalledSnapshot | undefined;
   readonly hard?: HardState;
-  /** Entries that the disk has lost. Recorded, so that the node still abstains after a restart. */
+  /**
+   * The entries that the disk has lost. The loss is persisted, so that the node still abstains from elections after a restart.
+   */
   readonly lost?: LostLog | undefined;
-  /** Entries on disk after `after` are replaced. */
+  /** `entries` replace all entries on disk with an index above `after`. */
   readonly append?: { readonly after: LogIndex; readonly entries: readonly Entry[] } | undefined;
 }
 
-/** The outcome of a request. A refusal means that it certainly had no effect, except `transferAborted` and those with `mayCommit`. */
+/** The outcome of a request. A rejected request had no effect, unless the reason is `transferAborted` or has `mayCommit` set. */
 export type RequestOutcome =
   | { readonly id: number; readonly ok: true; readonly kind: 'committed'; readonly index: LogIndex }
   /**
-   * `validUntilMs`: the read rests on a lease. If the host gets the value after that time, it must discard the value and read
-   * again with mode `index`.
+   * `validUntilMs` is set if the read relies on a lease. If the host gets the value after that time, it must discard the value
+   * and read again with mode `index`.
    */
   | {
       readonly id: number;
@@ -253,14 +257,14 @@ export type Refusal =
   | { readonly kind: 'notLeader'; readonly leader: NodeId }
   | { readonly kind: 'overloaded'; readonly uncommittedBytes: number }
   | { readonly kind: 'storageFailed' }
-  /** No majority can write, because of shortages. `mayCommit`: the proposal was appended before that was known. */
+  /** No majority can write, because nodes have run out of a resource. `mayCommit` is set if the proposal was already appended. */
   | { readonly kind: 'shortage'; readonly mayCommit: boolean }
   /** The configuration at `index` is not committed or still joint, or a learner to be promoted has not received it yet. */
   | { readonly kind: 'configPending'; readonly index: LogIndex }
   /** A new leader may not change members before it has committed an entry of its own term. */
   | { readonly kind: 'noopUncommitted' }
   | { readonly kind: 'invalidChange'; readonly problem: ChangeProblem; readonly node: NodeId }
-  /** Leadership is being transferred to `to`: retry soon. */
+  /** Leadership is being transferred to `to`. The caller should retry soon. */
   | { readonly kind: 'transferring'; readonly to: NodeId }
   | { readonly kind: 'invalidTarget'; readonly problem: TransferProblem; readonly node: NodeId }
   /** `to` did not take over in time, or another node did. A late `timeoutNow` may still make it leader. */
@@ -272,8 +276,11 @@ export type Refusal =
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 /**
- * Why a vote is refused. `logBehind`: the candidate's log is not up-to-date (§5.4.1). `leaderAlive`: the voter has heard from a
- * leader within the election timeout (thesis §4.2.3). `lostEntries`: the voter's disk has lost a part of its log.
+ * Why a vote is rejected.
+ *
+ * - `logBehind`: the candidate's log is not up-to-date (§5.4.1).
+ * - `leaderAlive`: the voter has heard from a leader within the election timeout (thesis §4.2.3).
+ * - `lostEntries`: the voter's disk has lost a part of its log.
  */
 export type VoteRejection = 'alreadyVoted' | 'logBehind' | 'leaderAlive' | 'staleTerm' | 'lostEntries';
 
@@ -297,7 +304,10 @@ export type Event =
       readonly term: Term;
       readonly why: string;
     }
-  /** A pre-vote found no majority. `by`: the voters that would vote for this node, itself included. `needed`: the size of each majority. */
+  /**
+   * A pre-vote found no majority. `by` lists the voters that granted it, including this node, and `needed` has the size of each
+   * majority.
+   */
   | {
       readonly kind: 'noQuorum';
       readonly by: readonly NodeId[];
@@ -318,7 +328,7 @@ export type Event =
       readonly phase: 'appended' | 'committed' | 'rolledBack';
       readonly why: string;
     }
-  /** A transfer of leadership to `to` has begun or was given up. */
+  /** A transfer of leadership to `to` has begun or was aborted. */
   | {
       readonly kind: 'transfer';
       readonly to: NodeId;
@@ -330,13 +340,14 @@ export type Event =
   /** The disk of `node` has lost entries up to `index` that it had acknowledged. */
   | { readonly kind: 'logLoss'; readonly node: NodeId; readonly index: LogIndex; readonly why: string }
   /**
-   * The leader's log contradicts entries that are committed here, or that leader cannot have won its election: acknowledged
-   * writes are lost, either here or in the leader's log. This node stops for good, and keeps its data for a repair.
+   * The leader's log contradicts entries that are committed here, or that leader cannot have won its election. In both cases
+   * acknowledged writes are lost, either here or in the leader's log. This node stops permanently, and keeps its data for a
+   * repair.
    */
   | { readonly kind: 'corruption'; readonly leader: NodeId; readonly why: string }
   /** This node has restored the part of its log that it had lost, and votes again. */
   | { readonly kind: 'logRestored'; readonly why: string }
-  /** The disk is slow: this node lets others stand for election first. */
+  /** The disk is slow, so this node lets other nodes campaign first. */
   | { readonly kind: 'stall'; readonly why: string }
   | { readonly kind: 'truncate'; readonly after: LogIndex; readonly why: string }
   | { readonly kind: 'reject'; readonly peer: NodeId; readonly why: string }
@@ -350,13 +361,15 @@ export type Event =
     }
   | { readonly kind: 'drop'; readonly message: Message; readonly why: string };
 
-/** The work for the host. Messages in `send` may be sent at once: the core holds back those that depend on a write. */
+/**
+ * The work for the host. Messages in `send` may be sent immediately, because the core holds back those that depend on a write.
+ */
 export interface Output {
   readonly write?: Write | undefined;
   readonly send: readonly Message[];
   /** Committed entries to apply, in order, after the write is done. */
   readonly apply: readonly Entry[];
-  /** Followers whose next entry is compacted: the host sends each its newest snapshot. */
+  /** The followers whose next entry is compacted. The host sends each of them its newest snapshot. */
   readonly snapshotTo: readonly NodeId[];
   readonly outcomes: readonly RequestOutcome[];
   readonly events: readonly Event[];
@@ -392,13 +405,13 @@ export interface RaftStatus {
   readonly deadlineMs: number;
   readonly peers: readonly PeerProgress[];
   readonly votes: readonly NodeId[];
-  /** In effect: the newest in the log, committed or not. */
+  /** The configuration in effect, which is the newest in the log, committed or not. */
   readonly config: Config;
   readonly configIndex: LogIndex;
-  /** The voter to which this leader transfers leadership; 0 for none. */
+  /** The voter to which this leader transfers leadership, or 0 if there is no transfer. */
   readonly transferTo: NodeId;
-  /** End of the leader's lease; 0 without one. */
+  /** When the leader's lease expires, or 0 if there is no lease. */
   readonly leaseUntilMs: number;
-  /** Idle: no heartbeats and no election timer. `deadlineMs` is Infinity. */
+  /** Whether heartbeats and the election timer have stopped because the cluster is idle. `deadlineMs` is then Infinity. */
   readonly isQuiesced: boolean;
 }

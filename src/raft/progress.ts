@@ -21,29 +21,29 @@ export class Progress {
   readonly id: NodeId;
   readonly #window: Window;
   mode: ProgressMode = 'probe';
-  /** The last entry acknowledged. */
+  /** The last index that the follower has acknowledged (`matchIndex` in the paper). */
   match: LogIndex = 0;
   /** The leader's newest round when `match` was acknowledged. A follower that rejects that entry in a later round has lost it. */
   matchRound: Round = 0;
-  /** The next entry to send. Always above `match`. */
+  /** The next index to send (`nextIndex` in the paper). It is always above `match`. */
   next: LogIndex;
-  /** Highest heartbeat round that it has answered. */
+  /** The highest heartbeat round that the follower has acknowledged. */
   answered: Round = 0;
-  /** It has lost acknowledged entries, and has not confirmed the loss yet. */
+  /** Whether the follower has lost acknowledged entries and has not confirmed the loss yet. */
   hasLost = false;
-  /** In probe mode: waits for the answer to an append. */
+  /** In probe mode, whether the leader waits for the reply to an append. */
   paused = false;
-  /** In probe mode: appends without an answer. Only the first carries entries. */
+  /** In probe mode, the number of appends that got no reply. Only the first of them carries entries. */
   unanswered = 0;
   /** When the follower last acknowledged something new, or streaming began. */
   advancedMs: number;
-  /** When the follower last answered. */
+  /** When the follower last replied. */
   heardMs: number = -Infinity;
-  /** The last commit index that was sent to it. */
+  /** The last commit index that was sent to the follower. */
   commitSent: LogIndex = 0;
-  /** A request at the follower waits for the entries that it acknowledged last. */
+  /** Whether a request at the follower waits for the entries that it acknowledged last. */
   isAwaited = false;
-  /** A shortage keeps it from writing, as it last reported. */
+  /** Whether the follower last reported that it cannot write because it has run out of a resource. */
   isShort = false;
   #inflight: Inflight[] = [];
   #inflightBytes = 0;
@@ -70,12 +70,12 @@ export class Progress {
     );
   }
 
-  /** Whether it has answered within the last `ms`. */
+  /** Whether the follower has replied within the last `ms` milliseconds. */
   hasAnswered(nowMs: number, ms: number): boolean {
     return nowMs - this.heardMs < ms;
   }
 
-  /** Notes an append in flight that ends at `last`. */
+  /** Records an append in flight that ends at `last`. */
   sent(last: LogIndex, bytes: number, nowMs: number): void {
     assert(this.mode === 'replicate', 'Only a streaming follower has messages in flight');
     if (this.#inflight.length === 0) this.advancedMs = nowMs;
@@ -85,7 +85,7 @@ export class Progress {
   }
 
   /**
-   * Notes an acknowledgement up to `match`, which never decreases.
+   * Records an acknowledgement up to `match`, which never decreases.
    *
    * @param leader the base of the leader's log, and the leader's newest round
    * @returns whether `match` has grown
@@ -107,9 +107,9 @@ export class Progress {
     }
     if (done > 0) this.#inflight.splice(0, done);
     if (isNews) this.advancedMs = nowMs;
-    // The log can continue after any snapshot at or after its base (etcd-io/raft #84, #110).
+    // Replication can continue after any snapshot at or after the base of the leader's log (etcd-io/raft #84, #110).
     if (this.mode === 'probe' || (this.mode === 'snapshot' && match >= leader.base)) {
-      // The last common entry is known now: `next` may have been a guess, as after a snapshot.
+      // The last common entry is known now. Until now `next` may have been a guess, for example after a snapshot.
       this.next = match + 1;
       this.#become('replicate', nowMs);
     }
@@ -117,8 +117,8 @@ export class Progress {
   }
 
   /**
-   * The follower has confirmed that it lost acknowledged entries after `match`. Entries committed with its help stay committed,
-   * because it abstains from elections until it has them again.
+   * Lowers the match index after the follower has confirmed that it lost acknowledged entries. Entries committed with its help
+   * stay committed, because it abstains from elections until it has them again.
    */
   forget(match: LogIndex): void {
     this.hasLost = false;
@@ -131,7 +131,6 @@ export class Progress {
     this.#become('probe', nowMs);
   }
 
-  /** The follower needs a snapshot. */
   awaitSnapshot(nowMs: number): void {
     this.#become('snapshot', nowMs);
   }
@@ -146,7 +145,7 @@ export class Progress {
   }
 }
 
-/** The progress of a member other than the leader. */
+/** Returns the progress of a member other than the leader. */
 export function progressOf(progress: ReadonlyMap<NodeId, Progress>, voter: NodeId): Progress {
   return defined(progress.get(voter), 'progress of a member');
 }

@@ -1,7 +1,7 @@
 /**
- * Quiescence: when the cluster is idle and all followers are up to date, heartbeats and election timers stop. This file decides when,
- * and which inputs end it. It is safe: a follower that missed the last heartbeat stands for election when its timer fires, and that
- * wakes the others.
+ * Quiescence stops heartbeats and election timers when the cluster is idle and all followers are up to date. This file decides
+ * when it begins, and which inputs end it. If a follower misses the last heartbeat, it starts an election when its timer fires,
+ * which wakes the other nodes.
  */
 import { unreachable } from '../lib/assert.ts';
 import type { Core } from './core.ts';
@@ -16,18 +16,17 @@ export class Quiescence {
   /** Since `round` began, the whole log, up to `last`, has been committed and on every member. */
   #idle: { readonly last: LogIndex; readonly round: Round; readonly sinceMs: number } | undefined;
 
-  /** @param progress kept by the leader */
   constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>) {
     this.#core = core;
     this.#progress = progress;
   }
 
-  /** There is work: restarts the idle timer. */
+  /** Restarts the idle timer, because there is work. */
   postpone(): void {
     this.#idle = undefined;
   }
 
-  /** Called before each heartbeat, which begins `nextRound`. @returns whether the cluster may quiesce after it */
+  /** Returns whether the cluster may quiesce after `nextRound`. It is called before the heartbeat that begins that round. */
   isDue(nextRound: Round): boolean {
     const { config, log, nowMs } = this.#core;
     if (config.quiesceAfterMs === 0 || config.leaseReads) return false;
@@ -37,7 +36,7 @@ export class Quiescence {
       this.#idle = { last: last.index, round: nextRound, sinceMs: nowMs };
     const idle = this.#idle;
     if (idle === undefined || nowMs - idle.sinceMs < config.quiesceAfterMs) return false;
-    // Heartbeats carry the commit index: a follower that has answered one since then knows that all is committed.
+    // Heartbeats carry the commit index, so a follower that has replied to one since then knows that the whole log is committed.
     for (const progress of this.#progress.values()) if (progress.answered < idle.round) return false;
     return true;
   }
@@ -46,7 +45,7 @@ export class Quiescence {
     const { log } = this.#core;
     if (log.commit < last || log.durable < last || isJoint(log.config) || log.config.promoting.length > 0)
       return false;
-    // Only answers to heartbeats report the end of a shortage.
+    // Only replies to heartbeats report that a node can write again, so heartbeats must continue while any node cannot.
     if (this.#core.isShort) return false;
     for (const progress of this.#progress.values())
       if (progress.match < last || progress.isShort) return false;
@@ -54,7 +53,7 @@ export class Quiescence {
   }
 }
 
-/** Why an input other than a message ends quiescence; undefined when it does not. */
+/** Returns why an input other than a message ends quiescence, or undefined if it does not. */
 export function reasonToWake(input: Input, isLeader: boolean, leader: NodeId): string | undefined {
   switch (input.kind) {
     case 'propose':

@@ -3,16 +3,16 @@ import { assert, at } from '../lib/assert.ts';
 import type { NodeId } from './entry.ts';
 import type { Quorums } from './membership.ts';
 
-/** Voters needed for a majority. */
+/** Returns the number of voters that form a majority. */
 export function majority(voterCount: number): number {
   return Math.floor(voterCount / 2) + 1;
 }
 
 /**
- * The largest value that a majority of every group has reached (Raft §5.3, §5.4.2, §6): for match indexes, the index stored on
- * a quorum; for heartbeat rounds, the round that a quorum has answered.
+ * Returns the largest value that a majority of every group has reached (Raft §5.3, §5.4.2, §6). For match indexes, this is the
+ * index that a quorum stores. For heartbeat rounds, it is the round that a quorum has acknowledged.
  *
- * @param reached highest value per voter
+ * @param reached returns the highest value of a voter
  */
 export function quorumValue(quorums: Quorums, reached: (voter: NodeId) => number): number {
   assert(quorums.length > 0, 'A quorum needs voters');
@@ -31,7 +31,10 @@ export function isMajority(quorums: Quorums, includes: (voter: NodeId) => boolea
   return quorumValue(quorums, (voter) => (includes(voter) ? 1 : 0)) === 1;
 }
 
-/** The result of an election so far: `won` with a majority of grants in every group, `lost` when refusals rule it out in any. */
+/**
+ * Returns the result of an election so far. It is `won` with a majority in every group, and `lost` once rejections rule out a
+ * majority in any group.
+ */
 export function voteResult(
   quorums: Quorums,
   votes: readonly { readonly from: NodeId; readonly granted: boolean }[],

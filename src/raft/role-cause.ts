@@ -4,20 +4,22 @@ import type { NodeId, Term } from './entry.ts';
 
 /** Why a replica changed its role or its term. */
 export type RoleCause =
-  /** `silentMs`: the time since the leader was last heard; undefined if this follower has heard none. */
+  /** `silentMs` is the time since this follower last heard from a leader, or undefined if it never did. */
   | { readonly kind: 'electionTimeout'; readonly silentMs: number | undefined }
   /** The host asked for an election, as the first member of a new cluster does. */
   | { readonly kind: 'requested' }
   /** The leader `from` chose this node as its successor (thesis §3.10). */
   | { readonly kind: 'transfer'; readonly from: NodeId }
-  /** `voterCounts`: the number of voters; in a joint configuration, that of each half. */
+  /** `voterCounts` has the number of voters. In a joint configuration it has the numbers of the old and of the new voters. */
   | {
       readonly kind: 'preVoteWon' | 'electionWon';
       readonly term: Term;
       readonly votes: readonly NodeId[];
       readonly voterCounts: readonly number[];
     }
-  /** `splitVote`: the election timed out without a result. `electionLost`: a majority refused its vote or pre-vote. */
+  /**
+   * `splitVote` means that the election timed out without a result, and `electionLost` that a majority rejected the candidate.
+   */
   | { readonly kind: 'splitVote' | 'electionLost'; readonly term: Term }
   /** A message of `from` had a higher term (§5.1), or showed that `from` is the leader of the term (§5.2). */
   | { readonly kind: 'higherTerm' | 'leaderFound'; readonly from: NodeId; readonly term: Term }
@@ -26,10 +28,10 @@ export type RoleCause =
   /** The leader has committed its own removal (§6). */
   | { readonly kind: 'removed' }
   | { readonly kind: 'diskFailed' }
-  /** The leader cannot write in time, or other members refuse it. */
+  /** The leader cannot write in time, or other members reject it. */
   | { readonly kind: 'slowDisk' | 'refused'; readonly why: string };
 
-/** Puts a cause into words, for traces and logs. */
+/** Describes a cause for traces and logs. */
 export function explainCause(cause: RoleCause): string {
   switch (cause.kind) {
     case 'electionTimeout':

@@ -1,8 +1,9 @@
 /**
  * The rules of Raft, each a small pure function with its source. The core calls them through one `Rules` object, so that tests
- * and lessons can break a single one and show what it is for. Production uses only {@link RULES}.
+ * and lessons can break a single rule and show what it is for. Production uses only {@link RULES}.
  *
- * Sections are of the paper (Ongaro and Ousterhout, extended version, 2014); "thesis" is Ongaro's, 2014.
+ * Section numbers refer to the paper (Ongaro and Ousterhout, extended version, 2014), and "thesis" to Ongaro's dissertation
+ * (2014).
  */
 import type { LogIndex, NodeId, Term } from './entry.ts';
 import type { Config, Quorums } from './membership.ts';
@@ -15,10 +16,13 @@ export interface Rules {
    */
   mayVoteFor(vote: NodeId, candidate: NodeId): boolean;
 
-  /** A voter refuses a candidate whose log is older than its own: the later last term wins, then the longer log (§5.4.1). */
+  /**
+   * A voter rejects a candidate whose log is less up-to-date than its own. The later last term wins, then the longer log
+   * (§5.4.1).
+   */
   isUpToDate(candidate: LogPosition, own: LogPosition): boolean;
 
-  /** A voter that heard a leader within an election timeout does not help to depose it (thesis §4.2.3, §9.6). */
+  /** A voter that has heard from a leader within an election timeout does not help to depose it (thesis §4.2.3, §9.6). */
   hasLiveLeader(state: {
     readonly nowMs: number;
     readonly heardMs: number;
@@ -31,14 +35,17 @@ export interface Rules {
    */
   quorums(config: Config): Quorums;
 
-  /** One change at a time, and none before an entry of the leader's own term is committed (§6; Ongaro, raft-dev, July 2015). */
+  /**
+   * A leader makes one membership change at a time, and none before an entry of its own term is committed (§6; Ongaro, raft-dev,
+   * July 2015).
+   */
   mayChangeConfig(state: {
     readonly commit: LogIndex;
     readonly noop: LogIndex;
     readonly configIndex: LogIndex;
   }): boolean;
 
-  /** A candidate wins with votes from a each voter counted once (§5.2). */
+  /** A candidate wins with votes from a majority, and each voter is counted once (§5.2). */
   electionResult(
     quorums: Quorums,
     votes: readonly { readonly from: NodeId; readonly granted: boolean }[],
@@ -47,7 +54,10 @@ export interface Rules {
   /** A reply counts only in the term of its request (§5.1). */
   isCurrentReply(replyTerm: Term, currentTerm: Term): boolean;
 
-  /** A follower appends only after an entry that both logs have: the consistency check (§5.3). `ownTerm` undefined: no such entry. */
+  /**
+   * A follower appends only after an entry that both logs have, which is the consistency check of §5.3. `ownTerm` is undefined if
+   * the follower has no entry at that index.
+   */
   matchesPrevious(ownTerm: Term | undefined, previousTerm: Term): boolean;
 
   /** A follower truncates its log only at a conflict, never because a delayed append is shorter (§5.3, Figure 2). */
@@ -73,15 +83,16 @@ export interface Rules {
   matchAfter(match: LogIndex, acknowledged: LogIndex): LogIndex;
 
   /**
-   * The match index of a follower that reports lost entries. What is left of its log may end with entries of an earlier leader,
-   * which the lost ones had replaced. So it counts only if the leader has the same entry at `hint` (Log Matching, §5.3).
+   * Returns the match index of a follower that reports lost entries. What is left of its log may end with entries of an earlier
+   * leader, which the lost ones had replaced. So the log counts only if the leader has the same entry at `hint` (Log Matching,
+   * §5.3).
    *
    * @param ownTerm the term of the leader's entry at `hint.index`; undefined if that entry is compacted. A match index below the
    *   leader's snapshot commits nothing, and that follower is sent the snapshot in any case.
    */
   matchAfterLoss(match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex;
 
-  /** The last index that a majority has (§5.3). */
+  /** An entry is replicated once a majority stores it. Returns the last such index (§5.3). */
   replicatedIndex(quorums: Quorums, match: (voter: NodeId) => LogIndex): LogIndex;
 
   /** Only entries of the leader's own term are committed by counting copies, and older ones with them (§5.4.2, Figure 8). */
@@ -89,8 +100,8 @@ export interface Rules {
 
   /**
    * A heartbeat does not compare logs, so it commits only entries that the follower itself knows to be those of the leader of
-   * `term`. The leader's match index is no proof: a disk that loses the record which replaced some entries shows the replaced
-   * entries again.
+   * `term`. The leader's match index is no proof, because overwritten entries reappear if the disk loses the record that
+   * overwrote them.
    */
   heartbeatCommit(leaderCommit: LogIndex, verified: LogMark, term: Term): LogIndex;
 
@@ -100,10 +111,10 @@ export interface Rules {
    */
   readIndex(commit: LogIndex, noop: LogIndex): LogIndex;
 
-  /** A read, also a follower's, is confirmed only by a round that begins after it arrived (thesis §6.4). */
+  /** A read at the leader or at a follower is confirmed only by a round that begins after the read arrived (thesis §6.4). */
   readRound(lastSent: Round, asker: 'leader' | 'follower'): Round;
 
-  /** The newest round that a majority has answered (thesis §6.4). */
+  /** A round is confirmed once a majority has acknowledged it. Returns the newest such round (thesis §6.4). */
   confirmedRound(quorums: Quorums, answered: (voter: NodeId) => Round): Round;
 
   /**
@@ -116,24 +127,21 @@ export interface Rules {
     readonly electionMs: number;
   }): boolean;
 
-  /**
-   * A leader with a slow disk steps down, although the other nodes' disks would be enough to commit (hashicorp/raft #503). Times
-   * in milliseconds.
-   */
+  /** A leader with a slow disk steps down, although the other nodes' disks would be enough to commit (hashicorp/raft #503). */
   isDiskTooSlow(writeMs: number, storageStallMs: number): boolean;
 
   /**
-   * A leader that cannot write because of a shortage steps down only if a majority of others can: an election needs writes, and
-   * without a leader there are no reads either.
+   * A leader that has run out of a resource steps down only if a majority of other nodes can write. An election needs writes, and
+   * without a leader there would be no reads either.
    */
   isOutdone(quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean;
 
   /**
-   * A voter that hears a live leader may still vote for the target of that leader's transfer, unless it has heard a later round
-   * from the leader. Then the transfer was aborted, and a lease may rest on that round (thesis §3.10, §6.4.1; raft-rs #234 lacks
-   * this check). This applies only to the election of the next term.
+   * A voter that hears from a live leader may still vote for the target of that leader's transfer, unless it has heard a later
+   * round from the leader. A later round means that the transfer was aborted, and a lease may be based on that round (thesis
+   * §3.10, §6.4.1; raft-rs #234 lacks this check). The exception applies only to the election of the next term.
    *
-   * @param state `term`: of the election
+   * @param state its `term` is the term of the election
    */
   mayBypassLease(state: {
     readonly term: Term;
@@ -142,19 +150,20 @@ export interface Rules {
   }): boolean;
 
   /**
-   * When a voter last heard a live leader, and so promised not to vote. A change of role or term does not end the promise, since
-   * a lease may rest on it (thesis §6.4.1). `roleMs`: when it heard one in its current role; `everMs`: in any.
+   * Returns when a voter last heard from a live leader, and so promised not to vote. A change of role or term does not end the
+   * promise, since a lease may rely on it (thesis §6.4.1). `roleMs` is the last contact in the current role, and `everMs` the
+   * last in any role.
    */
   promisedMs(state: { readonly roleMs: number; readonly everMs: number }): number;
 
-  /** A lease rests only on rounds that began after the last transfer of leadership. */
+  /** A lease is based only on rounds that began after the last transfer of leadership. */
   mayLeaseOn(round: Round, transferRound: Round): boolean;
 
   /**
-   * When a lease expires. Each voter keeps its promise for an election timeout by its own clock, starting when it heard the
-   * round. So the leader counts from when it sent the round, and allows for clock drift (thesis §6.4.1).
+   * Returns when a lease expires. Each voter withholds its vote for an election timeout by its own clock, starting when it heard
+   * the round. So the leader counts from when it sent the round, and allows for clock drift (thesis §6.4.1).
    *
-   * @param state `answeredMs`: when the majority was complete; `drift`: `RaftConfig.leaseDrift`
+   * @param state `answeredMs` is when a majority had replied, and `drift` is `RaftConfig.leaseDrift`
    */
   leaseExpiry(state: {
     readonly sentMs: number;
@@ -163,27 +172,31 @@ export interface Rules {
     readonly drift: number;
   }): number;
 
-  /** Promises not to vote are not on disk: after a restart, a node does not vote for an election timeout, in case it had made one. */
+  /**
+   * A promise not to vote is not persisted. So a restarted node does not vote for an election timeout, in case it had made one.
+   * Returns the time from which it may vote.
+   */
   promiseAfterRestart(state: {
-    /** It has never run before. */
+    /** Whether the node has never run before. */
     readonly isFresh: boolean;
     readonly nowMs: number;
     readonly electionMs: number;
   }): number;
 
-  /** After a restart only the snapshot counts as applied: later entries may never have been committed (Figure 2, "volatile state"). */
+  /** After a restart only the snapshot counts as applied, since later entries may be uncommitted (Figure 2, "volatile state"). */
   appliedAfterRestart(snapshotIndex: LogIndex, lastIndex: LogIndex): LogIndex;
 
   /** The vote outlasts a restart, so that no node votes twice in a term (§5.2, Figure 2). */
   voteAfterRestart(vote: NodeId): NodeId;
 
   /**
-   * A node whose disk lost entries that it may have acknowledged neither votes nor stands for election: with its shorter log it
-   * could help to elect a leader without entries that were committed with its acknowledgement (Alagappan et al.,
-   * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). The node votes again once its log is as up to date as the
-   * lost one (§5.4.1). If its last entry is of the same term, the leader of that term has resent all lost entries. If the entry
-   * is of a later term, that term's leader was elected without this node, and so has all of the lost entries that were ever
-   * committed.
+   * A node whose disk lost entries that it may have acknowledged neither votes nor campaigns. With its shorter log it could help
+   * to elect a leader that lacks entries which were committed with its acknowledgement (Alagappan et al., "Protocol-Aware
+   * Recovery for Consensus-Based Storage", FAST 2018).
+   *
+   * The node votes again once its log is as up to date as the lost one (§5.4.1). If its last entry is of the same term, the
+   * leader of that term has resent all lost entries. If the entry is of a later term, that term's leader was elected without this
+   * node, and so has all of the lost entries that were ever committed.
    */
   mustAbstain(lost: LostLog, last: LogPosition): boolean;
 

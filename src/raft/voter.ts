@@ -1,10 +1,10 @@
-/** Answers to RequestVote and pre-vote (§5.2, §5.4.1; thesis §9.6). The same in every role. */
+/** Handles RequestVote and pre-vote requests, in the same way in every role (§5.2, §5.4.1; thesis §9.6). */
 import type { Core, MessageOf } from './core.ts';
 import type { VoteRejection } from './messages.ts';
 
 /**
- * Answers a vote request of the current term, or a pre-vote for a later one. A pre-vote changes no state here: it only finds out
- * whether an election could be won, so that a node that was partitioned does not depose a healthy leader.
+ * Replies to a vote request of the current term, or to a pre-vote for a later term. A pre-vote changes no state on the voter. It
+ * only finds out whether an election could be won, so that a node that was partitioned does not depose a healthy leader.
  *
  * @param heardMs when this replica last had proof of a live leader
  */
@@ -23,7 +23,7 @@ export function answerVote(core: Core, message: MessageOf<'vote'>, heardMs: numb
       (message.pre ? 'no leader heard, and its log is up-to-date' : `first to ask in term ${message.term}`),
   });
   if (message.pre) {
-    // A granted pre-vote carries the requested term; a refused one the current term, which the candidate may not know.
+    // A granted pre-vote carries the requested term. A rejection carries the current term, which the candidate may not know.
     core.send(message.from, { kind: 'voteReply', pre: true, granted }, granted ? message.term : core.term);
     return;
   }
@@ -43,9 +43,9 @@ function findRefusal(
   if (lossObstacle !== undefined) return { kind: 'lostEntries', why: lossObstacle };
   if (message.pre && message.term <= core.term)
     return { kind: 'staleTerm', why: `pre-vote for term ${message.term}, already in ${core.term}` };
-  // The check for a live leader is a part of pre-vote, also without leader stickiness (thesis §9.6).
-  // A real vote was checked against this when its term arrived here. With leases another message may have brought the term,
-  // and the promise to the old leader still holds.
+  // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). A real vote was already checked
+  // when this node adopted its term. With lease reads it is checked again, because another message may have brought the term
+  // while the promise to the old leader still holds.
   if (message.pre || config.leaseReads) {
     const obstacle = core.stickiness.obstacle(heardMs, message.term, message.transfer);
     if (obstacle !== undefined) return { kind: 'leaderAlive', why: obstacle };
