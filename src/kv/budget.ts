@@ -1,10 +1,11 @@
 /**
- * Limits the work of one log entry. Every replica applies an entry in one piece, and applies it again after a restart, so an entry
- * that takes too much time or memory would stop the whole cluster for good.
+ * Limits the work of one log entry. Every replica applies an entry without interruption, and applies it again after a restart, so
+ * an entry that takes too much time or memory would stop the whole cluster permanently.
  *
  * The leader writes its budget into the entry (command-codec.ts). The result of an entry therefore never depends on the limits of
- * the program that replays it, and an entry without a budget is applied without a limit. Only keys that exist are counted, because
- * replicas drop tombstones and old versions at different times; gap-scanner.ts bounds the cost of those.
+ * the program that replays it, and an entry without a budget is applied without a limit. Only keys that exist are counted,
+ * because replicas drop tombstones and old versions at different times. gap-scanner.ts bounds the cost of skipping those
+ * versions.
  */
 import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
 import type { Version } from '../storage/version-engine.ts';
@@ -23,7 +24,7 @@ export interface Budget {
   readonly bytesChangedMax: number;
 }
 
-/** The budget that a leader writes into its entries. Read-only transactions have it too. */
+/** The budget that a leader writes into its entries. It also applies to read-only transactions. */
 export const BUDGET: Budget = {
   keysVisitedMax: 500_000,
   bytesVisitedMax: 2 ** 30,
@@ -49,7 +50,7 @@ export const BUDGET_MESSAGES = {
 
 /** Counts what an operation would visit and change, while it is checked and before anything is written. */
 export class Meter implements RangeSource {
-  /** The first limit that was exceeded. From then on scans end early, so their results must not be used. */
+  /** The first limit that was exceeded. Once it is set, scans end early, so their results must not be used. */
   exceeded: Extract<RefusalReason, keyof typeof BUDGET_MESSAGES> | undefined;
   readonly #source: RangeSource;
   readonly #budget: Budget;
@@ -61,7 +62,7 @@ export class Meter implements RangeSource {
   /** The size that leases would have with the keys that were attached so far. */
   #leaseSizes: Map<Lease, { keys: number; bytes: number }> | undefined;
   #grants = 0;
-  /** The leases of single keys that end with the operation, because their only key gets a new one. */
+  /** The single-key leases that end with the operation, because their key gets a new lease. */
   #replacedLeases: Set<Lease> | undefined;
 
   constructor(source: RangeSource, budget: Budget) {
@@ -77,7 +78,7 @@ export class Meter implements RangeSource {
     return this.#source.count;
   }
 
-  /** How much the table of leases would grow, at most. */
+  /** The maximum number of leases that the operation adds to the lease table. */
   get addedLeases(): number {
     return this.#grants - (this.#replacedLeases?.size ?? 0);
   }
@@ -111,7 +112,7 @@ export class Meter implements RangeSource {
     if (!this.#canChange(this.#changedKeys.size, this.#bytesChanged)) this.exceeded ??= 'tooManyChanges';
   }
 
-  /** Counts a key that is put with a lease. Keys that the same operation detaches do not make room for it. */
+  /** Counts a key that is put with a lease. Keys that the same operation detaches still count against the limit of the lease. */
   attach(key: string, lease: Lease): void {
     if (lease.keys.has(key)) return;
     this.#replacedLeases?.delete(lease);
@@ -123,7 +124,7 @@ export class Meter implements RangeSource {
     if (!this.#canChange(size.keys, size.bytes)) this.exceeded ??= 'leaseFull';
   }
 
-  /** Counts a key that gets a lease of its own. @param previous the lease of a single key that it had before, if any */
+  /** Counts a key that gets a lease of its own. @param previous the single-key lease that the key had before, if any */
   grant(previous: Lease | undefined): void {
     this.#grants += 1;
     if (previous?.keys.size !== 1 || this.#leaseSizes?.has(previous) === true) return;

@@ -67,7 +67,9 @@ const forms = {
   operation: binaryFormOf(operation),
 };
 
-/** Written by hand: each replica decodes every command twice, and a declared layout takes twice as long. */
+/**
+ * This encoding is written by hand, because each replica decodes every command twice and a declared schema takes twice as long.
+ */
 const form: BinaryForm<Command> = {
   bytesMin: HEAD_BYTES,
   write(writer, of) {
@@ -127,7 +129,7 @@ function readPut(reader: BinaryReader, flags: number): Put {
 /** A placeholder for a session, which {@link tagCommand} overwrites. */
 export const ANY_SESSION: CommandSession = { id: 1, seq: 1, ackedBelow: 0 };
 
-/** Adds a session to a command that was encoded without one. @returns a copy */
+/** Returns a copy of a command that was encoded without a session, with the session added. */
 export function addSession(bytes: Uint8Array, tag: CommandSession): Uint8Array {
   assert(!hasSession(bytes), 'The command has a session');
   const tagged = new Uint8Array(bytes.length + SESSION_BYTES);
@@ -163,7 +165,6 @@ export function tagCommand(bytes: Uint8Array, tag: CommandSession): void {
   writeUint64(view, 16, tag.ackedBelow);
 }
 
-/** Whether an encoded command has a session. */
 export function hasSession(bytes: Uint8Array): boolean {
   return !opensSession(bytes) && ((bytes[1] ?? 0) & FLAG_SESSION) !== 0;
 }
@@ -174,12 +175,11 @@ export function readSessionId(bytes: Uint8Array): number | undefined {
   return uint32At(bytes, HEAD_BYTES) + uint32At(bytes, HEAD_BYTES + 4) * 2 ** 32;
 }
 
-/** Whether {@link addSession} takes these bytes, which need not be a valid command. */
+/** Whether {@link addSession} accepts these bytes, which need not be a valid command. */
 export function lacksSession(bytes: Uint8Array): boolean {
   return bytes.length >= HEAD_BYTES && !opensSession(bytes) && !hasSession(bytes);
 }
 
-/** Whether an encoded command opens a session. */
 export function opensSession(bytes: Uint8Array): boolean {
   return bytes[0] === CODE_OPEN_SESSION;
 }
@@ -190,7 +190,7 @@ export function isDeletion(bytes: Uint8Array): boolean {
   return bytes[0] === CODE_OPERATION && bytes[start] === CODE_DELETE_RANGE;
 }
 
-/** Encodes a command. Its bytes are copied. Its integers must be safe, its keys and values latin-1. */
+/** Encodes a command. Its integers must be safe integers, and its keys and values latin-1 strings. */
 export function encodeCommand(command: Command): Uint8Array {
   return COMMAND.encodeShared(command);
 }

@@ -54,7 +54,7 @@ function holdsFor(version: Version | undefined, compare: Compare): boolean {
   }
 }
 
-/** @param order negative, zero or positive */
+/** @param order negative, zero or positive if the field is less than, equal to or greater than the operand */
 function isResult(order: number, result: CompareResult): boolean {
   switch (result) {
     case 'equal':

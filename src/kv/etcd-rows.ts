@@ -1,7 +1,7 @@
 /**
- * The form in which etcd stores its state: rows of bytes, ordered by their keys. A version's key is its revision: `main` (eight
- * bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. Its value is the message `mvccpb.KeyValue`. A lease's key is its id,
- * and its value the message `leasepb.Lease`.
+ * The format in which etcd stores its state in bbolt: rows of bytes, ordered by their keys. A version's key is its revision,
+ * which consists of `main` (eight bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. Its value is the message
+ * `mvccpb.KeyValue`. A lease's key is its id, and its value is the message `leasepb.Lease`.
  */
 import { bigInteger, latin1, natural, nearestInteger, objectOf } from '../lib/codec/schema.ts';
 import { refuse } from '../lib/errors.ts';
@@ -9,17 +9,16 @@ import { protobufOf } from '../lib/codec/protobuf.ts';
 import type { Version } from '../storage/version-engine.ts';
 import { KEY_LEASES_END } from './operation.ts';
 
-/** A row, whose memory may be shared with others. */
+/** A row of etcd's database. It may share its memory with other rows. */
 export interface EtcdRow {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
-/** A lease, in whole seconds. */
 export interface EtcdLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** The remaining time to live; 0 means the whole `ttlSeconds`. */
+  /** The remaining time to live. 0 means the whole `ttlSeconds`. */
   readonly remainingSeconds: number;
 }
 
@@ -40,7 +39,6 @@ const LEASE = protobufOf(
 const UNDERSCORE = 0x5f;
 const T = 0x74;
 
-/** The key of a change. */
 export function revisionKey(revision: number, sub: number, isTombstone = false): Uint8Array {
   const key = new Uint8Array(isTombstone ? 18 : 17);
   writeBigEndian(key, 0, Math.floor(revision / 2 ** 32));
@@ -51,12 +49,11 @@ export function revisionKey(revision: number, sub: number, isTombstone = false):
   return key;
 }
 
-/** Writes the lowest four bytes. Not with a DataView: to create one takes longer. */
+/** Writes the lowest four bytes of an integer. Creating a DataView for this would take longer. */
 function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): void {
   for (let i = 0; i < 4; i++) bytes[offset + i] = integer >>> (24 - 8 * i);
 }
 
-/** The row of a change. */
 export function rowOfVersion(version: Version): EtcdRow {
   const { key, revision, sub, lease } = version;
   const isTombstone = version.version === 0;
@@ -69,20 +66,20 @@ export function rowOfVersion(version: Version): EtcdRow {
   };
 }
 
-/** @param lease its id is from {@link leaseIdOf} */
+/** @param lease a lease whose id comes from {@link leaseIdOf} */
 export function rowOfLease(lease: EtcdLease): EtcdRow {
   return { key: bigEndian(lease.id), value: LEASE.encode(lease) };
 }
 
 /**
- * The id that a lease gets in etcd. Leases of single keys have negative ids, which etcd drops when it starts, so these are
- * negated.
+ * Returns the id that a lease gets in etcd. Single-key leases have negative ids, which etcd drops when it starts, so their ids
+ * are negated.
  */
 export function leaseIdOf(lease: bigint): bigint {
   return lease < KEY_LEASES_END ? -lease : lease;
 }
 
-/** An integer as eight big-endian bytes. */
+/** Encodes an integer as eight big-endian bytes. */
 export function bigEndian(integer: bigint | number): Uint8Array {
   const bytes = new Uint8Array(8);
   new DataView(bytes.buffer).setBigUint64(0, BigInt.asUintN(64, BigInt(integer)));

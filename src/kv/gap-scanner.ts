@@ -1,9 +1,9 @@
 /**
- * Scans ranges for one operation, and passes over each long run of tombstones and old versions only once per revision.
+ * Scans ranges for one operation, and skips each gap, a long run of tombstones and old versions, only once per revision.
  *
- * The budget (budget.ts) cannot count those versions, since replicas drop them at different times. Without this class a transaction
- * could walk thousands of times through a range of deleted keys at no charge. The gaps differ between replicas, but they affect
- * only the time of a scan, and never its result.
+ * The budget (budget.ts) cannot count those versions, since replicas drop them at different times. Without this class a
+ * transaction could scan a range of deleted keys thousands of times at no charge. The gaps differ between replicas, but they
+ * affect only the duration of a scan, and never its result.
  */
 import { at } from '../lib/assert.ts';
 import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
@@ -11,12 +11,12 @@ import type { Version } from '../storage/version-engine.ts';
 import type { RangeSource } from './range.ts';
 import type { Store } from './store.ts';
 
-/** Skipping fewer versions than this is cheaper than starting a new scan behind them. */
+/** Skipping fewer versions than this is cheaper than starting a new scan after them. */
 const GAP_VERSIONS_MIN = 32;
 
 export class GapScanner implements RangeSource {
   readonly #store: Store;
-  /** For each revision, ranges without any key, disjoint and in key order. */
+  /** The known gaps of each revision. They are ranges without any key, disjoint and in key order. */
   #gaps: Map<number, KeyRange[]> | undefined;
 
   constructor(store: Store) {
@@ -63,7 +63,7 @@ export class GapScanner implements RangeSource {
       const gap = gaps[position];
       if (gap !== undefined && gap.start <= start) {
         if (gap.end === undefined || !isBefore(gap.end, end)) return;
-        // The key behind a gap is looked up directly, because the skipped versions may have been its own.
+        // The key after a gap is looked up directly, because the skipped versions may have been its own.
         const version = store.at(gap.end, revision);
         if (version !== undefined) yield version;
         start = `${gap.end}\0`;

@@ -1,6 +1,6 @@
 /**
- * The hash by which etcd compares histories (`HashKV`): CRC-32C over the rows as etcd stores them (etcd-rows.ts), so that a store
- * can also be compared with an etcd cluster.
+ * The hash by which etcd compares histories (`HashKV`). It is a CRC-32C over the rows as etcd stores them (etcd-rows.ts), so a
+ * store can also be compared with an etcd cluster.
  */
 import { utf8 } from '../lib/bytes.ts';
 import { crc32c } from '../lib/crc32.ts';
@@ -9,12 +9,12 @@ import type { Version } from '../storage/version-engine.ts';
 import { rowOfVersion } from './etcd-rows.ts';
 import type { Store } from './store.ts';
 
-/** Limit of the keys and values: hashing more would block a leader for so long that another one is elected. */
+/** The maximum size of the hashed keys and values. Hashing more would block a leader for so long that another one is elected. */
 const HASH_BYTES_MAX = 33_554_432;
 /** The fixed cost of hashing a row, counted in bytes. */
 const ROW_BYTES = 300;
 
-/** Hashes the history up to a revision that is not compacted. @returns undefined when it is too long */
+/** Hashes the history up to a revision that is not compacted. @returns undefined if the history is too large */
 export function hashHistory(store: Store, revision: number): number | undefined {
   const { compactedRevision } = store;
   const versions: Version[] = [];

@@ -1,4 +1,4 @@
-/** Answers range and page queries. */
+/** Executes range and page queries. */
 import { unreachable } from '../lib/assert.ts';
 import { fromLatin1 } from '../lib/bytes.ts';
 import type { Version } from '../storage/version-engine.ts';
@@ -13,13 +13,12 @@ import {
 } from './operation.ts';
 import type { Store } from './store.ts';
 
-/** Largest overhead of a row in an answer. */
+/** The largest overhead of a key-value in a response. */
 export const ROW_BYTES = 64;
 
 /** What a range query reads from: the store, or a view of it for one operation. */
 export type RangeSource = Pick<Readonly<Store>, 'scan' | 'readRevision' | 'count'>;
 
-/** A version as clients see it. */
 export function keyValueOf(version: Version): KeyValue {
   return {
     key: version.key,
@@ -32,11 +31,11 @@ export function keyValueOf(version: Version): KeyValue {
 }
 
 /**
- * Answers a range query, whose revision must be readable. It reads the whole range, because every answer contains the number of
- * keys.
+ * Executes a range query, whose revision must be readable. It reads the whole range, because every response contains the number
+ * of keys.
  *
- * @param bytesMax limit for the collected keys and values
- * @returns undefined when they exceed it
+ * @param bytesMax the maximum size of the collected keys and values
+ * @returns undefined if they exceed that size
  */
 export function readRange(store: RangeSource, query: RangeQuery, bytesMax: number): RangeResult | undefined {
   const { range, limit, countOnly, keysOnly } = query;
@@ -66,9 +65,10 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
 }
 
 /**
- * Whether the values that a query sorts by fit into `bytesMax`. {@link readRange} does not count them if the query returns only keys.
+ * Whether the values that a query sorts by fit into `bytesMax`. {@link readRange} does not count them if the query returns only
+ * keys.
  *
- * @param isAfterWrites earlier steps of a transaction write to the range, so any of its rows may be among those that are sorted
+ * @param isAfterWrites whether earlier steps of a transaction write to the range, so that any of its keys may have to be sorted
  */
 export function canSortValues(
   store: RangeSource,
@@ -88,8 +88,8 @@ export function canSortValues(
 }
 
 /**
- * The number of rows that are sorted before the limit applies: all of them, unless they are in order already. With a sort target but
- * neither an order nor a filter, etcd sorts only the first rows by key, one more than the limit, and so do we.
+ * Returns the number of keys that are sorted before the limit applies. That is all of them, unless they are in order already.
+ * With a sort target but neither an order nor a filter, etcd sorts only the first `limit + 1` keys, and so do we.
  */
 function rowsToSort(query: RangeQuery): number {
   const { limit, sortTarget, sortOrder } = query;
@@ -98,7 +98,7 @@ function rowsToSort(query: RangeQuery): number {
   return sortOrder === 'none' && !hasFilter(query) ? limit + 1 : Infinity;
 }
 
-/** Answers a page query, whose revision must be readable. Reads no further than the page. */
+/** Executes a page query, whose revision must be readable. It reads no further than the end of the page. */
 export function readPage(store: Store, { range, revision, limit }: PageQuery): PageResult {
   const rows: KeyValue[] = [];
   const page = (more: boolean): PageResult => ({ kind: 'page', revision: store.readRevision, rows, more });
@@ -125,7 +125,7 @@ function passes(version: Version, query: RangeQuery): boolean {
   return maxCreateRevision === 0 || version.created <= maxCreateRevision;
 }
 
-/** The order that a query requests. Rows that are equal in it stay in key order. */
+/** Returns a comparator for the order that a query requests. Key-values that compare as equal stay in key order. */
 function orderOf(query: RangeQuery): (a: Version, b: Version) => number {
   const ascending = ascendingBy(query);
   return query.sortOrder === 'descending' ? (a, b) => ascending(b, a) : ascending;

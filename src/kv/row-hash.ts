@@ -1,16 +1,15 @@
 /**
- * An incremental hash of a set, independent of order: the sum of the hashes of its elements, in two 32-bit lanes. A store
- * hashes each of its changes once. Replicas with equal logs have equal hashes; different sets collide with a probability of
+ * An incremental hash of a set, independent of order. It is the sum of the hashes of the elements, in two 32-bit lanes. A store
+ * hashes each of its changes once. Replicas with equal logs have equal hashes, and different sets collide with a probability of
  * 2^-64. The hash detects bugs, and does not protect against values that were chosen to collide.
  */
 import type { Version } from '../storage/version-engine.ts';
 
-/** The hash of a changing set. */
 export class RowSetHash {
   #a = 0;
   #b = 0;
 
-  /** Adds a version, which is not in the set, with all its fields. */
+  /** Adds a version with all its fields. The version must not be in the set yet. */
   addVersion({ key, value, revision, sub, created, version, lease }: Version): void {
     begin();
     mixText(key);
@@ -24,7 +23,7 @@ export class RowSetHash {
     this.#add(1);
   }
 
-  /** Adds an element, which is not in the set: a list of integers, whose order matters. */
+  /** Adds an ordered list of integers as one element, which must not be in the set yet. */
   addIntegers(integers: readonly (number | bigint)[]): void {
     hashIntegers(integers);
     this.#add(1);
@@ -55,19 +54,22 @@ export class RowSetHash {
     return true;
   }
 
-  /** Sixteen hexadecimal digits; all zero for the empty set. */
+  /** Returns the hash as sixteen hexadecimal digits, which are all zero for the empty set. */
   hex(): string {
     return hex32(this.#a) + hex32(this.#b);
   }
 
-  /** Adds or subtracts the hash in the lanes. */
+  /** Adds or subtracts the element hash that was just computed in `laneA` and `laneB`. */
   #add(sign: 1 | -1): void {
     this.#a = (this.#a + sign * laneA) | 0;
     this.#b = (this.#b + sign * laneB) | 0;
   }
 }
 
-/* The hash that is being computed: MurmurHash3 (Appleby). Module variables, because returning a pair would allocate memory for every row. */
+/*
+ * The state of the MurmurHash3 (Appleby) of one element. It is in module variables, because returning a pair would allocate
+ * memory for every element.
+ */
 let laneA = 0;
 let laneB = 0;
 
@@ -103,14 +105,14 @@ function mixBigInteger(integer: bigint): void {
 
 /** Up to this length, a loop copies a text faster than Buffer. */
 const LOOP_CHARS_MAX = 64;
-/** A part of the text that is being mixed in, as bytes: V8 reads them several times as fast as characters. */
+/** A buffer for a part of the text that is being hashed. V8 reads bytes several times as fast as characters. */
 const piece = Buffer.alloc(4096);
 const pieceView = new DataView(piece.buffer, piece.byteOffset, piece.length);
 
-/** Mixes in a latin-1 string, four characters a word, and its length. */
+/** Mixes in a latin-1 string, four characters per word, and then its length. */
 function mixText(text: string): void {
   const { length } = text;
-  // Values may be large, and V8 reads and writes a module variable in memory each time.
+  // The loop uses local copies, because values may be large and V8 accesses memory for each use of a module variable.
   let a = laneA;
   let b = laneB;
   for (let start = 0; start < length; start += piece.length) {
@@ -132,7 +134,7 @@ function mixText(text: string): void {
   mix(length);
 }
 
-/** @returns the number of characters from `start` on that had room */
+/** Copies as many characters from `start` on as fit into the buffer, and returns their number. */
 function copyToPiece(text: string, start: number): number {
   const size = Math.min(text.length - start, piece.length);
   if (size > LOOP_CHARS_MAX) return piece.write(text.slice(start, start + size), 'latin1');

@@ -1,36 +1,36 @@
 /**
- * Client sessions: a retried command is applied only once (Ongaro's thesis §6.3). The table is replicated state: only applied
- * commands change it, so every replica has the same sessions in the same order.
+ * Client sessions ensure that a retried command is applied only once (Ongaro's thesis §6.3). The table is replicated state. Only
+ * applied commands change it, so every replica has the same sessions in the same order.
  */
 import { assert } from '../lib/assert.ts';
 import { InFlight } from '../lib/in-flight.ts';
 import type { CommandSession, Result } from './command.ts';
 import type { KeyValue, OperationResult, TxnStepResult } from './operation.ts';
 
-/** Limit for open sessions. Opening one more evicts the least recently used. */
+/** The maximum number of open sessions. Opening one more evicts the least recently used session. */
 export const SESSIONS_MAX = 10_000;
 /**
- * Limit for the unacknowledged answers of a session. At the limit new commands fail with `sessionExpired`, and the client opens
- * another session.
+ * The maximum number of unacknowledged responses in a session. At the limit new commands fail with `sessionExpired`, and the
+ * client opens another session.
  */
 export const SESSION_ANSWERS_MAX = 4_096;
-/** The same limit in bytes. */
+/** The maximum size of the unacknowledged responses in a session, with the same effect. */
 export const SESSION_ANSWER_BYTES_MAX = 8_388_608;
-/** Limit for the bytes of all answers. Above it the least recently used sessions are evicted. */
+/** The maximum size of the responses in all sessions. Above it the least recently used sessions are evicted. */
 export const SESSIONS_BYTES_MAX = 67_108_864;
 
-/** Estimated overhead in memory of a result, and of a row in it. The same on all replicas. */
+/** The estimated memory overhead of a result, and of each key-value in it. The estimates must be the same on all replicas. */
 const RESULT_BYTES = 64;
 const ROW_BYTES = 320;
 
-/** The result of an operation that was applied. A refused command changes nothing, and may be retried. */
+/** The result of an applied operation. A command that its session rejects changes nothing, so its result is not stored. */
 export type SessionAnswer = Extract<Result, { kind: 'done' }>;
 
 /** A session in a snapshot. */
 export interface SessionState {
   readonly id: number;
   readonly ackedBelow: number;
-  /** By the `seq` of their commands, ascending. */
+  /** The responses by the `seq` of their commands, in ascending order. */
   readonly answers: Iterable<readonly [number, SessionAnswer]>;
 }
 
@@ -41,14 +41,16 @@ interface Session {
   bytes: number;
 }
 
-/** The session table. Deterministic: equal calls in equal order give equal tables. */
+/** The session table is deterministic, so equal calls in equal order give equal tables. */
 export class SessionTable {
-  /** Least recently used first, by log order and never by a clock: a use moves the session to the end. */
+  /**
+   * The least recently used session comes first. Each use moves a session to the end, so the order depends on the log and not on
+   * a clock.
+   */
   readonly #sessions = new Map<number, Session>();
   #newest: Session | undefined;
   #bytes = 0;
 
-  /** Number of sessions. */
   get count(): number {
     return this.#sessions.size;
   }
@@ -66,10 +68,10 @@ export class SessionTable {
   }
 
   /**
-   * Looks a command up, counts it as a use of its session, and drops the answers that it acknowledges.
+   * Looks up a command, counts it as a use of its session, and drops the responses that it acknowledges.
    *
-   * @returns undefined for a new command: apply it, then {@link remember} the answer. Otherwise the earlier answer or a
-   *   refusal, and the command must not be applied
+   * @returns undefined for a new command, which the caller applies and then passes to {@link remember}. Otherwise it returns the
+   *   earlier response or a rejection, and the command must not be applied
    */
   admit(tag: CommandSession): Result | undefined {
     const session = this.#newest?.id === tag.id ? this.#newest : this.#sessions.get(tag.id);
@@ -86,9 +88,9 @@ export class SessionTable {
     return isFull ? { kind: 'sessionExpired', id: tag.id } : undefined;
   }
 
-  /** Keeps the answer of the command that was just admitted. The table owns it from now on. */
+  /** Stores the response to the command that was just admitted. The table owns the response from now on. */
   remember(tag: CommandSession, answer: SessionAnswer): void {
-    // Admission has made its session the newest.
+    // `admit` has made the command's session the newest.
     const session = this.#newest;
     assert(session?.id === tag.id, 'Only the command that was just admitted is remembered');
     assert(!session.answers.has(tag.seq), 'A command is applied once');
@@ -99,12 +101,12 @@ export class SessionTable {
     while (this.#bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.#evictOldest();
   }
 
-  /** All sessions, least recently used first. The table must not change during the iteration. */
+  /** Iterates over all sessions, least recently used first. The table must not change during the iteration. */
   states(): IterableIterator<SessionState> {
     return this.#sessions.values();
   }
 
-  /** Adds a session from a snapshot, in its order. @returns false for an invalid one */
+  /** Adds a session from a snapshot. Sessions must be added in the snapshot's order. @returns false if the session is invalid */
   restore(state: SessionState): boolean {
     if (this.#sessions.has(state.id) || this.#sessions.size >= SESSIONS_MAX) return false;
     const session: Session = {
@@ -144,7 +146,8 @@ export class SessionTable {
 
   #acknowledge(session: Session, ackedBelow: number): void {
     const before = session.bytes;
-    // The client chooses these numbers, so the loop must be bounded by the number of answers, not by their distance.
+    // The client chooses the sequence numbers, so the loop must be bounded by the number of responses and not by the numbers'
+    // range.
     if (ackedBelow - session.ackedBelow <= session.answers.size) {
       for (let seq = session.ackedBelow; seq < ackedBelow; seq++) forget(session, seq);
     } else {

@@ -1,16 +1,16 @@
 /**
- * Versioned keys over an engine: assigns revisions and versions to changes, and counts keys and bytes. executor.ts executes the
- * operations.
+ * The multi-version store on top of a storage engine. It assigns revisions and versions to changes, and counts keys and bytes.
+ * executor.ts executes the operations.
  */
 import { assert } from '../lib/assert.ts';
 import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
 import type { Version, VersionEngine } from '../storage/version-engine.ts';
 import { RowSetHash } from './row-hash.ts';
 
-/** The revision of a new store; the first write gets the next one. */
+/** The revision of a new store. The first write gets the next revision. */
 export const FIRST_REVISION = 1;
 
-/** Overhead that counts for each version in the history. */
+/** The overhead that is counted for each version in the history. */
 export const OLD_VERSION_BYTES = 256;
 
 /** Reading or writing this many versions takes some milliseconds. A large version counts as several. */
@@ -25,7 +25,7 @@ export interface StoreCounters {
   readonly count: number;
   readonly bytes: number;
   readonly historyBytes: number;
-  /** Of all changes so far: sixteen hexadecimal digits. */
+  /** The hash of all changes so far, as sixteen hexadecimal digits. */
   readonly hash: string;
 }
 
@@ -40,34 +40,36 @@ export type StoreReader = Pick<
  * {@link readRevision} see those made so far.
  */
 export class Store {
-  /** Revision of the last write. */
+  /** The revision of the last write. */
   revision: number = FIRST_REVISION;
-  /** The lowest revision that can be read; 0 while nothing was compacted. */
+  /** The lowest revision that can be read, or 0 if nothing was compacted. */
   compactedRevision: number = 0;
   /** Whether a compaction at revision 0 has succeeded, which {@link compactedRevision} cannot show. */
   isCompactedAtZero: boolean = false;
-  /** Number of keys that exist. */
+  /** The number of keys that exist. */
   count: number = 0;
-  /** Bytes of the keys that exist and of their values. */
+  /** The total size of the keys that exist and of their values. */
   bytes: number = 0;
-  /** Size of the history: versions that were replaced or deleted, and are not compacted yet. An estimate, the same on all replicas. */
+  /**
+   * The estimated size of the versions that were replaced or deleted and are not compacted yet. It is the same on all replicas.
+   */
   historyBytes: number = 0;
-  /** Hash of all changes so far. */
+  /** The hash of all changes so far. */
   readonly hash: RowSetHash = new RowSetHash();
   /** Called every few milliseconds during an operation that reads or writes many versions. */
   onProgress: () => void = () => undefined;
   readonly #engine: VersionEngine;
-  /** Changes since the last commit. */
+  /** The changes since the last commit. */
   #changes: Version[] = [];
-  /** The versions that were read or written since the last commit or call of {@link onProgress}. */
+  /** Counts the versions that were read or written since the last commit or call of {@link onProgress}. */
   #work = 0;
 
-  /** @param engine owned by the store from now on: no other code may write to it or compact it */
+  /** @param engine the store owns it from now on, and no other code may write to it or compact it */
   constructor(engine: VersionEngine) {
     this.#engine = engine;
   }
 
-  /** The revision that a read sees: during a write that has changed something, that of the write. */
+  /** The revision that a read sees. Once a write in progress has changed something, this is the revision of that write. */
   get readRevision(): number {
     return this.#changes.length === 0 ? this.revision : this.revision + 1;
   }
@@ -83,18 +85,18 @@ export class Store {
     return { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash: hash.hex() };
   }
 
-  /** The current version of a key; undefined when the key does not exist. */
+  /** Returns the current version of a key, or undefined if the key does not exist. */
   get(key: string): Version | undefined {
     return this.at(key, this.readRevision);
   }
 
-  /** The version of a key at `revision`; undefined when the key did not exist. */
+  /** Returns the version of a key at `revision`, or undefined if the key did not exist then. */
   at(key: string, revision: number): Version | undefined {
     const version = this.#engine.get(key, revision);
     return version === undefined || version.version === 0 ? undefined : version;
   }
 
-  /** The keys that existed at `revision`, in key order. {@link VersionEngine} says how to end the iterator. */
+  /** Iterates in key order over the keys that existed at `revision`. {@link VersionEngine} says how to end the iterator. */
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
     const key = singleKeyOf(range);
     if (key === undefined) return this.#engine.scan(range, revision, onSkip);
@@ -102,12 +104,12 @@ export class Store {
     return (version === undefined ? [] : [version]).values();
   }
 
-  /** Every change with `after < revision <= upTo`, in the order of keys. See {@link VersionEngine}. */
+  /** Iterates in key order over every change with `after < revision <= upTo`. See {@link VersionEngine}. */
   changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version> {
     return this.#engine.changes(range, after, upTo);
   }
 
-  /** Why a revision cannot be read; undefined when it can. 0 or less stands for the newest. */
+  /** Returns why a revision cannot be read, or undefined if it can. 0 or less means the newest revision. */
   unreadable(revision: number): 'compacted' | 'futureRevision' | undefined {
     if (revision > this.readRevision) return 'futureRevision';
     return revision > 0 && revision < this.compactedRevision ? 'compacted' : undefined;
@@ -156,7 +158,7 @@ export class Store {
     this.onProgress();
   }
 
-  /** Ends a write. @returns its changes, in order. Without any it uses no revision */
+  /** Ends a write and returns its changes in order. A write without changes creates no revision. */
   commit(): readonly Version[] {
     const changes = this.#changes;
     this.#work = 0;
@@ -174,14 +176,14 @@ export class Store {
    */
   compact(revision: number): void {
     assert(revision > this.compactedRevision && revision <= this.revision, 'Revision out of range');
-    // An estimate, as if all revisions had the same size: to measure each would take too long.
+    // The estimate assumes that all revisions have the same size, because measuring each would take too long.
     const share = (this.revision - revision) / (this.revision - this.compactedRevision);
     this.historyBytes = Math.floor(this.historyBytes * share);
     this.compactedRevision = revision;
     this.#engine.compact(revision - 1);
   }
 
-  /** Continues from `counters`, with the versions in the engine. @returns false for an invalid hash */
+  /** Restores the counters. The engine must already contain the versions. @returns false if the hash is invalid */
   restore(counters: StoreCounters): boolean {
     assert(this.#changes.length === 0, 'No write is being made');
     this.revision = counters.revision;
@@ -202,7 +204,7 @@ export class Store {
   #add(version: Version): void {
     this.#engine.put(version);
     this.hash.addVersion(version);
-    // Most writes make one change, and V8 reserves room for seventeen when an empty array is pushed to.
+    // Most writes make one change, and V8 allocates seventeen slots on the first push to an empty array.
     if (this.#changes.length === 0) this.#changes = [version];
     else this.#changes.push(version);
   }
