@@ -1,4 +1,7 @@
-/** Checkpoints on disks that fail and lose power at every call: the old one or the new one is there, whole. */
+/**
+ * Injects a disk error or a power cut at every file system call of a checkpoint. Afterwards, either the old or the new checkpoint
+ * must be intact.
+ */
 import { describe, expect, test } from 'vitest';
 
 import { InterruptedError, StorageError } from '../../src/lib/errors.ts';
@@ -30,13 +33,13 @@ const FAULTS: readonly Fault[] = [
 ];
 const SEEDS_A_CALL_MAX = 3;
 
-/** A checkpoint that lasts at index 5, then what is attacked: it leads to index 9. */
+/** An operation into which faults are injected. It replaces the durable checkpoint at index 5 with one at index 9. */
 interface Attack {
   readonly name: string;
   readonly run: (store: CheckpointStore) => void;
 }
 
-/** Whether a call of this kind can suffer the fault. */
+/** Whether the fault can happen in a call of this kind. */
 function suits(fault: Fault, kind: string): boolean {
   if (fault.kind === 'shortWrite') return kind === 'write';
   return fault.kind === 'dropPages' ? kind === 'sync' : true;
@@ -45,7 +48,7 @@ function suits(fault: Fault, kind: string): boolean {
 export function checkpointCrashes(name: string, make: StoreFactory): void {
   const open = (fs: CrashFileSystem): CheckpointStore => make(fs, DIRECTORY, new Random('crash'));
 
-  /** A disk with a checkpoint at 5, and the store with more that is in memory only. */
+  /** Creates a store with a checkpoint at index 5 on disk, and further writes that are only in memory. */
   const prepared = (): { fs: CrashFileSystem; store: CheckpointStore; old: Contents } => {
     const fs = newDisk();
     const store = open(fs);
@@ -81,10 +84,10 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
     },
   ];
 
-  describe(`Checkpoints that are cut off: ${name}`, () => {
+  describe(`Interrupted checkpoints: ${name}`, () => {
     for (const { name: what, run } of attacks) {
       test.each(FAULTS.map((fault) => [fault.kind, fault] as const))(
-        `${what}, %s at every call, leaves the old state or the new one`,
+        `${what}, with %s at each call in turn, leaves the old state or the new one`,
         (_kind, fault) => {
           let failures = 0;
           for (let n = 1, isThrough = false; !isThrough; n++) {
@@ -117,46 +120,49 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
     test.each([
       ['stays', false],
       ['is followed by the next', true],
-    ])('one that is installed where there was no room at first, at every call, %s', (_what, isFollowed) => {
-      let failures = 0;
-      for (let n = 1, isThrough = false; !isThrough; n++) {
-        const { fs, store, old } = prepared();
-        const incoming = store.receive(identity);
-        deliver(incoming, parts, new Random('way'));
-        while (incoming.verify().kind === 'more');
-        let left = n;
-        fs.intercept = ({ kind }) => {
-          left -= 1;
-          return left > 0 ? undefined : { kind: kind === 'sync' ? 'dropPages' : 'error', errno: 'ENOSPC' };
-        };
-        const refusal = refusalOf(() => store.install(incoming));
-        isThrough = refusal === undefined;
-        const isFinal = refusal instanceof InterruptedError || refusal?.isShortage === false;
-        if (refusal !== undefined && !isFinal) {
-          failures += 1;
-          expect(() => store.install(incoming)).toThrow(StorageError);
+    ])(
+      'a checkpoint whose installation is retried after ENOSPC at each call in turn %s',
+      (_what, isFollowed) => {
+        let failures = 0;
+        for (let n = 1, isThrough = false; !isThrough; n++) {
+          const { fs, store, old } = prepared();
+          const incoming = store.receive(identity);
+          deliver(incoming, parts, new Random('way'));
+          while (incoming.verify().kind === 'more');
+          let left = n;
+          fs.intercept = ({ kind }) => {
+            left -= 1;
+            return left > 0 ? undefined : { kind: kind === 'sync' ? 'dropPages' : 'error', errno: 'ENOSPC' };
+          };
+          const refusal = refusalOf(() => store.install(incoming));
+          isThrough = refusal === undefined;
+          const isFinal = refusal instanceof InterruptedError || refusal?.isShortage === false;
+          if (refusal !== undefined && !isFinal) {
+            failures += 1;
+            expect(() => store.install(incoming)).toThrow(StorageError);
+          }
+          fs.intercept = undefined;
+          if (isFinal) {
+            // The installation cannot be retried, because a directory sync has failed or the engine has already installed a part.
+            judge(fs, { old, isDone: false, seed: `final/${n}` });
+            continue;
+          }
+          if (refusal !== undefined) store.install(incoming);
+          const installed = contentsOf(store);
+          expect(newStates.some((state) => isEqual(state, installed))).toBe(true);
+          while (store.engine.work());
+          if (isFollowed) {
+            save(store, { index: 20, term: 3 }, ['next']);
+            const next = open(fs.crash(new Random(n), 'worst'));
+            expect(next.newest).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
+            expect(answersOf(next.engine)).toEqual(installed.answers);
+          } else judge(fs, { old: installed, isDone: true, seed: `room/${n}` });
         }
-        fs.intercept = undefined;
-        if (isFinal) {
-          // Not to be tried again: a sync of names has failed, or the engine has a part of it.
-          judge(fs, { old, isDone: false, seed: `final/${n}` });
-          continue;
-        }
-        if (refusal !== undefined) store.install(incoming);
-        const installed = contentsOf(store);
-        expect(newStates.some((state) => isEqual(state, installed))).toBe(true);
-        while (store.engine.work());
-        if (isFollowed) {
-          save(store, { index: 20, term: 3 }, ['next']);
-          const next = open(fs.crash(new Random(n), 'worst'));
-          expect(next.newest).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
-          expect(answersOf(next.engine)).toEqual(installed.answers);
-        } else judge(fs, { old: installed, isDone: true, seed: `room/${n}` });
-      }
-      expect(failures).toBeGreaterThan(0);
-    });
+        expect(failures).toBeGreaterThan(0);
+      },
+    );
 
-    test('opening that is itself cut off finds the same the next time', () => {
+    test('a power cut while the store is being opened does not change what the next open finds', () => {
       for (let n = 1, isThrough = false; !isThrough; n++) {
         const { fs, store, old } = prepared();
         const random = new Random(`open/${n}`);
@@ -176,19 +182,21 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
       }
     });
 
-    test('random lives with power cuts go on from their last checkpoint', () => {
+    test('random scenarios with power cuts recover their last checkpoint', () => {
       for (let i = 1; i <= often(50); i++) randomLife(make, `life/${i}`);
     });
   });
 
-  /** The new state of an attack, read without one. */
+  /** The state that each scenario produces without faults. */
   const newStates = attacks.map(({ run }) => {
     const { store } = prepared();
     run(store);
     return contentsOf(store);
   });
 
-  /** What is found after a power cut is old or new, stays, and is not in the way of the next. */
+  /**
+   * Checks that a power cut leaves the old or the new state, that this state is durable, and that the next checkpoint succeeds.
+   */
   function judge(
     fs: CrashFileSystem,
     what: { readonly old: Contents; readonly isDone: boolean; readonly seed: string },
@@ -208,7 +216,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
   }
 }
 
-/** Why a disk refused; undefined when it did not. */
+/** Returns the StorageError that `run` throws, or undefined if it succeeds. */
 function refusalOf(run: () => unknown): StorageError | undefined {
   try {
     run();
@@ -223,14 +231,14 @@ function isEqual(a: Contents, b: Contents): boolean {
   return JSON.stringify(a) === JSON.stringify(b);
 }
 
-/** What a restart must show. */
+/** The state that a restart must recover. */
 interface Promised {
   readonly contents: Contents;
   readonly horizon: number;
   readonly revision: number;
 }
 
-/** A replica that writes, saves, gives up, compacts, sends itself elsewhere and loses power, in any order. */
+/** Runs a replica that writes, saves and aborts checkpoints, compacts, sends snapshots and loses power, in random order. */
 function randomLife(make: StoreFactory, name: string): void {
   const random = new Random(name);
   const open = (on: CrashFileSystem): CheckpointStore => make(on, DIRECTORY, random.fork('open'));
@@ -268,7 +276,7 @@ function randomLife(make: StoreFactory, name: string): void {
   const restart = (): void => {
     fs = fs.crash(random);
     store = open(fs);
-    // Who loses power before the last slice may find the checkpoint done all the same.
+    // The checkpoint may be complete on disk even if the power was cut before its last step.
     if (writing !== undefined && store.newest?.meta.index === index) promised = writing.promise;
     writing = undefined;
     compare('restart');
@@ -306,7 +314,7 @@ function randomLife(make: StoreFactory, name: string): void {
       store.engine.compact(horizon);
     } else if (choice === 6) for (let i = random.int(1, 5); i > 0; i--) store.engine.work();
     else if (choice === 7 && writing !== undefined && random.chance(0.3)) {
-      // A put that had to take the time may have made it durable.
+      // A put that had to wait for the checkpoint may have completed it.
       if (store.newest?.meta.index === index) promised = writing.promise;
       writing.steps.abort();
       writing = undefined;

@@ -1,4 +1,7 @@
-/** What every {@link CheckpointStore} does, on a disk that forgets. Called by the tests of each implementation. */
+/**
+ * The conformance suite for {@link CheckpointStore}, on a disk that loses unsynced writes. The tests of each implementation call
+ * it.
+ */
 import { describe, expect, test } from 'vitest';
 
 import { utf8 } from '../../src/lib/bytes.ts';
@@ -34,9 +37,9 @@ const STATE = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00
 export function checkpointStoreConformance(name: string, make: StoreFactory): void {
   const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore =>
     make(fs, DIRECTORY, new Random(seed));
-  /** A store as it is after the worst power cut. */
+  /** Reopens a store after the worst possible power cut. */
   const reopened = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'worst'));
-  /** A store with some history, and a checkpoint of it at index 5. */
+  /** Creates a store with some history and a checkpoint at index 5. */
   const written = (seed = 'written', fs: CrashFileSystem = newDisk()) => {
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
@@ -46,13 +49,13 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
   };
 
   describe(`CheckpointStore conformance: ${name}`, () => {
-    test('a new store has nothing', () => {
+    test('a new store is empty', () => {
       const store = open(newDisk());
       expect(contentsOf(store)).toEqual({ newest: undefined, answers: [] });
       store.close();
     });
 
-    test('a checkpoint is durable and comes back whole, with every field and line', () => {
+    test('a checkpoint is durable, and is recovered with every field and line', () => {
       const fs = newDisk();
       const store = open(fs);
       const { engine } = store;
@@ -69,7 +72,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       expect(contentsOf(reopened(fs))).toEqual(before);
     });
 
-    test('a checkpoint of nothing comes back too', () => {
+    test('a checkpoint of an empty store is recovered too', () => {
       const fs = newDisk();
       save(open(fs), { index: 0, term: 0 });
       expect(contentsOf(reopened(fs))).toEqual({
@@ -78,13 +81,13 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       });
     });
 
-    test('what is put after begin() is not in it, but in the engine and in the next', () => {
+    test('writes after begin() are not in that checkpoint, but are in the engine and in the next checkpoint', () => {
       for (const last of [6, 7]) {
         const { fs, store, writer } = written();
         let expected = answersOf(store.engine);
         const random = new Random('meanwhile');
         const steps = store.begin({ index: 6, term: 1 }, ['six']);
-        // A revision that goes on, keys that are there and keys that are not.
+        // Continue the current revision, and then write both existing and new keys.
         writer.put('later', utf8('x'));
         scribble(writer, random, 100);
         for (let isDone = false; !isDone; isDone = steps.advance()) scribble(writer, random, 3);
@@ -98,7 +101,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       }
     });
 
-    test('compaction after begin() takes nothing away from it', () => {
+    test('a compaction after begin() removes nothing from the checkpoint', () => {
       const { fs, store, writer } = written();
       const kept = 120;
       store.engine.compact(kept);
@@ -111,7 +114,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       expect(answersOf(reopened(fs).engine, kept)).toEqual(before);
     });
 
-    test('a large one is written in many bounded steps', () => {
+    test('a large checkpoint is written in many bounded steps', () => {
       const fs = newDisk();
       const store = open(fs);
       const writer = new VersionWriter([store.engine]);
@@ -129,7 +132,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       expect(Array.from(reopened(fs).engine.scan(EVERYTHING, NOW)).length).toBe(15_000);
     });
 
-    test('abort() leaves what was there, and the engine has lost nothing', () => {
+    test('abort() keeps the previous checkpoint and all versions in the engine', () => {
       const { fs, store, writer } = written();
       const first = contentsOf(store);
       scribble(writer, new Random('more'), 100);
@@ -148,7 +151,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       expect(contentsOf(reopened(fs)).answers).toEqual(now);
     });
 
-    test('the newest can be sent, whichever call failed when another was to replace it', () => {
+    test('the newest checkpoint can be sent, whichever call failed while another was replacing it', () => {
       for (let nth = 1; nth <= 40; nth++) {
         const { fs, store } = written();
         fs.intercept = nthCall(fs.calls + nth, { kind: 'error', errno: 'EMFILE' });
@@ -164,19 +167,19 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       }
     });
 
-    test('after a restart without a checkpoint the engine holds the versions of the newest one', () => {
+    test('a restart discards the versions that were written after the newest checkpoint', () => {
       const { fs, store, writer } = written();
       const first = contentsOf(store);
       scribble(writer, new Random('lost'), 50);
       store.begin({ index: 6, term: 1 }, ['never']).advance();
       const again = reopened(fs);
       if (again.newest?.meta.index === 5) expect(contentsOf(again)).toEqual(first);
-      // The log brings the same again.
+      // Replaying the log writes the same versions again.
       scribble(new VersionWriter([again.engine], 200), new Random('lost'), 50);
       expect(answersOf(again.engine).length).toBeGreaterThan(first.answers.length);
     });
 
-    test('the bytes of a source are the same from every call, and memory of their own', () => {
+    test('a source returns the same bytes on every read, each time in a new buffer', () => {
       const { store } = written();
       const source = openSource(store);
       const parts = partsOf(source);
@@ -198,7 +201,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       second.close();
     });
 
-    test('a source stays whole until closed, whatever comes after it', () => {
+    test('a source stays readable until it is closed, despite later checkpoints', () => {
       const { store, writer } = written();
       const first = contentsOf(store);
       const identity = { ...store.newest?.meta };
@@ -227,7 +230,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       checked.close();
     });
 
-    test('what arrives with losses and repetitions is installed durably and equal', () => {
+    test('a checkpoint whose parts are lost and duplicated in transit is installed durably and unchanged', () => {
       for (const seed of ['a', 'b', 'c']) {
         const { store } = written(seed);
         const { fs, store: target, writer } = written('another');
@@ -249,7 +252,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       }
     });
 
-    test('an installed engine goes on, and what it holds can be sent further', () => {
+    test('an engine accepts writes after an installation, and its checkpoint can be sent on', () => {
       const { store } = written();
       const { fs, store: target } = written('another');
       save(store, { index: 9, term: 2 });
@@ -263,7 +266,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       expect(answersOf(reopened(fs).engine)).toEqual(answersOf(store.engine));
     });
 
-    test('receiving goes on after a restart and after a power cut, and nothing half arrived counts', () => {
+    test('receiving resumes after a restart and after a power cut, and a partial checkpoint is never used', () => {
       const { store, writer } = written();
       for (let i = 0; i < 30; i++) {
         writer.next();
@@ -273,7 +276,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const source = openSource(store);
       const identity = identityOf(store, source);
       const parts = partsOf(source);
-      // After a crash, the latest of these bytes are not believed: the transfer must break off behind them.
+      // The last UNSYNCED_BYTES_MAX bytes are not trusted after a crash, so the transfer must be longer than that.
       expect(source.totalBytes).toBeGreaterThan(1.1 * UNSYNCED_BYTES_MAX);
       let { fs, store: target } = written('another');
       const first = contentsOf(target);
@@ -299,7 +302,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       source.close();
     });
 
-    test('damage on the way is found before anything is installed', () => {
+    test('corruption in transit is detected before anything is installed', () => {
       const { store } = written();
       save(store, { index: 9, term: 2 }, ['sent']);
       const source = openSource(store);
@@ -331,7 +334,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       source.close();
     });
 
-    test('receive() gives up another attempt; discard() gives the space back', () => {
+    test('receive() abandons another transfer, and discard() frees the disk space', () => {
       const { store } = written();
       save(store, { index: 9, term: 2 });
       const source = openSource(store);
@@ -355,7 +358,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       source.close();
     });
 
-    test('damage on disk is an error, or shows nothing wrong', () => {
+    test('corruption on disk causes an error or has no effect on the contents', () => {
       const random = new Random('rot');
       const { fs, store } = written();
       save(store, { index: 6, term: 1 }, ['six']);

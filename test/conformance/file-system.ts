@@ -1,4 +1,4 @@
-/** What every {@link FileSystem} does. Called by the tests of each implementation. */
+/** The conformance suite for {@link FileSystem}. The tests of each implementation call it. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 import { utf8 } from '../../src/lib/bytes.ts';
@@ -9,7 +9,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 export interface FileSystemSubject {
   readonly fs: FileSystem;
   readonly root: string;
-  /** A directory whose disk answers EINVAL to a sync. */
+  /** A directory whose sync fails with EINVAL. */
   readonly unsyncable: string;
   readonly dispose: () => void;
 }
@@ -37,7 +37,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     });
     afterEach(() => subject.dispose());
 
-    test('open(create) makes an empty file and refuses one that exists', () => {
+    test('open(create) creates an empty file, and rejects an existing one', () => {
       const file = fs.open(at('a'), 'create');
       expect(file.size()).toBe(0);
       file.close();
@@ -47,7 +47,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       );
     });
 
-    test('open(read) and open(readWrite) refuse what is missing or a directory', () => {
+    test('open(read) and open(readWrite) reject a missing file and a directory', () => {
       fs.makeDirectory(at('d'));
       for (const mode of ['read', 'readWrite'] as const) {
         expect(() => fs.open(at('missing'), mode)).toThrow(/^Cannot open ".*missing": ENOENT/);
@@ -62,7 +62,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       expect(error).toMatchObject({ cause: { code: 'ENOENT' } });
     });
 
-    test('write() puts bytes anywhere; a gap reads as zeros', () => {
+    test('write() writes at any offset, and a gap reads as zeros', () => {
       const file = fs.open(at('a'), 'create');
       file.write(utf8('tail'), 6);
       file.write(utf8('ab'), 1);
@@ -72,7 +72,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       file.close();
     });
 
-    test('write() keeps a copy: the caller may reuse its buffer', () => {
+    test('write() copies the bytes, so the caller may reuse its buffer', () => {
       const file = fs.open(at('a'), 'create');
       const buffer = utf8('abc');
       file.write(buffer, 0);
@@ -91,7 +91,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       file.close();
     });
 
-    test('a file opened to read refuses writes', () => {
+    test('a file opened for reading rejects writes', () => {
       put('a', 'hello');
       const file = fs.open(at('a'), 'read');
       expect(() => file.write(utf8('x'), 0)).toThrow(StorageError);
@@ -111,7 +111,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       file.close();
     });
 
-    test('a closed file refuses everything; closing again does nothing', () => {
+    test('a closed file rejects every call, and closing it again does nothing', () => {
       const file = fs.open(at('a'), 'create');
       file.close();
       file.close();
@@ -122,7 +122,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       expect(() => file.sync()).toThrow(/the file is closed/);
     });
 
-    test('list() sorts names, and refuses what is no directory', () => {
+    test('list() sorts names, and rejects a path that is not a directory', () => {
       for (const each of ['b', 'a10', 'a9', 'C', '__proto__']) put(each, '');
       fs.makeDirectory(at('dir'));
       expect(fs.list(subject.root)).toEqual(['C', '__proto__', 'a10', 'a9', 'b', 'dir']);
@@ -131,7 +131,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       expect(() => fs.list(at('b'))).toThrow(/ENOTDIR/);
     });
 
-    test('makeDirectory() makes parents and accepts what exists', () => {
+    test('makeDirectory() creates parents, and accepts an existing directory', () => {
       fs.makeDirectory(at('x/y/z'));
       fs.makeDirectory(at('x/y/z'));
       expect(fs.exists(at('x/y/z'))).toBe(true);
@@ -139,7 +139,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       expect(() => fs.makeDirectory(at('file'))).toThrow(StorageError);
     });
 
-    test('rename() replaces the target at once', () => {
+    test('rename() replaces an existing target', () => {
       put('a', 'new');
       put('b', 'old');
       fs.rename(at('a'), at('b'));
@@ -158,7 +158,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       expect(fs.exists(at('d'))).toBe(true);
     });
 
-    test('syncDirectory() works on directories and refuses what is missing', () => {
+    test('syncDirectory() syncs a directory, and rejects a missing one', () => {
       put('a', '');
       fs.syncDirectory(subject.root);
       expect(() => fs.syncDirectory(at('missing'))).toThrow(/ENOENT/);

@@ -1,18 +1,18 @@
-/** Two engines that are told the same random stories give the same answers. */
+/** Two engines that run the same random sequences of operations must return the same results. */
 import { describe, expect, test } from 'vitest';
 
 import { Random } from '../../src/lib/random.ts';
 import { often } from '../support/often.ts';
 import { type EngineFactory, Story } from '../support/version-model.ts';
 
-/** @param size.stories at most; each has a name, which repeats it */
+/** @param size.stories the maximum number of random sequences. A failure names the seed that reproduces it */
 export function sameAnswers(
   name: string,
   factories: { readonly a: EngineFactory; readonly b: EngineFactory },
   size: { readonly stories: number; readonly steps: number } = { stories: 100, steps: 400 },
 ): void {
-  describe(`Same answers: ${name}`, () => {
-    test('to random stories', () => {
+  describe(`Engine equivalence: ${name}`, () => {
+    test('both engines return the same results for random operations', () => {
       for (let i = 1; i <= often(size.stories); i++) {
         const seed = `answers/${i}`;
         const random = new Random(seed);

@@ -1,4 +1,4 @@
-/** What every {@link Transport} does. Called by the tests of each implementation, with two nodes, 1 and 2, on a healthy link. */
+/** The conformance suite for {@link Transport}. The tests of each implementation call it with nodes 1 and 2 on a healthy link. */
 import { putOf } from '../../src/kv/operation.ts';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
@@ -8,16 +8,16 @@ import { writeOf } from '../../src/net/request-kinds.ts';
 /** Two connected nodes. */
 export interface TransportRig {
   transport(id: 1 | 2): Transport;
-  /** What a node has received in its present life, in order. */
+  /** Returns what a node has received since it last started, in order. */
   received(id: 1 | 2): readonly { readonly from: number; readonly envelope: Envelope }[];
-  /** A node ends without a word and comes back; resolves when both can send again. */
+  /** Kills a node and starts it again. Resolves when both nodes can send again. */
   restart(id: 1 | 2): Promise<void>;
-  /** Ends a node for good. */
+  /** Stops a node permanently. */
   stop(id: 1 | 2): Promise<void>;
   close(): Promise<void>;
 }
 
-/** What a node says first on each connection. */
+/** The handshake that a node sends first on each connection. */
 export const HELLO: Envelope = {
   kind: 'hello',
   cluster: 'c',
@@ -38,7 +38,7 @@ export async function eventually(check: () => void): Promise<void> {
   await vi.waitFor(check, { timeout: 20_000, interval: 5 });
 }
 
-/** An envelope that carries a number, and as many bytes as wanted. */
+/** Creates an envelope that carries the number `id` and a payload of the given size. */
 export function numbered(id: number, bytes = 1): Envelope {
   return {
     kind: 'forward',
@@ -47,7 +47,7 @@ export function numbered(id: number, bytes = 1): Envelope {
   };
 }
 
-/** The number that {@link numbered} put in. */
+/** Returns the number in an envelope from {@link numbered}. */
 export function numberOf(envelope: Envelope): number {
   return envelope.kind === 'forward' ? envelope.id : -1;
 }
@@ -99,7 +99,7 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       }
     });
 
-    test('counts what it exchanges with a peer, and what it cannot send', async () => {
+    test('counts the traffic with a peer, and what it cannot send', async () => {
       const bytes = 100_000;
       const failedCount = (): number => rig.transport(1).traffic?.get(2)?.failedCount ?? 0;
       const before = failedCount();
@@ -119,7 +119,7 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       });
     });
 
-    test('does not look at what it was given after the call', async () => {
+    test('is not affected by changes to its arguments after send() returns', async () => {
       const command = utf8('before');
       const envelopes: Envelope[] = [{ kind: 'forward', id: 1, request: { kind: 'write', command } }];
       rig.transport(1).send(2, envelopes);
@@ -129,7 +129,7 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       expect(rig.received(2)[0]?.envelope).toMatchObject({ request: { command: utf8('before') } });
     });
 
-    test('takes what it cannot carry without a word', async () => {
+    test('silently drops envelopes that it cannot deliver', async () => {
       rig.transport(1).send(9, [numbered(1)]);
       rig.transport(1).send(1, [numbered(2)]);
       rig.transport(1).send(2, []);
@@ -138,7 +138,7 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       expect(numbers(1)).toEqual([]);
     });
 
-    test('works again when a peer has restarted, and brings it nothing of its earlier life', async () => {
+    test('reconnects to a restarted peer, and delivers nothing from before the restart', async () => {
       rig.transport(1).send(2, [numbered(1)]);
       await eventually(() => expect(numbers(2)).toEqual([1]));
       for (const life of [2, 3]) {
@@ -149,7 +149,7 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       }
     });
 
-    test('says nothing after it was closed', async () => {
+    test('neither sends nor receives after it was closed', async () => {
       await rig.stop(1);
       const before = rig.received(2).length;
       rig.transport(1).send(2, [numbered(7)]);

@@ -1,4 +1,4 @@
-/** What every {@link VersionEngine} does. Called by the tests of each implementation. */
+/** The conformance suite for {@link VersionEngine}. The tests of each implementation call it. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 import { fromLatin1, latin1, latin1OfText, utf8 } from '../../src/lib/bytes.ts';
@@ -50,7 +50,7 @@ function changed(engine: VersionEngine, after: number, upTo: number): string {
   return Array.from(engine.changes(EVERYTHING, after, upTo), ({ key, revision }) => key + revision).join(' ');
 }
 
-/** @param make a new, empty engine */
+/** @param make creates a new, empty engine */
 export function versionEngineConformance(
   name: string,
   make: EngineFactory,
@@ -68,7 +68,7 @@ export function versionEngineConformance(
     });
     afterEach(() => subject.close());
 
-    /** The same must hold for what is in memory and for what is not any more. */
+    /** Runs a check twice, because it must hold both for versions in memory and for versions that were flushed. */
     const twice = (check: () => void): void => {
       check();
       for (let i = 0; i < 3; i++) {
@@ -86,7 +86,7 @@ export function versionEngineConformance(
       return writer.delete(key);
     };
 
-    test('an empty engine has nothing', () => {
+    test('an empty engine returns no versions', () => {
       twice(() => {
         expect(engine.get('a', NOW)).toBeUndefined();
         expect([...engine.scan(EVERYTHING, NOW)]).toEqual([]);
@@ -96,7 +96,7 @@ export function versionEngineConformance(
       });
     });
 
-    test('get() gives the newest version at or below a revision, with every field, a tombstone too', () => {
+    test('get() returns the newest version at or below a revision with every field, even a tombstone', () => {
       writer.next(4);
       writer.put('other', utf8('x'));
       const first = writer.put('a', utf8('1'), -(2n ** 63n));
@@ -139,7 +139,7 @@ export function versionEngineConformance(
       });
     });
 
-    test('every range takes the start and leaves the end out', () => {
+    test('every range includes its start and excludes its end', () => {
       for (const key of ODD_KEYS) put(key);
       const bounds = ['', '\0', '\0\0\0', 'a', 'a\0', 'b', '\x80', '\xff', '\xff\xff', '\xff\xff\xff'];
       const all = new ModelEngine();
@@ -156,7 +156,7 @@ export function versionEngineConformance(
       });
     });
 
-    test('scan() gives the keys that exist at a revision, never a tombstone', () => {
+    test('scan() returns the keys that exist at a revision, and never a tombstone', () => {
       put('a'); // 1
       put('b'); // 2
       remove('a'); // 3
@@ -174,7 +174,7 @@ export function versionEngineConformance(
       });
     });
 
-    test('changes() gives every version after one revision and up to another, of one key the newest first', () => {
+    test('changes() returns every version after one revision and up to another, newest first within a key', () => {
       put('b'); // 1
       put('a'); // 2
       remove('b'); // 3
@@ -193,7 +193,7 @@ export function versionEngineConformance(
       });
     });
 
-    test('values may be empty and large, and keys too', () => {
+    test('keys and values may be empty or large', () => {
       const random = new Random('large');
       const large = Uint8Array.from({ length: 2 ** 20 }, () => random.int(0, 255));
       const longKey = '\xff'.repeat(65_536);
@@ -209,7 +209,7 @@ export function versionEngineConformance(
       });
     });
 
-    test('an iterator stays true to its revision while the engine is written, flushed and compacted', () => {
+    test('an iterator keeps reading its revision while the engine is written, flushed and compacted', () => {
       const all = new ModelEngine();
       writer = new VersionWriter([engine, all]);
       const random = new Random('held');
@@ -250,7 +250,7 @@ export function versionEngineConformance(
       expect(held.map((iterator) => iterator.next().done)).toEqual([true, true, true]);
     });
 
-    test('history() is what there was when it began, in the order in which it was made', () => {
+    test('history() returns the versions that existed when it began, in the order in which they were written', () => {
       const all = new ModelEngine();
       writer = new VersionWriter([engine, all]);
       const random = new Random('history');
@@ -288,7 +288,7 @@ export function versionEngineConformance(
       }
     });
 
-    test('history() that an engine ends misses keys, and one that is given up leaves nothing', () => {
+    test('history() ends early when the engine is closed, and leaks nothing when it is abandoned', () => {
       for (let i = 0; i < 5000; i++) put(`key ${i}`);
       const ended = engine.history(0);
       ended.next();
@@ -301,7 +301,7 @@ export function versionEngineConformance(
       subject = make(new Random('another'));
     });
 
-    test('an iterator that was opened and not begun keeps what it needs, too', () => {
+    test('an iterator retains its versions from when it is created, even before the first next()', () => {
       for (const text of ['1', '2', '3']) put('a', text);
       const scan = engine.scan(EVERYTHING, 1);
       const changes = engine.changes(EVERYTHING, 1, 3);
@@ -311,7 +311,7 @@ export function versionEngineConformance(
       expect(Array.from(changes, (version) => version.revision)).toEqual([3, 2]);
     });
 
-    test('an iterator ends with return(), begun or not, and with the engine', () => {
+    test('an iterator ends on return(), whether started or not, and when the engine is closed', () => {
       for (const key of ['a', 'b', 'c']) put(key);
       const begun = engine.scan(EVERYTHING, NOW);
       begun.next();
@@ -328,7 +328,7 @@ export function versionEngineConformance(
       subject = make(new Random('another'));
     });
 
-    test('compact() leaves what is read from its revision on, and never goes back', () => {
+    test('compact() keeps what reads at or after its revision need, and ignores a lower revision', () => {
       const all = new ModelEngine();
       writer = new VersionWriter([engine, all]);
       const random = new Random('compact');
@@ -349,7 +349,7 @@ export function versionEngineConformance(
       expect(engine.get('later', 1001)?.value).toBe('later');
     });
 
-    test('many keys in ascending, descending and random order are all there', () => {
+    test('many keys written in ascending, descending and random order can all be read', () => {
       const random = new Random('many');
       const orders: readonly ((i: number) => string)[] = [
         (i) => `a${String(i).padStart(6, '0')}`,
@@ -366,7 +366,7 @@ export function versionEngineConformance(
       });
     });
 
-    test('one key with many versions is read at each of them', () => {
+    test('a key with many versions can be read at each of its revisions', () => {
       for (let i = 0; i < 5000; i++) put('hot', String(i));
       twice(() => {
         for (let revision = 1; revision <= 5000; revision += 37)

@@ -31,7 +31,7 @@ import { commandOf } from '../support/requests.ts';
 const ENGINES = ['memory', 'lsm'] as const;
 const ALL = keysWith('k');
 
-/** A state machine that counts the versions which its engine passes over. */
+/** A state machine that counts the versions that its engine skips. */
 class Replica {
   readonly machine: StateMachine;
   skipped = 0;
@@ -63,7 +63,7 @@ class Replica {
     return this;
   }
 
-  /** Flushes, and removes what is compacted. */
+  /** Flushes the engine, and lets it remove the compacted versions. */
   tidy(): void {
     const flush = this.#lsm?.begin({ index: this.machine.applied, term: 1 }, []);
     while (flush?.advance() === false);
@@ -159,7 +159,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
     },
   );
 
-  it('never lets the leases of single keys grow the table beyond its limit', () => {
+  it('never lets single-key leases grow the lease table beyond its limit', () => {
     const replica = new Replica(engine);
     const { leases } = replica.machine;
     const ttl = leaseFor(1000);
@@ -189,7 +189,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
     expect(leases.count).toBe(LEASES_MAX + 1);
   });
 
-  it('passes over tombstones and old versions once per revision, however many ranges cover them', () => {
+  it('skips tombstones and old versions once per revision, however many ranges cover them', () => {
     const replica = new Replica(engine).fill(1000);
     replica.apply(steps(remove({ start: 'k', end: 'k0500' }), remove({ start: 'k0501', end: 'l' })));
     const past = replica.machine.store.revision;
@@ -275,7 +275,7 @@ describe('the budget', () => {
   });
 
   it.each([undefined, { id: 1, seq: 2, ackedBelow: 1 }])(
-    'is added by the leader, and never by a client (session %o)',
+    'is added to a command by the leader, and never by a client (session %o)',
     (session) => {
       for (const operation of [remove(ALL), steps(WRITE), putOf('a', '1', 7n)]) {
         const command = addBudget(encodeCommand(commandOf(operation, session)));
@@ -285,7 +285,7 @@ describe('the budget', () => {
     },
   );
 
-  it('lets a watch continue inside a large revision without reading the rows that it has received', () => {
+  it('lets a watch continue inside a large revision without reading again the keys that it has received', () => {
     const engine = new MemoryEngine();
     const machine = new StateMachine(engine);
     const operations = Array.from({ length: 30 }, (_, i) => putOf(formatKey(i), 'v'.repeat(1_000_000)));

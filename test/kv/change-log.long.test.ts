@@ -1,4 +1,4 @@
-/** Queries for changes: whoever asks again and again gets exactly what happened, whatever is compacted and restored meanwhile. */
+/** A watch that keeps reading changes gets exactly the changes that happened, whatever is compacted and restored meanwhile. */
 import { commandOf } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -18,7 +18,7 @@ function apply(machine: StateMachine, operation: Operation): void {
   machine.apply(machine.applied + 1, encodeCommand(commandOf(operation)));
 }
 
-/** Asks from one revision on until nothing comes. @returns the revisions of what came, an answer each */
+/** Reads changes from a revision on until there are no more. @returns the revisions of the changes in each response */
 function follow(machine: StateMachine, from: number): readonly (readonly number[])[] {
   const answers: number[][] = [];
   let skip = 0;
@@ -30,7 +30,7 @@ function follow(machine: StateMachine, from: number): readonly (readonly number[
   }
 }
 
-/** What a watch hears of an event: the whole row, and the one before it unless that is compacted. */
+/** Converts an event to the change that a watch receives, which includes the previous key-value unless that is compacted. */
 function changeOf({ key, revision, row, previous }: LedgerEvent, compactedRevision: number): Change {
   const gone = { key, createRevision: 0, modRevision: revision, version: 0, lease: 0n, value: NOTHING };
   const isKnown = previous !== undefined && revision >= compactedRevision;
@@ -38,7 +38,7 @@ function changeOf({ key, revision, row, previous }: LedgerEvent, compactedRevisi
 }
 
 describe('ChangeLog', () => {
-  it.each(['model', 'memory'])('gives everybody exactly the ledger on the %s engine', (name) => {
+  it.each(['model', 'memory'])('gives every watch exactly the recorded changes on the %s engine', (name) => {
     let given = 0;
     let refused = 0;
     for (let seed = 1; seed <= 8; seed++) {
@@ -54,7 +54,7 @@ describe('ChangeLog', () => {
         if (random.chance(0.3)) engine.work();
         if (random.chance(0.05))
           followers.push({ range: drawRange(random), after: random.int(0, model.revision) });
-        // An installed state: the same versions, and a machine that has forgotten what came lately.
+        // Simulate an installed snapshot, which keeps the versions but clears the recent changes in memory.
         if (random.chance(0.02)) machine.restore(machine.applied, machine.stateLines());
         for (const follower of followers) {
           if (random.chance(0.8)) continue;
@@ -84,7 +84,7 @@ describe('ChangeLog', () => {
     expect(given).toBeGreaterThan(2_000);
   });
 
-  it('gives much in pieces of whole revisions, out of the engine and out of memory', () => {
+  it('splits many changes into responses of whole revisions, from the engine and from memory', () => {
     const machine = new StateMachine(new MemoryEngine());
     const value = 'v'.repeat(100_000);
     const writeAll = (): void => {
@@ -101,7 +101,7 @@ describe('ChangeLog', () => {
     }
   });
 
-  it('gives a single revision in parts when it has far more than an answer should', () => {
+  it('splits a single revision that is far larger than a response', () => {
     const machine = new StateMachine(new MemoryEngine());
     for (let i = 0; i < 20_000; i++) apply(machine, putOf(`${i}`.padEnd(1000), ''));
     apply(machine, { kind: 'deleteRange', range: EVERYTHING, prevKv: false });

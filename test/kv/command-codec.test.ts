@@ -40,7 +40,7 @@ const COMMANDS: readonly Command[] = [
   ...commandsOf('k'.repeat(65_536), new Uint8Array(3_000).fill(0xa5)),
 ];
 
-/** The decoded command, or undefined when it was refused. Any other failure goes through. */
+/** Returns the decoded command, or undefined if the bytes are rejected. Any other error is rethrown. */
 function tryDecode(bytes: Uint8Array): Command | undefined {
   try {
     return decodeCommand(bytes);
@@ -55,14 +55,14 @@ describe('encodeCommand(), decodeCommand()', () => {
     for (const command of COMMANDS) expect(decodeCommand(encodeCommand(command))).toEqual(command);
   });
 
-  it('round-trip out of the middle of a larger buffer', () => {
+  it('round-trip a command in the middle of a larger buffer', () => {
     for (const command of COMMANDS) {
       const whole = concatBytes([utf8('before'), encodeCommand(command), utf8('after')]);
       expect(decodeCommand(whole.subarray(6, whole.length - 5))).toEqual(command);
     }
   });
 
-  it('keep to the documented layout', () => {
+  it('follow the documented format', () => {
     const session = { id: 0x0102, seq: 3, ackedBelow: 2 };
     const bytes = encodeCommand(commandOf(casOf('k\xff', 'a', 'bc'), session));
     expect(Buffer.from(bytes).toString('hex')).toBe(
@@ -72,7 +72,7 @@ describe('encodeCommand(), decodeCommand()', () => {
     );
   });
 
-  it('read a command where it lies, and fill in a session later', () => {
+  it('decode a command in place, and allow its session to be filled in later', () => {
     for (const command of COMMANDS) {
       if (command.kind === 'openSession') continue;
       const { session = SESSION, operation } = command;
@@ -85,7 +85,7 @@ describe('encodeCommand(), decodeCommand()', () => {
 });
 
 describe('encodeCommand()', () => {
-  it('refuses a key that is not latin-1, and unsafe session numbers', () => {
+  it('rejects a key that is not latin-1, and session numbers that are not safe integers', () => {
     expect(() => encodeCommand(commandOf(deletionOf('Ā')))).toThrow('one byte a character');
     expect(() => encodeCommand(commandOf(deletionOf('k'), { ...SESSION, seq: 0 }))).toThrow(
       'session numbers',
@@ -97,7 +97,7 @@ describe('encodeCommand()', () => {
 });
 
 describe('decodeCommand()', () => {
-  it('refuses every proper prefix of a command without a value, with CorruptionError', () => {
+  it('rejects every proper prefix of a command without a value with a CorruptionError', () => {
     for (const command of [commandOf(deletionOf('key')), commandOf(deletionOf('key'), SESSION)]) {
       const bytes = encodeCommand(command);
       for (let length = 0; length < bytes.length; length++) {
@@ -132,12 +132,12 @@ describe('decodeCommand()', () => {
       [0x15, 1, ...Array.from({ length: 24 }, () => 0xff), 0, 0, 0, 0],
       'session numbers',
     ],
-  ])('refuses %s', (_, bytes, message) => {
+  ])('rejects %s', (_, bytes, message) => {
     expect(() => decodeCommand(Uint8Array.from(bytes))).toThrow(message);
     expect(() => decodeCommand(Uint8Array.from(bytes))).toThrow(CorruptionError);
   });
 
-  it('accepts, of mutated and random inputs, only those that encode to themselves', () => {
+  it('accepts a mutated or random input only if encoding the result gives the same bytes', () => {
     const random = new Random('command fuzz');
     const small = COMMANDS.filter((command) => encodeCommand(command).length < 150);
     const seeds = small.map((command) => encodeCommand(command));

@@ -12,7 +12,7 @@ function describeOf(command: Command): string {
 }
 
 describe('describeCommand()', () => {
-  it('says what a command does', () => {
+  it('describes what a command does', () => {
     const session = { id: 1, seq: 1, ackedBelow: 0 };
     expect(describeOf(commandOf(putOf('x', '5'), session))).toBe('x=5');
     expect(describeOf(commandOf(deletionOf('x')))).toBe('del x');
@@ -49,7 +49,7 @@ describe('describeCommand()', () => {
     }
   });
 
-  it('names what it cannot read', () => {
+  it('describes invalid bytes as unreadable', () => {
     expect(describeCommand(utf8('nonsense'))).toBe('unreadable');
   });
 });

@@ -1,4 +1,4 @@
-/** The hash of a history is the one that etcd 3.4 gives for the same. */
+/** The hash of a history equals the hash that etcd 3.4 computes for the same history. */
 import { beforeEach, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Operation, putOf } from '../../src/kv/operation.ts';
@@ -21,7 +21,7 @@ const hash = (revision: number): unknown => machine.query({ kind: 'hash', revisi
 const hashes = (...revisions: readonly number[]): readonly unknown[] =>
   revisions.map((revision) => valueAt(hash(revision), 'hash'));
 
-test('hashes of a history, at each revision and after compactions', () => {
+test('the hash matches etcd at each revision and after compactions', () => {
   apply(putOf('a', '1'));
   apply({ kind: 'leaseGrant', id: -77n, ttlSeconds: 3000 });
   apply(putOf('b', '2', -77n));
@@ -59,7 +59,7 @@ test('hashes of a history, at each revision and after compactions', () => {
   ]);
 });
 
-test('hashes of a store without keys count what compactions have left', () => {
+test('the hash of a store without keys covers the versions that survived compaction', () => {
   const clear = (): void =>
     apply({ kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: false });
   expect(hashes(0)).toEqual([1_084_519_789]);
@@ -69,7 +69,7 @@ test('hashes of a store without keys count what compactions have left', () => {
   expect(hashes(0)).toEqual([3_588_358_684]);
   clear();
   expect(hashes(0, 4)).toEqual([3_912_631_963, 3_912_631_963]);
-  // A revision without keys stays one.
+  // Later writes do not change the hash at revision 4, which has no keys.
   apply(putOf('h', '3'));
   apply(putOf('i', '4'));
   expect(hashes(0, 4, 5, 6)).toEqual([1_297_629_629, 3_912_631_963, 2_253_999_930, 1_297_629_629]);

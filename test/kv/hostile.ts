@@ -1,4 +1,4 @@
-/** Byte strings that break careless code: names of object properties, empty, zero, the last byte, no UTF-8, emoji. */
+/** Byte strings that break careless code, such as names of object properties, the bytes 0x00 and 0xff, and invalid UTF-8. */
 import { latin1, utf8 } from '../../src/lib/bytes.ts';
 
 export const HOSTILE_BYTES: readonly Uint8Array[] = [
@@ -19,5 +19,5 @@ export const HOSTILE_BYTES: readonly Uint8Array[] = [
   utf8('{"base64":"AA=="}'),
 ];
 
-/** The same as latin-1 keys. */
+/** The same byte strings as latin-1 keys. */
 export const HOSTILE_KEYS: readonly string[] = HOSTILE_BYTES.map((bytes) => latin1(bytes));

@@ -10,14 +10,14 @@ const LEASE_COUNT = 30;
 /** How much faster or slower than real time the clock of a node may run. */
 const DRIFT = 0.1;
 
-/** A replica as leases see it: it applies the log late, and has a time of its own. */
+/** A model of a replica that applies the log with a delay and has its own drifting clock. */
 class Replica {
   readonly table = new LeaseTable();
   readonly clock = new LeaseClock(this.table);
   readonly #beginMs: number;
   readonly #rate: number;
   applied = 0;
-  /** Whether it believes that it leads. */
+  /** Whether the replica believes that it is the leader. */
   leads = false;
 
   constructor(random: Random) {
@@ -30,7 +30,7 @@ class Replica {
   }
 }
 
-/** Three replicas and one log, which commits slowly, under one leader after the other. */
+/** Three replicas with changing leaders, and one shared log that commits slowly. */
 class World {
   readonly random: Random;
   readonly log: (LeaseGrant | LeaseKeepAlive | LeaseRevoke | LeaseClockNote)[] = [];
@@ -39,7 +39,7 @@ class World {
   isLeading = false;
   committed = 0;
   nowMs = 0;
-  /** Until when the owner of a lease may count on it: it was told so when its leader had applied the grant or renewal. */
+  /** Until when the owner of each lease may rely on it, counted from when the leader applied the grant or renewal. */
   readonly promisedUntilMs = new Map<bigint, number>();
   endedCount = 0;
 
@@ -79,7 +79,7 @@ class World {
           unreachable(operation);
       }
     }
-    // A leader may learn that it is none from the entries of the next one, notes included.
+    // A deposed leader may apply entries of the next leader, including checkpoints, before it is demoted.
     if (replica.leads && !isLeader) replica.clock.demote();
     replica.leads = isLeader;
     replica.clock.follow(replica.timeAt(this.nowMs));
@@ -126,7 +126,7 @@ class World {
     else if (random.chance(0.3)) log.push({ kind: 'leaseKeepAlive', id });
   }
 
-  /** Part of what the old leader proposed is lost, and some node may have been restarted. */
+  /** Elects another leader. Some proposals of the old leader are lost, and a node may restart. */
   #changeLeader(): void {
     const { random } = this;
     this.isLeading = false;
@@ -137,7 +137,7 @@ class World {
   }
 }
 
-/** The clock of a leader that granted a lease of 1,000 s, and noted its clock after 10 s. */
+/** Creates the clock of a leader that granted a lease of 1,000 s and logged a checkpoint after 10 s. */
 function deposed(): { readonly table: LeaseTable; readonly clock: LeaseClock; readonly lease: Lease } {
   const table = new LeaseTable();
   const clock = new LeaseClock(table);
@@ -150,7 +150,7 @@ function deposed(): { readonly table: LeaseTable; readonly clock: LeaseClock; re
 }
 
 describe('LeaseClock', () => {
-  it('never ends a lease before its time: with slow commits, new leaders, restarts and clocks that drift', () => {
+  it('never expires a lease early, despite slow commits, new leaders, restarts and clock drift', () => {
     let endedCount = 0;
     for (let seed = 1; seed <= often(100); seed++) {
       const world = new World(seed);
@@ -160,30 +160,30 @@ describe('LeaseClock', () => {
     expect(endedCount).toBeGreaterThan(100);
   });
 
-  it('runs on when its node no longer leads', () => {
+  it('keeps running when its node is no longer the leader', () => {
     const { clock, lease } = deposed();
     clock.demote();
     clock.follow(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(810_000);
   });
 
-  it('follows the next leader, also if its note was applied before this node knew that it no longer leads', () => {
+  it('follows a checkpoint of the next leader that was applied before this node was demoted', () => {
     const { table, clock, lease } = deposed();
-    // The next leader was restarted, and went on from the last note.
+    // The next leader was restarted, and continued from the last checkpoint.
     table.note(50_000, 2);
     clock.demote();
     clock.follow(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(960_000);
   });
 
-  it('says when it wants to be looked at', () => {
+  it('reports when the next checkpoint or revocation is due', () => {
     const table = new LeaseTable();
     const clock = new LeaseClock(table);
     clock.promote(0, 0);
     expect(clock.nextDueMs(0)).toBe(Infinity);
     table.grant(1n, 10, 1);
     table.grant(2n, 100_000, 2);
-    // It has led for long.
+    // The node has led for so long that the short checkpoint intervals of a new leader no longer apply.
     const beginMs = 10_000_000;
     expect(clock.nextDueMs(beginMs)).toBe(beginMs + NOTE_MS_MIN);
     expect(clock.noteDue(beginMs + NOTE_MS_MIN)).toBe(beginMs + NOTE_MS_MIN);

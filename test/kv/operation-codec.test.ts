@@ -37,7 +37,7 @@ const QUERY_RESULT = codecOf('result of a query', queryResult);
 
 const PUT = putOf('k', 'v');
 
-/** Whether the bytes are refused; if not, they must be the one form of what they say. */
+/** Whether the bytes are rejected. Bytes that are accepted must be the canonical encoding of their value. */
 function isRefused<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean {
   let value: T;
   try {
@@ -50,7 +50,7 @@ function isRefused<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean 
   return false;
 }
 
-/** Round trip, every truncation, flipped bits, one byte too many. */
+/** Checks a round trip of the value, and the decoding of every truncation, of flipped bits and of a trailing byte. */
 function attack<T>(form: Codec<T>, value: T): void {
   const bytes = form.encode(value);
   expect(form.decode(bytes)).toEqual(value);
@@ -65,7 +65,7 @@ function attack<T>(form: Codec<T>, value: T): void {
   }
 }
 
-/** Operations and queries as they come, with what a machine answers. */
+/** Generates random operations and queries, together with the results that a state machine returns for them. */
 function draws(count: number): {
   operations: Operation[];
   queries: Query[];
@@ -97,29 +97,29 @@ function draws(count: number): {
 }
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
-/** A small number in eight bytes. */
+/** Returns the hex digits of a one-digit number as a 64-bit little-endian integer. */
 const i64 = (value: number): string => `0${value}00000000000000`;
 
 describe('the codecs of operations, queries and results', () => {
   const { operations, queries, results, answers } = draws(30);
 
-  it('give back every operation, and refuse or take for what they say bytes that are cut or changed', () => {
+  it('round-trip every operation, and reject damaged bytes unless they are a canonical encoding', () => {
     for (const operation of operations) attack(OPERATION, operation);
   });
 
-  it('do so for queries', () => {
+  it('round-trip every query, and reject damaged bytes unless they are a canonical encoding', () => {
     for (const query of queries) attack(QUERY, query);
   });
 
-  it('do so for results of operations', () => {
+  it('round-trip every operation result, and reject damaged bytes unless they are a canonical encoding', () => {
     for (const result of results) attack(OPERATION_RESULT, result);
   });
 
-  it('do so for results of queries', () => {
+  it('round-trip every query result, and reject damaged bytes unless they are a canonical encoding', () => {
     for (const answer of answers) attack(QUERY_RESULT, answer);
   });
 
-  it('keep the form that logs and snapshots on disks have', () => {
+  it('keep the encoding of existing logs and snapshots', () => {
     const range = { start: 'a', end: undefined };
     const write: Txn = {
       kind: 'txn',
@@ -153,7 +153,7 @@ describe('the codecs of operations, queries and results', () => {
     expect(hex(OPERATION_RESULT.encode(refusal))).toBe(`4f${i64(1)}${i64(2)}0c`);
   });
 
-  it('take numbers up to their limits', () => {
+  it('accept numbers up to their limits', () => {
     const max = Number.MAX_SAFE_INTEGER;
     for (const revision of [max, -max, 0, -1, 2 ** 32, -(2 ** 32)]) {
       attack(OPERATION, { kind: 'compact', revision });
@@ -167,7 +167,7 @@ describe('the codecs of operations, queries and results', () => {
     expect(() => OPERATION.encode({ ...PUT, lease: 2n ** 63n })).toThrow('64 bits');
   });
 
-  it('refuse what would make a reader large or deep', () => {
+  it('reject input that is too long or too deeply nested', () => {
     const huge = Uint8Array.of(0x13, 0xff, 0xff, 0xff, 0xff);
     expect(() => OPERATION.decode(huge)).toThrow('items are too many');
     const level = Uint8Array.of(0x13, 0, 0, 0, 0, 1, 0, 0, 0);
@@ -178,14 +178,14 @@ describe('the codecs of operations, queries and results', () => {
     ).toThrow('a transaction that writes');
   });
 
-  it('carry an operation in a log entry, with a session or without; there, bad bytes are corruption', () => {
+  it('encode an operation in a log entry with or without a session, and report invalid entries as corruption', () => {
     for (const operation of operations) {
       const plain = commandOf(operation);
       expect(decodeCommand(encodeCommand(plain))).toEqual(plain);
       const tagged = commandOf(operation, { id: 3, seq: 4, ackedBelow: 2 });
       const bytes = encodeCommand(tagged);
       expect(decodeCommand(bytes)).toEqual(tagged);
-      // Only its end tells where the value of a plain put ends.
+      // The value of a plain put has no length prefix, so a truncated value cannot be detected.
       const open = operation.kind === 'put' && isPlain(operation) ? operation.value.length : 0;
       for (let length = 0; length < bytes.length - open; length++) {
         expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);
@@ -195,7 +195,7 @@ describe('the codecs of operations, queries and results', () => {
 });
 
 describe('singleKeyOf()', () => {
-  it('knows a range that can hold one key', () => {
+  it('recognizes a range that can hold only one key', () => {
     expect(singleKeyOf(keyOnly('a\0'))).toBe('a\0');
     expect(singleKeyOf({ start: 'a', end: 'b\0' })).toBeUndefined();
     expect(singleKeyOf({ start: 'a', end: 'a\0\0' })).toBeUndefined();
@@ -211,7 +211,7 @@ function txn(success: Txn['success'], failure: Txn['failure'] = []): Txn {
 }
 
 describe('checkOperation()', () => {
-  it('allows a list TXN_OPERATIONS_MAX steps, and what is nested no more than its parents leave', () => {
+  it('allows TXN_OPERATIONS_MAX steps in a list, and in a nested list only what its parents leave', () => {
     expect(checkOperation(txn(puts(TXN_OPERATIONS_MAX), puts(TXN_OPERATIONS_MAX)))).toBeUndefined();
     expect(checkOperation(txn(puts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
     expect(checkOperation(txn([], puts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
@@ -226,7 +226,7 @@ describe('checkOperation()', () => {
     expect(checkOperation({ ...txn([]), compares })).toBe('tooManyOperations');
   });
 
-  it('allows nesting as deep as one step a level, which can be encoded', () => {
+  it('allows the deepest nesting, with one step per level, and it can be encoded', () => {
     let deep = txn([]);
     for (let i = 0; i < TXN_OPERATIONS_MAX; i++) deep = txn([deep]);
     expect(checkOperation(deep)).toBeUndefined();
@@ -234,7 +234,7 @@ describe('checkOperation()', () => {
     expect(checkOperation(txn([deep]))).toBe('tooManyOperations');
   });
 
-  it('allows a whole tree no more than TXN_TREE_OPERATIONS_MAX', () => {
+  it('limits a whole transaction to TXN_TREE_OPERATIONS_MAX operations', () => {
     const child = txn(
       Array.from({ length: 64 }, (_, i) => ({
         kind: 'deleteRange',

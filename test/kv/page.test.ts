@@ -1,4 +1,4 @@
-/** Page queries: all pages together are the range, at one revision, and none is larger than a page. */
+/** The pages of a range together contain the whole range at one revision, and no page exceeds the limits. */
 import { commandOf } from '../support/requests.ts';
 import { describe, expect, test } from 'vitest';
 import { latin1, utf8 } from '../../src/lib/bytes.ts';
@@ -19,7 +19,7 @@ class Script {
     this.machine.apply(this.machine.applied + 1, encodeCommand(commandOf(putOf(key, latin1(value)))));
   }
 
-  /** One page, through the binary forms. */
+  /** Reads one page, and passes the query and the result through their codecs. */
   page(start: string, end: string | undefined, revision: number, limit = PAGE_ROWS_MAX): PageResult {
     const query = QUERY.decode(QUERY.encode({ kind: 'page', range: { start, end }, revision, limit }));
     const result = QUERY_RESULT.decode(QUERY_RESULT.encode(this.machine.query(query)));
@@ -40,7 +40,7 @@ class Script {
 }
 
 describe('a page query', () => {
-  test('ends with the row that fills it, by rows and by bytes', () => {
+  test('ends with the key that reaches the limit of keys or bytes', () => {
     const script = new Script();
     const names = Array.from({ length: PAGE_ROWS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
     for (const name of names) script.set(name, utf8('v'));
@@ -51,7 +51,7 @@ describe('a page query', () => {
     expect(script.keys('x', 'y', 0)).toEqual([['x1', 'x2'], ['x3']]);
   });
 
-  test('reads an earlier revision, with everything that a row has', () => {
+  test('reads an earlier revision, with all fields of each key-value', () => {
     const script = new Script();
     script.set('a', utf8('1'));
     script.set('b', utf8('2'));
@@ -67,7 +67,7 @@ describe('a page query', () => {
     expect(script.page('b', 'a', 0)).toMatchObject({ rows: [], more: false });
   });
 
-  test('is refused where that revision is gone or not there yet', () => {
+  test('is rejected if its revision is compacted or in the future', () => {
     const { machine } = new Script();
     const at = (revision: number): unknown =>
       machine.query({ kind: 'page', range: { start: '', end: undefined }, revision, limit: 10 });

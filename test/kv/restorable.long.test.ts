@@ -90,7 +90,7 @@ function toText(value: unknown): unknown {
   return typeof value === 'bigint' ? String(value) : value;
 }
 
-/** Draws an operation whose numbers, sizes or depth are at a limit, or which shares the lease of another key. */
+/** Generates an operation whose numbers, sizes or depth are at a limit, or which shares the lease of another key. */
 function drawExtreme(random: Random, machine: StateMachine): Operation {
   const key = random.pick([...HOSTILE_KEYS, '\xef\xbb\xbfa', '\xff'.repeat(LIMITS.keyBytesMax)]);
   const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
@@ -152,13 +152,13 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
     }
   });
 
-  test('full tables of sessions, answers and leases can be restored', () => {
+  test('full tables of sessions, responses and leases can be restored', () => {
     const replica = new Replica(kind);
     for (let id = 1; id <= SESSIONS_MAX + 1; id++) replica.apply({ kind: 'openSession', id });
     for (let seq = 1; seq <= SESSION_ANSWERS_MAX + 1; seq++)
       replica.apply({ kind: 'operation', operation: putOf('a', ''), session: { id: 2, seq, ackedBelow: 0 } });
     for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, DAY);
-    // Keys that share the lease of a single key get leases of their own, although the table is full.
+    // Keys that share a single-key lease get leases of their own, although the table is full.
     const [shared = 0n] = replica.machine.leases.ids();
     for (let i = 0; i < 3; i++) for (const lease of [shared, DAY]) replica.putMany(`more/${i}`, lease);
     expect(replica.machine.leases.count).toBeGreaterThan(LEASES_MAX + TXN_TREE_OPERATIONS_MAX);

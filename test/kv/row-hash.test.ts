@@ -1,4 +1,4 @@
-/** The hash by which replicas are compared: part of what is stored, so it never changes. */
+/** Replicas are compared by this hash. It is stored on disk, so its values must never change. */
 import { latin1 } from '../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
@@ -34,7 +34,7 @@ describe('RowSetHash', () => {
     [513, 'bce3096aa4717c59'],
     [515, '4e7557e9a20c32ec'],
     [10_000, '9aa027d9e95d0ec2'],
-  ])('of a value of %i bytes is what it always was', (bytes, expected) => {
+  ])('hashes a value of %i bytes as earlier versions did', (bytes, expected) => {
     expect(hashOf(noise(bytes))).toBe(expected);
   });
 
@@ -48,7 +48,7 @@ describe('RowSetHash', () => {
     expect(hashes.size).toBe(value.length + 3);
   });
 
-  test('is that of the empty set once everything has been removed', () => {
+  test('equals the hash of the empty set once every element has been removed', () => {
     const hash = new RowSetHash();
     const lists = [[3], [512, 2 ** 40], [-(2n ** 63n), 4099]];
     for (const list of lists) hash.addIntegers(list);

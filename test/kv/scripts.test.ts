@@ -1,4 +1,4 @@
-/** Stories of the state machine, one script each, on both engines. */
+/** Runs the scripts in ./scripts, each of which is a scenario for the state machine, on both engines. */
 import { describe, expect } from 'vitest';
 import { replay } from '../support/words.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';

@@ -40,12 +40,12 @@ function stored(): string | undefined {
   return machine.get('x');
 }
 
-/** The answer to a put at this revision, or the row that a deletion or a compare-and-set has found. */
+/** Creates the response to a put in entry `index` that created `revision`. */
 function answerOf(index: number, revision: number): Result {
   return { kind: 'done', index, result: { kind: 'put', revision, previous: undefined } };
 }
 
-/** An answer with a value of so many bytes. */
+/** Creates a response that contains a value of the given size. */
 function answerWith(bytes: number): SessionAnswer {
   const previous = rowOf('x', new Uint8Array(bytes));
   return { kind: 'done', index: 1, result: { kind: 'put', revision: 1, previous } };
@@ -56,7 +56,7 @@ function tagOf(seq: number, ackedBelow = 0): CommandSession {
 }
 
 describe('a session', () => {
-  it('has the index of its entry as id', () => {
+  it('uses the index of its entry as its id by default', () => {
     machine.noop(1);
     expect(open()).toBe(2);
     expect(open()).toBe(3);
@@ -69,7 +69,7 @@ describe('a session', () => {
     expect(machine.sessionCount).toBe(1);
   });
 
-  it('answers a retry with the first answer and applies nothing', () => {
+  it('returns the first response to a retry, and applies nothing', () => {
     const id = open();
     const first = set(id, 1, 'a');
     expect(first).toEqual(answerOf(2, 2));
@@ -81,14 +81,14 @@ describe('a session', () => {
     expect(machine.applied).toBe(4);
   });
 
-  it('answers a retry by its number, whatever the retry says', () => {
+  it('recognizes a retry by its sequence number, whatever operation it contains', () => {
     const id = open();
     const first = set(id, 1, 'a');
     expect(apply(commandOf(deletionOf('x'), { id, seq: 1, ackedBelow: 0 }))).toEqual(first);
     expect(stored()).toBe('a');
   });
 
-  it('answers a retried delete with what the first one saw', () => {
+  it('returns the result of the first attempt to a retried delete', () => {
     const id = open();
     set(id, 1, 'a');
     const session = { id, seq: 2, ackedBelow: 0 };
@@ -97,7 +97,7 @@ describe('a session', () => {
     expect(apply(commandOf(deletionOf('x'), session))).toEqual(first);
   });
 
-  it('answers a retried mismatch with the value seen then', () => {
+  it('returns the originally seen value to a retry of a failed compare-and-set', () => {
     const id = open();
     set(id, 1, 'then');
     const session = { id, seq: 2, ackedBelow: 0 };
@@ -109,7 +109,7 @@ describe('a session', () => {
     expect(stored()).toBe('now');
   });
 
-  it('takes numbers in any order', () => {
+  it('accepts sequence numbers in any order', () => {
     const id = open();
     expect(set(id, 5, 'five')).toEqual(answerOf(2, 2));
     expect(set(id, 3, 'three')).toEqual(answerOf(3, 3));
@@ -117,7 +117,7 @@ describe('a session', () => {
     expect(stored()).toBe('three');
   });
 
-  it('refuses a number below those acknowledged, and applies nothing', () => {
+  it('rejects a sequence number that was already acknowledged, and applies nothing', () => {
     const id = open();
     set(id, 1, 'a');
     set(id, 2, 'b', 2);
@@ -126,14 +126,14 @@ describe('a session', () => {
     expect(stored()).toBe('b');
   });
 
-  it('never takes an acknowledgement back', () => {
+  it('never lowers ackedBelow', () => {
     const id = open();
     set(id, 10, 'a', 10);
     expect(set(id, 9, 'b', 0).kind).toBe('sessionRefused');
     expect(set(id, 10, 'c', 0)).toEqual(answerOf(2, 2));
   });
 
-  it('forgets acknowledged answers over any distance at once', () => {
+  it('drops acknowledged responses immediately, however far ackedBelow jumps', () => {
     const id = open();
     for (const seq of [1, 2, 1_000_000]) set(id, seq, 'a');
     expect(set(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(answerOf(5, 5));
@@ -143,7 +143,7 @@ describe('a session', () => {
     );
   });
 
-  it('is expired when it was never opened, and applies nothing', () => {
+  it('is reported as expired if it was never opened, and applies nothing', () => {
     expect(set(99, 1, 'a')).toEqual({ kind: 'sessionExpired', id: 99 });
     expect(stored()).toBeUndefined();
     expect(machine.applied).toBe(1);
@@ -157,7 +157,7 @@ describe('a session', () => {
     expect(stored()).toBe('b');
   });
 
-  it('is expired beyond SESSION_ANSWERS_MAX until some are acknowledged', () => {
+  it('is reported as expired at SESSION_ANSWERS_MAX responses, until some are acknowledged', () => {
     const id = open();
     for (let seq = 1; seq <= SESSION_ANSWERS_MAX; seq++) expect(set(id, seq, 'a').kind).toBe('done');
     const next = SESSION_ANSWERS_MAX + 1;
@@ -168,7 +168,7 @@ describe('a session', () => {
     expect(stored()).toBe('b');
   });
 
-  it('gives the same answers after a snapshot and a restore', () => {
+  it('returns the same responses after a snapshot and a restore', () => {
     const id = open();
     const answers = [1, 2, 3].map((seq) => set(id, seq, `v${seq}`));
     const session = { id, seq: 4, ackedBelow: 2 };
@@ -198,7 +198,7 @@ describe('the session table', () => {
     expect(set(newest, 1, 'c').kind).toBe('done');
   });
 
-  it('counts a retry and a refused command as use', () => {
+  it('counts a retry and a rejected command as uses of a session', () => {
     const ids = Array.from({ length: SESSIONS_MAX }, () => open());
     const [first = 0, second = 0, third = 0] = ids;
     set(first, 1, 'a');
@@ -226,7 +226,7 @@ describe('the session table', () => {
   });
 });
 
-/** Opens a session whose answers take as much as they may. */
+/** Opens a session and fills it with responses up to its size limit. */
 function fill(table: SessionTable, id: number): void {
   table.open(id);
   const tag = { id, seq: 1, ackedBelow: 0 };
@@ -235,7 +235,7 @@ function fill(table: SessionTable, id: number): void {
 }
 
 describe('SessionTable', () => {
-  it('takes a session that holds SESSION_ANSWER_BYTES_MAX for expired until some are acknowledged', () => {
+  it('reports a session with SESSION_ANSWER_BYTES_MAX of responses as expired, until some are acknowledged', () => {
     const table = new SessionTable();
     table.open(1);
     expect(table.admit(tagOf(1))).toBeUndefined();

@@ -37,12 +37,12 @@ function put(key: string, value: string, lease = 0n): Put {
   return putOf(key, value, lease);
 }
 
-/** An operation in the session that was opened first. */
+/** Creates a command for an operation in the session that was opened first. */
 function once(seq: number, operation: Operation): Command {
   return commandOf(operation, { id: 1, seq, ackedBelow: 0 });
 }
 
-/** A machine that goes on from the lines of another, on the same versions. */
+/** Restores a new state machine from the state lines of another, on the same versions. */
 function restored(machine: StateMachine, versions: ModelEngine): StateMachine {
   const engine = new ModelEngine();
   for (const version of versions.versions) engine.put(version);
@@ -53,7 +53,7 @@ function restored(machine: StateMachine, versions: ModelEngine): StateMachine {
 
 describe('StateMachine', () => {
   it.each(['model', 'memory'])(
-    'agrees with a copy of the map for every revision, on the %s engine',
+    'agrees with a model that copies the map at every revision, on the %s engine',
     (name) => {
       for (let seed = 1; seed <= often(20); seed++) {
         const random = new Random(`revisions ${seed}`);
@@ -81,7 +81,7 @@ describe('StateMachine', () => {
     },
   );
 
-  it('gives equal lines and hashes for equal commands, and goes on from its lines as if nothing had been', () => {
+  it('gives equal lines and hashes for equal commands, and behaves the same after a restore from its lines', () => {
     const random = new Random('restore');
     const engines = [new ModelEngine(), new ModelEngine()] as const;
     const machine = new StateMachine(engines[0]);
@@ -146,7 +146,7 @@ describe('StateMachine', () => {
     expect(hashes.size).toBe(lines.length);
   });
 
-  it('compacts at revision 0 only once, also over a restore, and replays the older form as before', () => {
+  it('compacts at revision 0 only once, even across a restore, and replays the older operation unchanged', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     for (let i = 0; i < 2; i++) expect(apply(machine, { kind: 'compact', revision: 0 }).kind).toBe('compact');
@@ -157,7 +157,7 @@ describe('StateMachine', () => {
     expect(apply(copy, { kind: 'compact', revision: 1 }).kind).toBe('compact');
   });
 
-  it('remembers the answer of an operation, refusals too, over a restore', () => {
+  it('remembers the responses to operations, including rejections, across a restore', () => {
     const engine = new ModelEngine();
     let machine = new StateMachine(engine);
     applyCommand(machine, { kind: 'openSession', id: undefined });
@@ -177,7 +177,7 @@ describe('StateMachine', () => {
     expect(refused).toMatchObject({ result: { kind: 'refused', reason: 'leaseNotFound' } });
   });
 
-  it('refuses lines that are cut, doubled, out of order or changed in any one character', () => {
+  it('rejects state lines that are truncated, duplicated, out of order or changed in any one character', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     applyCommand(machine, { kind: 'openSession', id: undefined });
@@ -192,7 +192,7 @@ describe('StateMachine', () => {
     expect(restore(lines)).not.toThrow();
     for (let i = 0; i < lines.length; i++) {
       const line = defined(lines[i], 'line');
-      // Without a lease that has no keys, or without a session, it is another state, and a state all the same.
+      // Removing a session, or a lease without keys, gives a different state that is still valid.
       const isNeeded = line.includes('"revision"') || line.includes('"lease":"7"');
       if (isNeeded) expect(restore(lines.toSpliced(i, 1)), line).toThrow(CorruptionError);
       expect(restore(lines.toSpliced(i, 0, line))).toThrow(CorruptionError);
@@ -209,13 +209,13 @@ describe('StateMachine', () => {
     expect(restore([])).toThrow(CorruptionError);
   });
 
-  it('refuses what is no command, and has applied nothing', () => {
+  it('rejects bytes that are not a command, and applies nothing', () => {
     const machine = new StateMachine(new ModelEngine());
     expect(() => machine.apply(1, Uint8Array.of(0x15, 0, 0x99))).toThrow(CorruptionError);
     expect(machine.applied).toBe(0);
   });
 
-  it('knows the size of its history, also after a restart, and how much a compaction takes from it', () => {
+  it('tracks the size of its history across a restart and a compaction', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     const sizes: number[] = [];
@@ -235,7 +235,7 @@ describe('StateMachine', () => {
     expect(sizes).toEqual([8 * each, 8 * each, 9 * each, (9 * each) / 2, 0]);
   });
 
-  it('says when so much history has gathered that it is worth a compaction', () => {
+  it('reports when the history is long enough for a compaction', () => {
     const machine = new StateMachine(new ModelEngine());
     for (let i = 0; i < 12; i++) apply(machine, put('a', String(i)));
     expect(machine.historyDue(10)).toBeUndefined();
@@ -246,7 +246,7 @@ describe('StateMachine', () => {
     expect(machine.historyDue(10)).toBeUndefined();
   });
 
-  it('lists the keys that were written last, and others where those are too few', () => {
+  it('lists the most recently written keys, and other keys if there are too few', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     for (const key of ['c', 'a', 'b', 'd']) apply(machine, put(key, '1'));
@@ -257,7 +257,7 @@ describe('StateMachine', () => {
     expect(restored(machine, engine).recentKeys(2)).toEqual(['a', 'b']);
   });
 
-  it('refuses a transaction that reads more than an answer may have, and writes nothing of it', () => {
+  it('rejects a transaction that reads more than a response may hold, and writes nothing', () => {
     const machine = new StateMachine(new MemoryEngine());
     const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
     for (const key of keys) apply(machine, put(key, 'v'.repeat(1_000_000)));
@@ -267,7 +267,7 @@ describe('StateMachine', () => {
     expect(machine.get('a')).toBeUndefined();
   });
 
-  it('passes the lease of a key on to another, also after the same transaction has deleted the first', () => {
+  it('passes the lease of a key on to another key, even after the same transaction has deleted the first', () => {
     const machine = new StateMachine(new MemoryEngine());
     apply(machine, put('a', '1', leaseFor(1000)));
     const lease = defined(machine.leases.ids()[0], 'lease');
@@ -278,7 +278,7 @@ describe('StateMachine', () => {
     expect(machine.leases.count).toBe(0);
   });
 
-  it('refuses to list the keys of a lease if they exceed the limit of an answer', () => {
+  it('rejects listing the keys of a lease if they exceed the size limit of a response', () => {
     const machine = new StateMachine(new MemoryEngine());
     apply(machine, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     for (let i = 0; i < 250; i++) apply(machine, put(String(i).padEnd(65_000), '', 7n));
@@ -287,11 +287,11 @@ describe('StateMachine', () => {
     expect(machine.query({ ...query, keys: false }).kind).toBe('leaseTimeToLive');
   });
 
-  describe('counts in the size of the answer to a transaction', () => {
+  describe('the size of the response to a transaction', () => {
     const large = 'v'.repeat(1_000_000);
     const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
 
-    it('the values that it puts and then reads', () => {
+    it('includes the values that it puts and then reads', () => {
       const machine = new StateMachine(new MemoryEngine());
       const reads = keys.map(() => ({ ...ALL_ROWS, range: keyOnly('a') }));
       expect(apply(machine, txnOf([], [put('a', large), ...reads])).kind).toBe('refused');
@@ -299,7 +299,7 @@ describe('StateMachine', () => {
       expect(apply(machine, txnOf([], [put('a', large), ...reads.slice(2)])).kind).toBe('txn');
     });
 
-    it('the rows that its deletions move into the limit of a read', () => {
+    it('includes the keys that its deletions move into the limit of a read', () => {
       const machine = new StateMachine(new MemoryEngine());
       apply(machine, txnOf([], [put('a', '1'), put('b', large)]));
       const reads = keys.map(() => ({ ...ALL_ROWS, range: EVERYTHING, limit: 1 }));
@@ -307,7 +307,7 @@ describe('StateMachine', () => {
       expect(apply(machine, txnOf([], [deletionOf('a'), ...reads.slice(2)])).kind).toBe('txn');
     });
 
-    it('the previous rows of its puts', () => {
+    it('includes the previous key-values of its puts', () => {
       const machine = new StateMachine(new MemoryEngine());
       for (const key of keys) apply(machine, put(key, large));
       const puts = keys.map((key) => ({ ...put(key, ''), prevKv: true }));

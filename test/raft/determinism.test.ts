@@ -1,4 +1,4 @@
-/** The core is a function of its inputs, and no message of a peer can make it throw. */
+/** The outputs of the core depend only on its inputs, and no message from a peer can make it throw. */
 import { describe, expect, it } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -11,14 +11,14 @@ import { often } from '../support/often.ts';
 const VOTERS = [1, 2, 3, 4, 5];
 
 describe('determinism', () => {
-  it('the inputs of one core, given again, give the same outputs', () => {
+  it('replaying the inputs of a core gives the same outputs', () => {
     const inputs = recordedInputs(new Random('inputs'), often(10_000));
     expect(outputsOf(inputs)).toEqual(outputsOf(inputs));
   });
 });
 
-describe('step() never throws for what a peer sent', () => {
-  it('random messages of members, to cores in every role', () => {
+describe('step() never throws on input from a peer', () => {
+  it('handles random messages from members in every role', () => {
     const random = new Random('any message');
     const seen = new Set<string>();
     let drops = 0;
@@ -44,7 +44,7 @@ describe('step() never throws for what a peer sent', () => {
     expect(drops).toBeGreaterThan(10 * lives);
   });
 
-  it('random snapshots from members', () => {
+  it('handles random snapshots from members', () => {
     const random = new Random('any snapshot');
     for (let life = 0; life < often(400); life++) {
       const host = new Host(random);
@@ -63,9 +63,9 @@ describe('step() never throws for what a peer sent', () => {
 
   it.each([
     [2, 'entry 2 of term 3 in the log of n2 stands where one of term 1 is committed here'],
-    // It is in a snapshot, and its term is forgotten.
+    // Entry 1 is covered by a snapshot, so its term is no longer known.
     [1, 'entry 1 of term 3 in the log of n2 stands where another one is committed here'],
-  ])('stops for good when a leader has another entry %i than is committed', (index, why) => {
+  ])("stops permanently when a leader's entry %i differs from the committed one", (index, why) => {
     const raft = follower([entry(1, 1), entry(2, 1), entry(3, 1)], 3);
     raft.step(0, { kind: 'applied', index: 3 });
     raft.step(0, { kind: 'compact', index: index === 1 ? 2 : 0 });
@@ -88,7 +88,7 @@ describe('step() never throws for what a peer sent', () => {
     expect(raft.deadlineMs).toBe(Infinity);
   });
 
-  it('entries that do not follow one another are dropped with a reason', () => {
+  it('drops non-consecutive entries with a reason', () => {
     const append = (prev: LogPosition, entries: readonly Entry[]): readonly string[] => {
       const raft = follower([entry(1, 1)], 0);
       const message: Message = {
@@ -111,14 +111,14 @@ describe('step() never throws for what a peer sent', () => {
     expect(append({ index: 1, term: 1 }, [entry(2, 3), entry(3, 3)])).toEqual([]);
   });
 
-  it('a message that claims to come from this node itself is dropped', () => {
+  it('drops a message that claims to come from this node itself', () => {
     const raft = follower([], 0);
     raft.step(0, { kind: 'message', message: { kind: 'heartbeatReply', from: 1, to: 1, term: 0, round: 1 } });
     expect(dropsOf(drainAll(raft))).toEqual(['not for this node, or from itself']);
   });
 });
 
-/** A host that keeps its core's contract: it persists and applies at once. */
+/** A host that persists and applies every output immediately. */
 class Host {
   readonly raft: Raft;
   drops = 0;
@@ -130,7 +130,7 @@ class Host {
     const terms = Array.from({ length: random.int(0, 6) }, () => random.int(1, 4)).toSorted((a, b) => a - b);
     const entries = terms.map((term, i) => entry(i + 1, term));
     this.raft = start(entries, random.int(0, terms.length), random);
-    // Half of the lives begin as a candidate or a leader, so that these meet the messages too.
+    // Half of the cores start as a candidate or a leader, so that those roles receive the messages too.
     if (!random.chance(0.5)) return;
     this.step({ kind: 'campaign' });
     for (const pre of random.chance(0.3) ? [true] : [true, false]) {
@@ -200,7 +200,7 @@ function dropsOf(outputs: readonly Output[]): readonly string[] {
     .flatMap((event) => (event.kind === 'drop' ? [event.why] : []));
 }
 
-/** Any message that the types allow, with numbers near the core's own so that it gets far. */
+/** Generates any message that the types allow. Its numbers are near the core's own, so that it passes the first checks. */
 function anyMessage(random: Random, raft: Raft): Message {
   const { term, last, commit } = raft.status;
   const index = (): number => random.int(0, last.index + 3);
@@ -212,7 +212,7 @@ function anyMessage(random: Random, raft: Raft): Message {
   const header = {
     from: random.chance(0.05) ? 1 : random.int(2, 5),
     to: random.chance(0.02) ? 2 : 1,
-    // Mostly the core's own term, so that it does not become a follower all the time.
+    // Most messages have the core's own term, so that the core does not keep becoming a follower.
     term: random.chance(0.9) ? term : Math.max(0, term + random.int(-2, 2)),
   };
   const round = random.int(0, 40);

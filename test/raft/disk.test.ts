@@ -1,4 +1,4 @@
-/** What a core does when its disk fails or hangs, where a script is too coarse. */
+/** Tests of a core whose disk fails or hangs, for cases that need finer control than a script offers. */
 import { describe, expect, it } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -24,7 +24,7 @@ function follower(options: Partial<RaftOptions> = {}): Raft {
 }
 
 describe('a disk that fails', () => {
-  it('leaves nothing to apply of what it was never given (sim --profile core --seed 2694)', () => {
+  it('keeps the core from applying entries that were never written (sim --profile core --seed 2694)', () => {
     const raft = follower();
     const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: utf8('x') })];
     const header = { from: 2, to: 1, term: 1 };
@@ -43,7 +43,7 @@ function entry(term: number, index: number): Entry {
 }
 
 describe('a write with a snapshot', () => {
-  it('lets the disk keep nothing that an earlier one of the same turn has replaced (sim --seed 157944)', () => {
+  it('discards the log on disk if an earlier snapshot in the same write replaced it (sim --seed 157944)', () => {
     const raft = follower({ entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)) });
     const config = bootstrapConfig([1, 2, 3]);
     const snapshot = (index: number): void =>
@@ -62,9 +62,9 @@ describe('a write with a snapshot', () => {
     });
   });
 
-  it('lets the disk keep its log only if the entries there agree with the snapshot', () => {
+  it('keeps the log on disk only if its entries match the snapshot', () => {
     const position = { index: 4, term: 2 };
-    // In the same turn: what is on disk at 4 is of the old leader, and what follows it must not go behind that.
+    // The new entries are not written yet. Entry 4 on disk is the old leader's, so entries 5 and 6 must not be appended to it.
     expect(writeAfterSnapshot(position, false)).toMatchObject({
       snapshot: { position, keepLog: false },
       append: { after: 4, entries: [{ index: 5 }, { index: 6 }] },
@@ -76,7 +76,7 @@ describe('a write with a snapshot', () => {
   });
 });
 
-/** Why a node stops when it hears of node 2 as the leader of a term; undefined when it goes on. */
+/** Sends a heartbeat from node 2 as the leader of `term`. Returns why the node stops, or undefined if it keeps running. */
 function stopsFor(raft: Raft, term: number): string | undefined {
   for (let output = raft.drain(); output !== undefined; output = raft.drain())
     if (output.write !== undefined) raft.step(5000, { kind: 'persisted', seq: output.write.seq });
@@ -87,16 +87,16 @@ function stopsFor(raft: Raft, term: number): string | undefined {
   return found?.kind === 'corruption' ? found.why : undefined;
 }
 
-describe('a leader that cannot have been elected', () => {
+describe('a heartbeat from a leader that cannot have been elected', () => {
   const alone = { voters: [1], entries: [entry(1, 1)], hard: { term: 1, vote: 1, commit: 1 } } as const;
 
-  it('stops the other leader of its term', () => {
+  it('stops another leader of the same term', () => {
     const raft = follower(alone);
     raft.step(5000, { kind: 'campaign' });
     expect(stopsFor(raft, 2)).toBe('n2 leads term 2, and so does this node');
   });
 
-  it('stops the only voter, which has not voted for it', () => {
+  it('stops the only voter if it has not voted for that leader', () => {
     expect(stopsFor(follower(alone), 2)).toMatch(/^n2 leads term 2, and this node has not elected it/);
   });
 
@@ -104,12 +104,16 @@ describe('a leader that cannot have been elected', () => {
     ['others vote', { voters: [1, 2, 3] }],
     ['it has no log, as when its disk was replaced', { entries: [] }],
     ['it gets the log again, and is at an old part', { abstainBelow: { index: 9, term: 1 } }],
-  ])('is followed if %s', (_why, options) => {
+  ])('is accepted if %s', (_why, options) => {
     expect(stopsFor(follower({ ...alone, ...options }), 2)).toBeUndefined();
   });
 });
 
-/** A follower with one entry on its way to the disk, told `count` times more what it knows. @returns what it says then */
+/**
+ * Sends a follower one entry, and then the messages from `again` up to round `count` while its write hangs.
+ *
+ * @returns the messages that the follower sends once the write is durable
+ */
 function saidAfterHang(leaseReads: boolean, count: number, again: (round: number) => MessageBody): Message[] {
   const raft = follower({
     hard: { term: 0, vote: 0, commit: 0 },
@@ -129,7 +133,7 @@ function saidAfterHang(leaseReads: boolean, count: number, again: (round: number
   return said;
 }
 
-/** Nothing new behind the entry at `index`. */
+/** Creates an append without entries whose previous entry is `index`. */
 function probe(index: number, round: number): MessageBody {
   return { kind: 'append', prev: { index, term: index }, entries: [], commit: 0, round };
 }
@@ -139,23 +143,23 @@ function heartbeat(round: number): MessageBody {
 }
 
 describe('a disk that hangs', () => {
-  it('gathers no answer for each message that a leader repeats', () => {
+  it('does not make the follower queue a reply for every message that the leader repeats', () => {
     const header = { from: 1, to: 2, term: 1 };
     const acknowledged = { ...header, kind: 'appendReply', match: 1, round: 1000 };
     expect(saidAfterHang(false, 1000, (round) => probe(1, round))).toEqual([acknowledged]);
-    // A new node answers nothing before its disk does, when leases rest on its answers.
+    // With lease reads, a new node holds back even heartbeat replies until its first write is durable.
     expect(saidAfterHang(true, 1000, heartbeat)).toEqual([
       { ...acknowledged, round: 1 },
       { ...header, kind: 'heartbeatReply', round: 1000 },
     ]);
   });
 
-  it('loses nothing of two acknowledgements that come in the wrong order', () => {
+  it('lets the follower merge two out-of-order acknowledgements into the highest index and round', () => {
     const said = saidAfterHang(false, 3, (round) => (round === 2 ? probe(0, 2) : probe(1, 1)));
     expect(said).toMatchObject([{ kind: 'appendReply', match: 1, round: 2 }]);
   });
 
-  it('counts from when the write was handed out, and for the slowest of several', () => {
+  it('is reported as slow by the time since each write was issued', () => {
     const raft = follower();
     const heard = { from: 2, to: 1, term: 2 };
     raft.step(0, { kind: 'message', message: { ...heard, kind: 'heartbeat', commit: 0, round: 1 } });
@@ -170,7 +174,7 @@ describe('a disk that hangs', () => {
     raft.step(900, { kind: 'persisted', seq: 2 });
     expect(raft.drain()).toBeUndefined();
   });
-  it('has in the end all that it was given, also what came from an older leader', () => {
+  it('makes entries from an older leader count as durable once all writes have finished', () => {
     const raft = follower();
     const hear = (term: number, index: number, entries: readonly Entry[]): void => {
       const prev = { index, term: Math.min(index, 1) };
@@ -179,7 +183,7 @@ describe('a disk that hangs', () => {
       raft.drain();
     };
     hear(1, 0, [entry(1, 1), entry(1, 2)]);
-    // The next leader begins behind the end of the log, and then finds what they share.
+    // The next leader first probes past the end of the log, and then finds the last common entry.
     hear(2, 5, []);
     hear(2, 2, []);
     raft.step(2, { kind: 'persisted', seq: 1 });
@@ -188,7 +192,7 @@ describe('a disk that hangs', () => {
     expect(raft.status.durable).toBe(2);
   });
 
-  it('has what a restart would find only once it has answered', () => {
+  it('delays changes of the durable hard state until the write has finished', () => {
     const raft = follower({ hard: { term: 1, vote: 3, commit: 0 } });
     const entries = [makeEntry({ term: 2, index: 1, kind: 'command', payload: utf8('x') })];
     const message: MessageBody = {
@@ -207,7 +211,7 @@ describe('a disk that hangs', () => {
   });
 });
 
-/** The write of a follower that gets conflicting entries, and then a snapshot that ends among them. */
+/** Returns the write of a follower that receives conflicting entries, and then a snapshot that ends among them. */
 function writeAfterSnapshot(position: LogPosition, isOnDisk: boolean): Write | undefined {
   const raft = follower({
     entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)),

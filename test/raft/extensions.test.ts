@@ -1,4 +1,4 @@
-/** Pre-vote, check-quorum and leader stickiness: each setting changes its own behaviour, whatever the other two are. */
+/** The settings for pre-vote, check-quorum and leader stickiness each work independently of the other two. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
@@ -75,7 +75,7 @@ describe.each(SETTINGS)('%j', (config) => {
     ).toHaveLength(6);
   });
 
-  test('a candidate that a majority refuses stays a candidate, unless pre-vote is on', () => {
+  test('a candidate that a majority rejects stays a candidate, unless pre-vote is on', () => {
     const server = new Server(config);
     server.tick();
     for (const from of [2, 3])
@@ -108,7 +108,7 @@ describe.each(SETTINGS)('%j', (config) => {
     );
   });
 
-  test('a follower of a live leader refuses a pre-vote', () => {
+  test('a follower of a live leader rejects a pre-vote', () => {
     const server = new Server(config);
     server.receive(2, 1, HEARTBEAT);
     server.receive(3, 2, { kind: 'vote', pre: true, last: EMPTY_LOG });

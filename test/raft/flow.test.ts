@@ -1,11 +1,11 @@
-/** Flow control: windows of messages and bytes, probing, and how fast two logs that went apart come together again. */
+/** Tests of flow control: the windows of messages and bytes, probing, and how quickly two diverged logs converge. */
 import { describe, expect, it } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import { Progress } from '../../src/raft/progress.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 import type { Packet } from '../support/raft-trace.ts';
 
-/** A leader that has its whole log, in its first round. */
+/** The state of a leader that has not compacted its log and is in its first heartbeat round. */
 const LEADER = { base: 0, round: 1 };
 
 const WIDE = { inflightMessagesMax: 100, inflightBytesMax: 1_000_000 };
@@ -38,7 +38,7 @@ function elected(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNet
 }
 
 describe('Progress', () => {
-  it('is full by the number of messages in flight, and frees what is acknowledged', () => {
+  it('is full at the limit of messages in flight, until an acknowledgement frees them', () => {
     const progress = streaming({ inflightMessagesMax: 3, inflightBytesMax: 1_000 });
     for (const last of [2, 5, 9]) progress.sent(last, 1, 0);
     expect([progress.isFull, progress.next]).toEqual([true, 10]);
@@ -50,7 +50,7 @@ describe('Progress', () => {
     expect(progress.hasInflight).toBe(false);
   });
 
-  it('is full by the bytes in flight; one message may exceed them', () => {
+  it('is full at the limit of bytes in flight, which one message may exceed', () => {
     const progress = streaming({ inflightMessagesMax: 100, inflightBytesMax: 50 });
     progress.sent(1, 49, 0);
     expect(progress.isFull).toBe(false);
@@ -62,14 +62,14 @@ describe('Progress', () => {
     expect(progress.isFull).toBe(false);
   });
 
-  it('says whether an acknowledgement is news, and begins to stream behind it', () => {
+  it('reports whether an acknowledgement advances the match index, and replicates from there', () => {
     const progress = new Progress(2, 8, 0, WIDE);
     expect(progress.acknowledged(3, LEADER, 0)).toBe(true);
     expect(progress.view).toEqual({ id: 2, mode: 'replicate', match: 3, next: 4 });
     expect(progress.acknowledged(3, LEADER, 0)).toBe(false);
   });
 
-  it('never probes what is acknowledged, and forgets what was in flight', () => {
+  it('never probes acknowledged entries, and drops the messages in flight when it probes', () => {
     const progress = streaming(WIDE);
     progress.acknowledged(5, LEADER, 0);
     progress.sent(9, 10, 0);
@@ -78,7 +78,7 @@ describe('Progress', () => {
     expect(progress.hasInflight).toBe(false);
   });
 
-  it('waits for a snapshot until the follower holds what the log begins after (P68)', () => {
+  it("stays in snapshot mode until the follower reaches the base of the leader's log", () => {
     const progress = streaming(WIDE);
     progress.acknowledged(2, LEADER, 0);
     progress.awaitSnapshot(0);
@@ -88,13 +88,13 @@ describe('Progress', () => {
     expect(progress.view).toMatchObject({ mode: 'replicate', next: 6 });
   });
 
-  it('counts messages in flight only while streaming', () => {
+  it('counts messages in flight only in replicate mode', () => {
     expect(() => new Progress(2, 1, 0, WIDE).sent(1, 1, 0)).toThrow(AssertionError);
   });
 });
 
 describe('replication', () => {
-  it('keeps no more appends in flight than the window has room for', () => {
+  it('limits the number of appends in flight to the window', () => {
     const network = elected({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
     expect(appends(network.messages.inHand, 2)).toHaveLength(4);
@@ -102,16 +102,16 @@ describe('replication', () => {
     expect(network.node(2).memory.last.index).toBe(21);
   });
 
-  it('keeps no more bytes in flight than the window has room for', () => {
+  it('limits the bytes in flight to the window', () => {
     const network = elected({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
     for (let i = 10; i < 30; i++) network.propose(1, `x${i}`);
-    // Entries of 28 bytes: the fifth goes over 115, and nothing follows.
+    // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
     expect(appends(network.messages.inHand, 2)).toHaveLength(5);
     network.settle();
     expect(network.node(2).memory.last.index).toBe(21);
   });
 
-  it('cuts a long log into appends of bounded size', () => {
+  it('splits a long log into appends of bounded size', () => {
     const network = elected({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
     for (const packet of appends(network.messages.inHand, 2)) {
@@ -122,7 +122,7 @@ describe('replication', () => {
     expect(network.node(2).memory.last.index).toBe(41);
   });
 
-  it('knocks at a silent follower once a heartbeat, with entries the first time only', () => {
+  it('probes a silent follower once per heartbeat, with entries only the first time', () => {
     const network = elected({ nodes: 3, seed: 1 });
     let sent: Packet[] = [];
     network.messages.lose((packet) => {
@@ -145,7 +145,7 @@ describe('replication', () => {
     ).toBe(true);
   });
 
-  it('brings two logs of 40,000 entries together in a few messages when they differ in few terms (P12)', () => {
+  it('reconciles two logs of 40,000 entries in a few messages if they differ in few terms', () => {
     const ours = [1, ...many(2), ...many(6)];
     const theirs = [1, ...many(3), ...many(5)];
     let rejections = 0;
@@ -167,7 +167,7 @@ describe('replication', () => {
     expect(network.leader?.id).toBe(1);
     expect(network.node(2).memory.last.hash).toBe(network.node(1).memory.last.hash);
     expect(rejections).toBeLessThanOrEqual(4);
-    // 40,001 entries of about 30 bytes in appends of 1 MiB, and the probes before.
+    // The limit allows for the probes, and for 40,001 entries of about 30 bytes in appends of 1 MiB.
     expect(sent).toBeLessThanOrEqual(8);
   });
 });

@@ -1,4 +1,4 @@
-/** Leases in the core: how far clocks may drift, and what a promise outlives. The stories are in scripts/lease. */
+/** Tests of leader leases: how far clocks may drift, and how long a voter withholds its vote. See also scripts/lease. */
 import { describe, expect, it } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import type { Input, Message, Output } from '../../src/raft/messages.ts';
@@ -7,10 +7,10 @@ import { InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 
 /**
- * The clock of n1 runs at `rate`. It leads and is cut off; its thread is late with its timer. The others elect as soon as
- * their promise allows, write, and n1 is asked just after.
+ * Reads at the leader n1, whose clock runs at `rate`, after it was partitioned and while its timer is late. The other nodes have
+ * elected a new leader as early as their promise allows, and have committed a write.
  *
- * @returns how the read ended
+ * @returns `asks` if the read waits for a majority, `answered` if it completed, or the name of the violated invariant
  */
 function readOfSlowLeader(rate: number, leaseDrift: number): string {
   const network = new RaftNetwork({
@@ -44,7 +44,7 @@ function readOfSlowLeader(rate: number, leaseDrift: number): string {
 }
 
 describe('a lease', () => {
-  it('is safe as long as clocks drift apart by no more than it allows, and not further (P48)', () => {
+  it('is safe only while the clock drift stays within leaseDrift', () => {
     expect(readOfSlowLeader(1, 0.1)).toBe('asks');
     expect(readOfSlowLeader(0.91, 0.1)).toBe('asks');
     expect(readOfSlowLeader(0.89, 0.1)).toBe('linearizable read');
@@ -52,7 +52,7 @@ describe('a lease', () => {
     expect(readOfSlowLeader(0.75, 0.2)).toBe('linearizable read');
   });
 
-  it('is never there without being asked for, nor while the followers may sleep', () => {
+  it('exists only with leaseReads, which also disables quiescence', () => {
     const network = new RaftNetwork({ nodes: 1, seed: 1 });
     network.advance(600);
     expect(network.node(1).core.status).toMatchObject({ role: 'leader', leaseUntilMs: 0 });
@@ -68,7 +68,7 @@ describe('a lease', () => {
   });
 });
 
-/** A core that has run before and takes messages only. */
+/** A core that is driven directly, without a network. Unless `isFresh` is set, it has just restarted. */
 class Voter {
   readonly #raft: Raft;
 
@@ -94,7 +94,7 @@ class Voter {
     this.#raft.step(nowMs, { kind: 'message', message });
   }
 
-  /** Whether a request for votes in `term` is granted. */
+  /** Sends a request for votes in `term`, and returns whether it is granted. */
   votes(nowMs: number, term: number, pre: boolean, transfer?: { term: number; round: number }): boolean {
     const header = { from: 3, to: 1, term };
     const vote = { ...header, kind: 'vote', pre, last: { index: 9, term: 1 } } as const;
@@ -120,19 +120,19 @@ class Voter {
 
 const HEARTBEAT: Message = { kind: 'heartbeat', from: 2, to: 1, term: 1, commit: 0, round: 4 };
 
-/** Whether a voter that has heard round 4 of term 1 lets the target of this transfer by. */
+/** Whether a voter that has heard round 4 of term 1 votes for the target of a transfer from the given term and round. */
 function votesForTransfer(term: number, round: number): boolean {
   const voter = new Voter({ leaseReads: true });
   voter.hear(300, HEARTBEAT);
   return voter.votes(310, term + 1, false, { term, round });
 }
 
-describe('a promise behind a lease', () => {
-  it('stands in a later term, however the term came', () => {
+describe("a voter's promise not to vote, on which a lease relies,", () => {
+  it('still holds after the voter has moved to a later term', () => {
     for (const leaseReads of [true, false]) {
       const voter = new Voter({ leaseReads });
       voter.hear(300, HEARTBEAT);
-      // A refusal tells of a term, and the follower of term 4 follows nobody.
+      // A rejected pre-vote moves the follower to term 4, in which it knows no leader.
       voter.hear(310, { kind: 'voteReply', from: 3, to: 1, term: 4, pre: true, granted: false });
       expect(voter.votes(320, 4, false)).toBe(!leaseReads);
       expect(voter.votes(549, 5, true)).toBe(!leaseReads);
@@ -140,12 +140,12 @@ describe('a promise behind a lease', () => {
     }
   });
 
-  it('gives way to the candidate of the leader itself, unless a later round was heard (P51)', () => {
+  it('does not apply to the target of a transfer, unless the voter has heard a later round', () => {
     expect([3, 4, 5].map((round) => votesForTransfer(1, round))).toEqual([false, true, true]);
     expect(votesForTransfer(2, 1)).toBe(true);
   });
 
-  it('gives way to no permit but that of the term before', () => {
+  it('applies to the target of a transfer unless the transfer is from the previous term', () => {
     const votes = [1, 2, 3, 4].map((term) => {
       const voter = new Voter({ leaseReads: true });
       voter.hear(300, HEARTBEAT);
@@ -154,7 +154,7 @@ describe('a promise behind a lease', () => {
     expect(votes).toEqual([false, true, false, false]);
   });
 
-  it('is assumed after a restart for as long as it may stand, and not by a new node (P49)', () => {
+  it('is assumed for an election timeout after a restart, except by a new node', () => {
     expect(new Voter({ leaseReads: true }).votes(249, 2, true)).toBe(false);
     expect(new Voter({ leaseReads: true }).votes(249, 2, false, { term: 1, round: 9 })).toBe(false);
     expect(new Voter({ leaseReads: true }).votes(250, 2, true)).toBe(true);
@@ -162,7 +162,7 @@ describe('a promise behind a lease', () => {
     expect(new Voter({ leaseReads: true, isFresh: true }).votes(1, 2, true)).toBe(true);
   });
 
-  it('binds its own candidacy, too', () => {
+  it('also keeps the voter from campaigning', () => {
     for (const leaseReads of [true, false]) {
       const voter = new Voter({ leaseReads });
       voter.hear(300, HEARTBEAT);

@@ -1,4 +1,4 @@
-/** The log: what a write says of it, and which finished writes count as durable. */
+/** Tests of the in-memory log: what goes into a write, and which finished writes count as durable. */
 import { describe, expect, it } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import type { Entry } from '../../src/raft/entry.ts';
@@ -18,7 +18,7 @@ function entries(from: number, ...terms: readonly number[]): readonly Entry[] {
 }
 
 describe('RaftLog', () => {
-  it('findTermStarts() finds the first entry of each term, the newest terms first of all', () => {
+  it('findTermStarts() finds the first entry of each of the newest terms', () => {
     const log = new RaftLog({ index: 10, term: 2 }, CONFIG, entries(11, 2, 2, 2, 3, 7, 7, 7, 7, 7), 10);
     const starts = [
       { index: 11, term: 2 },
@@ -33,7 +33,7 @@ describe('RaftLog', () => {
     expect(log.findTermStarts(9)).toEqual([]);
   });
 
-  it('takeUnsaved() says after which entry a cut log goes on (P24)', () => {
+  it('takeUnsaved() reports the entry after which a truncated log continues', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 1);
     log.truncateAfter(1);
     log.append(entries(2, 2), 2);
@@ -41,13 +41,13 @@ describe('RaftLog', () => {
     expect(log.takeUnsaved()).toBeUndefined();
   });
 
-  it('takeUnsaved() tells of a cut even when nothing was appended', () => {
+  it('takeUnsaved() reports a truncation even if nothing was appended', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 0);
     log.truncateAfter(2);
     expect(log.takeUnsaved()).toEqual({ after: 2, entries: [] });
   });
 
-  it('countBefore() counts the newest entries within a number and a size', () => {
+  it('countBefore() counts the newest entries that fit a limit of count and size', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1, 1), 4);
     const bytes = sizeOfEntry(entry(1, 1).chunk, entry(1, 1).start);
     expect(log.countBefore(3, 9, Infinity)).toBe(3);
@@ -58,14 +58,14 @@ describe('RaftLog', () => {
     expect(log.countBefore(3, 9, Infinity)).toBe(0);
   });
 
-  it('a cut of entries that were never handed out needs no writing', () => {
+  it('truncating entries that were never given to the host needs no write', () => {
     const log = new RaftLog(START, CONFIG, [], 0);
     log.append(entries(1, 1, 1), 1);
     log.truncateAfter(1);
     expect(log.takeUnsaved()).toEqual({ after: 0, entries: entries(1, 1) });
   });
 
-  it('persisted() ignores a write for the log of an older leader (P22, the ABA race of etcd raft#8)', () => {
+  it('persisted() ignores a write for the log of an older leader (the ABA race of etcd raft#8)', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1), 0);
     log.append(entries(2, 1), 1);
     const first = log.mark;
@@ -84,7 +84,7 @@ describe('RaftLog', () => {
     expect(log.durable).toBe(2);
   });
 
-  it('persisted() never goes back, whatever the order (P21)', () => {
+  it('persisted() never lowers the durable index, whatever the order of reports', () => {
     const log = new RaftLog(START, CONFIG, [], 0);
     log.append(entries(1, 1), 1);
     const first = log.mark;
@@ -95,7 +95,7 @@ describe('RaftLog', () => {
     expect(log.durable).toBe(2);
   });
 
-  it('a mark covers what was verified for its leader, not an unverified tail', () => {
+  it('a mark covers only the entries that were verified for its leader', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 0);
     log.accept(2, 1);
     expect(log.mark).toEqual({ accTerm: 2, index: 1 });
@@ -104,7 +104,7 @@ describe('RaftLog', () => {
     expect(log.mark).toEqual({ accTerm: 2, index: 3 });
   });
 
-  it('reset() drops the log, or keeps the agreeing tail and a cut that is not on disk yet', () => {
+  it('reset() drops the log, or keeps the matching tail and a pending truncation', () => {
     const fresh = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 1);
     fresh.reset({ index: 2, term: 2 }, CONFIG, false, 2);
     expect(fresh.last).toEqual({ index: 2, term: 2 });
@@ -118,7 +118,7 @@ describe('RaftLog', () => {
     expect(kept.takeUnsaved()).toEqual({ after: 2, entries: [] });
   });
 
-  it('compact() forgets entries and keeps positions right (P71)', () => {
+  it('compact() drops entries and keeps the indexes of the others', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 2, 2), 4);
     log.compact(2);
     expect([log.base, log.last]).toEqual([
@@ -137,12 +137,12 @@ describe('RaftLog', () => {
     expect(log.base.index).toBe(2);
   });
 
-  it('compact() beyond the commit index is a bug of the core', () => {
+  it('compact() beyond the commit index fails an assertion', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1), 1);
     expect(() => log.compact(2)).toThrow(AssertionError);
   });
 
-  it('slice() takes one entry however large, and no more than fit', () => {
+  it('slice() returns as many entries as fit, but at least one', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 0);
     const each = entry(1, 1).encoded.length;
     expect(log.slice(1, 3, 1)).toHaveLength(1);

@@ -1,4 +1,4 @@
-/** Changes of members in the core: what takes effect when, who is counted, and that a cluster comes through. */
+/** Tests of membership changes in the core. More cases are in scripts/membership. */
 import { describe, expect, it } from 'vitest';
 import {
   bootstrapConfig,
@@ -9,8 +9,8 @@ import {
 } from '../../src/raft/membership.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 
-describe('a change of members', () => {
-  it('adds a node that becomes a voter by itself, and removes the leader', () => {
+describe('a membership change', () => {
+  it('adds a node that is promoted automatically, and removes the leader', () => {
     const network = new RaftNetwork({ nodes: 4, voters: 3, seed: 1 });
     network.step(1, { kind: 'campaign' });
     network.run(network.nowMs + 100);
@@ -29,7 +29,7 @@ describe('a change of members', () => {
 describe('configAfter()', () => {
   const three = bootstrapConfig([1, 2, 3], new Map([[1, 'one']]));
 
-  it('tells a member that was added again from the one it was', () => {
+  it('distinguishes a member that was added again from its earlier membership', () => {
     const added = configAfter(three, [{ kind: 'add', node: 4, address: 'four' }], 10);
     if (!added.ok) throw new Error(added.problem);
     expect([...added.config.since]).toEqual([[4, 10]]);
@@ -42,14 +42,14 @@ describe('configAfter()', () => {
     expect(decodeConfig(encodeConfig(again.config))).toEqual(again.config);
   });
 
-  it('keeps what is known of a voter until it has left the joint configuration', () => {
+  it('keeps the data of a removed voter until the joint configuration ends', () => {
     const change = configAfter(three, [{ kind: 'remove', node: 1 }], 10);
     if (!change.ok) throw new Error(change.problem);
     expect([...change.config.addresses]).toEqual([[1, 'one']]);
     expect([...configAfterJoint(change.config).addresses]).toEqual([]);
   });
 
-  it('refuses to remove a node and add it again in one step: forgetful, it would count among the old voters', () => {
+  it('rejects removing and adding a node in one change, since it may have lost its data and would count as an old voter', () => {
     const change = configAfter(
       three,
       [

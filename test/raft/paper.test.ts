@@ -1,4 +1,6 @@
-/** Sentences of the paper as tests, after etcd's raft_paper_test.go. Sections are of the extended version, 2014. */
+/**
+ * Tests of statements in the Raft paper, modelled on etcd's raft_paper_test.go. Sections refer to the extended version of 2014.
+ */
 import { describe, expect, it } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -12,7 +14,7 @@ import { often } from '../support/often.ts';
 
 const { electionMs, heartbeatMs } = RAFT_CONFIG;
 
-/** One core with a perfect disk; what it sends is collected. */
+/** A single core whose writes are durable immediately. The messages that it sends are collected. */
 class Lone {
   readonly raft: Raft;
   sent: Message[] = [];
@@ -53,13 +55,13 @@ class Lone {
     this.step({ kind: 'message', message: { ...body, from, to: 1, term } });
   }
 
-  /** Lets its timer fire. */
+  /** Advances the time until the core's timer fires. */
   timeOut(): void {
     this.nowMs = this.raft.deadlineMs;
     this.step({ kind: 'tick' });
   }
 
-  /** Wins pre-votes from everybody and stands in the next term. */
+  /** Wins the pre-vote and becomes a candidate in the next term. */
   stand(): void {
     this.step({ kind: 'campaign' });
     const { term } = this.raft.status;
@@ -82,14 +84,14 @@ class Lone {
   }
 }
 
-/** Every other node of the largest cluster here; those that are not members of a smaller one do not count. */
+/** The other nodes of the largest cluster in this file. In a smaller cluster, the votes of non-members are ignored. */
 const OTHERS = [2, 3, 4, 5, 6, 7];
 
 function entry(index: number, term: Term): Entry {
   return makeEntry({ index, term, kind: 'command', payload: utf8(`${index}@${term}`) });
 }
 
-/** The deadlines of twenty elections that nobody answers. */
+/** Returns the deadlines of twenty elections that get no replies. */
 function draws(seed: number): readonly number[] {
   const core = new Lone({ voters: 3, seed });
   return Array.from({ length: 20 }, () => {
@@ -108,7 +110,7 @@ describe('§5.1 terms', () => {
     ['preCandidate', (core) => core.step({ kind: 'campaign' })],
     ['candidate', (core) => core.stand()],
     ['leader', (core) => core.lead()],
-  ])('a %s that hears of a later term becomes its follower', (role, prepare) => {
+  ])('a %s that sees a higher term becomes a follower in that term', (role, prepare) => {
     const core = new Lone({ voters: 3 });
     prepare(core);
     expect(core.role).toBe(role);
@@ -116,7 +118,7 @@ describe('§5.1 terms', () => {
     expect(core.raft.status).toMatchObject({ role: 'follower', term: 9, leader: 2, vote: 0 });
   });
 
-  it('a request of an earlier term is refused, with the term', () => {
+  it('a request of an earlier term is rejected with the current term', () => {
     const core = new Lone({ voters: 3, term: 5 });
     core.receive(2, 3, { kind: 'append', prev: AT_ZERO, entries: [entry(1, 3)], commit: 1, round: 1 });
     core.receive(2, 3, { kind: 'vote', pre: false, last: { index: 9, term: 3 } });
@@ -141,7 +143,7 @@ describe('§5.2 leader election', () => {
     }
   });
 
-  it('a timeout is drawn once for each reset, not again with every tick (etcd#4887)', () => {
+  it('a random timeout is chosen once per reset, not on every tick (etcd#4887)', () => {
     const core = new Lone({ voters: 3 });
     const { deadlineMs } = core.raft;
     for (core.nowMs = 0; core.nowMs < electionMs; core.nowMs += 10) core.step({ kind: 'tick' });
@@ -150,12 +152,12 @@ describe('§5.2 leader election', () => {
     expect(core.raft.deadlineMs).toBeGreaterThanOrEqual(core.nowMs + electionMs);
   });
 
-  it('equal random streams tie for ever, streams of their own do not (P37; etcd#15784)', () => {
+  it('nodes with the same seed always time out together, and nodes with different seeds do not (etcd#15784)', () => {
     expect(draws(7)).toEqual(draws(7));
     expect(draws(7)).not.toEqual(draws(8));
   });
 
-  it('a follower stands when it hears nothing, first in silence, then in a new term', () => {
+  it('a follower that times out starts a pre-vote, and then an election in a new term', () => {
     const core = new Lone({ voters: 3, term: 4 });
     core.timeOut();
     expect(core.raft.status).toMatchObject({ role: 'preCandidate', term: 4, vote: 0 });
@@ -166,7 +168,7 @@ describe('§5.2 leader election', () => {
     ).toEqual([2, 3]);
   });
 
-  it('heartbeats keep a follower quiet, pre-votes of others do not (P32)', () => {
+  it("heartbeats reset a follower's election timer, and pre-votes of other nodes do not", () => {
     const core = new Lone({ voters: 3, term: 1 });
     core.receive(2, 1, { kind: 'heartbeat', commit: 0, round: 1 });
     const { deadlineMs } = core.raft;
@@ -179,7 +181,7 @@ describe('§5.2 leader election', () => {
   });
 
   it.each([
-    // voters, granted, refused, how it ends
+    // The columns are the number of voters, those that grant, those that reject, and the resulting role.
     [1, [], [], 'leader'],
     [3, [2, 3], [], 'leader'],
     [3, [2], [], 'leader'],
@@ -193,7 +195,7 @@ describe('§5.2 leader election', () => {
     [5, [6, 7], [], 'candidate'],
     [4, [2], [], 'candidate'],
     [4, [2, 3], [], 'leader'],
-  ] as const)('of %i voters, %j grant and %j refuse: %s', (voters, granted, refused, role) => {
+  ] as const)('of %i voters, %j grant and %j reject: %s', (voters, granted, refused, role) => {
     const core = new Lone({ voters });
     core.stand();
     for (const from of granted) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: true });
@@ -201,7 +203,7 @@ describe('§5.2 leader election', () => {
     expect(core.role).toBe(role);
   });
 
-  it('names a voter once that answers twice, and how many are missing', () => {
+  it('a failed pre-vote reports the votes received and needed, and counts a duplicate once', () => {
     const core = new Lone({ voters: 5 });
     core.step({ kind: 'campaign' });
     for (const from of [2, 2]) core.receive(from, 1, { kind: 'voteReply', pre: true, granted: true });
@@ -212,7 +214,7 @@ describe('§5.2 leader election', () => {
     expect(told.at(-1)).toMatchObject({ to: 'candidate', why: 'would win term 1: votes of n1 n3 n2 of 5' });
   });
 
-  it('one vote a term, first come first served', () => {
+  it('a node grants one vote per term, first come first served', () => {
     for (const [vote, candidate, granted] of [
       [0, 2, true],
       [0, 3, true],
@@ -227,7 +229,7 @@ describe('§5.2 leader election', () => {
     }
   });
 
-  it('a candidate that hears the leader of its term follows it', () => {
+  it('a candidate becomes a follower when it hears from the leader of its term', () => {
     const core = new Lone({ voters: 3 });
     core.stand();
     core.receive(2, 1, { kind: 'append', prev: AT_ZERO, entries: [], commit: 0, round: 1 });
@@ -255,7 +257,7 @@ describe('§5.2 leader election', () => {
 });
 
 describe('§5.3 log replication', () => {
-  it('a leader opens its term with a no-op and sends each entry behind the one before it', () => {
+  it('a leader begins its term with a no-op, and sends each entry with the position of the previous one', () => {
     const core = new Lone({ voters: 3, terms: [1, 1] });
     core.lead();
     expect(core.raft.status.last).toEqual({ index: 3, term: 2 });
@@ -283,23 +285,26 @@ describe('§5.3 log replication', () => {
   });
 
   it.each([
-    // own log 1@1 2@2: where the previous entry is, and what is said
+    // The follower's log is 1@1 2@2 (index@term). The columns are the previous index and term, and the expected reply.
     [0, 0, 'appendReply', 0],
     [1, 1, 'appendReply', 1],
     [2, 2, 'appendReply', 2],
     [1, 2, 'appendReject', 1],
     [3, 3, 'appendReject', 3],
     [2, 1, 'appendReject', 2],
-  ] as const)('a follower with 1@1 2@2 asked behind %i@%i says %s', (index, term, kind, where) => {
-    const core = new Lone({ voters: 3, terms: [1, 2], term: 3 });
-    core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
-    expect(core.sent).toMatchObject([
-      kind === 'appendReply' ? { kind, match: where } : { kind, rejected: where },
-    ]);
-  });
+  ] as const)(
+    'a follower with 1@1 2@2 replies to an append after %i@%i with %s',
+    (index, term, kind, where) => {
+      const core = new Lone({ voters: 3, terms: [1, 2], term: 3 });
+      core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
+      expect(core.sent).toMatchObject([
+        kind === 'appendReply' ? { kind, match: where } : { kind, rejected: where },
+      ]);
+    },
+  );
 
   it.each([
-    // own log 1@1 2@2; previous, incoming terms, the log afterwards
+    // The columns are the previous index and term, the terms of the new entries, and the terms in the resulting log.
     [2, 2, [3], [1, 2, 3]],
     [1, 1, [3, 4], [1, 3, 4]],
     [0, 0, [1], [1, 2]],
@@ -307,7 +312,7 @@ describe('§5.3 log replication', () => {
     [1, 1, [], [1, 2]],
     [1, 1, [2], [1, 2]],
   ] as const)(
-    'a follower with 1@1 2@2 given entries behind %i@%i of terms %j has then %j',
+    'a follower with 1@1 2@2 that appends after %i@%i entries of terms %j ends with terms %j',
     (index, term, more, log) => {
       const core = new Lone({ voters: 3, terms: [1, 2], term: 4 });
       const entries = more.map((of, i) => entry(index + 1 + i, of));
@@ -316,7 +321,7 @@ describe('§5.3 log replication', () => {
     },
   );
 
-  it('a follower commits as far as the leader has and as the append verified', () => {
+  it("a follower commits up to the leader's commit index, but only entries that the append verified", () => {
     for (const [count, leaderCommit, commit] of [
       [2, 1, 1],
       [2, 2, 2],
@@ -330,7 +335,7 @@ describe('§5.3 log replication', () => {
     }
   });
 
-  it('hard state and entries come in one write, so that no entry is durable before its term (P19)', () => {
+  it('hard state and entries are in one write, so that no entry is durable before its term', () => {
     const core = new Lone({ voters: 3, terms: [1] });
     core.receive(2, 5, {
       kind: 'append',
@@ -382,7 +387,7 @@ describe('§5.3 log replication', () => {
 
 describe('§5.4.1 election restriction', () => {
   it.each([
-    // own log, the candidate's last position, granted
+    // The columns are the terms in the voter's log, the candidate's last index and term, and whether the vote is granted.
     [[1], 1, 1, true],
     [[1], 1, 2, true],
     [[1, 1], 1, 2, true],

@@ -1,9 +1,8 @@
-/** Quorum arithmetic against an oracle that tries every majority (P08; openraft#1802). */
+/** Compares the quorum arithmetic with an oracle that tries every majority (openraft#1802). */
 import { describe, expect, it } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { majority, quorumValue, voteResult } from '../../src/raft/quorum.ts';
 
-/** Every subset of `ids`. */
 function subsets(ids: readonly number[]): readonly (readonly number[])[] {
   return Array.from({ length: 2 ** ids.length }, (_, mask) => ids.filter((_id, bit) => (mask >> bit) & 1));
 }
@@ -12,13 +11,13 @@ function isMajority(part: readonly number[], all: readonly number[]): boolean {
   return part.length * 2 > all.length;
 }
 
-/** The largest value that all members of some majority have reached. */
+/** Returns the largest value that all members of some majority have reached. */
 function oracleValue(voters: readonly number[], reached: (voter: number) => number): number {
   const majorities = subsets(voters).filter((part) => isMajority(part, voters));
   return Math.max(...majorities.map((part) => Math.min(...part.map(reached))));
 }
 
-/** Tries every way in which the voters that have not answered may answer. */
+/** Tries every way in which the remaining voters may vote. */
 function oracleResult(
   voters: readonly number[],
   granted: ReadonlySet<number>,
@@ -32,14 +31,14 @@ function oracleResult(
 }
 
 describe('quorum', () => {
-  it('majority() is the smallest number of which two sets must share a member', () => {
+  it('majority() is the smallest size at which any two sets of voters overlap', () => {
     for (let n = 1; n <= 9; n++) {
       expect(majority(n) * 2).toBeGreaterThan(n);
       expect((majority(n) - 1) * 2).toBeLessThanOrEqual(n);
     }
   });
 
-  it('quorumValue() is what the best majority has reached, for one to seven voters', () => {
+  it('quorumValue() is the highest value that a majority has reached, for one to seven voters', () => {
     const random = new Random('quorum value');
     for (let i = 0; i < 3_000; i++) {
       const voters = Array.from({ length: random.int(1, 7) }, (_, k) => k + 1);
@@ -49,14 +48,14 @@ describe('quorum', () => {
     }
   });
 
-  it('voteResult() knows when an election is decided, for one to seven voters', () => {
+  it('voteResult() detects when an election is decided, for one to seven voters', () => {
     const random = new Random('vote result');
     for (let i = 0; i < 3_000; i++) {
       const voters = Array.from({ length: random.int(1, 7) }, (_, k) => k + 1);
       const granted = new Set<number>();
       const refused = new Set<number>();
       const votes: { from: number; granted: boolean }[] = [];
-      // Replies of nodes that are no voters count for nothing.
+      // Replies from nodes that are not voters are ignored.
       for (const id of [...voters, 98, 99]) {
         const answer = random.int(0, 2);
         if (answer !== 0) votes.push({ from: id, granted: answer === 1 });

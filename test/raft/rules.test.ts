@@ -1,6 +1,6 @@
 /**
- * Every rule of Raft is needed: each broken twin is run through a script that is green with the real rules, and must be
- * caught there, by the named invariant or by an expectation of the script.
+ * Shows that every rule of Raft is needed. Each mutant, a broken version of one rule, runs a script that passes with the real
+ * rules. The named invariant or an expectation of the script must catch it.
  */
 import { describe, expect, it } from 'vitest';
 import { BROKEN_RULES } from '../../src/sim/mutants/raft.ts';
@@ -79,12 +79,12 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
 ]);
 
 describe('broken rules', () => {
-  it('every rule has a broken twin', () => {
+  it('every rule has a mutant', () => {
     const broken = new Set(BROKEN_RULES.flatMap(({ rules }) => differing(rules, RULES)));
     expect(Object.keys(RULES).filter((name) => !broken.has(name))).toEqual([]);
   });
 
-  it('every twin has its own name, breaks exactly one rule, and has a script', () => {
+  it('every mutant has a unique name, breaks exactly one rule, and has a script', () => {
     expect(new Set(BROKEN_RULES.map((twin) => twin.name)).size).toBe(BROKEN_RULES.length);
     for (const { name, rules, what } of BROKEN_RULES) {
       expect(differing(rules, RULES), name).toHaveLength(1);

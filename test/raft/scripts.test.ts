@@ -1,4 +1,4 @@
-/** Stories of Raft cores, one script each. */
+/** Runs the scripts in ./scripts, each of which is a scenario for a cluster of Raft cores. */
 import { describe } from 'vitest';
 import { replay } from '../support/words.ts';
 import { testScripts } from '../support/golden-scripts.ts';
