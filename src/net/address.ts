@@ -1,4 +1,4 @@
-/** Addresses of nodes, `host:port`, and the reasons why listening or connecting there fails, in words. */
+/** Parses and formats node addresses (`host:port`), and describes why listening or connecting failed. */
 import { codeOf, messageOf } from '../lib/errors.ts';
 
 /** An IPv6 host is held without its brackets. */
@@ -9,7 +9,7 @@ export interface Address {
 
 const ADDRESS = /^(?:\[((?=[^:\]]*:[^:\]]*:)[0-9a-fA-F:.]+(?:%[\w.-]+)?)\]|([\w.-]+)):(\d{1,5})$/;
 
-/** Splits `host:port`; an IPv6 host stands in brackets. @returns undefined for anything else */
+/** Parses `host:port`, where an IPv6 host is in brackets. Returns undefined for any other text. */
 export function addressOf(text: string): Address | undefined {
   const match = ADDRESS.exec(text);
   const port = Number(match?.[3]);
@@ -17,10 +17,10 @@ export function addressOf(text: string): Address | undefined {
   return host !== undefined && port >= 1 && port <= 65_535 ? { host, port } : undefined;
 }
 
-/** Prefix of the address of a real etcd. */
+/** The prefix that marks an endpoint as a real etcd server. */
 export const ETCD = 'etcd://';
 
-/** The address in an endpoint, and whether it has the prefix {@link ETCD}. */
+/** Splits an endpoint into its address and whether it has the prefix {@link ETCD}. */
 export function splitEndpoint(text: string): { readonly isEtcd: boolean; readonly place: string } {
   const isEtcd = text.startsWith(ETCD);
   return { isEtcd, place: isEtcd ? text.slice(ETCD.length) : text };
@@ -31,20 +31,18 @@ export function isSocketPath(host: string): boolean {
   return host.startsWith('/');
 }
 
-/** The text that {@link addressOf} reads, or the path of a socket. */
+/** Formats an address as the text that {@link addressOf} parses, or as the path of a Unix socket. */
 export function addressText({ host, port }: Address): string {
   if (isSocketPath(host)) return host;
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Whether this host is a wildcard address: others cannot connect to it. */
+/** Returns whether the host is a wildcard address, to which others cannot connect. */
 export function isEverywhere(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
-/**
- * The address of a node that the node at `source` reports as `text`. A wildcard host is replaced by the host of `source`.
- */
+/** Resolves the address `text`, which the node at `source` has reported. A wildcard host is replaced by the host of `source`. */
 export function addressFrom(source: string, text: string): string {
   const { isEtcd, place } = splitEndpoint(source);
   if (isEtcd) return ETCD + addressFrom(place, text);
@@ -59,7 +57,7 @@ const REASONS: ReadonlyMap<unknown, string> = new Map([
   ['ERR_SOCKET_BAD_PORT', 'the highest port is 65535'],
 ]);
 
-/** The port could not be opened. `code` is the system's: `EADDRINUSE`, `EACCES`, `EADDRNOTAVAIL`… */
+/** A port could not be opened. `code` is the system error code, such as `EADDRINUSE` or `EACCES`. */
 export class ListenError extends Error {
   override readonly name = 'ListenError';
   readonly code: string;
@@ -80,7 +78,9 @@ const UNREACHED: ReadonlyMap<string, string> = new Map([
   ['ETIMEDOUT', 'no answer'],
 ]);
 
-/** Why a connection failed, from a chain of causes, in words; undefined when something else failed. */
+/**
+ * Describes why a connection failed, following the error's chain of causes. Returns undefined if it is not a connection error.
+ */
 export function connectFailure(error: unknown): string | undefined {
   let link: unknown = error;
   for (let depth = 0; depth < 8 && link instanceof Error; depth++) {

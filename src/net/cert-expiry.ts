@@ -6,7 +6,7 @@ const DAY_MS = 86_400_000;
 /** The warning begins this long before a certificate expires, or a fifth of its validity period if that is less. */
 const RENEWAL_MS = 14 * DAY_MS;
 
-/** A warning if this end's certificate has expired, or will soon; undefined for any other. */
+/** Returns a warning if the node's certificate has expired or will expire soon, and undefined otherwise. */
 export function expiryProblem({ cert }: Certificates, epochMs: number): string | undefined {
   if (cert === undefined) return undefined;
   const { validFrom, validTo } = new X509Certificate(cert);

@@ -1,6 +1,4 @@
-/**
- * The transport between threads of one process: a MessagePort to each peer, one frame per send.
- */
+/** The transport between threads of one process. It has one MessagePort per peer, and posts one frame per `send`. */
 import { isBytes } from '../lib/bytes.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { type FramePort, postFrame } from './frame-port.ts';
@@ -10,7 +8,7 @@ import type { Envelope, Transport } from './protocol.ts';
 
 export interface ChannelOptions {
   readonly receive: (from: NodeId, envelopes: readonly Envelope[]) => void;
-  /** The peer has closed its port, or its thread has ended. */
+  /** Called when the peer has closed its port, or its thread has ended. */
   readonly disconnected?: (peer: NodeId) => void;
 }
 
@@ -27,7 +25,7 @@ export class ChannelTransport implements Transport {
     return this.#traffic.peers;
   }
 
-  /** Connects a peer, in place of an earlier connection. The port belongs to the transport. */
+  /** Connects a peer, replacing any earlier connection. The transport takes ownership of the port. */
   connect(peer: NodeId, port: FramePort): void {
     this.#ports.get(peer)?.close();
     this.#ports.set(peer, port);

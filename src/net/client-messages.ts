@@ -1,5 +1,5 @@
 /**
- * The messages between clients and nodes: lists of requests, of replies, and of events of watches. codec.ts has their form between
+ * The messages between clients and nodes, which are lists of requests, replies and watch events. codec.ts encodes them between
  * threads, and client-stream.ts between processes. Client-only programs load this file, so it must not import Raft.
  */
 import { type Layout, bytes, listOf, mark, natural, optional, text, variants } from '../lib/codec/schema.ts';
@@ -15,17 +15,15 @@ import {
 } from './protocol.ts';
 import { errorCode, event, leader, watch, words } from './watch-codec.ts';
 
-/** What a client sends. `id` is its number for a request or a watch, from 0 on. */
+/** An item that a client sends. The client numbers its requests and watches from 0, and `id` is that number. */
 export type ClientItem =
   | { readonly kind: 'request'; readonly id: number; readonly request: Request }
-  /** Opens a watch. */
   | { readonly kind: 'watch'; readonly id: number; readonly watch: WatchRequest }
-  /** The client has processed the last changes of a watch, and requests the next. */
+  /** The client has processed the last changes of a watch, and requests the next ones. */
   | { readonly kind: 'more'; readonly id: number }
-  /** Ends a watch. */
   | { readonly kind: 'cancel'; readonly id: number };
 
-/** What a node sends: the reply to a request, or an event of a watch, with the client's number for it. */
+/** An item that a node sends. `id` is the number that the client gave to the request or the watch. */
 export type NodeItem<R = Reply> =
   | { readonly kind: 'reply'; readonly id: number; readonly reply: R }
   | { readonly kind: 'event'; readonly id: number; readonly event: WatchEvent };
@@ -33,7 +31,7 @@ export type NodeItem<R = Reply> =
 const any = natural();
 const id = natural(1);
 const node = natural(1, LIMITS.nodeIdMax);
-/** `host:port` of a member. */
+/** The `host:port` of a member. */
 export const address: Layout<string> = text(LIMITS.addressCharsMax);
 const change: Layout<MemberChange> = variants({
   add: [1, { node, address }],
@@ -41,7 +39,7 @@ const change: Layout<MemberChange> = variants({
   promote: [3, { node }],
   remove: [4, { node }],
 });
-/** Client requests; the recording of a run uses it too. */
+/** The schema of client requests. Recordings of simulation runs use it too. */
 export const request: Layout<Request> = variants(
   {
     write: [1, { command: bytes(COMMAND_BYTES_MAX) }],
@@ -55,7 +53,7 @@ export const request: Layout<Request> = variants(
   { write: ({ command }, reader) => ({ kind: 'write', command: command.read(reader) }) },
 );
 
-/** All replies but a status, which has parts of Raft in it. */
+/** The schema of all replies except `status`, whose schema would import Raft. */
 export const answer: Layout<Exclude<Reply, { readonly kind: 'status' }>> = variants(
   {
     ok: [1, { index: any }],
@@ -79,7 +77,6 @@ export const answer: Layout<Exclude<Reply, { readonly kind: 'status' }>> = varia
   },
 );
 
-/** What a client sends, item by item. */
 export const clientItem: Layout<ClientItem> = variants(
   {
     request: [1, { id: any, request }],
@@ -95,7 +92,6 @@ export const clientItem: Layout<ClientItem> = variants(
     }),
   },
 );
-/** An event of a watch, as an item of a node's message. */
 export const eventItem: Layout<Extract<NodeItem, { readonly kind: 'event' }>> = variants({
   event: [1, { id: any, event }],
 });

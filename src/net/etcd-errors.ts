@@ -1,4 +1,7 @@
-/** Errors of etcd's API, for both ends: a code of gRPC, and a text that clients compare. */
+/**
+ * The errors of etcd's API, shared by server and client. Each has a gRPC status code and a message that clients compare
+ * literally.
+ */
 import { BUDGET_MESSAGES } from '../kv/budget.ts';
 import type { RefusalReason } from '../kv/operation.ts';
 
@@ -17,11 +20,11 @@ export const CODES = {
   unauthenticated: { grpc: 16, http: 401 },
 } as const;
 
-/** Ends a call. Its text is etcd's, where etcd has one. */
+/** An error that ends a call. Its message is the same as etcd's wherever etcd has that error. */
 export class EtcdError extends Error {
   override readonly name = 'EtcdError';
   readonly code: keyof typeof CODES;
-  /** The HTTP status. */
+  /** The HTTP status code. */
   readonly http: number;
 
   constructor(code: keyof typeof CODES, message: string, http: number = CODES[code].http) {
@@ -31,7 +34,7 @@ export class EtcdError extends Error {
   }
 }
 
-/** Why the store refuses an operation or a query. */
+/** The etcd error for each reason why the store rejects an operation or a query. */
 export const REFUSALS: Readonly<Record<RefusalReason, EtcdError>> = {
   valueProvided: new EtcdError('invalidArgument', 'etcdserver: value is provided'),
   leaseProvided: new EtcdError('invalidArgument', 'etcdserver: lease is provided'),

@@ -1,7 +1,6 @@
 /**
- * The messages of etcd's API, with the names and numbers that etcd has given them (`rpc.proto`, `kv.proto`, `v3lock.proto` and
- * `v3election.proto` of its version 3.5), and those of gRPC's health checks.
- * Requests of the same form share a message, and so do answers.
+ * The messages of etcd's API and of gRPC health checks. Names and field numbers are those of etcd 3.5 (`rpc.proto`, `kv.proto`,
+ * `v3lock.proto` and `v3election.proto`). Requests or responses with identical fields share one message.
  */
 import {
   type Layout,
@@ -25,18 +24,17 @@ import {
 import { message } from '../lib/codec/message.ts';
 import { TXN_OPERATIONS_MAX } from '../kv/operation.ts';
 
-/** Items of a list in a request. It is above etcd's limits, so that a list that exceeds those gets etcd's error. */
+/** The maximum length of a list in a request. It is above etcd's limits, so that a list that exceeds them gets etcd's error. */
 const ITEMS_MAX = 4_096;
 const line = text(65_536);
 const key = latin1;
 const uint32 = natural(0, 0xffff_ffff);
 const value = bytes();
 
-/** What each answer begins with. */
+/** The header of every response. */
 export const Header = message({ cluster_id: uid64, member_id: uid64, revision: int64, raft_term: int64 });
 const header = orUndefined(Header);
 
-/** A key and its value at some revision. */
 export const KeyValue = message({
   key,
   create_revision: int64,
@@ -45,14 +43,12 @@ export const KeyValue = message({
   value,
   lease: id64,
 });
-/** A change. */
 export const Event = message({
   type: oneOf('PUT', 'DELETE'),
   kv: orUndefined(KeyValue),
   prev_kv: orUndefined(KeyValue),
 });
 
-/** Reads keys. */
 export const RangeRequest = message({
   key,
   range_end: key,
@@ -68,9 +64,7 @@ export const RangeRequest = message({
   min_create_revision: int64,
   max_create_revision: int64,
 });
-/** Answers it. */
 export const RangeResponse = message({ header, kvs: listOf(KeyValue), more: flag, count: int64 });
-/** Writes a key. */
 export const PutRequest = message({
   key,
   value: latin1,
@@ -79,14 +73,10 @@ export const PutRequest = message({
   ignore_value: flag,
   ignore_lease: flag,
 });
-/** Answers it. */
 export const PutResponse = message({ header, prev_kv: orUndefined(KeyValue) });
-/** Deletes keys. */
 export const DeleteRangeRequest = message({ key, range_end: key, prev_kv: flag });
-/** Answers it. */
 export const DeleteRangeResponse = message({ header, deleted: int64, prev_kvs: listOf(KeyValue) });
 
-/** A condition of a transaction. */
 export const Compare = message({
   result: oneOf('EQUAL', 'GREATER', 'LESS', 'NOT_EQUAL'),
   target: oneOf('VERSION', 'CREATE', 'MOD', 'VALUE', 'LEASE'),
@@ -99,7 +89,7 @@ export const Compare = message({
   range_end: numbered(64, key),
 });
 
-/* A transaction has steps, and a step may be a transaction: the compiler cannot find out such types by itself. */
+/* Transactions can be nested, and the compiler cannot infer recursive types, so these types are written out. */
 const requests = {
   request_range: orUndefined(RangeRequest),
   request_put: orUndefined(PutRequest),
@@ -137,14 +127,11 @@ const ResponseOp: Layout<ResponseOpOf> = objectOf({
 });
 const steps = listOf(RequestOp, ITEMS_MAX);
 
-/** Runs `success` if all conditions hold, else `failure`. */
+/** Runs `success` if all comparisons hold, and `failure` otherwise. */
 export const TxnRequest = message({ compare: listOf(Compare, ITEMS_MAX), success: steps, failure: steps });
-/** Answers it. */
 export const TxnResponse = message({ header, succeeded: flag, responses: listOf(ResponseOp) });
-/** Compacts the history before a revision. */
 export const CompactionRequest = message({ revision: int64, physical: flag });
 
-/** Begins a watch. */
 export const WatchCreateRequest = message({
   key,
   range_end: key,
@@ -161,7 +148,6 @@ export const WatchRequest = message({
   cancel_request: orUndefined(objectOf({ watch_id: int64 })),
   progress_request: orUndefined(objectOf({})),
 });
-/** The events of watches. */
 export const WatchResponse = message({
   header,
   watch_id: int64,
@@ -173,13 +159,13 @@ export const WatchResponse = message({
   events: numbered(11, listOf(Event)),
 });
 
-/** Leases. `LeaseRequest` serves the requests that carry only a lease id. */
+/** `LeaseRequest` stands for all requests that carry only a lease id. */
 export const LeaseGrantRequest = message({ TTL: int64, ID: id64 });
 export const LeaseGrantResponse = message({ header, ID: id64, TTL: int64, error: line });
 export const LeaseRequest = message({ ID: id64 });
 export const LeaseKeepAliveResponse = message({ header, ID: id64, TTL: int64 });
 export const LeaseTimeToLiveRequest = message({ ID: id64, keys: flag });
-/** The time that a lease has left, in seconds. */
+/** `TTL` is the time that the lease has left, in seconds. */
 export const LeaseTimeToLiveResponse = message({
   header,
   ID: id64,
@@ -187,10 +173,8 @@ export const LeaseTimeToLiveResponse = message({
   grantedTTL: int64,
   keys: listOf(key),
 });
-/** The ids of all leases. */
 export const LeaseLeasesResponse = message({ header, leases: listOf(LeaseRequest) });
 
-/** A node. */
 export const Member = message({
   ID: uid64,
   name: line,
@@ -198,23 +182,20 @@ export const Member = message({
   clientURLs: listOf(line),
   isLearner: flag,
 });
-/** All nodes. */
 export const MembersResponse = message({ header, members: listOf(Member) });
-/** Changes of members. `MemberRequest` serves the requests that carry only a member id. */
+/** `MemberRequest` stands for all requests that carry only a member id. */
 export const MemberAddRequest = message({ peerURLs: listOf(line, ITEMS_MAX), isLearner: flag });
 export const MemberAddResponse = message({ header, member: orUndefined(Member), members: listOf(Member) });
 export const MemberRequest = message({ ID: uid64 });
 export const MemberUpdateRequest = message({ ID: uid64, peerURLs: listOf(line, ITEMS_MAX) });
 
 const alarm = oneOf('NONE', 'NOSPACE', 'CORRUPT');
-/** Lists, raises or clears the alarms of nodes. */
 export const AlarmRequest = message({
   action: oneOf('GET', 'ACTIVATE', 'DEACTIVATE'),
   memberID: uid64,
   alarm,
 });
 export const AlarmResponse = message({ header, alarms: listOf(objectOf({ memberID: uid64, alarm })) });
-/** The status of a node. */
 export const StatusResponse = message({
   header,
   version: line,
@@ -227,43 +208,37 @@ export const StatusResponse = message({
   dbSizeInUse: int64,
   isLearner: flag,
 });
-/** The hash of all keys up to a revision. */
+/** Requests the hash of all keys up to a revision. */
 export const HashKVRequest = message({ revision: int64 });
 export const HashKVResponse = message({ header, hash: uint32, compact_revision: int64 });
 /** A chunk of a snapshot file. The last chunk is the SHA-256 of the others. */
 export const SnapshotResponse = message({ header, remaining_bytes: uid64, blob: value });
-/** Transfers the leadership. */
 export const MoveLeaderRequest = message({ targetID: uid64 });
 
-/** Takes and releases a lock. */
 export const LockRequest = message({ name: key, lease: id64 });
 export const LockResponse = message({ header, key });
 export const UnlockRequest = message({ key });
 
-/** The leader of an election: `rev` is the revision at which its key was created. */
+/** The leader of an election. `rev` is the revision at which the leader's key was created. */
 const leader = orUndefined(objectOf({ name: key, key, rev: int64, lease: id64 }));
-/** Campaigns in an election. */
 export const CampaignRequest = message({ name: key, lease: id64, value: latin1 });
 export const CampaignResponse = message({ header, leader });
-/** The leader announces another value. */
+/** Lets the leader of an election announce a new value. */
 export const ProclaimRequest = message({ leader, value: latin1 });
-/** Queries the leader. */
 export const LeaderRequest = message({ name: key });
 export const LeaderResponse = message({ header, kv: orUndefined(KeyValue) });
-/** Resigns the leadership. */
 export const ResignRequest = message({ leader });
 
-/** Whether a service can be used; without a name, the whole node. */
+/** Asks whether a service is available. An empty name stands for the whole node. */
 export const HealthCheckRequest = message({ service: line });
-/** Answers it. */
 export const HealthCheckResponse = message({
   status: oneOf('UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN'),
 });
 
-/** Gives a user a token, which is the field `token` of later calls. */
+/** Requests a token for a user. Later calls carry it in the header `token`. */
 export const AuthenticateRequest = message({ name: line, password: line });
 export const AuthenticateResponse = message({ header, token: line });
 
-/** Requests without fields, and responses with only a header. */
+/** These two stand for all requests without fields, and all responses with only a header. */
 export const Empty = message({});
 export const HeaderOnly = message({ header });

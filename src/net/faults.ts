@@ -1,12 +1,12 @@
 /**
- * Faults of links, decided for each frame: deliver, drop or delay. The table is in shared memory, so that a cut takes effect at
- * once, even while a node is frozen.
+ * The table of link faults, which decides whether each frame is delivered, dropped or delayed. The table is in shared memory, so
+ * that cutting a link takes effect at once, even while a node is frozen.
  */
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
 
-/** Highest node id in a table. It exceeds the size of a cluster, since ids of removed nodes are not reused soon. */
+/** The highest node id in a table. It exceeds the size of a cluster because the ids of removed nodes are not reused soon. */
 export const NODES_MAX = 64;
 const FIELDS = 3;
 const BLOCKED = 0;
@@ -19,7 +19,7 @@ export class LinkTable {
   readonly buffer: SharedArrayBuffer;
   readonly #cells: Int32Array;
 
-  /** @param buffer of another table, to share it; a healthy new one by default */
+  /** @param buffer the buffer of another table, to share its state. By default the table is new and has no faults. */
   constructor(buffer: SharedArrayBuffer = new SharedArrayBuffer(NODES_MAX * NODES_MAX * FIELDS * 4)) {
     this.buffer = buffer;
     this.#cells = new Int32Array(buffer);
@@ -41,7 +41,7 @@ export class LinkTable {
     return Atomics.load(this.#cells, cellOf(from, to) + BLOCKED) === 1;
   }
 
-  /** The delay of a frame that is sent now; Infinity if it is lost. */
+  /** Returns the delay of a frame that is sent now, or Infinity if the frame is lost. */
   delayMs(from: NodeId, to: NodeId, random: Random): number {
     const cell = cellOf(from, to);
     if (Atomics.load(this.#cells, cell + BLOCKED) === 1) return Infinity;

@@ -1,12 +1,12 @@
-/** Frames over a MessagePort. */
+/** Sends frames over a MessagePort. */
 import type { OwnBytes } from '../lib/bytes.ts';
 
-/** The part of a MessagePort that frames need. */
+/** The subset of MessagePort that is needed to exchange frames. */
 export interface FramePort {
   /** @param transfer memory to transfer instead of copying it */
   postMessage(frame: Uint8Array, transfer?: ArrayBuffer[]): void;
   on(event: 'message', listener: (frame: unknown) => void): unknown;
-  /** The other end is closed, or its thread is gone. */
+  /** Fires when the other end is closed or its thread has ended. */
   on(event: 'close', listener: () => void): unknown;
   close(): void;
 }
@@ -14,7 +14,9 @@ export interface FramePort {
 /** Smaller frames are copied, which is faster than a transfer. */
 const TRANSFERRED_BYTES_MIN = 16 * 1024;
 
-/** Sends a frame, which must fill its ArrayBuffer. It belongs to the receiver afterwards: the caller may not read it again. */
+/**
+ * Sends a frame, which must fill its whole ArrayBuffer. Ownership passes to the receiver, so the caller must not read it again.
+ */
 export function postFrame(port: Pick<FramePort, 'postMessage'>, frame: OwnBytes): void {
   if (frame.length < TRANSFERRED_BYTES_MIN) port.postMessage(frame);
   else port.postMessage(frame, [frame.buffer]);

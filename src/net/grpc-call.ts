@@ -1,17 +1,19 @@
-/** Unary gRPC calls, on the client side. */
+/** The client side of unary gRPC calls. */
 import { OxideError } from '../lib/errors.ts';
 import { type HeaderField, Http2Code } from './http2/frames.ts';
 import { CODES } from './etcd-errors.ts';
 import { MessageSplitter, PREFIX_BYTES, endIn, setPrefix } from './grpc-frames.ts';
 import type { Http2Connection } from './http2/connection.ts';
 
-/** How a call ended. `unsent`: it was never sent, so it had no effect. `lost`: it was sent, and no answer will come. */
+/**
+ * The outcome of a call. An `unsent` call was never sent, so it had no effect. A `lost` call was sent, but no response will come.
+ */
 export type CallEnd =
   | { readonly kind: 'answered'; readonly message: Uint8Array }
   | Failure
   | { readonly kind: 'unsent' | 'lost' };
 
-/** The other end has refused a call. */
+/** The server has rejected a call. */
 export interface Failure {
   readonly kind: 'failed';
   /** The gRPC status code. */
@@ -19,7 +21,7 @@ export interface Failure {
   readonly text: string;
 }
 
-/** A message with the prefix of gRPC. @param encode encodes the message after `reservedBytes` free bytes */
+/** Encodes a message with its gRPC prefix. `encode` must leave `reservedBytes` free in front of the message. */
 export function framed(encode: (reservedBytes: number) => Uint8Array): Uint8Array {
   const bytes = encode(PREFIX_BYTES);
   setPrefix(bytes, bytes.length - PREFIX_BYTES);
@@ -27,10 +29,10 @@ export function framed(encode: (reservedBytes: number) => Uint8Array): Uint8Arra
 }
 
 /**
- * Makes a call.
+ * Makes a unary call.
  *
- * @param message from {@link framed}
- * @param bytesMax limit of the response: a longer one cancels the call, which fails with the code `resourceExhausted`
+ * @param message the result of {@link framed}
+ * @param bytesMax the maximum size of the response. A larger one cancels the call, which fails with `resourceExhausted`.
  */
 export function call(
   http2: Http2Connection,
@@ -67,13 +69,13 @@ export function call(
   });
 }
 
-/** Why a call has failed; undefined for header fields that do not say so. */
+/** Parses why a call has failed. Returns undefined if the header fields report no failure. */
 export function failureIn(fields: readonly HeaderField[]): Failure | undefined {
   const end = endIn(fields);
   if (end !== undefined)
     return end.code === 0 ? undefined : { kind: 'failed', code: end.code, text: end.message };
   const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
-  // Another program answers, or a proxy.
+  // Any other HTTP status comes from a proxy, or from a server that does not speak gRPC.
   return status === '200'
     ? undefined
     : { kind: 'failed', code: CODES.unimplemented.grpc, text: `HTTP status ${status}` };

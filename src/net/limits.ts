@@ -1,4 +1,4 @@
-/** Checks requests against the limits: in clients before sending, and in nodes before anything else. */
+/** Checks requests against the limits. Clients check a request before sending it, and nodes before processing it. */
 import { unreachable } from '../lib/assert.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
@@ -6,7 +6,7 @@ import { decodeCommand } from '../kv/command-codec.ts';
 import type { Operation, Put, TxnStep } from '../kv/operation.ts';
 import { COMMAND_BYTES_MAX, type ErrorReply, LIMITS, type Request, failed } from './protocol.ts';
 
-/** Why a request is refused; undefined if it is not. Every replica can apply a request that passes. */
+/** Returns the error with which a request is rejected, or undefined if it is valid. Every replica can apply a valid request. */
 export function refusalOf(request: Request): ErrorReply | undefined {
   try {
     const problem = excessOf(request);
@@ -17,7 +17,10 @@ export function refusalOf(request: Request): ErrorReply | undefined {
   }
 }
 
-/** The limit that a request exceeds, in words; undefined for none. @throws CorruptionError for a command that no client sends */
+/**
+ * Describes the limit that a request exceeds, if any.
+ * @throws CorruptionError for a command that no client may send
+ */
 function excessOf(request: Request): string | undefined {
   const { memberChangesMax } = LIMITS;
   switch (request.kind) {
@@ -54,12 +57,12 @@ function excessOf(request: Request): string | undefined {
   }
 }
 
-/** Why an encoded command is too large, in words; undefined if it is not. */
+/** Describes the size limit if an encoded command exceeds it. */
 export function sizeExceeded(command: Uint8Array): string | undefined {
   return over('Request', command.length, COMMAND_BYTES_MAX);
 }
 
-/** The limit that an operation exceeds, in words; undefined for none. */
+/** Describes the limit that an operation exceeds, if any. */
 export function limitExceeded(operation: Operation | TxnStep): string | undefined {
   if (operation.kind === 'put') return putExceeds(operation);
   if (operation.kind === 'txn')
@@ -75,7 +78,7 @@ function putExceeds({ key, value, onlyIf }: Put): string | undefined {
 }
 
 function rangeExceeds(range: KeyRange): string | undefined {
-  // A range of many keys may begin right after the longest key.
+  // A range may begin right after the longest key, so its start may be one byte longer than a key.
   return over('Key', singleKeyOf(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
 }
 

@@ -1,4 +1,4 @@
-/** Opens listening ports: for peers, clients and probes. */
+/** Opens and reserves the listening ports for peers, clients and health probes. */
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
@@ -8,12 +8,11 @@ import { codeOf } from '../lib/errors.ts';
 import { type Address, ListenError, isSocketPath } from './address.ts';
 
 /**
- * Opens a port, and keeps it open when a connection cannot be accepted, as for lack of file descriptors.
+ * Listens on a port. The port stays open when a connection cannot be accepted, for example for lack of file descriptors. After a
+ * failure, the function may be called again with the same server.
  *
- * After a refusal it may be called again with the same server.
- *
- * @returns the port: the system chooses one for port 0
- * @throws ListenError when the system refuses it
+ * @returns the bound port, which the system chooses if `port` is 0
+ * @throws ListenError when the port cannot be opened
  */
 export async function listenOn(
   server: Server,
@@ -33,7 +32,7 @@ export async function listenOn(
       refused(error);
     }
   });
-  // Later errors are those of single connections. Without a listener they would end the process.
+  // Later errors concern single connections. Without a listener they would crash the process.
   server.on('error', () => undefined);
   const bound = server.address();
   return typeof bound === 'object' && bound !== null ? bound.port : port;
@@ -62,7 +61,7 @@ export interface Reservation {
  * @throws ListenError when the port is taken or reserved, or the system refuses it
  */
 export async function reservePort(address: Address): Promise<Reservation> {
-  // Exclusive: in a process of node:cluster the parent would bind in our place, and share the port.
+  // Without `exclusive`, the primary process of node:cluster would bind the port on behalf of its worker and share it.
   if (address.port === 0) {
     const server = createServer((socket) => socket.destroy()).unref();
     return { port: await listenOn(server, address, { exclusive: true }), release: () => void server.close() };

@@ -1,6 +1,6 @@
 /**
- * The wire format between two nodes: the envelopes of one turn, as a message of gRPC. It has a checksum, since damaged data would
- * reach the disk of the other node.
+ * The wire format between two processes. The envelopes of one turn form one gRPC message. The message has a checksum, because
+ * damaged data would otherwise reach the disk of the receiving node.
  */
 import { crc32 } from '../storage/checksum.ts';
 import { OxideError } from '../lib/errors.ts';
@@ -22,12 +22,15 @@ export const batch: Layout<Batch> = named(
   objectOf({ crc32: natural(0, 0xffff_ffff), envelopes: listOf(envelope) }),
 );
 const BATCH = protobufOf(batch);
-/** Number and wire type of the checksum. */
+/** The field number and wire type of the checksum. */
 const CHECKSUM_TAG = 0x08;
-/** The tag, and 32 bits in groups of seven: always five, so that the space can be reserved before the sum is known. */
+/**
+ * The checksum takes a tag and a varint that is padded to five bytes, so that its space can be reserved before its value is
+ * known.
+ */
 const CHECKSUM_BYTES = 6;
 
-/** Encodes a message with its gRPC prefix. A short one shares its memory with other messages. */
+/** Encodes a message with its gRPC prefix. A short message shares its ArrayBuffer with other messages. */
 export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
   const start = PREFIX_BYTES + CHECKSUM_BYTES;
   const bytes = BATCH.encode({ envelopes }, start);
@@ -40,13 +43,13 @@ export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
 }
 
 /**
- * Reads a message without its prefix.
+ * Decodes a message, given without its prefix. The caller must not modify the bytes afterwards, because log entries are views of
+ * them.
  *
- * @param bytes which must not change any more: entries are views of them
- * @returns undefined if it is damaged or malformed
+ * @returns undefined if the message is damaged or malformed
  */
 export function decodeBatch(bytes: Uint8Array): readonly Envelope[] | undefined {
-  // Without a checksum it is 0, as every number in Protobuf.
+  // An absent checksum field means 0, as for every number in Protobuf.
   let start = 0;
   if (bytes[0] === CHECKSUM_TAG)
     do start += 1;

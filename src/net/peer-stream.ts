@@ -1,7 +1,7 @@
 /**
- * The protocol between two nodes: one gRPC call a connection, `Peers.Talk`, with a stream of messages each way for as long as the
- * connection lives. Each side identifies itself in a header field, the greeting: the number of its protocol, its node id, a random number
- * of its process, and its version. `oxide-kv proto` prints the messages for programs in other languages.
+ * The protocol between two nodes. Each connection carries one bidirectional streaming gRPC call, `Peers.Talk`. Each side
+ * identifies itself in a handshake header, which holds its protocol number, its node id, a random id of its process, and its
+ * version. `oxide-kv proto` prints the messages for programs in other languages.
  */
 import type { Duplex } from 'node:stream';
 import { OxideError } from '../lib/errors.ts';
@@ -13,18 +13,18 @@ import { Http2Connection, type Http2Stream, type StreamListener } from './http2/
 import { decodeBatch, encodeBatch } from './peer-messages.ts';
 import type { Envelope } from './protocol.ts';
 
-/** Bytes queued for a slow peer; further messages are dropped, and Raft resends what matters. */
+/** The limit of bytes queued for a slow peer. Further messages are dropped, and Raft resends what it needs. */
 const QUEUE_BYTES_MAX = 64 * 1024 * 1024;
-/** An append at its limit, or a burst of forwarded requests. */
+/** A message has space for the largest AppendEntries, or for a burst of forwarded requests. */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
 /**
- * Limit of messages before the hello of a node, so that unknown peers cannot exhaust the memory. A hello is far smaller, and
- * nothing else is accepted before it.
+ * The size limit of messages until the peer has sent its `hello`, so that unknown peers cannot exhaust the memory. A `hello` is
+ * far smaller, and nothing else is accepted before it.
  */
 const HELLO_BYTES_MAX = 1024 * 1024;
-/** Time for the other end to read the last messages. */
+/** The time that the other end has to read the last messages before the socket is destroyed. */
 const LINGER_MS = 1000;
-/** A connection is closed after so many checks in a row without input. */
+/** A connection is closed after this many consecutive checks without input. */
 const SILENCES_MAX = 10;
 
 const PATH = '/oxide_kv.Peers/Talk';
@@ -32,14 +32,14 @@ const GREETING = 'oxide-kv-peer';
 const TYPE: HeaderField = { name: 'content-type', value: 'application/grpc' };
 const ANSWER: readonly HeaderField[] = [{ name: ':status', value: '200' }, TYPE];
 const OK = encodeFields(endFields(0));
-/** `INVALID_ARGUMENT` */
+/** The response to a caller that is not a node. Status 3 is `INVALID_ARGUMENT`. */
 const NO_NODE = encodeFields([
   ...ANSWER,
   ...endFields(3, `This port accepts cluster nodes only: the header ${GREETING} is missing`),
 ]);
 const NOBODY: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
 
-/** How a node identifies itself, before any message. */
+/** The handshake header, with which a node identifies itself before it sends any message. */
 export interface Greeting {
   readonly protocol: number;
   readonly id: NodeId;
@@ -49,12 +49,12 @@ export interface Greeting {
 
 export interface PeerListener {
   /**
-   * The other end has identified itself; undefined if it is not a node. Called once, before `receive`.
+   * Called once, before `receive`, with the handshake of the other end. `peer` is undefined if the other end is not a node.
    *
    * @returns false to end the call
    */
   greeted(peer: Greeting | undefined): boolean;
-  /** @param bytes their encoded size */
+  /** @param bytes the encoded size of the envelopes */
   receive(envelopes: readonly Envelope[], bytes: number): void;
 }
 
@@ -68,7 +68,7 @@ export class PeerCall {
   readonly #listener: PeerListener;
   readonly #messages = new MessageSplitter(HELLO_BYTES_MAX, (message) => this.#receive(message));
   #stream: Http2Stream | undefined;
-  /** Whether the other end has identified itself, or proved to be no node. */
+  /** Whether the other end has identified itself, or has turned out not to be a node. */
   #isGreeted = false;
   /** Whether this node has sent its hello. */
   #isIntroduced = false;
@@ -84,7 +84,7 @@ export class PeerCall {
     this.#http2 = new Http2Connection(socket, { role, open: (stream, fields) => this.#open(stream, fields) });
   }
 
-  /** Identifies this node: a client begins the call, and a server answers it. */
+  /** Sends this node's handshake header. A client sends it in the request, and a server in the response. */
   greet({ protocol, id, run, version }: Greeting): void {
     const greeting = { name: GREETING, value: `${protocol} ${id} ${run} ${version}` };
     if (this.#role === 'server') this.#stream?.head(encodeFields([...ANSWER, greeting]));
@@ -95,7 +95,7 @@ export class PeerCall {
   /**
    * Sends envelopes in one message, which is written at once. An empty list is a ping.
    *
-   * @returns their encoded size; 0 if they are dropped
+   * @returns the encoded size, or 0 if the envelopes are dropped
    */
   send(envelopes: readonly Envelope[]): number {
     const stream = this.#stream;
@@ -107,7 +107,7 @@ export class PeerCall {
       this.#http2.flush();
       return message.length;
     }
-    // Longer than the peer would take: a burst of large requests.
+    // A burst of large requests can exceed what the peer accepts in one message, so the list is split.
     const half = Math.ceil(envelopes.length / 2);
     if (half === envelopes.length) return 0;
     return this.send(envelopes.slice(0, half)) + this.send(envelopes.slice(half));
@@ -122,15 +122,15 @@ export class PeerCall {
     setTimeout(() => this.socket.destroy(), LINGER_MS).unref();
   }
 
-  /** Whether it was closed because the other end was silent. */
+  /** Whether the connection was closed because the other end was silent. */
   get isSilent(): boolean {
     return this.#silenceCount >= SILENCES_MAX;
   }
 
   /**
-   * To be called at regular intervals, in each of which the other end sends something. After an outage TCP retransmits with a growing
-   * backoff, so a new connection is faster than a silent one. The silent checks are counted, not timed: after a pause of this process,
-   * the input that arrived meanwhile is still unread.
+   * Closes the connection if the other end stays silent. Must be called at regular intervals, in each of which a healthy peer
+   * sends something. After an outage TCP retransmits with a growing backoff, so reconnecting is faster than waiting. Silence is
+   * measured in checks rather than time, because after a pause of this process the input that arrived meanwhile is still unread.
    */
   checkSilence(): void {
     const { bytesRead } = this.socket;
@@ -155,19 +155,19 @@ export class PeerCall {
   readonly #input: StreamListener = {
     head: (fields) => this.#greeted(greetingIn(fields)),
     data: (chunk) => {
-      // A node never begins with a message.
+      // A node always sends its handshake before any message.
       this.#greeted(undefined);
       this.#take(chunk);
     },
     end: () => this.end(),
     close: () => {
-      // A connection that closes without a byte may come from a node.
+      // A connection that closes before its first byte may still have come from a node.
       if (!this.socket.destroyed && this.socket.bytesRead > 0) this.#greeted(undefined);
       this.end();
     },
   };
 
-  /** Takes the first greeting. The trailers of a server have none. */
+  /** Only the first handshake counts. Later header fields, such as the trailers of a server, carry none. */
   #greeted(peer: Greeting | undefined): void {
     if (this.#isGreeted) return;
     this.#isGreeted = true;
@@ -186,7 +186,7 @@ export class PeerCall {
   #receive(message: Uint8Array): void {
     // Another connection may have replaced this one.
     if (this.#isOver || this.socket.destroyed) return;
-    // A copy, since entries of the log stay, and would keep all that arrived with them.
+    // The message is copied because log entries live long, and as views they would keep the whole received buffer alive.
     const envelopes = decodeBatch(new Uint8Array(message));
     if (envelopes === undefined) return void this.socket.destroy();
     if (this.#messages.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello))
@@ -195,7 +195,7 @@ export class PeerCall {
   }
 }
 
-/** The greeting in the header fields of a call or its answer; undefined if there is none, or a malformed one. */
+/** Parses the handshake header of a request or response. Returns undefined if it is missing or malformed. */
 function greetingIn(fields: readonly HeaderField[]): Greeting | undefined {
   const text = fields.find(({ name }) => name === GREETING)?.value ?? '';
   const [, protocol, id, run, version] =

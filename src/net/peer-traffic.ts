@@ -5,22 +5,21 @@ import type { NodeId } from '../raft/entry.ts';
 export interface Exchanged {
   readonly sentBytes: number;
   readonly receivedBytes: number;
-  /** How often nothing could be sent, because the peer is not connected or does not read. */
+  /** The number of sends that failed because the peer was not connected or did not read. */
   readonly failedCount: number;
 }
 
-/** The counts of a peer without traffic. */
 export const NOTHING_EXCHANGED: Exchanged = { sentBytes: 0, receivedBytes: 0, failedCount: 0 };
 
 export class PeerTraffic {
   readonly #peers: Map<NodeId, { -readonly [K in keyof Exchanged]: number }> = new Map();
 
-  /** The counts of each peer that had any traffic. */
+  /** The counters of each peer that has had any traffic. */
   get peers(): ReadonlyMap<NodeId, Exchanged> {
     return this.#peers;
   }
 
-  /** @param bytes 0 if they could not be sent */
+  /** @param bytes the size of the message, or 0 if it could not be sent */
   sent(to: NodeId, bytes: number): void {
     const peer = this.#peerAt(to);
     peer.sentBytes += bytes;

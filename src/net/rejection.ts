@@ -1,11 +1,11 @@
-/** Refusals of the state machine, as errors for the caller. */
+/** Converts the state machine's rejections into errors for the caller. */
 import { unreachable } from '../lib/assert.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
 import { BUDGET_MESSAGES } from '../kv/budget.ts';
 import type { OperationResult, QueryResult, RefusalReason } from '../kv/operation.ts';
 import { LIMITS } from './protocol.ts';
 
-/** The codes of refusals that say more than `bad_request`. */
+/** The rejections that have a more specific error code than `bad_request`. */
 const CODES: ReadonlyMap<RefusalReason, ErrorCode> = new Map([
   ['compacted', 'unavailable'],
   ['futureRevision', 'unavailable'],
@@ -16,7 +16,7 @@ const CODES: ReadonlyMap<RefusalReason, ErrorCode> = new Map([
   ['leaseFull', 'too_large'],
 ]);
 
-/** The error for a refusal, or for a result of the wrong kind. @param act what failed: "write" */
+/** Creates the error for a rejection, or for a result of the wrong kind. `act` names what failed, such as "write". */
 export function refusal(result: QueryResult | OperationResult, act = 'read keys'): OxideError {
   if (result.kind !== 'refused')
     return new OxideError('unknown', `Cannot ${act}: the response is of kind "${result.kind}"`);

@@ -1,4 +1,6 @@
-/** What clients and nodes must know of each kind of request: whether it has an effect, may be retried, and how it may fail. */
+/**
+ * Classifies requests for clients and nodes, by whether they have an effect, whether they may be retried, and how they may fail.
+ */
 import { unreachable } from '../lib/assert.ts';
 import { decodeCommand, encodeCommand, hasSession, isDeletion, opensSession } from '../kv/command-codec.ts';
 import type { Command, CommandSession } from '../kv/command.ts';
@@ -13,12 +15,11 @@ import {
   failed,
 } from './protocol.ts';
 
-/** The request for an operation. */
 export function writeOf(operation: Operation, session?: CommandSession): WriteRequest {
   return { kind: 'write', command: encodeCommand({ kind: 'operation', operation, session }) };
 }
 
-/** The operation of a write, with its session; undefined for other requests and for bytes that are no command. */
+/** Decodes the operation of a write, with its session. Returns undefined for other requests and for malformed commands. */
 export function operationIn(request: Request): Extract<Command, { readonly kind: 'operation' }> | undefined {
   if (request.kind !== 'write') return undefined;
   try {
@@ -30,38 +31,36 @@ export function operationIn(request: Request): Extract<Command, { readonly kind:
   }
 }
 
-/** Opens a session. */
 export const OPEN_SESSION: WriteRequest = {
   kind: 'write',
   command: encodeCommand({ kind: 'openSession', id: undefined }),
 };
 
-/** There is no leader. Certainly without effect. */
+/** A request that gets this reply certainly had no effect. */
 export const NO_LEADER: ErrorReply = failed('unavailable', 'No leader is known');
 
-/** The deadline of a request has passed. */
 export const TIMED_OUT: ErrorReply = failed('unavailable', 'No answer in time');
 
 /**
- * Whether a retry is harmless: reads, opening a session, and writes of a session, which the store applies once. A change of the
- * cluster is not repeated: the second attempt would be refused because of the first.
+ * Returns whether a retry is harmless. That holds for reads, for opening a session, and for writes in a session, which the store
+ * applies only once. A change of the cluster is not retried, because the first attempt would make the second one fail.
  */
 export function isRepeatable(request: Request): boolean {
   if (request.kind === 'write') return hasSession(request.command) || opensSession(request.command);
   return effectOf(request) === undefined;
 }
 
-/** Whether a request is answered without an entry in the log. */
+/** Returns whether a request is served without a log entry. */
 export function isRead(request: LeaderRequest): request is ReadRequest {
   return request.kind === 'query';
 }
 
-/** Whether a read may be answered from any state, however old. */
+/** Returns whether a read may be served from any state, however stale. */
 export function isSerializable(request: LeaderRequest): boolean {
   return request.kind === 'query' && request.serializable === true;
 }
 
-/** Whether only the leader can answer a read exactly: followers learn of the start of a lease a little late. */
+/** Returns whether only the leader can serve a read exactly. Followers learn of the start of a lease slightly late. */
 export function isOfLeader({ query }: ReadRequest): boolean {
   return query.kind === 'leaseTimeToLive';
 }
@@ -72,7 +71,7 @@ export function makesRoom(request: LeaderRequest): boolean {
   return isDeletion(request.command) || opensSession(request.command);
 }
 
-/** The effect of a request, in a word; undefined if it has none. */
+/** Returns the noun that error messages use for the effect of a request, or undefined if the request has no effect. */
 export function effectOf({ kind }: Request): 'write' | 'change' | undefined {
   switch (kind) {
     case 'write':
@@ -91,8 +90,8 @@ export function effectOf({ kind }: Request): 'write' | 'change' | undefined {
 }
 
 /**
- * The error that ends a request. A refusal means "certainly no effect" for its own attempt only: after an earlier attempt that
- * may have happened, the outcome is `unknown`. Clients and nodes both decide it here.
+ * Returns the error that ends a request, for both clients and nodes. A rejection means "certainly no effect" only for its own
+ * attempt. If an earlier attempt may have taken effect, the outcome is `unknown`.
  */
 export function finalRefusal(refusal: ErrorReply, request: Request, mayHaveHappened: boolean): ErrorReply {
   const effect = effectOf(request);

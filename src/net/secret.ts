@@ -1,7 +1,8 @@
 /**
- * The secret that the nodes of a cluster share: TLS with a pre-shared key (RFC 5489), without certificates to make or to renew. Each
- * end proves that it has the secret, and no third party can read, change or replay their messages. Every connection has keys of its own,
- * so a secret that is stolen later cannot decrypt recorded traffic (forward secrecy).
+ * Secures the connections between nodes with a shared secret. It uses TLS with a pre-shared key (RFC 5489), so there are no
+ * certificates to create or renew. Each end proves that it has the secret, and no third party can read, change or replay their
+ * messages. Every connection has its own keys, so a secret that is stolen later cannot decrypt recorded traffic (forward
+ * secrecy).
  */
 import { constants, createHash } from 'node:crypto';
 import { type Socket, connect } from 'node:net';
@@ -10,10 +11,15 @@ import { assert } from '../lib/assert.ts';
 import { codeOf } from '../lib/errors.ts';
 import type { Address } from './address.ts';
 
-/** A shorter secret might be guessed: an attacker that poses as a node can test keys offline against the answer of the other end. */
+/**
+ * A shorter secret might be guessed, because an attacker that poses as a node can test keys offline against the other end's
+ * response.
+ */
 export const SECRET_BYTES_MIN = 32;
 
-/** Session tickets are off: a resumed session skips the key exchange, and the key of the tickets would decrypt it later. */
+/**
+ * Session tickets are disabled, because a resumed session skips the key exchange, and a stolen ticket key would decrypt it later.
+ */
 const TLS = {
   secureOptions: constants.SSL_OP_NO_TICKET,
   ciphers: 'ECDHE-PSK-CHACHA20-POLY1305',
@@ -25,26 +31,26 @@ export class Secret {
   readonly #key: Uint8Array;
   readonly #context: SecureContext = createSecureContext(TLS);
 
-  /** @param secret of any length from {@link SECRET_BYTES_MIN} on */
+  /** @param secret at least {@link SECRET_BYTES_MIN} bytes */
   constructor(secret: Uint8Array) {
     assert(secret.length >= SECRET_BYTES_MIN, 'The secret is too short');
     this.#key = createHash('sha256').update(secret).digest();
   }
 
-  /** Connects. @param ready called when the other end has proved that it has the secret */
+  /** Connects with TLS, and calls `ready` when the other end has proved that it has the secret. */
   dial(place: Address, ready: () => void): Socket {
     const options = {
       ...place,
       secureContext: this.#context,
       ciphers: TLS.ciphers,
       pskCallback: () => ({ psk: this.#key, identity: 'oxide-kv' }),
-      // The key is the proof.
+      // The pre-shared key authenticates the server, so there is no certificate to check.
       checkServerIdentity: () => undefined,
     };
     return connectSafely(options, ready);
   }
 
-  /** Runs the TLS handshake on an accepted connection. @param ready called when the peer has proved that it has the secret */
+  /** Runs the TLS handshake on an accepted connection, and calls `ready` when the peer has proved that it has the secret. */
   guard(socket: Socket, ready: (guarded: Socket) => void): Socket {
     const options = { isServer: true, secureContext: this.#context, pskCallback: () => this.#key };
     const guarded = new TLSSocket(socket, options);
@@ -52,13 +58,13 @@ export class Secret {
   }
 }
 
-/** Connects to a node. @param ready called when it can be written to */
+/** Connects to a node, and calls `ready` when the socket can be written to. */
 export function dial(place: Address, secret: Secret | undefined, ready: () => void): Socket {
   const socket = secret === undefined ? connect(place, ready) : secret.dial(place, ready);
   return socket.setNoDelay(true).setKeepAlive(true);
 }
 
-/** What is wrong with the secret of the other end, after an error of a connection; undefined if that is not the reason. */
+/** Tells from a connection error what is wrong with the other end's secret. Returns undefined if the error has another cause. */
 export function secretProblem(error: unknown): 'no secret' | 'another secret' | undefined {
   const code = String(codeOf(error));
   if (!code.startsWith('ERR_SSL_')) return undefined;

@@ -1,4 +1,7 @@
-/** The half of a session that numbers its writes (thesis §6.3), at a client or at a node, and tracks which have ended. */
+/**
+ * The sending side of a session (thesis §6.3), at a client or at a node. It numbers the writes and tracks which of them have
+ * ended.
+ */
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { CommandSession } from '../kv/command.ts';
@@ -10,30 +13,30 @@ export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 export const CLIENT_SESSION_IDS_END: number = 10 ** 14;
 
 /**
- * Draws the id of a new session, with 46 random bits or more. Whoever knows an id can write in that session, and the store would then
- * mistake the owner's next writes for retries: it would acknowledge them without applying them.
+ * Generates the id of a new session, with at least 46 random bits. Whoever knows an id can write in that session. The store would
+ * then mistake the owner's next writes for retries, and acknowledge them without applying them.
  */
 export function drawSessionId(random: Pick<Random, 'uint32'>, owner: 'client' | 'node'): number {
   const bits = (random.uint32() >>> 12) * 2 ** 32 + random.uint32();
   return owner === 'node' ? NODE_SESSION_ID_MIN + bits : Math.max(1, bits % CLIENT_SESSION_IDS_END);
 }
 
-/** Writes between the oldest unanswered one and the newest: far fewer than the store remembers for a session. */
+/** The maximum distance between the oldest pending write and the newest. The store remembers far more writes per session. */
 const WINDOW = 1024;
 
 export class Session {
   readonly id: number;
   #nextSeq = 1;
-  /** All writes below have ended. */
+  /** All writes with a lower sequence number have ended. */
   #ackedBelow = 1;
-  /** Whether write `seq` is unanswered, at `seq % WINDOW`. */
+  /** `#inUse[seq % WINDOW]` tells whether write `seq` is pending. */
   readonly #inUse: boolean[] = Array.from({ length: WINDOW }, () => false);
 
   constructor(id: number) {
     this.id = id;
   }
 
-  /** The number of the next write, until {@link end}; undefined while the window is full. */
+  /** Allocates a sequence number, which is in use until {@link end}. Returns undefined while the window is full. */
   take(): number | undefined {
     const seq = this.#nextSeq;
     if (seq >= this.#ackedBelow + WINDOW) return undefined;
@@ -42,12 +45,15 @@ export class Session {
     return seq;
   }
 
-  /** The tag of write `seq`, made anew for every attempt. */
+  /** Creates the session tag of write `seq`. Every attempt gets a new tag, with the current `ackedBelow`. */
   tag(seq: number): CommandSession {
     return { id: this.id, seq, ackedBelow: this.#ackedBelow };
   }
 
-  /** The write was answered or given up. An attempt still in flight is refused once a later write has acknowledged this one. */
+  /**
+   * Ends a write that got its reply or was abandoned. The store rejects a delayed attempt once a later write has acknowledged
+   * this one.
+   */
   end(seq: number): void {
     assert(seq >= this.#ackedBelow && this.#inUse[seq % WINDOW] === true, 'A write ends once');
     this.#inUse[seq % WINDOW] = false;

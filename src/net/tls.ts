@@ -1,4 +1,4 @@
-/** TLS for clients: checks certificates, connects to a node with or without TLS, and explains TLS errors. */
+/** TLS for clients. This module checks certificates, connects to a node with or without TLS, and explains TLS errors. */
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { type Socket, connect, isIP } from 'node:net';
 import { connect as connectSecurely, createSecureContext } from 'node:tls';
@@ -16,8 +16,10 @@ export interface Certificates {
 }
 
 /**
+ * Checks that the certificates and the key are usable.
+ *
  * @throws OxideError `bad_request` for text that holds no certificate or key, for a key of another certificate, and if the key's
- *   certificate is not first in the chain
+ * certificate is not first in the chain
  */
 export function checkCertificates({ ca, cert, key }: Certificates): void {
   if ((cert === undefined) !== (key === undefined))
@@ -29,7 +31,10 @@ export function checkCertificates({ ca, cert, key }: Certificates): void {
   check('private key', { cert, key });
 }
 
-/** OpenSSL compares a key only with a certificate of the same kind: with any other the port would open, and every handshake fail. */
+/**
+ * OpenSSL compares a key only with a certificate of the same key type. With another type, the port would open but every handshake
+ * would fail.
+ */
 function checkPair(cert: string, key: string): void {
   const privateKey = createPrivateKey(key);
   const chain = cert.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
@@ -48,7 +53,7 @@ function check(
 ): void {
   const texts = [ca, cert].filter((text) => text !== undefined);
   try {
-    // OpenSSL takes a text without a certificate for an empty list of authorities.
+    // OpenSSL would treat text without a certificate as an empty list of authorities.
     if (!texts.every((text) => text.includes('-----BEGIN CERTIFICATE-----')))
       throw new Error('none found in PEM format');
     createSecureContext(given({ ca, cert, key }));
@@ -62,7 +67,7 @@ const UNSIGNED = 'its certificate is not signed by the authority that was given 
 const REFUSED = 'it rejects the client certificate';
 const WANTED = 'it requires a client certificate (cert and key)';
 
-/** By the code of an error of Node.js or OpenSSL. */
+/** Explanations for the error codes of Node.js and OpenSSL. */
 const FAILURES: ReadonlyMap<unknown, string> = new Map([
   ['ERR_OSSL_X509_KEY_VALUES_MISMATCH', 'it belongs to another certificate'],
   ['ERR_OSSL_UNSUPPORTED', 'none found in PEM format'],
@@ -89,18 +94,18 @@ export class TlsError extends Error {}
 
 /** A connection to a node, which does not keep the process alive. */
 export interface Dialled {
-  /** For the data, inside of TLS if there is any. */
+  /** The socket for application data. With TLS, this is the TLS socket. */
   readonly socket: Socket;
-  /** Closes it with a TCP reset, so that the other end does not treat it as half-closed. */
+  /** Closes the connection with a TCP reset, so that the other end does not treat it as half-closed. */
   readonly reset: () => void;
 }
 
 /**
  * Connects to a node.
  *
- * @param certificates undefined for plain text
- * @param onReady called once, when the other end is authenticated: nothing may be written before
- * @param onError called with errors; with a {@link TlsError} if it is one of TLS
+ * @param certificates undefined to connect without TLS
+ * @param onReady called once, when the other end is authenticated. Nothing may be written before that.
+ * @param onError called with each error, which is a {@link TlsError} if the TLS handshake failed
  */
 export function dial(
   address: Address,
@@ -127,7 +132,8 @@ function inWords(error: Error, certificates: Certificates | undefined): Error {
   const why = FAILURES.get(codeOf(error));
   if (why !== undefined)
     return new TlsError(why === REFUSED && certificates?.cert === undefined ? WANTED : why, { cause: error });
-  // A plain-text server in Go closes the connection here. So does a server that is stopping: another attempt may succeed.
+  // A Go server without TLS closes the connection at this point. So does a server that is stopping, so another attempt may
+  // succeed.
   const isPlain = error.message.includes('before secure TLS connection was established');
   return isPlain
     ? new Error('it closed the connection during the TLS handshake: does it speak TLS?', { cause: error })

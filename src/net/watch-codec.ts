@@ -1,4 +1,4 @@
-/** The encoding of watches and their events, and of the parts that other messages share with them. */
+/** The schemas of watches and their events, and of the parts that other messages share with them. */
 import {
   type Layout,
   flag,
@@ -16,33 +16,29 @@ import { ERROR_CODES, type ErrorCode } from '../lib/errors.ts';
 import { changes, range } from '../kv/operation-codec.ts';
 import type { LeaderHint, WatchEvent, WatchRequest } from './protocol.ts';
 
-/** Characters of one text. */
 const TEXT_CHARS_MAX = 1_024;
 
-/** A text for programs. */
+/** Machine-readable text, which is never truncated. */
 export const line: Layout<string> = text(TEXT_CHARS_MAX);
-/** A text for people, which may be cut. */
+/** Human-readable text, which is truncated if it is too long. */
 export const words: Layout<string> = via(
   line,
   (whole) => whole.slice(0, TEXT_CHARS_MAX),
   (cut) => cut,
 );
-/** The leader, as reported to clients. */
 export const leader: Layout<LeaderHint> = named('LeaderHint', objectOf({ id: natural(1), client: line }));
-/** Why a request failed. In Protobuf a code of a later version is read as `unknown`: it may not mean "certainly no effect". */
+/** In Protobuf, an error code from a later version is decoded as `unknown`, because it may not mean "certainly no effect". */
 export const errorCode: Layout<ErrorCode> = via(
   oneOfOpen(...ERROR_CODES),
   (code) => code,
   (code) => (typeof code === 'number' ? 'unknown' : code),
 );
-/** A watch. */
 export const watch: Layout<WatchRequest> = objectOf({
   range,
   after: orUndefined(natural()),
   skip: optional(natural()),
   prevKv: flag,
 });
-/** An event of a watch. */
 export const event: Layout<WatchEvent> = via(
   variants({
     begun: [1, { revision: natural() }],

@@ -3,7 +3,6 @@ import { ENDED_WATCH, type NodeService, type Watch, type WatchEvent, failed } fr
 
 const DISCONNECTED = failed('unavailable', 'The test has disconnected all watches');
 
-/** What a test can do to all watches. */
 export type WatchFault = 'disconnect' | 'hold' | 'release';
 
 interface OpenWatch {

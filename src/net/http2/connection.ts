@@ -1,9 +1,10 @@
 /**
- * HTTP/2 (RFC 9113) over any byte stream, at both ends, as much of it as gRPC needs: no push and no priorities. `node:http2`
- * rejects requests whose `:authority` is a URL, as etcd's clients send it, and takes several times the CPU.
+ * The subset of HTTP/2 (RFC 9113) that gRPC needs, for clients and servers, over any byte stream. It has no push and no
+ * priorities. `node:http2` is not used because it rejects requests whose `:authority` is a URL, which etcd's clients send, and
+ * because it takes several times the CPU.
  *
- * A peer that breaks the rules loses its connection, even where the RFC would have a stream reset: so no client can make the
- * server reset streams whose work has begun (CVE-2025-8671).
+ * A peer that violates the protocol loses its connection, even where the RFC would only reset a stream. Therefore no client can
+ * make the server reset streams whose work has begun (CVE-2025-8671).
  */
 import type { Duplex } from 'node:stream';
 import { FIELDS_BYTES_MAX, FieldReader, TABLE_BYTES_MAX } from './hpack.ts';
@@ -31,7 +32,7 @@ const NUMBER_MAX = 0x7fff_ffff;
 /** The connection's flow-control window for receiving, and the limit of frames that wait in the socket for the peer to read. */
 const UNREAD_BYTES_MAX = 16_777_216;
 const STREAMS_MAX = 10_000;
-/** Time for the peer to read the GOAWAY frame. */
+/** The time that the peer has to read the GOAWAY frame. */
 const LINGER_MS = 1_000;
 /**
  * The budget for frames that are cheap to flood with. It refills by one a millisecond, and by four for each DATA or HEADERS frame
@@ -40,12 +41,12 @@ const LINGER_MS = 1_000;
 const PATIENCE_MAX = 10_000;
 /** The cost of a frame, by type. SETTINGS costs more, since it affects all streams. */
 const COSTS: readonly number[] = [0, 0, 1, 1, 100, 1, 1, 1, 1, 100];
-/** The extra cost of a stream that is reset before its response: the work was wasted (Rapid Reset, CVE-2023-44487). */
+/** The extra cost of a stream that is reset before its response, which wastes the server's work (Rapid Reset, CVE-2023-44487). */
 const VAIN_COST = 4;
 
 export interface Http2Options {
   readonly role: 'server' | 'client';
-  /** Takes a request at a server. */
+  /** Handles a new request at a server. */
   readonly open?: (stream: Http2Stream, fields: readonly HeaderField[]) => StreamListener;
 }
 
@@ -54,16 +55,16 @@ export class Http2Connection {
   readonly #options: Http2Options;
   readonly #writer: FrameWriter;
   readonly #host: StreamHost;
-  /** By half the stream identifier: identifiers are odd, since only clients open streams. */
+  /** The open streams, keyed by half their identifier. All identifiers are odd, since only clients open streams. */
   readonly #streams: InFlight<Http2Stream> = new InFlight();
   #lastId = -1;
-  /** After `finishing` come no new streams, and after `over` nothing is read. */
+  /** No new streams are accepted from `finishing` on, and nothing is read in the state `over`. */
   #state: 'preface' | 'settings' | 'open' | 'finishing' | 'over';
   readonly #fields = new FieldReader();
   /** A field block that awaits CONTINUATION frames. */
   #block: { readonly id: number; readonly flags: number; readonly bytes: Buffer } | undefined;
   #unread: Buffer = NOTHING;
-  /** Frames that were complete, and no part of a block of header fields. */
+  /** The number of frames received, not counting those of an incomplete field block. */
   #frameCount = 0;
   /** The peer's SETTINGS_INITIAL_WINDOW_SIZE and SETTINGS_MAX_CONCURRENT_STREAMS. */
   #windowBytes = WINDOW_BYTES;
@@ -87,7 +88,7 @@ export class Http2Connection {
     this.#state = role === 'server' ? 'preface' : 'settings';
     socket.on('data', (chunk: Buffer) => this.#take(chunk));
     socket.on('end', () => socket.end());
-    // The end of the socket follows, whatever went wrong.
+    // Every error is followed by a `close` event, which does the cleanup.
     socket.on('error', () => undefined);
     socket.on('close', () => this.#closeStreams(0));
     if (role === 'client') socket.write(PREFACE);
@@ -100,21 +101,24 @@ export class Http2Connection {
     writer.numbers(Frame.windowUpdate, 0, 4, UNREAD_BYTES_MAX - WINDOW_BYTES);
   }
 
-  /** Bytes not sent yet: the data queued in all streams, and the socket's buffer. */
+  /** The number of bytes not sent yet, in the queues of all streams and in the socket's buffer. */
   get unsentBytes(): number {
     return this.#writer.unsentBytes + this.#writer.waitingBytes;
   }
 
   /**
-   * Identifies the preface, frame or field block that is partly received; undefined if there is none. A value that stays the same
-   * shows a stalled peer.
+   * A number that identifies the partly received preface, frame or field block, or undefined if there is none. If the number
+   * stays the same, the peer has stalled.
    */
   get unfinished(): number | undefined {
     const isBegun = this.#unread.length > 0 || this.#block !== undefined;
     return isBegun || this.#state === 'preface' || this.#state === 'settings' ? this.#frameCount : undefined;
   }
 
-  /** Begins a request at a client. The stream is closed already if the connection takes no more. @param head from `encodeFields` */
+  /**
+   * Begins a request at a client. `head` comes from `encodeFields`. If the connection accepts no more streams, the result is
+   * already closed.
+   */
   request(head: Uint8Array, listener: StreamListener): Http2Stream {
     const stream = new Http2Stream(this.#host, this.#lastId + 2, this.#windowBytes, false);
     stream.listen(listener);
@@ -126,12 +130,12 @@ export class Http2Connection {
     return stream;
   }
 
-  /** Writes at once the frames that would leave at the end of the turn. */
+  /** Writes the pending frames now, rather than at the end of the turn. */
   flush(): void {
     this.#writer.flush();
   }
 
-  /** Takes no more requests, and ends the connection when those under way are answered. */
+  /** Stops accepting requests, and ends the connection when the open streams have finished. */
   finish(): void {
     if (this.#state === 'finishing' || this.#state === 'over') return;
     this.#state = 'finishing';
@@ -149,7 +153,7 @@ export class Http2Connection {
       );
       const bytes = this.#unread.length === 0 ? chunk : Buffer.concat([this.#unread, chunk]);
       const offset = this.#readFrames(bytes);
-      // Views cost time, and keep what they are of.
+      // An empty view would take time to create, and would keep the whole buffer alive.
       this.#unread = offset === bytes.length ? NOTHING : bytes.subarray(offset);
     } catch (error) {
       if (!(error instanceof Http2Error)) throw error;
@@ -161,7 +165,7 @@ export class Http2Connection {
     }
   }
 
-  /** @returns how many bytes were complete */
+  /** Handles all complete frames, and returns the number of bytes consumed. */
   #readFrames(bytes: Buffer): number {
     let offset = 0;
     if (this.#state === 'preface') {
@@ -199,7 +203,7 @@ export class Http2Connection {
     const content = unwrap(type, flags, id, payload);
     this.#spend(COSTS[type] ?? 1);
     const isAck = (flags & Flag.ack) !== 0;
-    // Priorities have no effect, nor has what is unknown.
+    // PRIORITY frames and frames of unknown types are ignored.
     if (type === Frame.data) this.#data(id, flags, content, payload.length);
     else if (type === Frame.headers || type === Frame.continuation) this.#headers(id, flags, content);
     else if (type === Frame.resetStream) this.#cancel(this.#streamAt(id));
@@ -209,7 +213,7 @@ export class Http2Connection {
     else if (type === Frame.windowUpdate) this.#widen(id, payload.readUInt32BE() & NUMBER_MAX);
   }
 
-  /** @param windowBytes by which the windows shrink: padding counts too */
+  /** @param windowBytes the amount by which the flow-control windows shrink, which includes padding */
   #data(id: number, flags: number, content: Buffer, windowBytes: number): void {
     this.#receivedBytes += windowBytes;
     if (this.#receivedBytes > UNREAD_BYTES_MAX / 2) {
@@ -221,7 +225,7 @@ export class Http2Connection {
     this.#streamAt(id)?.receive(content, windowBytes, isLast);
   }
 
-  /** Collects header fields, and acts on them when they are complete. */
+  /** Collects the fragments of a field block, and handles the block when it is complete. */
   #headers(id: number, flags: number, content: Buffer): void {
     const begun = this.#block;
     const bytes = begun === undefined ? content : Buffer.concat([begun.bytes, content]);
@@ -232,7 +236,7 @@ export class Http2Connection {
       this.#message(id, (first & Flag.endStream) !== 0, this.#fields.read(bytes));
   }
 
-  /** The header fields of a request or an answer, or its trailers. */
+  /** Handles the header fields or trailers of a request or a response. */
   #message(id: number, isLast: boolean, fields: readonly HeaderField[]): void {
     const { role, open } = this.#options;
     if (role === 'client' || id <= this.#lastId) {
@@ -293,7 +297,9 @@ export class Http2Connection {
     this.#endIfDone();
   }
 
-  /** The stream of a frame; undefined if it is closed, which the other end may not know yet: then the frame has no effect. */
+  /**
+   * Returns the stream of a frame, or undefined if the stream is closed. The peer may not know that yet, so the frame is ignored.
+   */
   #streamAt(id: number): Http2Stream | undefined {
     demand(id % 2 === 1 && id <= this.#lastId, Http2Code.protocol, 'Frame on an idle stream');
     return this.#streams.get(id >>> 1);

@@ -1,6 +1,5 @@
 /** The rules for frames and header fields of HTTP/2 (RFC 9113). */
 
-/** Frame types. */
 export const Frame = {
   data: 0,
   headers: 1,
@@ -13,9 +12,9 @@ export const Frame = {
   windowUpdate: 8,
   continuation: 9,
 } as const;
-/** Flags of a frame. Their meaning depends on its type. */
+/** The meaning of a flag depends on the type of its frame. */
 export const Flag = { ack: 1, endStream: 1, endHeaders: 4, padded: 8, priority: 32 } as const;
-/** Settings (§6.5.2). */
+/** The identifiers of settings (§6.5.2). */
 export const Setting = { table: 1, push: 2, streams: 3, window: 4, frame: 5, fields: 6 } as const;
 
 /** Error codes of streams and connections (§7). */
@@ -31,7 +30,7 @@ export const Http2Code = {
   calmDown: 11,
 } as const;
 
-/** The peer broke the protocol or exceeded a limit: the connection must be closed. */
+/** The peer violated the protocol or exceeded a limit, and the connection must be closed. */
 export class Http2Error extends Error {
   override readonly name = 'Http2Error';
   readonly code: number;
@@ -42,15 +41,15 @@ export class Http2Error extends Error {
   }
 }
 
-/** Throws an {@link Http2Error} unless `isKept`: the peer has broken a rule of the protocol. */
+/** Throws an {@link Http2Error} unless `isKept`, which tells whether the peer has followed a rule of the protocol. */
 export function demand(isKept: boolean, code: number, message: string): asserts isKept {
   if (!isKept) throw new Http2Error(code, message);
 }
 
-/** By frame type, the length of its payload if it is fixed; else 0. */
+/** The fixed payload length of each frame type, or 0 if the length is variable. */
 const PAYLOAD_BYTES: readonly number[] = [0, 0, 5, 4, 0, 0, 8, 0, 4];
 
-/** Checks length and stream of a frame, and strips padding and priority from its payload. Unknown types are allowed. */
+/** Validates the length and stream id of a frame, and strips padding and priority from its payload. Unknown types are allowed. */
 export function unwrap(type: number, flags: number, stream: number, payload: Buffer): Buffer {
   const isRight = payload.length === (PAYLOAD_BYTES[type] || payload.length);
   demand(isRight, Http2Code.frameSize, 'Invalid length for this frame type');
@@ -71,15 +70,18 @@ const PSEUDO: readonly string[] = [':method', ':scheme', ':path', ':authority'];
 /** Connection-specific fields (§8.2.2). */
 const FORBIDDEN = new Set(['connection', 'keep-alive', 'proxy-connection', 'transfer-encoding', 'upgrade']);
 
-/** Name and value are latin-1 strings: one character a byte. */
+/** Name and value are Latin-1 strings, with one character per byte. */
 export interface HeaderField {
   readonly name: string;
   readonly value: string;
 }
 
-/** Whether a request, or trailers, have valid fields. `:authority` is not checked: clients of etcd send a URL or a list in it. */
+/**
+ * Returns whether the fields of a request or of trailers are valid. `:authority` is not checked, because etcd's clients send a
+ * URL or a list in it.
+ */
 export function areValid(fields: readonly HeaderField[], isRequest: boolean): boolean {
-  /** A bit for each pseudo-header field, and the highest one for all others. */
+  /** Each pseudo-header field has its own bit, and the highest bit stands for all regular fields. */
   let seen = isRequest ? 0 : 1 << 31;
   for (const { name, value } of fields) {
     const isPseudo = name.startsWith(':');

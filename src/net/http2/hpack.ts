@@ -9,10 +9,10 @@ import { huffmanDecoded } from './huffman.ts';
 
 /** SETTINGS_MAX_HEADER_LIST_SIZE. It counts decoded fields (§4.1), since a short index can stand for a large field. */
 export const FIELDS_BYTES_MAX = 65_536;
-/** Initial size of the dynamic table. We do not change it by a setting. */
+/** The initial size of the dynamic table. This implementation never sends a setting that changes it. */
 export const TABLE_BYTES_MAX = 4096;
 
-/** The static table (appendix A): names, some with `=` and a value. */
+/** The static table (appendix A). Each entry is written as `name` or `name=value`. */
 const STATIC: readonly HeaderField[] = [
   ':authority|:method=GET|:method=POST|:path=/|:path=/index.html|:scheme=http|:scheme=https|:status=200|:status=204|:status=206',
   ':status=304|:status=400|:status=404|:status=500|accept-charset|accept-encoding=gzip, deflate|accept-language|accept-ranges',
@@ -26,12 +26,12 @@ const STATIC: readonly HeaderField[] = [
   .map((field) => ({ name: field.replace(/=.*/, ''), value: field.replace(/^[^=]*=?/, '') }));
 
 const MALFORMED = Http2Code.compression;
-/* RFC 9113, §8.2.1 */
+/* RFC 9113, §8.2.1 defines the characters that names and values may contain. */
 const NAME = /^:?[!#$%&'*+.^_`|~0-9a-z-]+$/;
 // oxlint-disable-next-line no-control-regex -- just these are forbidden
 const VALUE = /^[^\0\r\n]*$/;
 
-/** Limits of the cache of decoded blocks: its entries, and the size of a block. */
+/** The cache of decoded blocks limits both the number of blocks and the size of each. */
 const KNOWN_MAX = 8;
 const KNOWN_BYTES_MAX = 512;
 
@@ -41,7 +41,9 @@ export class FieldReader {
   #tableBytes = 0;
   #tableBytesMax = TABLE_BYTES_MAX;
   #block: Uint8Array = new Uint8Array(0);
-  /** Cache of blocks that do not use the dynamic table, and so always decode to the same fields. Clients repeat a few of them. */
+  /**
+   * Caches blocks that do not use the dynamic table, and so always decode to the same fields. Clients repeat a few such blocks.
+   */
   readonly #known: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
   /** Whether the current block has not used the dynamic table. */
   #isFixed = true;
@@ -98,7 +100,9 @@ export class FieldReader {
     return field;
   }
 
-  /** A literal field, perhaps with an indexed name. Its characters are checked here, once, and not for each later reference. */
+  /**
+   * Reads a literal field, whose name may be indexed. Its characters are validated once here, and not at each later reference.
+   */
   #literal(isForTable: boolean): HeaderField {
     const index = this.#integer(isForTable ? 6 : 4);
     const name = index === 0 ? this.#string() : this.#fieldAt(index).name;
@@ -119,7 +123,7 @@ export class FieldReader {
       this.#tableBytes -= sizeOf(defined(this.#table.shift(), 'oldest field'));
   }
 
-  /** An integer with a prefix of `bits` bits (§5.1). */
+  /** Reads an integer with a prefix of `bits` bits (§5.1). */
   #integer(bits: number): number {
     const mask = (1 << bits) - 1;
     let value = (this.#block[this.#offset++] ?? 0) & mask;
@@ -145,12 +149,12 @@ export class FieldReader {
   }
 }
 
-/** The size of a field in the table (§4.1), and for {@link FIELDS_BYTES_MAX}. */
+/** Returns the size of a field as the dynamic table (§4.1) and {@link FIELDS_BYTES_MAX} count it. */
 function sizeOf({ name, value }: HeaderField): number {
   return 32 + name.length + value.length;
 }
 
-/** Encodes header fields for any connection at any time: blocks can be cached and concatenated. Names must be in lower case. */
+/** Encodes header fields without connection state, so that blocks can be cached and concatenated. Names must be in lower case. */
 export function encodeFields(fields: readonly HeaderField[]): Uint8Array {
   const bytes: number[] = [];
   for (const { name, value } of fields) {

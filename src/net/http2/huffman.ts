@@ -1,4 +1,4 @@
-/** Decodes the Huffman code of HPACK (RFC 7541, appendix B). We never encode with it. */
+/** Decodes the Huffman code of HPACK (RFC 7541, appendix B). The encoder does not use this code. */
 
 /** The code length of each byte, and of the end-of-string symbol, as digits of base 36. */
 const CODE_BITS =
@@ -6,7 +6,7 @@ const CODE_BITS =
   'skmkkmmmnmnnnnnonoomnonnnnlmnmnnomlkmmnnlnmmolmnnllmlnmnnkmmmnmmnqqkjmnmpqqqrrqopjlqrrqrollqqsrrrkoklmllnmmppooqnqrqqrrrrrsrrrrrqu';
 const END = 256;
 
-/** Bytes by their codes, which are strings of 0 and 1. The code is canonical: ordered by length, then by byte. */
+/** Maps each code, as a string of 0 and 1, to its byte. The code is canonical, that is, ordered by length and then by byte. */
 const BYTES: Map<string, number> = new Map();
 let code = 0;
 for (let bits = 1; bits <= 30; bits++, code *= 2)
@@ -14,11 +14,11 @@ for (let bits = 1; bits <= 30; bits++, code *= 2)
     if (Number.parseInt(CODE_BITS.charAt(byte), 36) === bits)
       BYTES.set((code++).toString(2).padStart(bits, '0'), byte);
 
-/** The states of the decoder: by an incomplete code, its number. */
+/** Each state of the decoder is an incomplete code. This maps the incomplete code to the number of its state. */
 const STATES: Map<string, number> = new Map([['', 0]]);
 /**
- * Transitions by four bits: at `16 * state + bits` stands `512 * next state + byte + 1`, or `512 * next state` if no code is
- * complete. Four bits never complete two codes.
+ * The decoder consumes four bits per step. The entry at `16 * state + bits` is `512 * next state + byte + 1`, or `512 * next
+ * state` if no code is complete. Four bits never complete two codes.
  */
 const TRANSITIONS: number[] = [];
 for (const prefix of STATES.keys())
@@ -32,20 +32,20 @@ for (const prefix of STATES.keys())
     if (!STATES.has(text)) STATES.set(text, STATES.size);
     TRANSITIONS.push(512 * (STATES.get(text) ?? 0) + byte + 1);
   }
-/** The states in which a string may end: its last byte is padded with ones. */
+/** The states in which a string may end, given that its last byte is padded with ones. */
 const ENDS = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((ones) => STATES.get(ones));
 
-/** Output buffer, reused: an allocation for each string would take longer than to decode it. */
+/** The output buffer is reused, because allocating one for each string would take longer than decoding the string. */
 let text = Buffer.allocUnsafeSlow(1024);
 
-/** The latin-1 string that `bytes[start..end)` encode; undefined if they are malformed. */
+/** Decodes `bytes[start..end)` to a Latin-1 string. Returns undefined if the bytes are malformed. */
 export function huffmanDecoded(bytes: Uint8Array, start: number, end: number): string | undefined {
   // The shortest codes have five bits.
   const lengthMax = Math.ceil((end - start) * 1.6);
   if (text.length < lengthMax) text = Buffer.allocUnsafeSlow(lengthMax);
   let [length, state] = [0, 0];
   for (let nibble = 2 * start; nibble < 2 * end; nibble++) {
-    // Both exist. Assertions would take more time than the rest of the loop.
+    // Both indexes are always in range. Assertions would take more time than the rest of the loop.
     const byte = bytes[nibble >>> 1] ?? 0;
     const step = TRANSITIONS[16 * state + ((nibble & 1) === 0 ? byte >>> 4 : byte & 15)] ?? 0;
     state = step >>> 9;

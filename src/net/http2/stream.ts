@@ -1,4 +1,4 @@
-/** One request and its answer on an HTTP/2 connection, at either end (RFC 9113, §5). */
+/** One request and its response on an HTTP/2 connection, at either end (RFC 9113, §5). */
 import { isBytes } from '../../lib/bytes.ts';
 import { type HeaderField, Flag, Frame, Http2Code, demand } from './frames.ts';
 import type { FrameWriter } from './writer.ts';
@@ -8,13 +8,13 @@ export const STREAM_WINDOW_BYTES = 4_194_304;
 
 /** Receives the header fields and data of a stream. */
 export interface StreamListener {
-  /** Further header fields: those of the answer at a client, trailers at both ends. */
+  /** Receives the response headers at a client, and the trailers at both ends. */
   head?(fields: readonly HeaderField[]): void;
-  /** Part of the body; the listener may keep it. It may be a view of a much larger buffer. */
+  /** Receives a part of the body. The listener may keep the chunk, but it may be a view of a much larger buffer. */
   data(chunk: Uint8Array): void;
   /** The peer has sent END_STREAM. */
   end(): void;
-  /** The stream is over, whatever the reason. Called once, and nothing is called after it. */
+  /** Called once when the stream is closed, whatever the reason. Nothing is called after it. */
   close(): void;
 }
 
@@ -24,10 +24,10 @@ export interface StreamHost {
   forget(stream: Http2Stream): void;
 }
 
-/** A closed stream ignores all calls. The methods from `listen` on are for the connection. */
+/** A closed stream ignores all calls. `listen` and the methods below it are meant for the connection only. */
 export class Http2Stream {
   readonly id: number;
-  /** Called when all queued data have been sent: `unsentBytes` is 0 again. */
+  /** Called when all queued data has been sent, so that `unsentBytes` is 0 again. */
   onDrained: (() => void) | undefined;
   /** Whether header fields were sent. */
   isAnswered: boolean = false;
@@ -37,7 +37,7 @@ export class Http2Stream {
   #unsent: Uint8Array[] = [];
   #unsentBytes = 0;
   #hasWaited = false;
-  /** Set by `end`: the trailers, empty for none. */
+  /** The trailers, which are undefined until `end` is called, and empty if there are none. */
   #trailers: Uint8Array | undefined;
   #hasHeardAll: boolean;
   #isPaused = false;
@@ -57,18 +57,18 @@ export class Http2Stream {
     return this.#isClosed;
   }
 
-  /** Bytes of data that wait for the other end to read. */
+  /** The number of queued bytes that wait for the other end to read. */
   get unsentBytes(): number {
     return this.#unsentBytes;
   }
 
-  /** Sends header fields. @param fields from `encodeFields` */
+  /** Sends header fields that `encodeFields` has encoded. */
   head(fields: Uint8Array): void {
     this.isAnswered = true;
     if (!this.#isClosed) this.#host.writer.headers(0, this.id, fields);
   }
 
-  /** Sends data, which must not change any more. */
+  /** Sends data. The caller must not modify the bytes afterwards. */
   write(bytes: Uint8Array): void {
     if (this.#isClosed || this.#trailers !== undefined || bytes.length === 0) return;
     this.#unsent.push(bytes);
@@ -97,7 +97,7 @@ export class Http2Stream {
     this.close();
   }
 
-  /** Sends no WINDOW_UPDATE until `resume`: the peer can only use up its flow-control window. */
+  /** Withholds WINDOW_UPDATE frames until `resume`, so the peer can send only the rest of its flow-control window. */
   pause(): void {
     this.#isPaused = true;
   }
@@ -109,12 +109,12 @@ export class Http2Stream {
 
   listen(listener: StreamListener): void {
     this.#listener = listener;
-    // It may have been answered before there was a listener.
+    // The stream may have been closed by its response before it had a listener.
     if (this.#isClosed) listener.close();
     else this.#tellEnd();
   }
 
-  /** Takes header fields or data. @param windowBytes by which the window shrinks */
+  /** Receives header fields or data. `windowBytes` is the amount by which the flow-control window shrinks. */
   receive(item: readonly HeaderField[] | Uint8Array, windowBytes: number, isLast: boolean): void {
     demand(!this.#hasHeardAll, Http2Code.streamClosed, 'Frame received after END_STREAM');
     this.#hasHeardAll = isLast;
@@ -174,7 +174,9 @@ export class Http2Stream {
     this.#listener?.close();
   }
 
-  /** A peer that withholds the window for the last bytes of a long message must not keep all of it in memory. */
+  /**
+   * Copies the rest of a mostly sent message, so that a peer that withholds its window cannot keep the whole message in memory.
+   */
   #shrinkFirst(): void {
     const [first] = this.#unsent;
     if (first !== undefined && first.byteOffset > first.length) this.#unsent[0] = new Uint8Array(first);
@@ -186,14 +188,14 @@ export class Http2Stream {
     this.#endIfAnswered();
   }
 
-  /** The answer ends a stream, even if the client has not sent everything. */
+  /** A complete response ends the stream, even if the client has not sent its whole request. */
   #endIfAnswered(): void {
     const hasSaidAll = this.#trailers !== undefined && this.#unsentBytes === 0;
     if (hasSaidAll && this.#hasHeardAll) this.close();
     else if (this.#host.role === 'server' ? hasSaidAll : this.#hasHeardAll) this.reset(Http2Code.none);
   }
 
-  /** Sends a WINDOW_UPDATE, but only once half of the window is used: each costs a frame. */
+  /** Sends a WINDOW_UPDATE, but only once half of the window is used, because each update costs a frame. */
   #giveBack(): void {
     if (this.#isPaused || this.#isClosed || this.#receivedBytes < STREAM_WINDOW_BYTES / 2) return;
     this.#host.writer.numbers(Frame.windowUpdate, this.id, 4, this.#receivedBytes);

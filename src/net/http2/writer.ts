@@ -15,9 +15,9 @@ export const FRAME_BYTES = 16_384;
 export const WINDOW_BYTES = 65_535;
 const HEAD_BYTES = 9;
 const SLAB_BYTES = 16_384;
-/** Data that the socket is given at a time. */
+/** The amount of data that is passed to the socket at a time. */
 const PIECE_BYTES = 262_144;
-/** In front of header fields: sets the size of the dynamic table, which we do not use, to 0 (RFC 7541, §6.3). */
+/** A prefix for a field block that sets the size of the dynamic table, which the encoder does not use, to 0 (RFC 7541, §6.3). */
 const NO_TABLE = Uint8Array.of(0x20);
 
 /** A stream that has data to send. */
@@ -40,11 +40,14 @@ export class FrameWriter {
   /** Streams with queued data and an open flow-control window, in round-robin order. */
   readonly waiting: Set<SendingStream> = new Set();
   readonly #socket: Duplex;
-  /** Memory for several writes. Frames are written to `#slab[#start..#end)`, and never to bytes that the socket was given. */
+  /**
+   * A buffer that serves several writes. Pending frames are in `#slab[#start..#end)`. Bytes passed to the socket are never
+   * overwritten.
+   */
   #slab: Buffer = Buffer.alloc(0);
   #start = 0;
   #end = 0;
-  /** Whether others must wait until the present piece is complete, or has left. */
+  /** Whether `sendWaiting` is running or scheduled, in which case further calls of it do nothing. */
   #isSending = false;
 
   constructor(socket: Duplex) {
@@ -56,7 +59,7 @@ export class FrameWriter {
     return this.#socket.writableLength + this.#end - this.#start;
   }
 
-  /** How many bytes the next frame of data may have. */
+  /** The maximum payload size of the next DATA frame. */
   get roomBytes(): number {
     return this.unsentBytes >= PIECE_BYTES ? 0 : Math.min(this.#windowBytes, FRAME_BYTES);
   }
@@ -79,14 +82,14 @@ export class FrameWriter {
     this.sendWaiting();
   }
 
-  /** Sends as much as the limits allow, a frame of each stream in turn. */
+  /** Sends as much as the limits allow, one frame per stream in round-robin order. */
   sendWaiting(): void {
     if (this.#isSending) return;
     this.#isSending = true;
     for (const stream of this.waiting) {
       if (this.roomBytes <= 0) break;
       this.waiting.delete(stream);
-      // At the end of the set, it is met again.
+      // A stream that is added again goes to the end of the set, so this loop visits it again.
       if (stream.sendPart()) this.waiting.add(stream);
     }
     this.#isSending = false;
@@ -128,17 +131,20 @@ export class FrameWriter {
     this.#end += bytes;
   }
 
-  /** Gives the socket all frames, in one write. Happens by itself at the end of the present turn. */
+  /** Passes all pending frames to the socket in one write. This happens automatically at the end of the current turn. */
   readonly flush = (): void => {
     if (this.#end === this.#start) return;
     const bytes = this.#slab.subarray(this.#start, this.#end);
     this.#start = this.#end;
-    // What was made for a large answer is not kept.
+    // A buffer that was enlarged for a large response is released.
     if (this.#slab.length > SLAB_BYTES) [this.#slab, this.#start, this.#end] = [Buffer.alloc(0), 0, 0];
     if (this.#socket.writable) this.#socket.write(bytes, this.#continueSoon);
   };
 
-  /** One piece a turn: to a fast reader every write succeeds at once, and the thread's other work would wait for the last. */
+  /**
+   * Sends one piece per turn of the event loop. With a fast reader every write succeeds at once, which would starve the thread's
+   * other work.
+   */
   readonly #continueSoon = (): void => {
     if (this.waiting.size === 0 || this.#isSending) return;
     this.#isSending = true;
