@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** Entry of the `oxide-etcd` command. */
+/** The entry point of the `oxide-etcd` command. */
 import { start } from './start.ts';
 
 await start(() => import('../src/cli/etcd/main.ts'));

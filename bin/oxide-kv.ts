@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** Entry of the `oxide-kv` command. */
+/** The entry point of the `oxide-kv` command. */
 import { start } from './start.ts';
 
 await start(() => import('../src/cli/main.ts'));

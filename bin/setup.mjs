@@ -34,7 +34,7 @@ function isBuilt() {
   const sources = SOURCE_FOLDERS.flatMap((folder) =>
     readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => join(folder, name)),
   );
-  // Editors leave links that lead nowhere, as locks.
+  // Some editors leave dangling symbolic links as lock files.
   return [...sources, ...BUILD_SETTINGS].every(
     (path) => (statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0) <= builtMs,
   );

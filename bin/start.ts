@@ -11,9 +11,9 @@ export async function start(load: () => Promise<{ readonly run: Program }>): Pro
     process.exitCode = 1;
     return;
   }
-  // https://no-color.org: any non-empty value. The colour library of the dashboard knows only FORCE_COLOR.
+  // Any non-empty NO_COLOR disables colour (https://no-color.org), but the dashboard's colour library knows only FORCE_COLOR.
   if ((process.env['NO_COLOR'] ?? '') !== '') process.env['FORCE_COLOR'] = '0';
-  // Traces name the sources, where their maps are: not in a published package.
+  // Stack traces then name the source files, if source maps exist. The published package has none.
   if (process.env['OXIDE_KV_DEBUG'] === '1') process.setSourceMapsEnabled(true);
   const [{ runAndExit }, { run }] = await Promise.all([import('../src/cli/context.ts'), load()]);
   await runAndExit(run);

@@ -1,10 +1,9 @@
-/** Entry of a thread that merges tables. All logic is in src/storage/lsm/compaction.ts. */
+/** The entry point of a thread that merges tables. All logic is in src/storage/lsm/compaction.ts. */
 import { FaultyFileSystem } from '../src/cluster/faulty-disk.ts';
 import { SharedHardware } from '../src/cluster/hardware.ts';
 import type { CompactionTask } from '../src/cluster/thread-compactor.ts';
 import { compactNow } from '../src/storage/lsm/compaction.ts';
 import type { CompactionResult } from '../src/storage/lsm/table-format.ts';
 
-/** Merges tables into a lower level. */
 export default ({ job, hardware }: CompactionTask): CompactionResult =>
   compactNow(new FaultyFileSystem(new SharedHardware(hardware)), job);

@@ -1,4 +1,4 @@
-/** Entry of a node's worker thread. All logic is in src/cluster/node-thread.ts. */
+/** The entry point of a node's worker thread. All logic is in src/cluster/node-thread.ts. */
 import { workerData } from 'node:worker_threads';
 import type { WorkerStart } from '../src/cluster/control.ts';
 import { runNodeThread } from '../src/cluster/node-thread.ts';

@@ -1,4 +1,4 @@
-/** Methods that a cluster on threads and one in virtual time share. */
+/** The methods that a cluster on threads shares with a cluster in virtual time. */
 import { type Clock, pause } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { NEWEST_REVISION } from '../kv/operation.ts';
@@ -11,7 +11,7 @@ import { WAIT_RULES } from './options.ts';
 const LEADER_TIMEOUT_MS = 10_000;
 const LEADER_LOOK_MS = 5;
 
-/** See `ClusterHandle.leader`. @param find the present leader; 0 for none */
+/** Implements `ClusterHandle.leader`. `find` returns the id of the current leader, or 0 if there is none. */
 export async function awaitLeader(
   cluster: Pick<ClusterHandle, 'node'>,
   options: MemberChangeOptions,
@@ -28,7 +28,7 @@ export async function awaitLeader(
   }
 }
 
-/** See `ClusterHandle.reset`. @param cleaner a client of the cluster */
+/** Implements `ClusterHandle.reset`, using the client `cleaner` to delete the keys and leases. */
 export async function resetCluster(
   cluster: Pick<ClusterHandle, 'heal' | 'node' | 'nodes' | 'view' | 'removeNode' | 'addNode'>,
   cleaner: StoreClient,
@@ -39,7 +39,7 @@ export async function resetCluster(
   for (const { id, hardware, status } of cluster.view().nodes) {
     if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
     if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
-    // The status may be too old to show that the disk has failed, or that the node refuses writes.
+    // The status may be too old to show that the disk has failed, or that the node rejects writes.
     if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed')
       stalled.add(id);
   }
@@ -55,7 +55,7 @@ export async function resetCluster(
     await cluster.removeNode(id, { keepData: false });
     await cluster.addNode({ learner: memberRole === 'learner' });
   }
-  // Not clear(), which keeps the keys by which a cluster is known as a shard.
+  // `clear()` would not do, because it keeps the keys that mark a cluster as a shard.
   await Promise.all([cleaner.deleteRange(EVERYTHING, { keepsMark: false }), cleaner.endLeases()]);
 }
 

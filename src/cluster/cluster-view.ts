@@ -1,17 +1,17 @@
-/** Builds the view of a cluster from the status of its nodes: members, leader and quorum. */
+/** Derives the members, the leader and the quorum of a cluster from the statuses of its nodes. */
 import { majority } from '../raft/quorum.ts';
 import type { ClusterView, NodeView } from './view.ts';
 
-/** The voters of the new configuration. */
+/** The roles that vote in the new configuration. */
 const VOTING: ReadonlySet<NodeView['memberRole']> = new Set(['voter', 'joining']);
 
-/** The view of these nodes, with their standing in the newest configuration. */
+/** Builds the view of a cluster. Each node gets the member role that it has in the newest configuration. */
 export function viewOf(
   nodes: readonly Omit<NodeView, 'memberRole'>[],
   { atMs, leader, links }: Pick<ClusterView, 'atMs' | 'leader' | 'links'>,
 ): ClusterView {
   const members = newestMembers(nodes)?.members;
-  // Before the first status every node counts as a founder.
+  // Until the first status arrives, every node counts as a voter.
   const getMemberRole = (id: number): NodeView['memberRole'] =>
     members === undefined ? 'voter' : (members.find((member) => member.id === id)?.role ?? 'none');
   const views = nodes.map((node): NodeView => ({ ...node, memberRole: getMemberRole(node.id) }));
@@ -27,7 +27,7 @@ export function viewOf(
   };
 }
 
-/** The status with the newest configuration; the leader's if there are several. */
+/** Returns the status with the newest configuration, preferring the leader's if there are several. */
 export function newestMembers(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
   let best: NodeView['status'];
   for (const { status } of nodes) {

@@ -1,4 +1,6 @@
-/** A cluster in one process: starts a thread for each node, connects them, injects faults, and restarts crashed nodes. */
+/**
+ * A cluster in one process. It starts a thread for each node, connects the threads, injects faults, and restarts crashed nodes.
+ */
 import { rmSync } from 'node:fs';
 import { join, resolve as absolute } from 'node:path';
 import { performance } from 'node:perf_hooks';
@@ -64,7 +66,7 @@ export class Cluster implements ClusterHandle {
   readonly #startedMs: number = performance.now();
   readonly #options: ClusterOptions;
   readonly #random: Random;
-  /** Shared with the threads. */
+  /** The nodes' threads share this table. */
   readonly #links: LinkTable = new LinkTable();
   readonly #network: NetworkFaults = new NetworkFaults(
     (node, detail, text) => this.#logAct(node, detail, text),
@@ -73,14 +75,14 @@ export class Cluster implements ClusterHandle {
   /** Any local program can connect to a peer port, so the nodes prove to each other that they know this secret. */
   readonly #secret: Uint8Array = crypto.getRandomValues(new Uint8Array(32));
   readonly #members: Members;
-  /** By id, lowest first. */
+  /** The nodes, in ascending order of id. */
   #nodes: SupervisedNode[] = [];
   /** The lock of `dataDir` itself; each node has a lock of its own. */
   #lock: DirectoryLock | undefined;
   #identity: ClusterIdentity | undefined;
   #clientPorts: ClientPorts | undefined;
   readonly #clients: Map<StoreClient, PortLink> = new Map();
-  /** The client of {@link reset} and {@link compactHistory}, kept to open only one session. */
+  /** {@link reset} and {@link compactHistory} share this client, so that they open only one session. */
   #cleaner: StoreClient | undefined;
   readonly #events: EventStream = new EventStream(performance.timeOrigin + this.#startedMs);
   readonly #viewListeners: Listeners<ClusterView> = new Listeners();
@@ -314,7 +316,7 @@ export class Cluster implements ClusterHandle {
     this.#lock = await DirectoryLock.take(this.dataDir);
     const warning = warningOf(this.dataDir);
     if (warning !== undefined) this.#addEvent(1, 0, 'disk', warning);
-    // Ports first: a failed start must not leave a record with its number of nodes.
+    // The ports are reserved first, so that a failed start leaves no `cluster.json` that fixes the number of nodes.
     if (clientPorts !== undefined && clientPorts !== false) {
       const highest = ClusterIdentity.highestIn(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
       this.#clientPorts = await ClientPorts.reserve(clientPorts, highest);
@@ -324,7 +326,7 @@ export class Cluster implements ClusterHandle {
     if (note !== '') this.#addEvent(0, 0, 'ports', note);
     const { founders, ids } = this.#identity;
     this.#nodes = ids.map((id) => this.#newNode(this.#planOf(id, founders)));
-    // All locks before the first thread, so that a start fails as a whole.
+    // All locks are taken before the first thread starts, so that a start fails as a whole.
     await allDone(this.#nodes.map((node) => node.lock()));
     await allDone(this.#nodes.map((node) => node.start()));
     // Releases the ports of nodes that were removed earlier.
@@ -403,7 +405,7 @@ export class Cluster implements ClusterHandle {
   async #forgetNode(id: number, keepData: boolean): Promise<void> {
     const node = this.#nodes.find((each) => each.id === id);
     if (node === undefined) return;
-    // This comes first, so that the node is not started again, even after a crash.
+    // The node is marked first, so that it is not started again even if the process crashes now.
     this.#identity?.markRemoved(id);
     await node.stop(STOP_TIMEOUT_MS);
     if (!keepData) rmSync(node.directory, { recursive: true, force: true });
@@ -413,7 +415,7 @@ export class Cluster implements ClusterHandle {
     this.#logAct(id, { kind: 'removed' }, removalText(keepData));
   }
 
-  /** Connects a node that came up with all others and all clients. */
+  /** Connects a node that has just started to all other nodes and all clients. */
   #connect(node: SupervisedNode): void {
     if (this.#isHoldingWatches) void node.injectWatchFault('hold', 0);
     if (this.#options.transport === 'tcp') this.#announcePeers();
@@ -446,7 +448,7 @@ export class Cluster implements ClusterHandle {
   }
 
   #refresh(): void {
-    // Not while the cluster starts: the first view must contain all nodes.
+    // No view is published while the cluster starts, because the first view must contain all nodes.
     if (this.#refresher === undefined) return;
     const leader = this.#findLeader();
     if (leader !== this.#leader) {
@@ -457,7 +459,7 @@ export class Cluster implements ClusterHandle {
     if (this.#viewListeners.size > 0) this.#viewListeners.notify(this.view());
   }
 
-  /** The running node that reports itself as leader in the highest term; 0 for none. */
+  /** Returns the running node that reports itself as leader in the highest term, or 0 if there is none. */
   #findLeader(): number {
     let best = 0;
     let bestTerm = 0;
@@ -474,7 +476,7 @@ export class Cluster implements ClusterHandle {
     this.#addEvent(0, node, detail.kind, text, detail);
   }
 
-  /** Adds an event of the cluster or the user. */
+  /** Adds an event that comes from the cluster or the user, rather than from a node's thread. */
   #addEvent(level: EventLevel, node: number, kind: string, text: string, detail: EventDetail = NOTICE): void {
     this.#events.add(node, {
       epochMs: performance.timeOrigin + performance.now(),
@@ -495,7 +497,7 @@ export class Cluster implements ClusterHandle {
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
     const leader = this.#findLeader();
     const others = this.#nodes.filter(({ id }) => id !== leader);
-    // The leader first, so that the others still receive its last entry of the lease clock.
+    // The leader stops first, so that the others still receive its last entry for the lease clock.
     await this.#nodes.find(({ id }) => id === leader)?.stop(STOP_TIMEOUT_MS);
     await Promise.all(others.map((node) => node.stop(STOP_TIMEOUT_MS)));
     this.#clientPorts?.close();
@@ -508,7 +510,7 @@ export class Cluster implements ClusterHandle {
   }
 }
 
-/** Waits for all, and then throws the first failure, if any. */
+/** Waits until all promises have settled, and then throws the first failure, if any. */
 async function allDone(promises: readonly Promise<void>[]): Promise<void> {
   const results = await Promise.allSettled(promises);
   const failure = results.find((result) => result.status === 'rejected');

@@ -1,9 +1,9 @@
-/** Reports peers that a node cannot reach or can reach again, and why there is no majority. */
+/** Reports when a peer becomes unreachable or reachable again, and why a node reaches no majority. */
 import type { PeerReach } from '../net/socket.ts';
 
 /** A shorter disconnection is not reported. */
 const REPORT_AFTER_MS = 1000;
-/** With a majority an election ends within this time. */
+/** If a majority is reachable, an election ends within this time. */
 const ELECTION_MS = 3000;
 const REPEAT_MS = 60_000;
 
@@ -12,7 +12,7 @@ interface Finding {
   readonly text: string;
 }
 
-/** A sentence for each unreachable peer. */
+/** Describes each unreachable peer in one sentence. */
 export function missingIn(peers: readonly PeerReach[]): readonly string[] {
   return peers
     .filter(({ why }) => why !== '')
@@ -21,9 +21,9 @@ export function missingIn(peers: readonly PeerReach[]): readonly string[] {
 
 export class Reach {
   readonly #self: number;
-  /** Unreachable peers, and since when. */
+  /** The time since which each unreachable peer has been unreachable. */
   readonly #unreachableSinceMs: Map<number, number> = new Map();
-  /** Unreachable peers that were reported. */
+  /** The unreachable peers that have been reported. */
   readonly #reported: Set<number> = new Set();
   #leaderlessSinceMs: number | undefined;
   #reportedMs = -Infinity;
@@ -32,7 +32,7 @@ export class Reach {
     this.#self = self;
   }
 
-  /** @returns the changes to report at `nowMs` */
+  /** Records the current reachability of the peers, and returns the changes to report at `nowMs`. */
   take(peers: readonly PeerReach[], hasLeader: boolean, nowMs: number): readonly Finding[] {
     const unreachable = peers.filter(({ why }) => why !== '');
     const back = this.#follow(unreachable, nowMs).filter(({ node }) => peers.some(({ id }) => id === node));
@@ -50,7 +50,7 @@ export class Reach {
     ];
   }
 
-  /** @returns the reported peers that are reachable again */
+  /** Updates the set of unreachable peers, and returns the reported peers that are reachable again. */
   #follow(unreachable: readonly PeerReach[], nowMs: number): readonly Finding[] {
     const ids = new Set(unreachable.map(({ id }) => id));
     for (const id of ids) if (!this.#unreachableSinceMs.has(id)) this.#unreachableSinceMs.set(id, nowMs);

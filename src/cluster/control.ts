@@ -1,4 +1,7 @@
-/** The control plane between the supervisor and a node's thread: a few rare calls over comlink. All other data use other ports. */
+/**
+ * The control plane between the supervisor and a node's thread. It consists of a few rare calls over comlink, while all other
+ * data uses separate ports.
+ */
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
 import type { SocketPeer } from '../net/socket.ts';
@@ -8,24 +11,24 @@ import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import type { ServerSettings } from '../server/node-server.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
-/** The client port of a node. */
+/** The settings of a node's client port. */
 export interface ClientPort extends Omit<ServerSettings, 'service' | 'limits'> {
-  /** The address that clients are given. */
+  /** The address that is advertised to clients. */
   readonly client: string;
 }
 
-/** The configuration of a node's thread. It can be cloned. */
+/** The configuration of a node's thread. It is passed by structured cloning. */
 export interface WorkerStart {
   readonly id: number;
-  /** The founders; empty for a node that waits to be added. */
+  /** The initial members. The list is empty for a node that waits to be added. */
   readonly voters: readonly number[];
   readonly cluster: string;
-  /** Undefined: that of the directory, `memory` for a new one. */
+  /** If undefined, the node uses the engine of its directory, or `memory` for a new directory. */
   readonly engine: EngineKind | undefined;
-  /** Locked by the supervisor. */
+  /** The data directory, which the supervisor has locked. */
   readonly directory: string;
   readonly seed: string;
-  /** Overrides the defaults of the core. */
+  /** Overrides the defaults of the Raft core. */
   readonly raft: NonNullable<NodeOptions['raft']>;
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
@@ -38,14 +41,14 @@ export interface WorkerStart {
     | {
         readonly kind: 'sockets';
         readonly listen: Address;
-        /** The shared secret: a process that lacks it cannot impersonate a node. */
+        /** The shared secret. A process that lacks it cannot impersonate a node. */
         readonly secret?: Uint8Array;
-        /** The address that other nodes are given. */
+        /** The address that is advertised to other nodes. */
         readonly address: string;
-        /** The other founders; for a node that joins, some nodes of the cluster. */
+        /** The other initial members or, for a node that joins, some nodes of the cluster. */
         readonly peers: readonly { readonly id: number; readonly address: Address }[];
       };
-  /** One Int32: not 0 freezes the thread. */
+  /** Holds one Int32. The thread is frozen while it is not 0. */
   readonly freeze: SharedArrayBuffer;
   /** The memory of the node's `SharedHardware`. */
   readonly hardware: SharedArrayBuffer;
@@ -55,13 +58,15 @@ export interface WorkerStart {
 
 /** The addresses at which a running thread listens. */
 export interface NodeAddresses {
-  /** `host:port` of the client port; empty without one. */
+  /** The `host:port` of the client port, or empty if there is none. */
   readonly client: string;
   /** The peer port in a `loopback` network. The system chooses a new one at each start. */
   readonly peer: Address | undefined;
 }
 
-/** The first messages on the reports port: the client port is about to open, and the result of the start. */
+/**
+ * The first messages on the reports port. They announce that the client port is about to open, and then the result of the start.
+ */
 export type Started =
   | { readonly kind: 'opening' }
   | ({ readonly kind: 'started' } & NodeAddresses)
@@ -80,6 +85,6 @@ export interface Control {
   injectWatchFault(fault: WatchFault, compactedRevision: number): void;
   /** Wakes the thread, so that it sees the freeze flag and the rate of its clock. */
   poke(): void;
-  /** Stops cleanly: ends pending requests, closes ports and files. */
+  /** Stops the node cleanly, which ends pending requests and closes ports and files. */
   stop(): Promise<void>;
 }

@@ -1,15 +1,16 @@
 /**
- * The lock of a data directory, held by one process at a time, also across the containers of a machine.
+ * The lock of a data directory. One process holds it at a time, even across the containers of a machine. The lock is a Unix
+ * socket named `LOCK.<pid>.<mount>.<token>.<host>`, on which the holder listens.
  *
- *   LOCK.<pid>.<mount>.<token>.<host>    a Unix socket on which the holder listens
+ * A contender connects to that socket. The kernel accepts the connection as long as the holder lives, even if the holder is
+ * stopped or blocked in a sync, and refuses it once the holder is dead. The process id is only informative, since it means
+ * nothing in another container. A holder on another machine never responds, so no holder is considered dead on a disk that other
+ * machines may use (`disk-kind.ts`).
  *
- * A contender connects to it. The kernel accepts as long as the holder lives, even if that is stopped or blocked in a sync, and
- * refuses once it is dead. The process id is only for people, since it means nothing in another container. A holder on another
- * machine never answers: on a disk that other machines may use (`disk-kind.ts`), no holder is considered dead.
- *
- * Mutual exclusion: a contender listens on a socket first, then gives it a unique name in the directory, and then checks all other names.
- * It wins if none answers. Names are deleted by their owner, or once it is dead. So of two contenders the later one sees the other.
- * Progress: while there is no holder, the contender with the lowest name stays, and the others withdraw and retry.
+ * For mutual exclusion, a contender first listens on a socket, then gives it a unique name in the directory, and then probes all
+ * other names. It wins if none responds. A name is deleted only by its owner or after its owner has died, so the later of two
+ * contenders always sees the earlier. For progress, the contender with the lowest name stays while there is no holder, and the
+ * others withdraw and retry.
  */
 import { existsSync, readdirSync, realpathSync, rmSync, statSync } from 'node:fs';
 import type { Server } from 'node:net';
@@ -26,9 +27,11 @@ import { NodeFileSystem } from '../storage/fs.ts';
 import { mountIdOf } from './disk-kind.ts';
 import { type HolderAnswer, listenAt, probe, withShortPath } from './lock-socket.ts';
 
-/** How long to retry while a holder listens without confirming: it may be exiting, or a contender that will withdraw. */
+/**
+ * How long to retry while a process listens without confirming that it holds the lock. It may be exiting, or about to withdraw.
+ */
 const PATIENCE_MS = 3000;
-/** Interval at which the holder checks its lock file. */
+/** The interval at which the holder checks that its lock file still exists. */
 const CHECK_MS = 100;
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 40;
@@ -40,12 +43,11 @@ const HOST_CHARACTERS_MAX = 40;
 
 /** A process that uses a data directory. */
 export interface Holder {
-  /** The process id in its own container. */
+  /** The process id, as seen in the holder's own container. */
   readonly pid: number;
   readonly host: string;
 }
 
-/** A lock file. */
 interface LockFile extends Holder {
   readonly name: string;
   readonly mount: string;
@@ -68,8 +70,8 @@ interface Claim {
 const fs = new NodeFileSystem();
 
 /**
- * A locked directory, until {@link DirectoryLock.release} or the end of the process. If the lock file is deleted meanwhile, as by a cleaner
- * of temporary files, it is restored long before another process can have started.
+ * Keeps a directory locked until {@link DirectoryLock.release} or the end of the process. If the lock file is deleted meanwhile,
+ * for example by a cleaner of temporary files, it is restored long before another process can have started.
  */
 export class DirectoryLock {
   readonly #directory: string;
@@ -98,19 +100,22 @@ export class DirectoryLock {
     return new DirectoryLock(directory, await contend(directory), onReturn);
   }
 
-  /** {@link take} for a node. @throws StorageError also when the directory contains other files */
+  /**
+   * Locks the directory of a node, like {@link take}.
+   * @throws StorageError also when the directory contains unrelated files
+   */
   static async takeOfNode(directory: string, onReturn?: () => void): Promise<DirectoryLock> {
     if (fs.exists(directory)) checkContents(fs, directory);
     return DirectoryLock.take(directory, onReturn);
   }
 
-  /** Whether the lock file still exists: users delete directories of running processes. */
+  /** Whether the lock file still exists. Users sometimes delete the directory of a running process. */
   get isInPlace(): boolean {
     const { name } = this.#claim;
     return name === undefined || fs.exists(`${this.#directory}/${name}`);
   }
 
-  /** Idempotent. */
+  /** Releases the lock. Further calls have no effect. */
   release(): void {
     this.#isReleased = true;
     withdraw(this.#directory, this.#claim);
@@ -119,14 +124,16 @@ export class DirectoryLock {
   #checkLater(): void {
     const check = async (): Promise<void> => {
       if (this.#isReleased) return;
-      // Another process may have locked the directory by now: the node of this process detects that itself.
+      // Another process may have locked the directory by now. The node of this process detects that by itself.
       if (!this.isInPlace) await this.#restore().catch(() => undefined);
       this.#checkLater();
     };
     setTimeout(() => void check(), CHECK_MS).unref();
   }
 
-  /** Restores the lock file, but not in a directory that was replaced or emptied: a node must not start with an empty one. */
+  /**
+   * Restores the lock file, unless the directory was replaced or emptied, because a node must not restart on an empty directory.
+   */
   async #restore(): Promise<void> {
     if (statSync(this.#directory).ino !== this.#inode || fs.list(this.#directory).length === 0) return;
     const claim = await contend(this.#directory);
@@ -145,13 +152,13 @@ async function contend(directory: string): Promise<Claim> {
   return claim;
 }
 
-/** The process that uses a directory, as far as this machine can detect it. Changes nothing. */
+/** Finds the process that uses a directory, as far as this machine can detect it. The directory is not modified. */
 export async function holderOf(directory: string): Promise<Holder | undefined> {
   const rivals = await probeAll(directory, lockFilesIn(directory));
   return rivals.find(({ answer }) => answer === 'held' || answer === 'silent');
 }
 
-/** Whether the directory has lock files, and all their owners are certainly dead. Changes nothing. */
+/** Returns whether the directory has lock files whose owners are all certainly dead. The directory is not modified. */
 export async function isAbandoned(directory: string): Promise<boolean> {
   const mount = mountIdOf(directory);
   const owners = await probeAll(directory, lockFilesIn(directory));
@@ -185,7 +192,7 @@ async function contendInDirectory(directory: string, untilMs: number): Promise<C
   }
 }
 
-/** Creates the lock file of this process. @returns undefined when the winner has deleted it meanwhile */
+/** Creates the lock file of this process. Returns undefined if the winning contender has deleted it meanwhile. */
 async function makeClaim(directory: string, mount: string): Promise<Claim | undefined> {
   const token = crypto.randomUUID().slice(0, 8);
   const nameFrom = (from: string): string => `${LOCK_PREFIX}${process.pid}.${from}.${token}.${ownHost()}`;
@@ -198,7 +205,7 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
     );
   } catch (error) {
     if (!NO_SOCKETS.has(codeOf(error))) {
-      // Node appends the address, which may be a detour: "listen EACCES: permission denied /…".
+      // Node.js appends the socket's path, which may lead through a temporary symlink: "listen EACCES: permission denied /…".
       const why = messageOf(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
       throw new StorageError(`Cannot lock data directory "${directory}": ${why}`, { cause: error });
     }
@@ -218,12 +225,12 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
 }
 
 function withdraw(directory: string, { name, server }: Claim): void {
-  // The name goes first, so that a contender never finds a name without a listener.
+  // The name is removed first, so that a contender never finds a name without a listener.
   if (name !== undefined) removeQuietly(fs, `${directory}/${name}`);
   server?.close();
 }
 
-/** The other contenders and holders, by name. Removes the lock files of dead ones. */
+/** Returns the other contenders and holders, sorted by name, and removes the lock files of dead ones. */
 async function rivalsIn(directory: string, mount: string, own: string): Promise<readonly Rival[]> {
   const others = lockFilesIn(directory).filter(({ name }) => name !== own);
   const rivals = await probeAll(directory, others);
@@ -252,7 +259,9 @@ function lockFilesIn(directory: string): readonly LockFile[] {
   });
 }
 
-/** Removes sockets of contenders that died before naming them. A living one retries, and finds this holder. */
+/**
+ * Removes the sockets of contenders that died before naming them. A contender that is still alive retries, and finds this holder.
+ */
 function removeUnnamed(directory: string): void {
   for (const name of fs.list(directory)) {
     if (name.startsWith(LOCK_PREFIX) && name.endsWith(TEMPORARY_SUFFIX))
@@ -260,7 +269,9 @@ function removeUnnamed(directory: string): void {
   }
 }
 
-/** Windows: a named pipe has one owner at a time and ends with it, but other machines do not see it. */
+/**
+ * On Windows the lock is a named pipe, which has one owner at a time and disappears with it. Other machines do not see the pipe.
+ */
 async function contendForPipe(directory: string, untilMs: number): Promise<Claim> {
   const path = realpathSync.native(directory);
   if (path.startsWith('\\\\'))
@@ -280,7 +291,7 @@ async function contendForPipe(directory: string, untilMs: number): Promise<Claim
   }
 }
 
-/** @param rival undefined: unknown */
+/** Creates the error for a directory that is in use. `rival` is undefined if the other process is unknown. */
 function refusal(directory: string, rival: Rival | undefined): StorageError {
   const start = `Cannot open data directory "${directory}": `;
   if (rival === undefined)
@@ -294,12 +305,12 @@ function refusal(directory: string, rival: Rival | undefined): StorageError {
   );
 }
 
-/** Describes a process for messages; names its host only if that is another machine. */
+/** Describes a process for messages. The host is named only if it is another machine. */
 export function holderText({ pid, host }: Holder): string {
   return `process ${pid}${host === ownHost() ? '' : ` on "${host}"`}`;
 }
 
-/** The host name, in characters that are valid on every disk. */
+/** Returns the host name, reduced to characters that are valid in every file system. */
 function ownHost(): string {
   return (
     hostname()

@@ -1,4 +1,4 @@
-/** Properties of the disk that a directory is on: whether other machines may use it, and whether it can sync directories. */
+/** Detects whether other machines may use the disk of a directory, and whether that disk can sync directories. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync, statSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,7 +7,10 @@ import { syncDirectory } from '../storage/fs.ts';
 /** The mount id for a disk that only one kernel can mount at a time. It survives a reboot. */
 const LOCAL = 'local';
 
-/** File systems that only one Linux kernel mounts at a time, by statfs(2). Others may be shared: NFS, SMB, 9p, virtiofs, Ceph… */
+/**
+ * The statfs(2) types of file systems that only one Linux kernel mounts at a time. Others, such as NFS, SMB or Ceph, may be
+ * shared.
+ */
 const LOCAL_TYPES: ReadonlySet<number> = new Set([
   0xef53, // ext2, ext3, ext4
   0x5846_5342, // XFS
@@ -28,8 +31,9 @@ const LOCAL_TYPES: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * An id of the kernel and the mount through which this process uses the disk of `path`, which exists; `local` where there can be only
- * one. A lock holder that does not answer on its socket is dead only if it has the same mount id: holders on other machines never answer.
+ * Returns an id of the kernel and the mount through which this process uses the existing `path`, or `local` if the disk cannot be
+ * shared. A lock holder that does not respond on its socket is dead only if it has the same mount id, because holders on other
+ * machines never respond.
  */
 export function mountIdOf(path: string): string {
   const { dev } = statSync(path);
@@ -37,7 +41,7 @@ export function mountIdOf(path: string): string {
   return `${kernelId().replaceAll('-', '').toLowerCase()}-${dev.toString(36)}`;
 }
 
-/** A warning about the disk of `path`, which exists; undefined for most disks. */
+/** Returns a warning if the disk of the existing `path` cannot sync directories. */
 export function warningOf(path: string): string | undefined {
   if (syncDirectory(path)) return undefined;
   return `The disk of "${path}" cannot sync directories, as network drives and shared folders often cannot: a power cut may lose new files, and acknowledged writes with them`;
@@ -45,18 +49,18 @@ export function warningOf(path: string): string | undefined {
 
 function isLocal(path: string, device: number): boolean {
   if (process.platform === 'linux') return LOCAL_TYPES.has(statfsSync(path).type >>> 0);
-  // Elsewhere these numbers have no fixed meaning, but the disk of the temporary directory is local.
+  // On other systems the type numbers have no fixed meaning, but the disk of the temporary directory is known to be local.
   return device === statSync(tmpdir()).dev;
 }
 
-/** An id of this boot of this machine, the same in all its containers. */
+/** Returns an id of this boot of this machine, which is the same in all its containers. */
 function kernelId(): string {
   try {
     return process.platform === 'linux'
       ? readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()
       : execFileSync('sysctl', ['-n', 'kern.bootsessionuuid'], { encoding: 'latin1', stdio: 'pipe' }).trim();
   } catch {
-    // Unique, so that no holder is considered dead.
+    // A unique id matches no other, so no holder is considered dead.
     return crypto.randomUUID();
   }
 }

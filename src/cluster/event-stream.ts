@@ -1,40 +1,40 @@
-/** Merges the events of all threads in time order: an event is held until no thread can report an earlier one. */
+/** Merges the events of all threads in time order. An event is held back until no thread can report an earlier one. */
 import { NOTICE } from '../node/events.ts';
 import { Listeners } from './listeners.ts';
 import type { ClusterEvent, EventDetail } from './view.ts';
 
 /**
- * After this many checks without a report a thread counts as stalled, and no longer delays the events of others. Checks are counted instead
- * of time: if this thread was busy, the reports are still unread.
+ * After this many checks without a report, a thread counts as stalled and no longer delays the events of others. Checks are
+ * counted instead of time, because the reports may simply be unread if this thread was busy.
  */
 const SILENT_CHECKS = 10;
-/** Events kept for later listeners. */
+/** The number of events that are kept for listeners that subscribe later. */
 const HISTORY_MAX = 200;
-/** Events that a node without a majority repeats. */
+/** The kinds of events that a node without a majority repeats. */
 const REPEATED: ReadonlySet<string> = new Set(['vote', 'noQuorum']);
-/** Limit of the texts whose repetitions are counted; beyond it all counts restart. */
+/** The maximum number of texts whose repetitions are counted. When it is reached, all counts restart. */
 const COUNTED_MAX = 1000;
 
-/** An event for the stream. `epochMs`: when it happened. */
+/** An event as it is added to the stream. `epochMs` is the time at which it happened. */
 export interface News extends Pick<ClusterEvent, 'level' | 'kind' | 'text'> {
   readonly epochMs: number;
-  /** Default: a notice. */
+  /** By default the event is a notice. */
   readonly detail?: EventDetail;
 }
 
 /** A thread that reports events. */
 export interface EventReporter {
-  /** Epoch milliseconds up to which all its events were reported; Infinity while no thread runs. */
+  /** The epoch time up to which all events of the thread were reported. It is Infinity while no thread runs. */
   readonly reportedUntilMs: number;
 }
 
 export class EventStream {
-  /** Epoch milliseconds at which the clock of the stream reads 0. */
+  /** The epoch time at which the clock of the stream reads 0. */
   readonly #startedMs: number;
   readonly #listeners: Listeners<ClusterEvent> = new Listeners();
   /** The number of repetitions by node and text, and the nodes that have reported them. */
   readonly #repeated: Map<string, { times: number; readonly nodes: Set<number> }> = new Map();
-  /** The number of checks of each source since its last report. */
+  /** The number of checks since the last report of each reporter. */
   readonly #silence: WeakMap<EventReporter, { readonly untilMs: number; readonly checks: number }> =
     new WeakMap();
   #waiting: ClusterEvent[] = [];
@@ -44,12 +44,12 @@ export class EventStream {
     this.#startedMs = startedMs;
   }
 
-  /** Adds an event of a node; 0: of the user or the whole cluster. */
+  /** Adds an event of a node. Node 0 stands for the user or the whole cluster. */
   add(node: number, { epochMs, level, kind, text, detail = NOTICE }: News): void {
     this.#waiting.push({ atMs: epochMs - this.#startedMs, node, level, kind, text, detail });
   }
 
-  /** Detects stalled threads. To be called at regular intervals if there are several. */
+  /** Detects stalled threads. It must be called at regular intervals if there is more than one thread. */
   checkStalls(reporters: readonly EventReporter[]): void {
     for (const reporter of reporters) {
       const untilMs = reporter.reportedUntilMs;
@@ -59,7 +59,7 @@ export class EventStream {
     }
   }
 
-  /** Emits the events that are earlier than any that the sources may still report. */
+  /** Emits the events that precede any event that the reporters may still send. */
   emit(reporters: readonly EventReporter[], nowMs: number): void {
     const awaited = reporters
       .filter((reporter) => !this.#isSilent(reporter))
@@ -67,18 +67,18 @@ export class EventStream {
     this.#emitUntil(Math.min(nowMs, ...awaited) - this.#startedMs);
   }
 
-  /** Emits all events: no thread can report an earlier one. */
+  /** Emits all remaining events, once no thread can report any more. */
   end(): void {
     this.#emitUntil(Infinity);
   }
 
-  /** Drops later events: the run was rewound to this time. */
+  /** Drops the events after `atMs`, because the run was rewound to that time. */
   forgetAfter(atMs: number): void {
     this.#history = this.#history.filter((event) => event.atMs <= atMs);
     this.#repeated.clear();
   }
 
-  /** Calls back for recent events and for all new ones. @returns a function that stops it */
+  /** Calls `listener` with the recent events and then with each new one. Returns a function that unsubscribes. */
   listen(listener: (event: ClusterEvent) => void): () => void {
     return this.#listeners.add('onEvent()', listener, this.#history);
   }
@@ -99,14 +99,14 @@ export class EventStream {
     if (this.#history.length > HISTORY_MAX) this.#history = this.#history.slice(-HISTORY_MAX);
   }
 
-  /** Numbers an event that repeats an earlier one, unless the role of its node has changed since. */
+  /** Adds the repetition count to an event that repeats an earlier one, unless the role of its node has changed since. */
   #counted(event: ClusterEvent): ClusterEvent {
     const { node, kind, text } = event;
     if (kind === 'role') {
       for (const [key, { nodes }] of this.#repeated) if (nodes.has(node)) this.#repeated.delete(key);
     }
     if (!REPEATED.has(kind)) return event;
-    // Nodes in one minority partition repeat it in turn: it counts for the group.
+    // The nodes of a minority partition report `noQuorum` in turn, so it is counted for the whole group.
     const shown = kind === 'noQuorum' ? { ...event, node: 0 } : event;
     const key = `${shown.node} ${text}`;
     const earlier = this.#repeated.get(key);
@@ -121,7 +121,7 @@ export class EventStream {
   }
 }
 
-/** Whether to print an event: a repeated one only the 10th, 100th, 1000th… time. */
+/** Returns whether to print an event. A repeated event is printed only the 1st, 10th, 100th time, and so on. */
 export function isWorthALine({ times = 1 }: Pick<ClusterEvent, 'times'>): boolean {
   return /^10*$/.test(String(times));
 }

@@ -31,7 +31,9 @@ class FaultyFile implements File {
   readonly #file: File;
   readonly #path: string;
   readonly #hardware: SharedHardware;
-  /** The file has space up to here, so overwriting works on a full disk. A hole that `truncate` appends has none. */
+  /**
+   * Space is allocated up to this offset, so overwriting works on a full disk. A hole that `truncate` appends is not allocated.
+   */
   #allocatedBytes: number;
 
   constructor(file: File, path: string, hardware: SharedHardware) {

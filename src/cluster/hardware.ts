@@ -1,4 +1,4 @@
-/** The faults of a node's disk and clock: what they mean on real and simulated nodes, and how threads share them. */
+/** Defines the faults of a node's disk and clock for real and simulated nodes, and shares them between threads. */
 import { at } from '../lib/assert.ts';
 import { checkArgument } from '../lib/options.ts';
 import { oneOf } from '../lib/validate.ts';
@@ -19,12 +19,12 @@ export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
 const DISK_STATES = ['healthy', 'slow', 'full', 'failing'] as const;
 const CLOCK_STATES = ['normal', 'fast', 'slow', 'gaining', 'losing'] as const;
 
-/** @throws OxideError `bad_request` unless the value is a state of a disk */
+/** @throws OxideError `bad_request` unless the value is a valid disk state */
 export function checkDiskState(value: unknown): Hardware['disk'] {
   return checkArgument('setDisk()', 'state', value, oneOf(...DISK_STATES));
 }
 
-/** @throws OxideError `bad_request` unless the value is a state of a clock */
+/** @throws OxideError `bad_request` unless the value is a valid clock state */
 export function checkClockState(value: unknown): Hardware['clock'] {
   return checkArgument('setClock()', 'state', value, oneOf(...CLOCK_STATES));
 }
@@ -43,7 +43,7 @@ export class SharedHardware implements Hardware {
   readonly buffer: SharedArrayBuffer;
   readonly #cells: Int32Array;
 
-  /** @param buffer that of another thread's instance. Default: a new one, without faults */
+  /** @param buffer the buffer of another thread's instance. By default the state is new and has no faults. */
   constructor(buffer: SharedArrayBuffer = new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT)) {
     this.buffer = buffer;
     this.#cells = new Int32Array(buffer);
@@ -72,7 +72,7 @@ export class SharedHardware implements Hardware {
     if (this.disk === 'slow') Atomics.wait(this.#cells, DISK, SLOW, SLOW_SYNC_MS);
   }
 
-  /** Whether this sync must fail. A failing disk fails exactly one, whichever thread calls it. */
+  /** Returns whether this sync must fail. A failing disk fails exactly one sync, whichever thread makes it. */
   takeFailure(): boolean {
     return Atomics.compareExchange(this.#cells, DISK, FAILING, FAILED) === FAILING;
   }

@@ -1,6 +1,6 @@
 /**
- * The record of a cluster in its data directory, `cluster.json`: its name, which its nodes compare, the number of founders,
- * used ids, the storage engine, and the number of runs in virtual time. The members are in the logs of the nodes.
+ * `cluster.json` in the data directory records the name of the cluster, which its nodes compare, the number of initial members,
+ * the used ids, the storage engine, and the number of runs in virtual time. The current members are in the logs of the nodes.
  *
  *   {"format":2,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
  */
@@ -15,23 +15,22 @@ import type { EngineKind } from '../storage/version-engine.ts';
 const NAME = 'cluster.json';
 const FORMAT = 2;
 const NODE_DIRECTORY = /^node-([1-9][0-9]{0,5})$/;
-/** Default size of a new cluster. */
 export const NODES_DEFAULT = 3;
 
 const CONTENTS = objectOf({
   cluster: text(),
-  /** The founders have the ids from 1 to this. */
+  /** The initial members have the ids from 1 to this number. */
   nodes: natural(1),
   /** All ids from this one on are unused. */
   nextId: natural(1),
-  /** Removed nodes: their directories may still exist, but are not started. */
+  /** The directories of removed nodes may still exist, but these nodes are not started. */
   removed: listOf(natural(1)),
   engine: oneOf('memory', 'lsm'),
   runs: natural(),
 });
 type Contents = ReturnType<typeof CONTENTS>;
 
-/** The record of one data directory. Changes are durable on return. */
+/** The `cluster.json` of one data directory. Every change is durable when its method returns. */
 export class ClusterIdentity {
   readonly #fs: FileSystem;
   readonly #dataDir: string;
@@ -49,11 +48,11 @@ export class ClusterIdentity {
   /**
    * Reads or creates the record of `dataDir`, which is created if needed.
    *
-   * @param nodeCount the size of a new cluster; for an existing one, its first or present size. Undefined: any
-   * @param engine undefined: any, and `memory` for a new cluster
-   * @param name of a new cluster; by default a unique one
-   * @throws StorageError when the directory holds a cluster of another size, engine or format, CorruptionError when the
-   *   file cannot be read
+   * @param nodeCount the size of a new cluster, or the initial or current size of an existing one. Undefined accepts any size.
+   * @param engine the storage engine. Undefined accepts any, and means `memory` for a new cluster.
+   * @param name the name of a new cluster, which is unique by default
+   * @throws StorageError when the directory holds a cluster of another size, engine or format
+   * @throws CorruptionError when the file cannot be read
    */
   static open(
     fs: FileSystem,
@@ -102,7 +101,7 @@ export class ClusterIdentity {
     return found;
   }
 
-  /** The highest node id in `dataDir`; undefined without a cluster. {@link open} reports errors. */
+  /** Reads the highest node id in `dataDir`. Returns undefined if there is no cluster, and leaves errors to {@link open}. */
   static highestIn(fs: FileSystem, dataDir: string): number | undefined {
     try {
       const path = `${dataDir}/${NAME}`;
@@ -111,12 +110,12 @@ export class ClusterIdentity {
         return Math.max(0, ...found.ids);
       }
     } catch {
-      // `open` will throw it.
+      // `open` will throw the same error.
     }
     return undefined;
   }
 
-  /** The name, which the nodes compare. */
+  /** The name of the cluster, which the nodes compare. */
   get cluster(): string {
     return this.#record.cluster;
   }
@@ -125,12 +124,14 @@ export class ClusterIdentity {
     return this.#record.engine;
   }
 
-  /** The first voters. */
+  /** The ids of the initial members. */
   get founders(): readonly number[] {
     return Array.from({ length: this.#record.nodes }, (_, i) => i + 1);
   }
 
-  /** The nodes to start: founders, and later ones with a directory here, without removed ones. */
+  /**
+   * The ids of the nodes to start. These are the initial members and later nodes with a directory here, unless they were removed.
+   */
   get ids(): readonly number[] {
     const { removed } = this.#record;
     const ids = new Set(this.founders);
@@ -162,7 +163,7 @@ export class ClusterIdentity {
     return id;
   }
 
-  /** Marks an id as used that was not taken with {@link takeId}. */
+  /** Marks an id as used although it did not come from {@link takeId}. */
   useUp(id: number): void {
     this.#write({ ...this.#record, nextId: Math.max(this.#record.nextId, id + 1) });
   }
@@ -175,7 +176,7 @@ export class ClusterIdentity {
     this.#write({ ...this.#record, nextId, removed: removed.filter((id) => id < nextId) });
   }
 
-  /** Counts a new run in virtual time. @returns its number */
+  /** Counts a new run in virtual time, and returns its number. */
   countRun(): number {
     const runs = this.#record.runs + 1;
     this.#write({ ...this.#record, runs });
@@ -188,7 +189,7 @@ export class ClusterIdentity {
     this.#write({ ...this.#record, removed: all.filter((id) => !ids.includes(id)) });
   }
 
-  /** Marks a node as removed: it is not started again. */
+  /** Marks a node as removed, so that it is not started again. */
   markRemoved(id: number): void {
     const removed = [...new Set([...this.#record.removed, id])].toSorted((a, b) => a - b);
     this.#write({ ...this.#record, removed });

@@ -5,14 +5,14 @@ import { join } from 'node:path';
 import { isAbandoned } from './directory-lock.ts';
 import { TEMPORARY_PREFIX } from './temporary-directory.ts';
 
-/** Removes temporary directories whose owner is dead, by their locks. Never rejects. */
+/** Removes the temporary directories whose locks show that their owner is dead. The promise never rejects. */
 export async function sweepLeftovers(): Promise<void> {
   try {
     const names = readdirSync(tmpdir()).filter((name) => name.startsWith(TEMPORARY_PREFIX));
     // This fails for directories of other users.
     await Promise.allSettled(names.map((name) => sweep(join(tmpdir(), name))));
   } catch {
-    // The directory is missing or unreadable: there is nothing of ours.
+    // The temporary directory is missing or unreadable, so there is nothing to remove.
   }
 }
 

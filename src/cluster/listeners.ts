@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers';
 import { checkFunction } from '../lib/options.ts';
 
-/** An error in a callback is the user's: it becomes an uncaught exception, and does not stop the caller. */
+/** An error that a listener throws becomes an uncaught exception, and does not interrupt the code that notifies it. */
 export class Listeners<T> {
   readonly #all: Set<(news: T) => void> = new Set();
 
@@ -10,7 +10,10 @@ export class Listeners<T> {
     return this.#all.size;
   }
 
-  /** @param call for errors: `onView()`. @param past news to pass at once. @returns a function that removes it */
+  /**
+   * Adds a listener, passes it the `past` events at once, and returns a function that removes it. `call` names the public method,
+   * such as `onView()`, for error messages.
+   */
   add(call: string, listener: (news: T) => void, past: readonly T[] = []): () => void {
     checkFunction(call, listener);
     for (const news of past) notify(listener, news);

@@ -1,13 +1,19 @@
-/** Unix sockets that show whether a process lives: one listens, others connect. */
+/** Unix sockets that show whether a process is alive. The process listens, and others try to connect. */
 import { symlinkSync } from 'node:fs';
 import { type Server, connect, createServer } from 'node:net';
 import { resolve } from 'node:path';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 
-/** Longest path of a Unix socket on all systems (macOS: 104 with the final zero, Linux: 108). Node.js cuts off the rest. */
+/**
+ * The longest socket path that all systems accept (macOS allows 104 bytes with the final zero, Linux 108). Node.js truncates
+ * longer ones.
+ */
 const PATH_BYTES_MAX = 103;
-/** How long a living process may take to answer. Retrying would fill the queue of a stopped one, and macOS then refuses. */
+/**
+ * How long a live process may take to respond. Retrying instead would fill the backlog of a stopped process, and macOS then
+ * refuses connections.
+ */
 const ANSWER_MS_MAX = 3000;
 
 /**
@@ -22,17 +28,17 @@ export type HolderAnswer = 'held' | 'silent' | 'dead' | 'gone' | 'unknown';
 
 const ANSWER_OF: Readonly<Record<string, HolderAnswer>> = {
   ECONNREFUSED: 'dead',
-  // macOS, for a file that is no socket, as in some copies of a directory.
+  // macOS reports this for a file that is not a socket, as in some copies of a directory.
   ENOTSOCK: 'dead',
   ENOENT: 'gone',
-  // The queue of a process that does not accept is full.
+  // The backlog is full, because the process does not accept connections.
   EAGAIN: 'silent',
-  // It exited or stopped listening meanwhile: the next attempt will show it.
+  // The process has exited or stopped listening meanwhile, which the next attempt will show.
   ECONNRESET: 'silent',
   EPIPE: 'silent',
 };
 
-/** Creates a socket and listens on it. Does not keep the process alive. @param isHeld whether to confirm that the lock is held */
+/** Listens on a new socket, which does not keep the process alive. `isHeld` tells whether to confirm that the lock is held. */
 export async function listenAt(path: string, isHeld: () => boolean): Promise<Server> {
   const server = createServer((socket) => {
     socket.on('error', () => undefined);
@@ -40,7 +46,7 @@ export async function listenAt(path: string, isHeld: () => boolean): Promise<Ser
   });
   await new Promise<void>((done, fail) => {
     server.once('error', fail);
-    // Exclusive: in a process of node:cluster the parent would listen in our place, and survive us.
+    // Without `exclusive`, the primary process of node:cluster would listen on behalf of its worker, and outlive it.
     server.listen({ path, exclusive: true }, done);
   });
   return server.unref();
@@ -68,7 +74,10 @@ export async function probe(path: string): Promise<HolderAnswer> {
   return await withShortPath(path, 0, attempt);
 }
 
-/** Runs `use` with a path to `target`, if needed by a symbolic link, that is short enough for a socket with `spareBytes` more. */
+/**
+ * Runs `use` with a path to `target` that is short enough for a socket, even with `spareBytes` appended. If necessary, the path
+ * leads through a temporary symbolic link.
+ */
 export async function withShortPath<T>(
   target: string,
   spareBytes: number,

@@ -1,4 +1,7 @@
-/** Changes the members of a cluster in one process, one change at a time. After a lost reply it finds out whether the change was made. */
+/**
+ * Changes the membership of a cluster in one process, one change at a time. After a lost reply it finds out whether the change
+ * was made.
+ */
 import { type Clock, pause } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
@@ -11,25 +14,24 @@ const TIMEOUT_MS = 30_000;
 const POLL_MS = 20;
 /** Errors after which the change may have been made, by this attempt or an earlier one. */
 const MAY_BE_MADE: readonly ErrorCode[] = ['unknown', 'change_pending', 'already_member', 'not_member'];
-/** Time limit for the view to show a change. */
+/** How long to wait for the view to show a change. */
 const SHOWN_MS = 500;
-/** Time limit for removing a node that could not catch up. */
+/** The timeout for removing a node that could not catch up. */
 const UNDO_MS = 2000;
-/** On slow links, that removal gets the time of this many messages more. */
+/** On slow links, that timeout is extended by the delay of this many messages. */
 const UNDO_MESSAGES = 12;
 
 export interface MembersHost {
   /** Starts a new node on an empty directory and connects it. Cleans up and rejects when it cannot start. */
   startNode(): Promise<Pick<ClusterNode, 'id'>>;
   forgetNode(id: number, keepData: boolean): Promise<void>;
-  /** A client of the cluster; the caller closes it. */
+  /** Creates a client of the cluster, which the caller must close. */
   client(timeoutMs: number): StoreClient;
-  /** The index of the newest configuration that the view shows. */
+  /** Returns the index of the newest configuration that the view shows. */
   shownIndex(): number;
-  /** The delay of a healthy link. Default: none. */
+  /** Returns the delay of a healthy link, which is 0 by default. */
   baseDelayMs?(): number;
   readonly clock: Clock;
-  /** Adds an event of the user. */
   readonly logAct: LogAct;
 }
 
@@ -69,7 +71,7 @@ export class Members {
     });
   }
 
-  /** See `ClusterHandle.replaceNode`. @returns the id of the new node */
+  /** Implements `ClusterHandle.replaceNode`, and returns the id of the new node. */
   replace(old: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
     return this.#inTurn(timeoutMs, async (change) => {
       const id = await this.#start();
@@ -101,7 +103,7 @@ export class Members {
     );
   }
 
-  /** See `ClusterHandle.transferLeader`. @returns the new leader */
+  /** Implements `ClusterHandle.transferLeader`, and returns the id of the new leader. */
   transfer(to: number, { timeoutMs }: MemberChangeOptions = {}): Promise<number> {
     return this.#inTurn(timeoutMs, (change) => change.transfer(to));
   }
@@ -131,7 +133,7 @@ export class Members {
     await this.#host.forgetNode(id, false);
   }
 
-  /** Runs one change after the other: the leader takes only one at a time. */
+  /** Runs changes one after another, because the leader accepts only one at a time. */
   async #inTurn<T>(timeoutMs: number | undefined, run: (change: Change) => Promise<T>): Promise<T> {
     const before = this.#last;
     const mine = (async () => {
@@ -154,7 +156,7 @@ export class Members {
   }
 }
 
-/** One change and its deadline. */
+/** One membership change and its deadline. */
 class Change {
   readonly #client: StoreClient;
   readonly #clock: Clock;
@@ -168,7 +170,7 @@ class Change {
     this.#untilMs = clock.nowMs() + timeoutMs;
   }
 
-  /** Makes a change. After an unclear error, `isDone` tells whether it was made. */
+  /** Makes a change. After an error with an unknown outcome, `isDone` tells whether the change was made. */
   async make(changes: readonly MemberChange[], isDone: (status: NodeStatus) => boolean): Promise<void> {
     const isRemoval = changes.some(({ kind }) => kind === 'remove');
     for (;;) {
@@ -178,7 +180,7 @@ class Change {
       } catch (error) {
         if (!(error instanceof OxideError) || !MAY_BE_MADE.includes(error.code)) throw error;
         if (await this.#isMade(isDone)) return;
-        // A removal retries: the addition that it undoes may only now take effect.
+        // A removal is retried, because the addition that it undoes may only now take effect.
         const isFinal = error.code === 'already_member' || (error.code === 'not_member' && !isRemoval);
         if (isFinal || this.#clock.nowMs() > this.#untilMs) throw error;
       }
@@ -190,7 +192,7 @@ class Change {
     return this.until('a leader answered', () => true);
   }
 
-  /** Waits until the leader's status meets a condition. @returns the status */
+  /** Waits until the leader's status meets a condition, and returns that status. */
   async until(what: string, isTrue: (status: NodeStatus) => boolean): Promise<NodeStatus> {
     for (;;) {
       const answer = await this.#client.askStatus();
@@ -201,7 +203,10 @@ class Change {
     }
   }
 
-  /** Waits until a learner has reached the end of the leader's log, as of the begin of the round, in two rounds (thesis §4.2.1). */
+  /**
+   * Waits for two rounds, in each of which the learner must reach the leader's last index at the start of the round (thesis
+   * §4.2.1).
+   */
   async caughtUp(id: number): Promise<void> {
     for (let round = 0; round < 2; round++) {
       const { last } = (await this.status()).raft;
@@ -212,14 +217,14 @@ class Change {
     }
   }
 
-  /** Transfers leadership away from this node, if it leads, to avoid an election. */
+  /** Transfers leadership away from the node, if it is the leader, to avoid an election. */
   async handOverFrom(id: number): Promise<void> {
     const { raft } = await this.status();
     if (raft.id !== id || raft.config.voters.length < 2) return;
     try {
       await this.transfer(0);
     } catch {
-      // The others will elect a leader after its removal.
+      // The other nodes will elect a leader after this one is removed.
     }
   }
 
@@ -243,7 +248,7 @@ class Change {
     }
   }
 
-  /** Whether the change is in effect and committed: before that it may be rolled back. */
+  /** Returns whether the change is in effect and committed. An uncommitted change may still be rolled back. */
   async #isMade(isDone: (status: NodeStatus) => boolean): Promise<boolean> {
     if (!isDone(await this.status())) return false;
     await this.until('the change of members was committed', ({ raft }) => raft.commit >= raft.configIndex);

@@ -1,11 +1,11 @@
-/** The network faults that users inject: partitions, isolated nodes, link faults. */
+/** The network faults that users inject, which are partitions, isolated nodes and link faults. */
 import { checkOptions } from '../lib/options.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { LinkTable } from '../net/faults.ts';
 import { LINK_RULES, noNode } from './options.ts';
 import type { ActionDetail, LinkView, LinkFaults } from './view.ts';
 
-/** Adds an event; node 0 is the whole cluster. */
+/** Records a user's action as an event. Node 0 stands for the whole cluster. */
 export type LogAct = (node: number, detail: ActionDetail, text: string) => void;
 
 export class NetworkFaults {
@@ -20,7 +20,7 @@ export class NetworkFaults {
   #harmed: readonly LinkView[] = [];
   #baseDelayMs = 0;
 
-  /** @param table the shared table from which the threads of nodes read the faults. Default: none */
+  /** @param table the shared table, if any, from which the nodes' threads read the faults */
   constructor(logAct: LogAct, table?: LinkTable) {
     this.#logAct = logAct;
     this.#table = table;
@@ -31,7 +31,7 @@ export class NetworkFaults {
     return this.#harmed;
   }
 
-  /** The delay of a healthy link. It is not a fault: the delay of a fault is added to it, and healing leaves it in place. */
+  /** The delay of a healthy link. It is not a fault, so the delay of a fault is added to it, and healing leaves it in place. */
   get baseDelayMs(): number {
     return this.#baseDelayMs;
   }
@@ -114,7 +114,7 @@ export class NetworkFaults {
     return this.#isolated.has(id);
   }
 
-  /** `A`, `B`, … in the order of the groups' smallest nodes. */
+  /** Returns the letter of a node's partition group. Groups are named `A`, `B`, … in the order of their lowest node ids. */
   groupOf(id: number): string {
     const ids = [...this.#nodes].toSorted((a, b) => a - b);
     const seen = [...new Set(ids.map((each) => this.#group(each)))];

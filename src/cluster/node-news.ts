@@ -1,6 +1,5 @@
-/** The texts of events when a user crashes, restarts or freezes a node. */
+/** The texts of the events that report a user's actions on a node, such as a crash, a restart or a freeze. */
 
-/** The text for each act. */
 export const NODE_NEWS = {
   crash: 'crashes: it loses its memory, and keeps its disk',
   restart: 'restarts from its disk',
@@ -9,15 +8,13 @@ export const NODE_NEWS = {
   wipe: 'loses its data directory',
 } as const;
 
-/** The acts that a user can apply to a node. */
+/** The actions that a user can apply to a node. */
 export type NodeNewsKind = keyof typeof NODE_NEWS;
 
-/** The text for a removed node. */
 export function removalText(keepData: boolean): string {
   return keepData ? 'is removed; its data are kept' : 'is removed, and its data are deleted';
 }
 
-/** For acts on the disk or the clock of a node. */
 export const HARDWARE_NEWS = {
   disk: {
     healthy: 'has a healthy disk again',

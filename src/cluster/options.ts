@@ -1,4 +1,4 @@
-/** Checks and defaults of the options of a cluster in this process. */
+/** Validates the options of a cluster in this process, and supplies their defaults. */
 import { OxideError } from '../lib/errors.ts';
 import { type OptionShapes, checkOptions, given } from '../lib/options.ts';
 import { flag, misfit, natural, number, oneOf, shown, text } from '../lib/validate.ts';
@@ -15,7 +15,7 @@ import { addressOf } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { WorkerStart } from './control.ts';
 
-/** Options that each node gets. */
+/** The options that are passed on to each node. */
 export type NodeSettings = Pick<
   ClusterOptions,
   'electionMs' | 'heartbeatMs' | 'leaseReads' | 'snapshotEntries' | 'historyRevisions'
@@ -23,7 +23,7 @@ export type NodeSettings = Pick<
 
 const ELECTION_MS = 250;
 const HEARTBEAT_MS_MAX = 50;
-/** The limit of timers: longer ones fire at once. */
+/** The longest delay of a timer. A timer with a longer delay fires at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 const filled = text(/[^]/);
 const TIMEOUT = number(1, TIMER_MS_MAX);
@@ -64,30 +64,26 @@ const CLIENT_PORTS: OptionShapes<ClientPortOptions> = {
     typeof value === 'string' && addressOf(value) !== undefined ? value : misfit(value, name, 'host:port'),
 };
 
-/** For a client in this process. */
 export const CLIENT_RULES: OptionShapes<ClientOptions> = {
   timeoutMs: TIMEOUT,
   node: natural(1),
   atMostOnce: flag,
 };
 
-/** For calls with only a timeout. */
+/** The validators for methods whose only option is a timeout. */
 export const WAIT_RULES: OptionShapes<MemberChangeOptions> = { timeoutMs: TIMEOUT };
 
-/** For adding a node. */
 export const ADD_RULES: OptionShapes<AddNodeOptions> = { ...WAIT_RULES, learner: flag };
 
-/** For removing a node. */
 export const REMOVE_RULES: OptionShapes<RemoveNodeOptions> = { ...WAIT_RULES, keepData: flag };
 
-/** For link faults. */
 export const LINK_RULES: OptionShapes<LinkFaults> = {
   loss: number(0, 1),
   delayMs: number(0, 60_000),
   blocked: flag,
 };
 
-/** The error for an id without a node. */
+/** Creates the error for an id that belongs to no node. */
 export function noNode(id: unknown): OxideError {
   const isId = typeof id === 'number';
   return new OxideError(
@@ -96,7 +92,10 @@ export function noNode(id: unknown): OxideError {
   );
 }
 
-/** @returns a copy. @throws OxideError `bad_request` */
+/**
+ * Validates the options and returns a copy.
+ * @throws OxideError `bad_request`
+ */
 export function checkClusterOptions(passed: ClusterOptions): ClusterOptions {
   const options = checkOptions('Cluster.start()', passed, CLUSTER);
   const { clientPorts } = options;
@@ -115,7 +114,7 @@ export function checkClusterOptions(passed: ClusterOptions): ClusterOptions {
   throw new OxideError('bad_request', message);
 }
 
-/** The part of a thread's configuration that follows from the options of its cluster. */
+/** Builds the part of a thread's configuration that follows from the options of its cluster. */
 export function settingsOf({
   leaseReads = false,
   snapshotEntries = 100_000,
@@ -130,7 +129,6 @@ export function settingsOf({
   };
 }
 
-/** The timeouts, with their defaults. */
 function timesOf({
   electionMs = ELECTION_MS,
   heartbeatMs = Math.min(HEARTBEAT_MS_MAX, electionMs / 5),

@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { codeOf } from '../lib/errors.ts';
 
-/** Some bundles of CommonJS have no `import.meta.url`. */
+/** Some CommonJS bundles have no `import.meta.url`. */
 const meta: Partial<ImportMeta> = import.meta;
 const here = meta.url ?? __filename;
 

@@ -1,4 +1,6 @@
-/** Connects the node of a thread to its peers: by MessagePorts or loopback sockets within a process, by sockets between processes. */
+/**
+ * Connects a node to its peers. Within a process it uses MessagePorts or loopback sockets, and between processes it uses sockets.
+ */
 import { setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
 import { Random } from '../lib/random.ts';
@@ -114,8 +116,9 @@ function addLinkFaults({ id, seed, network }: WorkerStart, inner: Transport): Fa
 }
 
 /**
- * The addresses to dial. For founders those of the command line come first, for later members those in the log; since members may
- * have moved, the other is tried too. A node that waits to be added dials the nodes of its command line.
+ * Lists the addresses to dial. The address on the command line is preferred for initial members, and the one in the log for later
+ * members. The other address is tried too, since members may have moved. A node that waits to be added dials the nodes on its
+ * command line.
  */
 function listPeers(
   { network }: WorkerStart,

@@ -1,4 +1,4 @@
-/** Reserves the client ports of a cluster: consecutive ones, or any. */
+/** Reserves the client ports of a cluster, which are either consecutive or chosen by the system. */
 import { OxideError } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
 import { ListenError, addressOf, addressText } from '../net/address.ts';
@@ -13,13 +13,13 @@ const BLOCKS_TRIED_MAX = 100;
 /** How long a thread waits for its port, which this thread may release late. */
 const HANDOVER_MS_MAX = 10_000;
 
-/** The options with the defaults of this file; the server has those of the others. */
+/** The options with the defaults of this file applied. The server supplies the remaining defaults. */
 type Chosen = ClientPortOptions &
   Required<Omit<ClientPortOptions, 'connectionsPerAddress' | 'tls' | 'probes'>>;
 
 /** The client ports of one cluster. Each is reserved until its server starts, so that no other cluster takes it. */
 export class ClientPorts {
-  /** Why the ports are not those requested; empty if they are. */
+  /** Explains why the ports differ from those requested. It is empty if they do not. */
   readonly note: string;
   readonly #options: Chosen;
   readonly #ports: Map<number, ClientPort> = new Map();
@@ -30,7 +30,10 @@ export class ClientPorts {
     this.note = note;
   }
 
-  /** Reserves a port for each id up to `nodeCount`. @throws OxideError `unavailable`; with `strict` also when one is taken */
+  /**
+   * Reserves a port for each id up to `nodeCount`.
+   * @throws OxideError `unavailable` if no ports can be found or, with `strict`, if one is taken
+   */
   static async reserve(clientPorts: true | ClientPortOptions, nodeCount: number): Promise<ClientPorts> {
     const options = clientPorts === true ? {} : clientPorts;
     const { basePort = 0, host = HOST, strict = false, forward = true } = options;
@@ -41,7 +44,7 @@ export class ClientPorts {
       const note = block === 0 ? '' : `port ${basePort} or one after it is taken: using ${first}–${last}`;
       const ports = new ClientPorts({ ...options, basePort: first, host, strict, forward }, note);
       let refusal: ListenError | undefined;
-      // In order, so that of two clusters the one with the first port gets the others too.
+      // The ports are reserved in order, so that of two competing clusters the one that gets the first port gets the others too.
       for (let id = 1; id <= nodeCount && refusal === undefined; id++)
         refusal = await ports.#hold(id, ports.#portOf(id));
       if (refusal === undefined) return ports;
@@ -51,12 +54,13 @@ export class ClientPorts {
     throw new OxideError('unavailable', `Cannot find ${nodeCount} free ports from ${basePort} on`);
   }
 
-  /** The client port of a node. */
   of(id: number): ClientPort | undefined {
     return this.#ports.get(id);
   }
 
-  /** Reserves a port for a later node: by its id, or any if that is taken. @returns a note in that case */
+  /**
+   * Reserves the port that belongs to the id of an added node. If that port is taken, it reserves any port and returns a note.
+   */
   async add(id: number): Promise<string | undefined> {
     const refusal = await this.#hold(id, this.#portOf(id));
     if (refusal === undefined) return undefined;

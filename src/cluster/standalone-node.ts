@@ -1,4 +1,4 @@
-/** Runs one node of a cluster that spans several processes: a thread that connects to its peers over TCP. */
+/** Runs one node of a cluster that spans several processes. The node runs in a thread and connects to its peers over TCP. */
 import { performance } from 'node:perf_hooks';
 import { OxideError } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
@@ -19,42 +19,48 @@ import type { WorkerPlan } from './worker-handle.ts';
 /** `leaseReads` must be the same on all nodes. */
 export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'engine'> {
   readonly id: number;
-  /** `host:port` for peers. */
+  /** The `host:port` that is advertised to peers. */
   readonly addr: string;
-  /** `host:port` for clients. */
+  /** The `host:port` that is advertised to clients. */
   readonly clientAddr: string;
   /** The address to listen on, if others reach this node by an address that it does not have itself, as in a container. */
   readonly listen?: string;
   readonly clientListen?: string;
-  /** The same on all nodes, at least `SECRET_BYTES_MIN` random bytes. Undefined: any process can impersonate a node. */
+  /** At least `SECRET_BYTES_MIN` random bytes, the same on all nodes. Without a secret, any process can impersonate a node. */
   readonly secret?: Uint8Array;
-  /** All other founders; for a node that joins, some nodes of the cluster. */
+  /** All other initial members or, for a node that joins, some nodes of the cluster. */
   readonly peers: readonly { readonly id: number; readonly addr: string }[];
   readonly dataDir: string;
   /**
-   * The name of the cluster. Undefined: it is derived from the ids and addresses of the founders, which must then be the same
-   * on all nodes.
+   * The name of the cluster. By default it is derived from the ids and addresses of the initial members, which must then be the
+   * same on all nodes.
    */
   readonly clusterName?: string | undefined;
-  /** Wait to be added to a running cluster. Default false: a founder. Only used with a new data directory. */
+  /**
+   * Whether the node waits to be added to a running cluster, instead of being an initial member. It matters only for a new data
+   * directory.
+   */
   readonly join?: boolean;
-  /** With `join`: this node was a founder, was removed, and comes back. */
+  /** With `join`, tells that this node was an initial member, was removed, and is now returning. */
   readonly wasFounder?: boolean;
-  /** Forward requests to the leader. */
+  /** Whether the node forwards requests to the leader. */
   readonly forward: boolean;
   /** As in {@link ClientPortOptions}. */
   readonly connectionsPerAddress?: number;
   readonly tls?: Certificates;
-  /** `host:port` where it serves health, readiness and metrics over plain HTTP. Default: only the client port serves them. */
+  /**
+   * The `host:port` at which the node serves health, readiness and metrics over plain HTTP. By default only the client port
+   * serves them.
+   */
   readonly probes?: string;
 }
 
 export interface SingleNode {
-  /** Stops cleanly. Idempotent. */
+  /** Stops the node cleanly. Further calls have no effect. */
   stop(): Promise<void>;
-  /** Resolves with the reason, in words, if the node dies or its disk fails for good. */
+  /** Resolves with a description of the reason if the node dies or its disk fails permanently. */
   readonly exited: Promise<string>;
-  /** Calls back for every event from the start on. @returns a function that stops it */
+  /** Calls `listener` with every event since the start. Returns a function that unsubscribes. */
   onEvent(listener: (event: ClusterEvent) => void): () => void;
 }
 
@@ -81,7 +87,7 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
       const { failure } = report.status.local;
       if (failure !== undefined && !report.mustRestart) exit.report?.(failure);
     },
-    // Changes of the members are important here, since this process sees no event of the leader.
+    // Membership changes get a higher level here, since this process does not see the leader's events.
     onEvent: (news) => events.add(options.id, news.kind === 'config' ? { ...news, level: 1 } : news),
     onDown: (isBack) => (isBack ? undefined : exit.report?.(node.view(performance.now()).reason)),
     compact: () => Promise.reject(new OxideError('unavailable', 'Send this to the client port of the node')),
@@ -145,7 +151,7 @@ function planOf(options: SingleNodeOptions): WorkerPlan {
   };
 }
 
-/** Turns reports about connections into events. */
+/** Returns a function that turns the reachability of peers in each report into events. */
 function peerNews(self: number, events: EventStream): (report: Report) => void {
   const reach = new Reach(self);
   return ({ reach: peers, status }) => {
@@ -155,7 +161,7 @@ function peerNews(self: number, events: EventStream): (report: Report) => void {
   };
 }
 
-/** Splits `host:port`; an IPv6 host stands in brackets. */
+/** Parses `host:port`, and throws `bad_request` if the text is malformed. */
 function parseAddress(text: string): Address {
   const address = addressOf(text);
   if (address === undefined)

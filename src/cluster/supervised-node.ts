@@ -1,4 +1,4 @@
-/** Supervises the thread of a node across its restarts: start, crash, freeze, restart, wipe. */
+/** Supervises the thread of a node across its restarts. The supervisor starts, crashes, freezes, restarts and wipes the node. */
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
@@ -19,33 +19,33 @@ import { WorkerHandle, type WorkerPlan } from './worker-handle.ts';
 
 const RESTART_MS_MIN = 200;
 const RESTART_MS_MAX = 10_000;
-/** A node that crashes repeatedly within this time after its start stays down: it would crash again. */
+/** A node that repeatedly crashes within this time after its start stays down, since it would only crash again. */
 const EARLY_CRASH_MS = 10_000;
 const EARLY_CRASHES_MAX = 3;
 
-/** A screen does not wait longer for a thread that has stalled, or was frozen during the call. */
+/** The user interface waits no longer than this for a thread that has stalled, or was frozen during the call. */
 const READ_TIMEOUT_MS = 500;
 /** How long a thread may take to stop before it is terminated. */
 const REPAIR_STOP_MS = 2000;
-/** A node that must restart more often within this time stays down: most likely its disk is broken. */
+/** A node that must restart more often than this within `REPAIRS_WITHIN_MS` stays down, since its disk is most likely broken. */
 const REPAIRS_MAX = 3;
 const REPAIRS_WITHIN_MS = 600_000;
 
 export interface SupervisedNodeOptions {
   readonly plan: WorkerPlan;
   readonly autoRestart: boolean;
-  /** Whether it keeps the process alive. */
+  /** Whether the node keeps the process alive. */
   readonly isServer: boolean;
-  /** The state has changed: refresh the view now. */
+  /** Called when the state has changed, so that the view can be refreshed at once. */
   readonly onChange: () => void;
   readonly onEvent: (news: News) => void;
-  /** A report was received, with all events up to `reportedUntilMs`. */
+  /** Called with each report, after all events up to `reportedUntilMs`. */
   readonly onReport: (report: Report) => void;
-  /** The server is about to listen: free the client port. */
+  /** Called when the server is about to listen, so that the reservation of the client port can be released. */
   readonly onOpening?: () => void;
-  /** The thread is running: connect it. */
+  /** Called when the thread is running and can be connected. */
   readonly onUp?: () => void;
-  /** The thread has ended. @param isBack whether it restarts at once, without its damaged data */
+  /** Called when the thread has ended. `isBack` tells whether it restarts at once, without its damaged data. */
   readonly onDown: (isBack: boolean) => void;
   /** See `ClusterNode.compact`. */
   readonly compact: () => Promise<number>;
@@ -65,11 +65,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   #status: NodeView['status'];
   #earlyCrashes = 0;
   #restartTimer: NodeJS.Timeout | undefined;
-  /** Settles at the end of a repair: the old thread has ended, and the new one runs. */
+  /** Settles at the end of a repair, when the old thread has ended and the new one runs. */
   #repairing: Promise<void> | undefined;
   /** The times of the last repairs. */
   #repairsMs: readonly number[] = [];
-  /** Whether the node should run: false after it was stopped on purpose. */
+  /** Whether the node should run. It is false after the node was stopped on purpose. */
   #isWanted = false;
   #isWiped = false;
 
@@ -111,7 +111,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#worker === undefined ? Infinity : this.#reportedUntilMs;
   }
 
-  /** Whether its thread takes messages, now or once it thaws. */
+  /** Whether the thread handles messages, either now or once it thaws. */
   get isUp(): boolean {
     return this.#state === 'running' || this.#state === 'frozen';
   }
@@ -123,7 +123,10 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     );
   }
 
-  /** Starts the thread, unless another call has: two would write to one log. Rejects with a StartError when the node cannot start. */
+  /**
+   * Starts the thread, unless another call has done so, because two threads would write to one log. Rejects with a StartError
+   * when the node cannot start.
+   */
   async start(): Promise<void> {
     if (this.#worker !== undefined) return void (await this.#worker.started);
     if (!this.#checkOurs().isInPlace)
@@ -203,10 +206,10 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#isWanted = false;
     clearTimeout(this.#restartTimer);
     await this.#repairing;
-    // Another call may start the next one at the same moment.
+    // Another call may start a new thread just as this one ends.
     while (this.#worker !== undefined) await this.#worker.terminate('wiped on purpose');
     this.#checkOurs();
-    // This keeps the lock.
+    // The lock file stays in place.
     emptyDirectory(this.directory);
     this.#isWiped = true;
     this.#hardware.disk = 'healthy';
@@ -234,13 +237,13 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#options.compact();
   }
 
-  /** Rejects calls after the cluster has stopped: another process may use the data. */
+  /** Rejects calls after the cluster has stopped, since another process may be using the data by then. */
   #checkOurs(): DirectoryLock {
     if (this.#lock !== undefined) return this.#lock;
     throw new OxideError('closed', `Node ${this.id} was stopped permanently, or removed`);
   }
 
-  /** Stops the node cleanly, for good. */
+  /** Stops the node cleanly and permanently. */
   async stop(timeoutMs: number): Promise<void> {
     // Without the lock nothing can start the node again.
     const lock = this.#lock;
@@ -267,7 +270,10 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#worker?.transfer(port, (control, moved) => control.attachClient(moved)).catch(() => undefined);
   }
 
-  /** Never rejects: a node that stops has no watches. A frozen node gets the fault when it thaws, and is not awaited. */
+  /**
+   * The promise never rejects, because a node that stops has no watches. A frozen node gets the fault when it thaws, and is not
+   * awaited.
+   */
   async injectWatchFault(fault: WatchFault, compactedRevision: number): Promise<void> {
     const call = this.#worker?.call((control) => control.injectWatchFault(fault, compactedRevision));
     const settled = call?.catch(() => undefined);
@@ -280,7 +286,10 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#worker?.call((control) => control.readKeyspace(query), READ_TIMEOUT_MS);
   }
 
-  /** The view of the node. The network adds `cut` and `group`, the leader's status `standing`. */
+  /**
+   * Returns the view of the node. The cluster adds `isIsolated` and `group` from the network, and `memberRole` from the
+   * configuration.
+   */
   view(nowMs: number): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     return {
       id: this.id,
@@ -312,7 +321,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (report.mustRestart) this.#repairing = this.#repair(worker);
   }
 
-  /** Restarts the thread: the node recovers from its disk, without the damaged data. This does not count as a crash. */
+  /** Restarts the thread, so that the node recovers from its disk without the damaged data. This does not count as a crash. */
   async #repair(worker: WorkerHandle): Promise<void> {
     const nowMs = performance.now();
     this.#repairsMs = [...this.#repairsMs.filter((atMs) => atMs > nowMs - REPAIRS_WITHIN_MS), nowMs];
@@ -325,7 +334,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
         throw new StorageError(
           `It had to restart ${this.#repairsMs.length} times in a row: see its events for the reason`,
         );
-      // Stopped, wiped or restarted meanwhile.
+      // The node may have been stopped, wiped or restarted meanwhile.
       if (this.#isWanted && this.#worker === undefined) await this.start();
     } catch (error) {
       this.#enter('crashed', messageOf(error));

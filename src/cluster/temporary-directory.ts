@@ -1,10 +1,12 @@
-/** Temporary directories, removed at the end of the process. After a kill or a power cut leftovers.ts removes them. */
+/**
+ * Creates temporary directories that are removed when the process ends. After a kill or a power cut, leftovers.ts removes them.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { StorageError, messageOf } from '../lib/errors.ts';
 
-/** The prefix of their names: any directory with it may be deleted. */
+/** Any temporary directory whose name has this prefix may be deleted. */
 export const TEMPORARY_PREFIX = 'oxide-kv-tmp-';
 /** A running thread may create a file while its directory is being removed. */
 const RETRIES_MAX = 3;
@@ -14,7 +16,7 @@ const directories: Set<string> = new Set();
 
 /** Creates a directory, which is removed at the end of the process at the latest. @throws StorageError */
 export function makeTemporaryDirectory(): string {
-  // Absolute, since the program may change its working directory.
+  // The path must be absolute, since the program may change its working directory.
   const parent = resolve(tmpdir());
   let path: string;
   try {
@@ -31,7 +33,7 @@ export function makeTemporaryDirectory(): string {
   return path;
 }
 
-/** Removes a directory of {@link makeTemporaryDirectory}. */
+/** Removes a directory that {@link makeTemporaryDirectory} has created. */
 export function removeTemporaryDirectory(path: string): void {
   rmSync(path, { recursive: true, force: true });
   directories.delete(path);
@@ -40,13 +42,13 @@ export function removeTemporaryDirectory(path: string): void {
   for (const signal of SIGNALS) process.off(signal, endedBy);
 }
 
-/** A signal ends Node.js without an `exit` event. If the program has a handler of its own, that decides. */
+/** A signal ends Node.js without an `exit` event. If the program has its own handler, that handler decides whether to exit. */
 function endedBy(signal: NodeJS.Signals): void {
   if (process.listenerCount(signal) > 1) return;
   removeAll();
   process.off(signal, endedBy);
   process.kill(process.pid, signal);
-  // The process still runs: signals do not end the first process of a container. Its data are deleted, so it must end.
+  // The first process of a container survives the signal. Its data has been deleted, so it must exit anyway.
   process.exit(128 + constants.signals[signal]);
 }
 
@@ -55,7 +57,7 @@ function removeAll(): void {
     try {
       rmSync(path, { recursive: true, force: true, maxRetries: RETRIES_MAX });
     } catch {
-      // Not worth reporting at the end of the process.
+      // The error is not worth reporting while the process exits.
     }
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Compacts the tables of a node on another thread, so that the node never waits for it. Node.js ends that thread together with
- * the node's: afterwards nothing writes to the directory.
+ * Compacts the tables of a node on another thread, so that the node never waits for a compaction. Node.js ends that thread
+ * together with the node's thread, so nothing writes to the directory afterwards.
  */
 import type { Piscina } from 'piscina';
 import { messageOf, shortageOf } from '../lib/errors.ts';
@@ -10,7 +10,10 @@ import { openPool } from './thread-pool.ts';
 /** An idle thread ends after this long. */
 const IDLE_MS = 30_000;
 
-/** The input of the compaction thread. `hardware`: the memory of the node's `SharedHardware`; undefined for a disk without faults. */
+/**
+ * The input of the compaction thread. `hardware` is the memory of the node's `SharedHardware`, or undefined for a disk without
+ * faults.
+ */
 export interface CompactionTask {
   readonly job: CompactionJob;
   readonly hardware: SharedArrayBuffer | undefined;
@@ -21,7 +24,7 @@ export class ThreadCompactor implements Compactor {
   readonly #hardware: SharedArrayBuffer | undefined;
   #pool: Promise<Piscina<CompactionTask, CompactionResult>> | undefined;
 
-  /** @param answered called after each result: wakes the node */
+  /** @param answered called after each result, to wake the node */
   constructor(answered: () => void, hardware?: SharedArrayBuffer) {
     this.#hardware = hardware;
     this.#answered = answered;
@@ -40,7 +43,7 @@ export class ThreadCompactor implements Compactor {
     await (await this.#pool)?.destroy();
   }
 
-  /** Never rejects. */
+  /** The promise never rejects, because a failure is returned as a result. */
   async #merge(job: CompactionJob): Promise<CompactionResult> {
     try {
       this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_MS });

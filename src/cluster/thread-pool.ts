@@ -1,8 +1,10 @@
-/** A pool of threads for jobs, which take and return plain data. */
+/** A pool of threads for jobs that take and return plain data. */
 import type { Piscina } from 'piscina';
 import { packageFile } from './package-files.ts';
 
-/** Starts a pool. Piscina is loaded only now: that would slow down the start of every node, and most need no pool. */
+/**
+ * Starts a pool. Piscina is loaded on demand, because loading it would slow down the start of every node, and most need no pool.
+ */
 export async function openPool<Job, Answer>(
   worker: 'compaction' | 'seeds',
   options: { readonly minThreads: number; readonly maxThreads: number; readonly idleTimeout?: number },

@@ -1,6 +1,6 @@
 /**
- * Refuses the data directory of a cluster with a witness: a voter without data, which the format on disk can describe
- * but this program does not support. A node that ran on it would count the witness as a copy of the data.
+ * Rejects the data directory of a cluster with a witness. A witness is a voter without data, which the on-disk format can
+ * describe but this program does not support. A node that ran on such a directory would count the witness as a copy of the data.
  */
 import { latin1 } from '../lib/bytes.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
@@ -17,8 +17,8 @@ import { readSegment, segmentName } from '../storage/wal/segment.ts';
 const WITNESSES = /"witnesses":\[(\d+)/;
 
 /**
- * Checks the newest configuration in a node's directory, so a cluster whose witness was removed is accepted. Changes nothing, and
- * leaves damage to recovery.
+ * Checks only the newest configuration in a node's directory, so a cluster whose witness was removed is accepted. It modifies
+ * nothing, and leaves any damage for recovery to handle.
  *
  * @throws StorageError when the directory belongs to a witness, or its cluster has one
  */
@@ -36,7 +36,7 @@ export function refuseWitnesses(fs: FileSystem, path: string): void {
   );
 }
 
-/** The id of a witness in the newest configuration; undefined without one. */
+/** Returns the id of a witness in the newest configuration, if there is one. */
 function findWitness(fs: FileSystem, path: string): string | undefined {
   const header = readCheckpointHeader(fs, path);
   const entry = findNewestConfig(fs, `${path}/wal`, WITNESSES.test(header));
@@ -44,7 +44,7 @@ function findWitness(fs: FileSystem, path: string): string | undefined {
   return WITNESSES.exec(isLogNewer ? latin1(entry.payload) : header)?.[1];
 }
 
-/** The first line of the newest checkpoint of either engine; empty without one. */
+/** Reads the first line of the newest checkpoint of either engine. The result is empty if there is no checkpoint. */
 function readCheckpointHeader(fs: FileSystem, path: string): string {
   const newest = [`${path}/snapshots`, `${path}/lsm`]
     .flatMap((folder) => (fs.exists(folder) ? fs.list(folder).map((name) => `${folder}/${name}`) : []))
@@ -56,7 +56,9 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
   return latin1(withFile(fs, newest, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
 }
 
-/** The last configuration in the log before any damage. Unless `isNeeded`, a log that mentions no witness is not decoded. */
+/**
+ * Finds the last configuration in the log before any damage. Unless `isNeeded`, a log that mentions no witness is not decoded.
+ */
 function findNewestConfig(fs: FileSystem, wal: string, isNeeded: boolean): Entry | undefined {
   const numbers = fs.exists(wal) ? segmentNumbers(fs, wal) : [];
   const read = (number: number): Uint8Array => readFile(fs, `${wal}/${segmentName(number)}`);

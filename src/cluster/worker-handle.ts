@@ -1,4 +1,7 @@
-/** One thread of a node, from start to exit. Calls reject when the thread exits: comlink alone would leave them pending. */
+/**
+ * A handle to one thread of a node, from start to exit. Calls reject when the thread exits, whereas comlink alone would leave
+ * them pending.
+ */
 import * as comlink from 'comlink';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from 'node:worker_threads';
@@ -8,9 +11,9 @@ import type { Report } from './driver.ts';
 import { packageFile } from './package-files.ts';
 import { StartError } from './start-error.ts';
 
-/** Time limit of control calls, after which the thread counts as stuck. */
+/** The timeout of control calls, after which the thread counts as stuck. */
 const CALL_TIMEOUT_MS = 10_000;
-/** Length of the end of a thread's standard error, which is kept to explain its exit. */
+/** This many characters from the end of a thread's standard error are kept to explain its exit. */
 const STDERR_CHARACTERS_MAX = 4000;
 
 /** The configuration of a thread, without the parts that the handle adds. */
@@ -28,7 +31,10 @@ export class WorkerHandle {
   readonly #freeze: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
   readonly #control: comlink.Remote<Control>;
   readonly #ports: readonly MessagePort[];
-  /** Rejects each pending call. A race with {@link exited} would instead keep every answer in memory until the thread ends. */
+  /**
+   * The functions that reject the pending calls. Racing each call with {@link exited} would keep every result in memory until the
+   * thread ends.
+   */
   readonly #pendingCalls = new Set<(error: OxideError) => void>();
   #reason = '';
   #hasExited = false;
@@ -37,7 +43,7 @@ export class WorkerHandle {
   #onMessage: (message: Started | Report) => void = () => undefined;
   /** The id of the thread, which is unique in this process. */
   readonly threadId: number;
-  /** Resolves with the reason, in words, once the thread and its compaction thread have ended. */
+  /** Resolves with a description of the reason once the thread and its compaction thread have ended. */
   readonly exited: Promise<string>;
   /** Resolves with the addresses of the node, or rejects with a {@link StartError}. */
   readonly started: Promise<NodeAddresses>;
@@ -52,7 +58,8 @@ export class WorkerHandle {
       workerData: start,
       transferList: [control.port2, reports.port2],
       name: `node ${plan.id}`,
-      // A thread runs compiled code and needs no flag of the process; `--input-type`, for one, would stop it.
+      // A thread runs compiled code and needs none of the process's flags. Some, such as `--input-type`, would keep it from
+      // starting.
       execArgv: isDebug ? ['--enable-source-maps'] : [],
       // A thread's output must not reach the terminal. It is read only at the end, since reading keeps the process alive.
       stdout: true,
@@ -66,7 +73,7 @@ export class WorkerHandle {
     this.exited = new Promise<string>((resolve) => {
       this.#worker.once('exit', (code) => {
         this.#hasExited = true;
-        // Its last message, which may still be unread, may contain the reason.
+        // The thread's last message may still be unread, and may contain the reason.
         let last: { readonly message: Started | Report } | undefined;
         while ((last = receiveMessageOnPort(reports.port1)) !== undefined) this.#onMessage(last.message);
         control.port1.close();
@@ -112,7 +119,10 @@ export class WorkerHandle {
     Atomics.notify(this.#freeze, 0);
   }
 
-  /** Calls the thread. @throws OxideError `closed` when it exits first, `unavailable` when it does not answer */
+  /**
+   * Calls the thread.
+   * @throws OxideError `closed` when the thread exits first, `unavailable` when it does not respond in time
+   */
   async call<T>(
     run: (control: comlink.Remote<Control>) => Promise<T>,
     timeoutMs: number = CALL_TIMEOUT_MS,
@@ -144,7 +154,7 @@ export class WorkerHandle {
     await this.call((control) => run(control, comlink.transfer(port, [port])));
   }
 
-  /** Terminates the thread: its memory and connections are gone, its data stay. */
+  /** Terminates the thread. Its memory and connections are lost, but its data on disk stays. */
   async terminate(reason: string): Promise<void> {
     if (this.#hasExited) return void (await this.exited);
     this.#reason = reason;
@@ -159,7 +169,7 @@ export class WorkerHandle {
     try {
       await this.call((control) => control.stop(), timeoutMs);
     } catch {
-      // Blocked in a system call, or already gone: terminating it does no harm to its log.
+      // The thread is blocked in a system call, or already gone. Terminating it does no harm to its log.
     }
     await this.terminate('stopped');
   }
