@@ -1,4 +1,4 @@
-/** Addresses on the command line: parses them, refuses unprotected public ports, and assigns ids to the nodes. */
+/** Parses the addresses on the command line, rejects unprotected public ports, and assigns ids to the nodes. */
 import { lookup } from 'node:dns/promises';
 import { codeOf } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
@@ -10,37 +10,33 @@ import type { CliOutput } from './output.ts';
 
 const RESOLVE_EVERY_MS = 500;
 
-/** The client ports of a cluster in one process. */
+/** Sets the client ports of a cluster that runs in one process. */
 export const CLIENT_PORT_OPTION: Options = {
   '--client-port PORT':
     'Client port of the first node; the others use the next ports (default 9001; 0: any free ports)',
 };
 
-/** The value of {@link CLIENT_PORT_OPTION}. */
 export function clientPortOf(args: Args): number {
   return args.integer('client-port', { min: 0, max: 65_535 }, 9001);
 }
 
-/** Limits the connections from one remote address. */
 export const CONNECTIONS_OPTION: Options = {
   '--connections-per-address N':
     'Limit of connections to a node from one remote address; raise it behind a proxy (default 256)',
 };
 
-/** The value of {@link CONNECTIONS_OPTION}. */
 export function connectionsOf(args: Args): { readonly connectionsPerAddress?: number } {
   return given({
     connectionsPerAddress: args.integer('connections-per-address', { min: 1, max: 1024 }, undefined),
   });
 }
 
-/** A port without TLS for health checks and metrics. The option has the same name in etcd. */
+/** Opens a port without TLS for health checks and metrics. The option has the same name in etcd. */
 export const PROBES_OPTION: Options = {
   '--listen-metrics-urls URL':
     'An extra http://HOST:PORT, without TLS, that serves only /readyz, /livez, /health and /metrics. PORT alone means 127.0.0.1:PORT. Several nodes use consecutive ports (default: only the client port serves these paths)',
 };
 
-/** The value of {@link PROBES_OPTION}. */
 export function probesOf(args: Args): { readonly probes?: string } {
   const url = args.text('listen-metrics-urls');
   if (url === undefined) return {};
@@ -52,7 +48,7 @@ export function probesOf(args: Args): { readonly probes?: string } {
   );
 }
 
-/** Parses `4` or `n4`. @param what the command, for the message */
+/** Parses a node id such as `4` or `n4`. `what` names the command in the error message. */
 export function nodeId(text: string, what: string): number {
   if (text === '')
     throw new UsageError(`"${what}" needs ID`, 'The id of a node, as "oxide-kv member list" shows it');
@@ -64,7 +60,7 @@ export function nodeId(text: string, what: string): number {
 
 export interface Member {
   readonly id: number;
-  /** `host:port` for other nodes. */
+  /** The `host:port` at which the other nodes reach this member. */
   readonly addr: string;
 }
 
@@ -113,7 +109,7 @@ export function checkListen(
   );
 }
 
-/** Waits until a host name resolves, which takes a moment in a new container. @returns false when stopped */
+/** Waits until a host name resolves, which takes a moment in a new container. Returns false if the command is stopped first. */
 export async function isKnownInTime(host: string, err: CliOutput, stopped: Promise<void>): Promise<boolean> {
   for (let attempt = 0; ; attempt++) {
     const code = await lookup(host).then(() => undefined, codeOf);
@@ -144,7 +140,7 @@ export function assignIds(
   const listed = distinct(peers.map(parsePeer));
   const named = listed.filter((peer) => addressText(peer.address) !== ownText);
   if (named.length > 0 && isEverywhere(ownAddress.host)) {
-    // All addresses together identify the cluster: the peers would refuse a node with other ones.
+    // The set of all addresses identifies the cluster, so the peers would reject a node that uses a different set.
     throw new UsageError(
       `Address ${ownText} does not distinguish this node from its peers`,
       'Set --addr to the address that the peers use, and --listen to the address to listen on',
@@ -169,9 +165,9 @@ export function assignIds(
 }
 
 /**
- * Assigns the ids for `--join`. A founder that rejoins has the options of its first start, and gets the ids of {@link assignIds}.
- * A node counts as a founder if its address is among the peers; or if the peers have no ids, and its `--id` is missing or at most
- * their number. Any other node has a new id, and the peers are numbered without it.
+ * Assigns the ids for `--join`. An initial member that rejoins has the options of its first start, and gets the ids of {@link
+ * assignIds}. A node counts as an initial member if its address is among the peers. It also does if the peers have no ids, and
+ * its `--id` is missing or at most the number of peers. Any other node has a new id, which the numbering of the peers skips.
  */
 export function assignJoinIds(
   own: string,
@@ -182,7 +178,7 @@ export function assignJoinIds(
   const listed = peers.map(parsePeer);
   const hasIds = listed.some((peer) => peer.id !== undefined);
   const isListed = listed.some((peer) => addressText(peer.address) === ownText);
-  // The founder of a cluster of one has no peers.
+  // The initial member of a single-node cluster has no peers.
   const isCounted = !hasIds && (ownId ?? 1) <= Math.max(1, listed.length);
   if (isListed || isCounted) return { ...assignIds(own, peers, ownId), wasFounder: true };
   if (listed.length === 0)
@@ -197,7 +193,7 @@ interface NamedPeer {
   readonly address: Address;
 }
 
-/** The peers with the ids from 1 on, in the order of their addresses, without the id `taken`. */
+/** Numbers the peers from 1 in the order of their addresses, skipping the id `taken`. */
 function numbered(peers: readonly NamedPeer[], taken: number): readonly Member[] {
   return peers
     .map((peer) => peer.address)
@@ -205,7 +201,7 @@ function numbered(peers: readonly NamedPeer[], taken: number): readonly Member[]
     .map((address, i) => ({ id: i + 1 < taken ? i + 1 : i + 2, addr: addressText(address) }));
 }
 
-/** Refuses duplicate addresses. */
+/** Returns the peers unchanged, or throws if an address occurs twice. */
 function distinct(peers: readonly NamedPeer[]): readonly NamedPeer[] {
   const seen = new Set<string>();
   for (const { address } of peers) {

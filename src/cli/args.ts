@@ -1,4 +1,4 @@
-/** Command-line options: their declaration, and a strict parser. */
+/** Declares command-line options and parses them strictly. */
 import { parseArgs } from 'node:util';
 import { durationOf } from '../lib/duration.ts';
 import { nearest } from '../lib/nearest.ts';
@@ -29,23 +29,23 @@ function specsOf(options: Options): readonly OptionSpec[] {
 
 export interface Syntax {
   readonly name: string;
-  /** Names of the arguments; optional ones in brackets, last: `['KEY', '[VALUE]']`. */
+  /** The names of the arguments. Optional arguments come last and are in brackets, as in `['KEY', '[VALUE]']`. */
   readonly positionals: readonly string[];
   readonly options: Options;
 }
 
-/** A valid command line. */
+/** A command line that has been parsed and checked against its syntax. */
 export class Args {
   readonly positionals: readonly string[];
   readonly #values: ReadonlyMap<string, readonly string[]>;
 
-  /** @param values all values of each given option, by its name; for a switch, one empty text */
+  /** @param values maps the name of each given option to all its values. The value of a switch is the empty string. */
   constructor(positionals: readonly string[], values: ReadonlyMap<string, readonly string[]>) {
     this.positionals = positionals;
     this.#values = values;
   }
 
-  /** The argument with this index; empty if an optional one is missing. */
+  /** Returns the argument at this index, or the empty string if an optional argument is missing. */
   positional(index: number): string {
     return this.positionals[index] ?? '';
   }
@@ -54,12 +54,12 @@ export class Args {
     return this.#values.has(name);
   }
 
-  /** The value of an option; the last one wins. */
+  /** Returns the value of an option. If the option is repeated, the last value wins. */
   text(name: string): string | undefined {
     return this.#values.get(name)?.at(-1);
   }
 
-  /** The value of an option as a duration, in milliseconds. Throws a {@link UsageError}. */
+  /** Parses the value of an option as a duration in milliseconds. Throws a {@link UsageError} if it is invalid. */
   time(name: string): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
@@ -68,12 +68,12 @@ export class Args {
     throw new UsageError(`Option --${name} is "${text}", expected a time such as 500ms, 30s, 1h30m or 7d`);
   }
 
-  /** All values of a list option, split at commas, without empty ones. */
+  /** Returns all values of a list option, split at commas and without empty parts. */
   list(name: string): readonly string[] {
     return splitList(this.#values.get(name) ?? []);
   }
 
-  /** The value of an option as an integer within limits, or `otherwise`. Throws a {@link UsageError}. */
+  /** Parses an option as an integer, or returns `otherwise` if it is absent. Throws a {@link UsageError} outside the limits. */
   integer<T>(name: string, limits: { readonly min: number; readonly max: number }, otherwise: T): number | T {
     const text = this.text(name);
     if (text === undefined) return otherwise;
@@ -85,7 +85,7 @@ export class Args {
   }
 }
 
-/** Refuses arguments beyond `count`, and the options `unfit`, which have no meaning for this action of a command. */
+/** Rejects arguments beyond `count`, and the options in `unfit`, which have no meaning for this action of a command. */
 export function checkAction(args: Args, action: string, count: number, unfit: readonly string[]): void {
   const extra = args.positionals[count];
   if (extra !== undefined) throw new UsageError(`Unexpected argument "${extra}" for "${action}"`);
@@ -102,7 +102,7 @@ export function splitList(texts: readonly string[]): readonly string[] {
     .filter((part) => part !== '');
 }
 
-/** Whether `--help` is there, before any `--`. It takes precedence over all errors. */
+/** Whether `--help` appears before any `--`. A request for help takes precedence over all errors. */
 export function asksForHelp(argv: readonly string[]): boolean {
   const end = argv.indexOf('--');
   return (end < 0 ? argv : argv.slice(0, end)).some((word) => word === '--help' || word === '-h');
@@ -117,7 +117,7 @@ export function readArgs(syntax: Syntax, argv: readonly string[]): Args {
       return [name, { type, multiple: true, ...given({ short }) }];
     }),
   );
-  // Not `strict`: the checks below have better messages.
+  // Strict mode is off because the checks below give better messages.
   const { tokens } = parseArgs({
     args: [...argv],
     options: config,
@@ -196,7 +196,7 @@ function checkCount(syntax: Syntax, positionals: readonly string[]): void {
   throw new UsageError(`Unexpected argument "${extra}" for "${syntax.name}"`, `Usage: ${usageLine(syntax)}`);
 }
 
-/** `oxide-kv get KEY [options]` */
+/** Formats a line such as `oxide-kv get KEY [options]`. */
 export function usageLine(syntax: Syntax): string {
   return ['oxide-kv', syntax.name, ...syntax.positionals, '[options]'].join(' ');
 }

@@ -1,4 +1,4 @@
-/** Reports a campaign of simulated seeds, for people and programs. */
+/** Formats the progress and the results of a fuzz run, as text and as JSON. */
 import type { ProfileName } from '../sim/fuzz/report.ts';
 import type { Shrunk } from '../sim/fuzz/shrink.ts';
 import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
@@ -6,7 +6,6 @@ import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
 /** At most this many seeds are listed in a summary. */
 const NAMES_MAX = 12;
 
-/** The progress of a campaign. */
 export function progressText(totals: Totals, seedCount: number, elapsedMs: number): string {
   const share = totals.seeds / seedCount;
   const filled = Math.round(share * 24);
@@ -16,7 +15,6 @@ export function progressText(totals: Totals, seedCount: number, elapsedMs: numbe
   return `${bar} ${totals.seeds} of ${seedCount} seeds, ${leftSeconds} s left${found}`;
 }
 
-/** The summary of a campaign. */
 export function describeTotals(
   profile: ProfileName,
   totals: Totals,
@@ -31,7 +29,7 @@ export function describeTotals(
     `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${perMinute} a minute), ${hours.toFixed(2)} cluster-hours, ${speed} × real time on each of ${jobs} threads`,
     `  events      ${totals.events}`,
     `  operations  ${totals.ok} ok, ${totals.failed} failed, ${totals.unknown} unknown`,
-    // Sorted by name, so that two reports can be compared line by line.
+    // The faults are sorted by name, so that two reports can be compared line by line.
     `  faults      ${listed([...totals.faults].toSorted(([a], [b]) => (a < b ? -1 : 1)))}`,
     `  rare paths  ${totals.paths.size} reached; least often: ${rarest(totals.paths)}`,
     `  run twice   ${totals.doubled} seeds, compared event by event`,
@@ -48,7 +46,7 @@ export function describeTotals(
   return lines;
 }
 
-/** A failure: the violation, the shortest script that reproduces it, and the command to repeat it. */
+/** Describes the violation, the shortest script that reproduces it, and the command that repeats the run. */
 export function describeFailure(
   found: SeedFailure,
   shrunk: Shrunk | undefined,
@@ -79,7 +77,6 @@ export function describeFailure(
   return lines;
 }
 
-/** The totals as JSON. */
 export function jsonTotals(totals: Totals): Readonly<Record<string, unknown>> {
   return {
     seedsRun: totals.seeds,

@@ -1,4 +1,4 @@
-/** The TLS files on the command line: those of a client, and those of the client port. */
+/** Reads the TLS files that the command line names, for a client or for the client port of a node. */
 import { readFileSync } from 'node:fs';
 import { OxideError, messageOf } from '../lib/errors.ts';
 import { given } from '../lib/options.ts';
@@ -8,14 +8,13 @@ import type { Args, Options } from './args.ts';
 import type { CliOutput } from './output.ts';
 import { UsageError } from './failure.ts';
 
-/** For client commands. */
 export const CLIENT_TLS_OPTIONS: Options = {
   '--ca FILE': 'Use TLS, and verify the nodes with this CA certificate (default $OXIDE_KV_CA)',
   '--cert FILE': 'The certificate of this client, if the nodes require one (default $OXIDE_KV_CERT)',
   '--key FILE': 'The private key for --cert (default $OXIDE_KV_KEY)',
 };
 
-/** The files of {@link CLIENT_TLS_OPTIONS} and the environment; empty for plain text. */
+/** Reads the files named by {@link CLIENT_TLS_OPTIONS} or the environment. The result is empty if TLS is not used. */
 export function clientTlsOf(args: Args, env: NodeJS.ProcessEnv): Certificates {
   return readCertificates({
     ca: args.text('ca') ?? env['OXIDE_KV_CA'],
@@ -24,14 +23,13 @@ export function clientTlsOf(args: Args, env: NodeJS.ProcessEnv): Certificates {
   });
 }
 
-/** For commands that open client ports. */
 export const SERVER_TLS_OPTIONS: Options = {
   '--cert FILE': 'Require TLS from clients, and use this server certificate',
   '--key FILE': 'The private key for --cert',
   '--client-ca FILE': 'Require client certificates signed by this CA',
 };
 
-/** The files of {@link SERVER_TLS_OPTIONS}. */
+/** Reads the files named by {@link SERVER_TLS_OPTIONS}. */
 export function serverTlsOf(args: Args): { readonly tls?: Certificates } {
   const files = { ca: args.text('client-ca'), cert: args.text('cert'), key: args.text('key') };
   if (files.cert !== undefined && files.key !== undefined) return { tls: readCertificates(files) };
@@ -45,7 +43,9 @@ export function warnOfExpiry(tls: Certificates | undefined, err: CliOutput): voi
   if (problem !== undefined) err.line(`Warning: ${problem}`);
 }
 
-/** The TLS options for a suggested client command; empty without TLS. @param ca that client's name for the CA option */
+/**
+ * Formats the TLS options for a suggested client command, or nothing without TLS. `ca` is that client's name for the CA option.
+ */
 export function tlsWords(args: Args, ca: '--ca' | '--cacert'): string {
   if (!args.has('cert')) return '';
   return args.has('client-ca') ? ` ${ca} CA --cert CERT --key KEY` : ` ${ca} CA`;

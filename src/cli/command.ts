@@ -1,10 +1,10 @@
-/** The interface of a command, its context, and options that several commands share. */
+/** Defines the interface of a command, its context, and the options that several commands share. */
 import type { Args, Options, Syntax } from './args.ts';
 import { CLIENT_TLS_OPTIONS } from './certificates.ts';
 import { EXIT } from './failure.ts';
 import type { CliOutput } from './output.ts';
 
-/** The environment of a command. Tests use their own. */
+/** The environment in which a command runs. Tests pass a fake. */
 export interface Context {
   readonly out: CliOutput;
   readonly err: CliOutput;
@@ -17,19 +17,19 @@ export interface Context {
 }
 
 export interface StopSignal {
-  /** Resolves at the first signal. A second one exits at once with 130. */
+  /** Resolves at the first signal. A second signal ends the process at once with exit code 130. */
   readonly stopped: Promise<void>;
   readonly isStopped: boolean;
-  /** Restores the default handling. */
+  /** Restores the default handling of the signals. */
   release(): void;
 }
 
-/** A command of the table in main.ts. */
+/** A subcommand of `oxide-kv`. The table in main.ts lists them all. */
 export interface CliCommand extends Syntax {
   readonly description: readonly string[];
-  /** Command lines, each with a short explanation. */
+  /** Maps each example command line to a short explanation. */
   readonly examples: Readonly<Record<string, string>>;
-  /** @returns the exit code. Throws UsageError, CommandError, OxideError; anything else is a bug. */
+  /** Returns the exit code. May throw a UsageError, a CommandError or an OxideError. Any other error is a bug. */
   run(args: Args, context: Context): Promise<number>;
 }
 
@@ -43,10 +43,8 @@ export const CLIENT_OPTIONS: Options = {
   '--json': 'Print JSON, errors included',
 };
 
-/** For commands with keys. */
 export const KEY_OPTION: Options = { '--base64-key': 'Keys are base64, as arguments and in the output' };
 
-/** For commands with keys and values. */
 export const DATA_OPTIONS: Options = {
   '--base64': 'Values are base64, as arguments and in the output',
   ...KEY_OPTION,

@@ -1,4 +1,4 @@
-/** The context of a command in the real process: its streams, environment and signals. */
+/** Connects a command to the streams, environment and signals of the real process. */
 import { closeSync, fstatSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import type { Context, StopSignal } from './command.ts';
@@ -9,13 +9,13 @@ import { CliOutput, FileSink, type Sink } from './output.ts';
 
 const ORPHAN_CHECK_MS = 200;
 
-/** A program: it runs one command line, reports every error, and returns the exit code. */
+/** Runs one command line, reports every error, and returns the exit code. */
 export type Program = (argv: readonly string[], context: Context) => Promise<number>;
 
 /** Runs a program in the real process, and exits. */
 export async function runAndExit(run: Program): Promise<void> {
-  // Log rotation may send these signals. Without listeners, the first one opens a debugger, where every user of the machine could run
-  // code, and the second one ends the process.
+  // Log rotation may send these signals. Without listeners, SIGUSR1 opens a debugger in which every user of the machine could run
+  // code, and SIGUSR2 ends the process.
   for (const signal of ['SIGUSR1', 'SIGUSR2']) process.on(signal, () => undefined);
   const context = processContext();
   const exitCode = await run(process.argv.slice(2), context);
@@ -23,14 +23,14 @@ export async function runAndExit(run: Program): Promise<void> {
   process.exit(exitCode);
 }
 
-/** Call it once in a process: it handles errors of the standard streams. */
+/** Must be called only once in a process, because it installs error handlers on the standard streams. */
 function processContext(): Context {
   const signals: NodeJS.Signals[] = ['SIGINT', 'SIGTERM'];
   const terminals = [0, 1, 2].filter((descriptor) => isatty(descriptor));
   // Without a listener, SIGHUP would end Node.js.
   if (hasNohup(terminals)) process.on('SIGHUP', () => undefined);
   else signals.push('SIGHUP');
-  // On exit, Node.js resets every open terminal, and aborts if one is gone. So those are closed first.
+  // On exit, Node.js resets every open terminal, and aborts if one has disappeared. Such terminals are therefore closed first.
   process.once('exit', () => {
     for (const terminal of terminals) if (!isatty(terminal)) closeSync(terminal);
   });
@@ -66,14 +66,18 @@ export async function readAll(stream: AsyncIterable<unknown>, bytesMax: number):
 }
 
 /**
- * Whether `nohup` has started the process. It ignores SIGHUP, but Node.js resets that before any program runs. The remaining sign is that
- * no stream is a terminal. On macOS standard input may be one, but there `$_` names the command.
+ * Whether `nohup` has started the process. `nohup` ignores SIGHUP, but Node.js resets that before any program runs. The only
+ * remaining sign is that no stream is a terminal. On macOS, standard input may still be a terminal, but there `$_` names the
+ * command.
  */
 function hasNohup(terminals: readonly number[]): boolean {
   return terminals.length === 0 || /(?:^|\/)nohup$/.test(process.env['_'] ?? '');
 }
 
-/** Calls back when npx has ended, which forwards no signals. Other parents may end on purpose. @returns a function that stops it */
+/**
+ * Calls back when the parent npx process has ended, because npx does not forward signals. Other parents are not watched, since
+ * they may end on purpose. Returns a function that stops watching.
+ */
 function onceOrphaned(callBack: () => void): () => void {
   if (process.env['npm_command'] !== 'exec') return () => undefined;
   const parent = process.ppid;
@@ -92,7 +96,7 @@ function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
   const stopped = new Promise<void>((resolve) => {
     let count = 0;
     const onSignal = (signal: NodeJS.Signals): void => {
-      // A closed terminal sends more than one SIGHUP, since its shell does so, too.
+      // SIGHUP is not counted, because a closed terminal and its shell each send one.
       if (signal !== 'SIGHUP') count += 1;
       // A second Ctrl-C skips the clean stop.
       if (count > 1) process.exit(EXIT.interrupted);

@@ -1,4 +1,4 @@
-/** Converts keys and values: from arguments, base64 and standard input; to terminals, pipes and JSON. */
+/** Reads keys and values from arguments, base64 and standard input, and formats them for terminals, pipes and JSON. */
 import type { SetOptions } from '../client/api.ts';
 import { LEASE_TTL_SECONDS_MAX } from '../kv/operation.ts';
 import { displayText, textOf, toBase64, utf8 } from '../lib/bytes.ts';
@@ -8,12 +8,10 @@ import type { Args } from './args.ts';
 import type { Context } from './command.ts';
 import { UsageError } from './failure.ts';
 
-/** The key in an argument. */
 export function readKey(text: string, args: Args): Uint8Array {
   return args.has('base64-key') ? fromBase64(text, 'KEY') : utf8(wellFormed(text, 'KEY'));
 }
 
-/** The option `--ttl`, for clients. */
 export function ttlOf(args: Args): SetOptions {
   const ttlMs = args.time('ttl');
   if (ttlMs === undefined) return {};
@@ -22,7 +20,7 @@ export function ttlOf(args: Args): SetOptions {
   throw new UsageError(`Option --ttl is "${args.text('ttl')}", expected a time from 1ms to ${daysMax}d`);
 }
 
-/** The value in an argument; `-` stands for all bytes of standard input. */
+/** Reads the value in an argument. `-` stands for all bytes of standard input. */
 export async function readValue(
   text: string,
   what: string,
@@ -31,12 +29,12 @@ export async function readValue(
 ): Promise<Uint8Array> {
   if (text !== '-') return args.has('base64') ? fromBase64(text, what) : utf8(wellFormed(text, what));
   if (!args.has('base64')) return context.readStdin(LIMITS.requestBytesMax);
-  // Four characters for three bytes, and room for line breaks.
+  // Base64 takes four characters for three bytes, and may contain line breaks.
   const encoded = await context.readStdin(LIMITS.requestBytesMax * 2);
   return fromBase64(displayText(encoded).replaceAll(/\s/g, ''), 'Standard input');
 }
 
-/** Bytes for output: as base64 if requested, sanitized for a terminal, otherwise unchanged. */
+/** Prepares bytes for output. They are encoded as base64 if requested, sanitized for a terminal, and otherwise left unchanged. */
 export function shown(bytes: Uint8Array, options: ShowOptions): Uint8Array | string {
   if (options.base64) return toBase64(bytes);
   return options.exact ? bytes : sanitize(displayText(bytes));
@@ -44,11 +42,11 @@ export function shown(bytes: Uint8Array, options: ShowOptions): Uint8Array | str
 
 export interface ShowOptions {
   readonly base64: boolean;
-  /** For a pipe or file, or with `--raw`. */
+  /** Whether to write the bytes unchanged, as for a pipe, a file or `--raw`. */
   readonly exact: boolean;
 }
 
-/** `{ key: 'text' }`, or `{ keyBase64: '…' }` if base64 is requested or the bytes are not text. */
+/** Returns `{ key: 'text' }`, or `{ keyBase64: '…' }` if base64 is requested or the bytes are not text. */
 export function jsonField(name: 'key' | 'value', bytes: Uint8Array, base64: boolean): Record<string, string> {
   const text = base64 ? undefined : textOf(bytes);
   if (text === undefined) return { [`${name}Base64`]: toBase64(bytes) };

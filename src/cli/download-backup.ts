@@ -15,7 +15,9 @@ import { type Failure, failureIn, framed } from '../net/grpc-call.ts';
 import { MessageSplitter } from '../net/grpc-frames.ts';
 import { LIMITS } from '../net/protocol.ts';
 
-/** A node without a leader would send its own state, which may be old. After this linearizable read it is up to date. */
+/**
+ * A node without a leader would send its own state, which may be stale. This linearizable read brings the node up to date first.
+ */
 const CATCH_UP: Call<undefined> = {
   path: '/etcdserverpb.KV/Range',
   message: (reservedBytes) => protobufOf(RangeRequest).encode({ key: '\0', count_only: true }, reservedBytes),
@@ -23,7 +25,6 @@ const CATCH_UP: Call<undefined> = {
 };
 const PART = protobufOf(SnapshotResponse);
 
-/** A part of a backup file. */
 export interface DownloadedPart {
   readonly bytes: Uint8Array;
   /** The number of bytes that follow, without the checksum. */
@@ -105,7 +106,7 @@ class BackupConnection {
       if (outcome.kind === 'failed') throw new Error(outcome.text);
       if (outcome.kind !== 'answered') throw this.#failure ?? new Error('the call was cut off');
     }
-    // The last message is the SHA-256 of all others.
+    // The last message is the SHA-256 of all earlier messages.
     const hash = createHash('sha256');
     let last: Uint8Array = new Uint8Array();
     for await (const message of this.#receive(this.#calls)) {

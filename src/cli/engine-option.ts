@@ -1,25 +1,22 @@
-/** Storage options, shared by all commands that start nodes. */
+/** The storage options that all commands which start nodes share. */
 import { given } from '../lib/options.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 
 const HISTORY_MAX = 1_000_000_000;
-/** Without spaces, commas and equal signs, which have a meaning in the identity of a cluster. */
+/** A name must not contain spaces, commas or equal signs, because they have a meaning in the identity of a cluster. */
 const CLUSTER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
-/** `--engine`. */
 export const ENGINE_OPTION: Options = {
   '--engine ENGINE':
     'memory (data in memory, readable snapshots) or lsm (a log-structured merge tree on disk); must be the same on all nodes (default: the engine of the existing data, otherwise memory)',
 };
 
-/** `--history-revisions`. */
 export const HISTORY_OPTION: Options = {
   '--history-revisions N':
     'Number of old revisions to keep for reads and watches; fewer if they take too much space (default 100000)',
 };
 
-/** The value of `--engine`. Throws a {@link UsageError}. */
 export function engineOf(args: Args): { readonly engine?: 'memory' | 'lsm' } {
   const engine = args.text('engine');
   if (engine === undefined) return {};
@@ -28,14 +25,12 @@ export function engineOf(args: Args): { readonly engine?: 'memory' | 'lsm' } {
   return { engine };
 }
 
-/** The value of `--cluster`. Throws a {@link UsageError}. */
 export function clusterNameOf(args: Args): string | undefined {
   const name = args.text('cluster');
   if (name === undefined || CLUSTER_NAME.test(name)) return name;
   throw new UsageError(`Option --cluster is "${name}", expected 1 to 64 letters, digits, ".", "_" or "-"`);
 }
 
-/** The value of `--history-revisions`. Throws a {@link UsageError}. */
 export function historyOf(args: Args): { readonly historyRevisions?: number } {
   return given({
     historyRevisions: args.integer('history-revisions', { min: 1, max: HISTORY_MAX }, undefined),

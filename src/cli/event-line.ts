@@ -1,4 +1,4 @@
-/** The log of commands that run as servers: events with the time of day, and warnings. */
+/** Logs the events and warnings of the commands that run as servers. */
 import type { ClusterHandle } from '../cluster/api.ts';
 import { isWorthALine } from '../cluster/event-stream.ts';
 import { type ClusterEvent, eventText } from '../cluster/view.ts';
@@ -11,7 +11,7 @@ type Source = Pick<ClusterHandle, 'onEvent'>;
 /** The kinds of events that are printed on standard error. */
 const WARNINGS: ReadonlySet<string> = new Set(['disk', 'ports']);
 
-/** Prints warnings about ports and disks. @param startedMs as for {@link printEvents} */
+/** Prints warnings about ports and disks. `startedMs` has the same meaning as in {@link printEvents}. */
 export function printWarnings(source: Source, startedMs: number, err: CliOutput): void {
   source.onEvent((event) => {
     if (!WARNINGS.has(event.kind)) return;
@@ -19,13 +19,12 @@ export function printWarnings(source: Source, startedMs: number, err: CliOutput)
   });
 }
 
-/** `2026-01-31T12:00:00.000Z n2 candidate ⇒ leader in term 1: …` */
+/** Formats a line such as `2026-01-31T12:00:00.000Z n2 candidate ⇒ leader in term 1: …`. */
 function lineOf(event: ClusterEvent, startedMs: number): string {
   const who = event.node === 0 ? '' : `n${event.node} `;
   return `${new Date(startedMs + event.atMs).toISOString()} ${who}${eventText(event)}`;
 }
 
-/** Options for output that programs read. */
 export const JSON_OPTIONS: Options = {
   '--json': 'Print one JSON line when ready; events go to standard error',
   '--events':
@@ -38,10 +37,10 @@ export function printJsonEvents(source: Source, out: CliOutput): void {
 }
 
 /**
- * Logs elections, crashes and their reasons; on standard error if standard output is for JSON.
+ * Logs elections, crashes and their reasons. The log goes to standard error if standard output is used for JSON.
  *
  * @param startedMs the wall-clock time at which the cluster's clock was 0
- * @returns a function that stops it
+ * @returns a function that stops the logging
  */
 export function printEvents(source: Source, startedMs: number, args: Args, context: Context): () => void {
   const out = args.has('json') ? context.err : context.out;

@@ -1,10 +1,10 @@
-/** Exit codes, and the two errors that end a command: wrong usage, and a failure with a message of one sentence. */
+/** Defines the exit codes and the two errors that end a command, one for wrong usage and one for a failure. */
 import { type ErrorCode, CorruptionError, messageOf, OxideError, StorageError } from '../lib/errors.ts';
 
-/** The exit codes. Those from 64 to 75 are from BSD's sysexits.h. */
+/** The codes from 64 to 75 come from BSD's sysexits.h. */
 export const EXIT = {
   ok: 0,
-  /** Not found, refused, violated, or could not start. */
+  /** A key was not found, a request was rejected, a check found a violation, or a server could not start. */
   failed: 1,
   usage: 64,
   /** No node answered, or none could serve the request. Nothing is known about the keys, and nothing has changed. */
@@ -44,14 +44,14 @@ export class CommandError extends Error {
   }
 }
 
-/** The report of an error: exit code, code for `--json`, and one sentence without its period. */
+/** The report of an error. `code` is for `--json`, and `message` is one sentence without its period. */
 export interface Explanation {
   readonly exitCode: number;
   readonly code: string;
   readonly message: string;
 }
 
-/** Maps any error to its report. An unexpected one is a bug in Oxide-KV. */
+/** Maps any error to its report. An unexpected error is reported as a bug in Oxide-KV. */
 export function explain(error: unknown): Explanation {
   if (error instanceof UsageError) return { exitCode: EXIT.usage, code: 'usage', message: error.message };
   if (error instanceof CommandError) {
@@ -62,7 +62,7 @@ export function explain(error: unknown): Explanation {
     return { exitCode: EXIT.failed, code: error.code, message: sentence(error) };
   if (error instanceof CorruptionError)
     return { exitCode: EXIT.failed, code: 'corrupt', message: error.message };
-  // Errors of the operating system are no bugs: a deleted directory, or a full disk.
+  // An error of the operating system, such as a deleted directory or a full disk, is not a bug.
   if (error instanceof StorageError || (error instanceof Error && 'syscall' in error))
     return { exitCode: EXIT.failed, code: 'storage_failed', message: error.message };
   const message = `Internal error: ${messageOf(error)} (OXIDE_KV_DEBUG=1 shows where)`;
@@ -83,8 +83,8 @@ const BUGS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The error for a cluster or node that did not start. Errors from another thread have lost their class, so bugs are recognized by
- * name.
+ * Converts the error of a cluster or node that did not start. Errors from another thread have lost their class, so bugs are
+ * recognized by name.
  */
 export function startFailure(error: unknown): unknown {
   if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError)

@@ -1,10 +1,9 @@
-/** The text of `--help`, made from the declarations of the commands. */
+/** Builds the text of `--help` from the declarations of the commands. */
 import { usageLine } from './args.ts';
 import type { CliCommand } from './command.ts';
 
 const WIDTH = 96;
 
-/** Help of one command: usage, description, every option, examples. */
 export function commandHelp(command: Omit<CliCommand, 'run'>, usage: string = usageLine(command)): string {
   const lines = [`Usage: ${usage}`, ''];
   for (const paragraph of command.description) lines.push(...wrap(paragraph, WIDTH), '');
@@ -19,7 +18,6 @@ export function commandHelp(command: Omit<CliCommand, 'run'>, usage: string = us
   return `${lines.join('\n')}\n`;
 }
 
-/** Help of the whole program. */
 export function programHelp(
   version: string,
   commands: readonly (readonly [name: string, summary: string, ...unknown[]])[],

@@ -1,14 +1,13 @@
-/** Input that a command reads more than once: a file by its name, or the buffered content of a pipe. */
+/** Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered. */
 import { createReadStream, statSync } from 'node:fs';
 import { messageOf } from '../lib/errors.ts';
 import type { Context } from './command.ts';
 import { readAll } from './context.ts';
 import { CommandError } from './failure.ts';
 
-/** The limit for buffered input. */
 const STREAM_BYTES_MAX = 1_073_741_824;
 
-/** Buffers standard input (`-`) or a pipe; undefined for a file, which can be read again. */
+/** Buffers standard input (`-`) or a pipe. Returns undefined for a regular file, which can be read again. */
 export async function readIfStream(
   path: string,
   action: string,

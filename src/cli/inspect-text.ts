@@ -7,7 +7,7 @@ import { bytesText, counted } from '../lib/units.ts';
 
 const KEY_CHARACTERS_MAX = 24;
 
-/** A report as lines. @param holder the process that uses the directory now, if one does */
+/** Formats a report as lines. `holder` is the process that currently uses the directory, if there is one. */
 export function inspectionLines(report: NodeReport, holder: Holder | undefined): readonly string[] {
   const rows: (readonly [string, string])[] = [
     ['owner', ownerText(report)],
@@ -38,7 +38,7 @@ export function inspectionLines(report: NodeReport, holder: Holder | undefined):
   ];
 }
 
-/** A report as JSON. Keys are text, or base64 if they are not text. */
+/** Formats a report as JSON. Keys that are not text are encoded as base64. */
 export function inspectionJson(report: NodeReport, holder: Holder | undefined): object {
   const { tree, ...rest } = report;
   const levels = tree?.levels.map(({ firstKey, lastKey, ...level }) => ({

@@ -2,10 +2,12 @@
 import type { StoreScan } from '../client/scan.ts';
 import { refusal } from '../net/rejection.ts';
 
-/** Every key with a time to live has a lease of its own: there may be 100,000. */
+/** Leases are queried in batches, because every key with a time to live has its own lease and there may be 100,000 of them. */
 const LEASES_AT_ONCE = 1000;
 
-/** The leases of `rows`, by id. A lease that has expired meanwhile gets 1 ms, so that the copies of its keys expire, too. */
+/**
+ * Fetches the leases of `rows`, by id. A lease that has expired meanwhile gets 1 ms, so that the copies of its keys expire, too.
+ */
 export async function leasesOf(
   rows: readonly { readonly lease: bigint }[],
   store: StoreScan['store'],

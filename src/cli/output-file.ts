@@ -1,4 +1,6 @@
-/** The output file of a command. It has a temporary name until it is complete. Pipes and devices are written directly. */
+/**
+ * Writes the output file of a command, which has a temporary name until it is complete. Pipes and devices are written directly.
+ */
 import {
   type Stats,
   accessSync,
@@ -25,11 +27,11 @@ const LINKS_MAX = 40;
 const RETRY_MS_MAX = 32;
 const STANDARD_OUTPUT: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1', '/proc/self/fd/1']);
 
-/** One output. End it with {@link commit} or {@link abort}. */
+/** The caller must end the output with {@link commit} or {@link abort}. */
 export interface OutputFile {
   /** The stream for messages, which must not mix with the data. */
   readonly report: CliOutput;
-  /** Resolves when there is room for more. */
+  /** Resolves when the output can accept more data. */
   write(chunk: string | Uint8Array): Promise<void>;
   /** Makes the file durable, and gives it its name. Replaces an older file. */
   commit(): Promise<void>;
@@ -38,21 +40,21 @@ export interface OutputFile {
 }
 
 /**
- * Opens `path`; `-` is standard output. Only regular files are replaced; symbolic links are followed first. `signal` ends the wait for a
- * reader. Throws a {@link CommandError} if the system refuses.
+ * Opens `path`, where `-` is standard output. Symbolic links are followed, and only regular files are replaced. `signal` ends the
+ * wait for the reader of a pipe. Throws a {@link CommandError} if a system call fails.
  */
 export function openOutput(path: string, context: Context, signal: StopSignal): OutputFile {
   if (path === '') throw new UsageError('FILE is empty');
   if (STANDARD_OUTPUT.has(path)) return standardOutput(context);
   const found = attempt('open', path, () => statSync(path, { throwIfNoEntry: false }));
-  // A file below /dev is in use already: a shell may have redirected /dev/stderr to it.
+  // A file below /dev is not replaced because it is already in use. For example, a shell may have redirected /dev/stderr to it.
   const isReplaced = found === undefined || (found.isFile() && !/^\/(?:dev|proc)\//.test(path));
   if (!isReplaced) return new StreamFile(path, context, signal);
   if (found !== undefined) attempt('write', path, () => accessSync(path, constants.W_OK));
   return new PartFile(linkTarget(path), found, context);
 }
 
-/** The path of a file or directory after all symbolic links, even if it does not exist. */
+/** Follows all symbolic links to a file or directory, which need not exist. */
 export function linkTarget(path: string): string {
   let target = path;
   for (let links = 0; links < LINKS_MAX; links++) {
@@ -60,15 +62,15 @@ export function linkTarget(path: string): string {
       const next = readlinkSync(target);
       target = isAbsolute(next) ? next : join(dirname(target), next);
     } catch {
-      return target; // it is no link
+      return target; // The path is not a symbolic link.
     }
   }
   return target;
 }
 
 /**
- * Removes an incomplete file or directory when the process exits, also at a second Ctrl-C. @returns a function that removes it
- * now
+ * Removes an incomplete file or directory when the process exits, even after a second Ctrl-C. Returns a function that removes it
+ * at once.
  */
 export function unfinished(path: string): () => void {
   const remove = (): void => {
@@ -103,7 +105,7 @@ function standardOutput({ out, err }: Context): OutputFile {
   };
 }
 
-/** A pipe or a device. It is never written with a blocking call, during which Node.js would ignore signals. */
+/** Writes to a pipe or a device. It makes no blocking calls, because Node.js would not handle signals during them. */
 class StreamFile implements OutputFile {
   readonly report: CliOutput;
   readonly #path: string;
@@ -120,7 +122,7 @@ class StreamFile implements OutputFile {
     const bytes = typeof chunk === 'string' ? Buffer.from(chunk) : chunk;
     let rest: Uint8Array = bytes;
     let waitMs = 1;
-    // Also without data: the reader of a pipe waits until it is opened.
+    // The loop runs even without data, because the reader of a named pipe waits until the pipe is opened.
     while ((rest.length > 0 || this.#descriptor === undefined) && !this.#signal.isStopped) {
       const written = attempt('write to', this.#path, () => this.#writeSome(rest));
       rest = rest.subarray(written);
@@ -138,7 +140,7 @@ class StreamFile implements OutputFile {
     this.#descriptor = undefined;
   }
 
-  /** @returns the number of bytes written: 0 without a reader, or if the pipe is full */
+  /** Returns the number of bytes written, which is 0 if the pipe is full or has no reader. */
   #writeSome(bytes: Uint8Array): number {
     const { O_WRONLY, O_APPEND, O_NONBLOCK } = constants;
     try {
@@ -167,7 +169,7 @@ class PartFile implements OutputFile {
     this.report = out;
     this.#path = path;
     this.#old = old;
-    // Unique, since two commands may write the same file at the same time.
+    // The name is unique because two commands may write the same file at the same time.
     this.#part = `${path}.part-${crypto.randomUUID().slice(0, 8)}`;
     this.#descriptor = attempt('create', path, () => openSync(this.#part, 'wx', 0o600));
     this.#remove = unfinished(this.#part);
@@ -175,7 +177,7 @@ class PartFile implements OutputFile {
 
   async write(chunk: string | Uint8Array): Promise<void> {
     attempt('write', this.#path, () => writeAll(this.#descriptor, chunk));
-    // Yields to signals and sockets.
+    // Yielding to the event loop lets it handle signals and sockets.
     await new Promise<void>((resolve) => void setImmediate(resolve));
   }
 
@@ -207,7 +209,7 @@ function keepAccess(descriptor: number, { mode, uid, gid }: Stats): void {
   try {
     fchownSync(descriptor, uid, gid);
   } catch {
-    return; // only the owner and root may
+    return; // Only the owner and root may change the ownership of a file.
   }
   fchmodSync(descriptor, mode);
 }

@@ -1,4 +1,4 @@
-/** All output to the standard streams: keeps the order, and stops silently when the reader has closed the pipe (EPIPE). */
+/** Writes to the standard streams in order, and stops silently when the reader has closed the pipe (EPIPE). */
 import { writeSync } from 'node:fs';
 import { codeOf } from '../lib/errors.ts';
 import { replaceUnsafe, sanitize } from '../lib/text.ts';
@@ -47,13 +47,13 @@ export function writeAll(descriptor: number, chunk: string | Uint8Array): void {
   for (let done = 0; done < bytes.length;) done += writeSync(descriptor, bytes, done);
 }
 
-/** A command that people may copy. */
+/** Matches a command in a message that the user may copy. */
 const TYPED = /(?<![\w/.-]|npx )oxide-kv (?=[a-z])/g;
 
 /** Writes to one stream. After a broken pipe it drops all output, and {@link CliOutput.closed} resolves. */
 export class CliOutput {
   readonly isTty: boolean;
-  /** Resolves when the reader has closed the pipe; never rejects. */
+  /** Resolves when the reader has closed the pipe. It never rejects. */
   readonly closed: Promise<void>;
   readonly #sink: Sink;
   readonly #isOfNpm: boolean;
@@ -61,7 +61,7 @@ export class CliOutput {
   #failure: Error | undefined;
   #close: () => void = () => {};
 
-  /** @param isOfNpm npm has started the program, so that commands in messages need `npx` */
+  /** @param isOfNpm whether npm has started the program, in which case the commands in messages need `npx` */
   constructor(sink: Sink, isOfNpm = false) {
     this.#sink = sink;
     this.#isOfNpm = isOfNpm;
@@ -74,7 +74,7 @@ export class CliOutput {
         this.#isClosed = true;
         this.#close();
       } else {
-        // Output goes on: the disk may have space again later.
+        // Writing continues, because the disk may have space again later.
         this.#failure ??= error;
       }
     });
@@ -94,7 +94,7 @@ export class CliOutput {
     return this.#isClosed;
   }
 
-  /** Writes `chunk` unchanged. @returns false if the stream's buffer is full; then `drain` follows */
+  /** Writes `chunk` unchanged. Returns false if the stream's buffer is full, in which case a `drain` event follows. */
   write(chunk: string | Uint8Array): boolean {
     if (this.#isClosed || chunk.length === 0) return true;
     return this.#sink.write(chunk);
@@ -122,7 +122,7 @@ export class CliOutput {
   }
 }
 
-/** JSON with escaped control characters, safe for a terminal. */
+/** Formats a value as JSON with escaped control characters, so that it is safe for a terminal. */
 export function jsonText(value: unknown): string {
   return replaceUnsafe(JSON.stringify(value), (character) =>
     character.replaceAll(/[^]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`),

@@ -9,7 +9,7 @@ const SHARED_MODE = 0o066;
 
 /** Checks the files of `--secret`, `--key` and `$OXIDE_KV_KEY`, as far as a command with these `options` reads them. */
 export function warnOfSharedSecrets(options: Options, args: Args, { env, err }: Context): void {
-  // Windows has access control lists, and the mode of its files says nothing.
+  // Windows uses access control lists, so the mode of a file has no meaning there.
   if (process.platform === 'win32') return;
   const isClient = Object.keys(CLIENT_TLS_OPTIONS).every((name) => name in options);
   const files = {

@@ -1,4 +1,4 @@
-/** The progress of long work: one line on standard error, which is overwritten, and removed at the end. */
+/** Shows the progress of a long task in one line on standard error, which is overwritten and finally removed. */
 import type { Args } from './args.ts';
 import type { Context } from './command.ts';
 import { bytesText } from '../lib/units.ts';
@@ -36,7 +36,7 @@ export class ProgressLine {
   }
 }
 
-/** `▓▓▓▓▓░░░░░░░░░░░░░░░  25%  3.0 of 12.0 MiB  wal/000001.wal`; `total` may turn out to be too small. */
+/** Formats a line such as `▓▓▓▓▓░░░░░░░░░░░░░░░  25%  3.0 of 12.0 MiB  wal/000001.wal`. `done` may exceed `total`. */
 export function progressBar(done: number, total: number, name: string): string {
   const share = total <= 0 ? 1 : Math.min(1, done / total);
   const cells = Math.floor(share * BAR_CELLS);

@@ -23,7 +23,9 @@ export class SaveWatcher {
     }
   }
 
-  /** Resolves when a file has changed and all have come to rest, because a save may be several writes, or when `signal` aborts. */
+  /**
+   * Resolves after a file has changed, or when `signal` aborts. A save may be several writes, so it waits until the changes stop.
+   */
   async waitForSave(signal: AbortSignal): Promise<void> {
     let isSaved = false;
     while (!signal.aborted) {

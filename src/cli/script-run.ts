@@ -11,10 +11,10 @@ import { readAll } from './context.ts';
 import { CommandError, UsageError } from './failure.ts';
 
 const SCRIPT_BYTES_MAX = 1024 * 1024;
-/** Up to elections, commits and truncated logs. Only the JSON output has refusals and pre-votes, too. */
+/** This level includes elections, commits and log truncations. Only the JSON output also has rejections and pre-votes. */
 const LEVEL: EventLevel = 2;
 
-/** Reads and parses a script. @throws UsageError if it cannot be read, or with its first invalid line */
+/** Reads and parses a script. @throws UsageError if the script cannot be read or has an invalid line */
 export async function openScript(path: string, context: Context): Promise<readonly ScriptLine[]> {
   return await readSource('script', path, readScript, context);
 }
@@ -42,7 +42,7 @@ export async function readSource<T>(
   }
 }
 
-/** Runs a script. @throws CommandError with the line that has failed, or if it was `stopped` */
+/** Runs a script. @throws CommandError if a line fails, or if `stopped` resolves first */
 export async function playScript(options: {
   readonly script: readonly ScriptLine[];
   readonly cluster: Promise<ShownCluster>;

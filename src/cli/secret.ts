@@ -9,12 +9,11 @@ import { UsageError } from './failure.ts';
 /** A longer file is certainly the wrong one. */
 const SECRET_BYTES_MAX = 65_536;
 
-/** For nodes with peers. */
 export const SECRET_OPTION: Options = {
   '--secret FILE': `A file of at least ${SECRET_BYTES_MIN} random bytes, the same on all nodes. They use it to encrypt their traffic, and reject peers without it`,
 };
 
-/** The content of the file of {@link SECRET_OPTION}; undefined without it. */
+/** Reads the file named by {@link SECRET_OPTION}. Returns undefined if the option is absent. */
 export async function readSecret(args: Args): Promise<Uint8Array | undefined> {
   const path = args.text('secret');
   if (path === undefined) return undefined;

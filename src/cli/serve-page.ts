@@ -8,7 +8,6 @@ import { EXIT, orStartFailure } from './failure.ts';
 import { openBrowser } from './open-browser.ts';
 import { watchForStop } from './show-cluster.ts';
 
-/** The options that say where the page is served. */
 export const SERVER_OPTIONS: Options = {
   '--host HOST': 'Address to listen on (default 127.0.0.1; use 0.0.0.0 to let other machines connect)',
   '--port PORT': 'Port to listen on (default 9080, or the next free one)',

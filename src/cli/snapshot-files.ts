@@ -23,12 +23,12 @@ const LACKS_CHECKSUM =
   'Warning: the file has no checksum, so damage to its values cannot be detected. The database of an etcd that was killed may also lack its last writes';
 const DISK_FULL =
   '`oxide-kv export` needs less space, since it writes no history, and its output can be compressed';
-/** The length of a slice of work, between which signals are handled. */
+/** Signals are handled between slices of work of this length. */
 const SLICE_MS = 50;
 /** The tolerated difference between the clocks of two machines. */
 const CLOCK_ERROR_MS = 3_600_000;
 
-/** `snapshot save FILE`. An interrupted command leaves no file. */
+/** Runs `snapshot save FILE`. An interrupted command leaves no file. */
 export async function save(args: Args, context: Context): Promise<number> {
   const path = args.positional(1);
   const endpoints = clusterOf(args, context.env);
@@ -84,7 +84,7 @@ export async function restore(args: Args, context: Context): Promise<number> {
   if (bytes === undefined) checkClock(path);
   const source = new SnapshotToRestore(bytes === undefined ? realpathSync(path) : path, undefined, bytes);
   const signal = context.watchSignals();
-  // It gets its name once it is complete. The suffix is random, since process ids repeat in containers.
+  // The directory gets its final name once it is complete. The suffix is random, since process ids repeat in containers.
   const part = `${directory}.part-${crypto.randomUUID().slice(0, 8)}`;
   const remove = unfinished(part);
   const progress = new ProgressLine(context, args);
@@ -109,7 +109,7 @@ export async function restore(args: Args, context: Context): Promise<number> {
       });
       await run(work, signal, show);
     }
-    // Checked again, since a store may have been started there meanwhile.
+    // The check is repeated because a store may have been started there in the meantime.
     if (isTaken()) throw new CommandError('bad_request', taken);
     if (existsSync(directory)) rmdirSync(directory);
     renameSync(part, directory);
@@ -131,7 +131,9 @@ export async function restore(args: Args, context: Context): Promise<number> {
   }
 }
 
-/** Refuses a clock that is behind the backup. New revisions begin with the present time, and must exceed those of the old store. */
+/**
+ * Rejects a clock that is behind the backup. New revisions are derived from the current time, and must exceed the old store's.
+ */
 function checkClock(path: string): void {
   if (statSync(path).mtimeMs <= Date.now() + CLOCK_ERROR_MS) return;
   const why = `the clock of this machine says ${new Date().toISOString()}, but the file is newer; set the clock first`;
@@ -156,7 +158,7 @@ function report(
   out.line(`Start it: oxide-kv serve --data ${shellWord(directory)}`);
   if (nodes === 1) return;
   const peers = Array.from({ length: nodes - 1 }, (_, i) => `${i + 2}=HOST:PORT`).join(' ');
-  // The directory knows its engine, but the same command must work on an empty one, after the loss of a disk.
+  // The directory records its engine, but the same command must also work on an empty directory after the loss of a disk.
   const kept = engine === 'memory' ? '' : ` --engine ${engine}`;
   const first = `--data ${shellWord(`${directory}/node-1`)} --id 1 --cluster ${cluster}${kept}`;
   out.line(
@@ -164,12 +166,11 @@ function report(
   );
 }
 
-/** Quotes a text for a shell. */
 function shellWord(text: string): string {
   return /^[\w./:@%+=-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
-/** Does the work in slices. Throws if it is stopped. */
+/** Runs the work in slices, so that signals are handled in between. Throws if the command is stopped. */
 async function run<T>(
   work: Generator<ReadProgress, T>,
   signal: StopSignal,
@@ -184,7 +185,7 @@ async function run<T>(
       await new Promise<void>((done) => void setImmediate(done));
       sliceMs = performance.now();
     }
-    // The generator closes its files.
+    // Throwing into the generator lets it close its files.
     if (signal.isStopped) work.throw(new Error('It was interrupted'));
   }
 }

@@ -1,4 +1,4 @@
-/** Connects client commands to the store: endpoints, timeout, and connection errors. */
+/** Connects client commands to the store, and explains connection errors. */
 import type { ConnectOptions, RemoteCluster, RemoteShards } from '../client/connect.ts';
 import { assert } from '../lib/assert.ts';
 import { type ErrorCode, OxideError, messageOf } from '../lib/errors.ts';
@@ -11,7 +11,7 @@ import type { Context } from './command.ts';
 import { CommandError, EXIT, UsageError, explain } from './failure.ts';
 import { reportWait } from './waiting.ts';
 
-/** The default endpoint: the first node of `oxide-kv serve`. */
+/** This is the first node of `oxide-kv serve`. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
 
 /** The timeout of the readiness check that finds out why a command waits. */
@@ -26,7 +26,7 @@ const NO_ANSWER: ReadonlyMap<ErrorCode, number> = new Map([
   ['unknown', EXIT.unknown],
 ]);
 
-/** The endpoints of a client command: from `--endpoint`, or OXIDE_KV_ENDPOINT, or the default. `+` separates clusters. */
+/** Parses the endpoints from `--endpoint` or OXIDE_KV_ENDPOINT, or returns the default. `+` separates clusters. */
 export function clustersOf(args: Args, env: Context['env']): readonly (readonly string[])[] {
   const fromEnv = splitList([env['OXIDE_KV_ENDPOINT'] ?? '']);
   if (!args.has('endpoint') && fromEnv.length === 0) return [[DEFAULT_ENDPOINT]];
@@ -43,7 +43,7 @@ export function clustersOf(args: Args, env: Context['env']): readonly (readonly 
     });
 }
 
-/** The endpoints of a command for a single cluster. */
+/** Parses the endpoints of a command that needs a single cluster. */
 export function clusterOf(args: Args, env: Context['env']): readonly string[] {
   const [cluster = [], ...others] = clustersOf(args, env);
   if (others.length === 0) return cluster;
@@ -51,12 +51,10 @@ export function clusterOf(args: Args, env: Context['env']): readonly string[] {
   throw new UsageError(`This command needs a single cluster, but there are ${others.length + 1}`, hint);
 }
 
-/** The timeout of a client command, in milliseconds. */
 export function timeoutOf(args: Args): number {
   return args.integer('timeout', { min: 1, max: 3_600_000 }, 10_000);
 }
 
-/** The options of a connection, by default with the timeout of {@link timeoutOf}. */
 export function connectOptionsOf(
   args: Args,
   { env }: Context,
@@ -65,7 +63,6 @@ export function connectOptionsOf(
   return { timeoutMs, ...clientTlsOf(args, env), ...loginOf(args, env) };
 }
 
-/** The credentials for an etcd. */
 function loginOf(args: Args, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {
   const text = args.text('user') ?? env['OXIDE_KV_USER'] ?? '';
   if (text === '') return {};
@@ -97,7 +94,7 @@ export async function withStore<T>(
   } catch (error) {
     const exitCode = error instanceof OxideError ? NO_ANSWER.get(error.code) : undefined;
     if (!(error instanceof OxideError) || exitCode === undefined) throw error;
-    // A cluster without a majority does not answer before the timeout: `status` shows more.
+    // A cluster without a majority only times out, so the message points to `status`, which shows more.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
     const where = args.has('endpoint') ? ` -e ${endpoints}` : '';
     const message = `${explain(error).message}. For the state of the nodes, run \`oxide-kv status${where}\``;
@@ -108,7 +105,7 @@ export async function withStore<T>(
   }
 }
 
-/** Why one of the clusters cannot serve clients; undefined if all can. */
+/** Returns the reason why one of the clusters cannot serve clients, or undefined if all can. */
 async function unservedAmong(
   clusters: readonly (readonly string[])[],
   options: ConnectOptions,
@@ -117,7 +114,7 @@ async function unservedAmong(
   return unready.find((whys, i) => whys.length === clusters[i]?.length)?.[0];
 }
 
-/** A line for each endpoint that is not ready, with the reason. */
+/** Returns a line with the reason for each endpoint that is not ready. */
 export async function unreadyAmong(
   endpoints: readonly string[],
   options: ConnectOptions,
@@ -133,7 +130,7 @@ export async function unreadyAmong(
   return (await Promise.all(checks)).flat();
 }
 
-/** Adds a remedy to a failed connection; undefined for all other errors. */
+/** Adds a remedy to the error of a failed connection. Returns undefined for all other errors. */
 export function connectError(error: unknown): CommandError | undefined {
   if (!(error instanceof OxideError) || error.code !== 'unavailable') return undefined;
   // If another server listens there, or TLS is required, starting a store would not help.
@@ -144,7 +141,7 @@ export function connectError(error: unknown): CommandError | undefined {
   });
 }
 
-/** {@link withStore} for a command that needs a single cluster. */
+/** Works like {@link withStore}, for a command that needs a single cluster. */
 export async function withCluster<T>(
   args: Args,
   context: Context,

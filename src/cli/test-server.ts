@@ -6,13 +6,12 @@ import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, UsageError, orStartFailure } from './failure.ts';
 
-/** There is a variable, too, because a fixture often chooses the flags. */
+/** The setting is also available as an environment variable, because a test fixture often controls the flags. */
 export const TIME_OPTION: Options = {
   '--time running|stopped':
     'Whether the time of the test server runs from the start, or waits for a command (default $OXIDE_TIME or running)',
 };
 
-/** Reads {@link TIME_OPTION}. */
 export function isTimeStopped(args: Args, env: Context['env']): boolean {
   const time = args.text('time') ?? (env['OXIDE_TIME'] || 'running');
   if (time === 'running' || time === 'stopped') return time === 'stopped';
@@ -21,8 +20,8 @@ export function isTimeStopped(args: Args, env: Context['env']): boolean {
 }
 
 /**
- * Returns the addresses to bind, so that clients arrive whichever family they resolve a name to. `localhost` means both loopback
- * addresses, and a wildcard includes IPv6, as in Go. Two sockets cannot share the choice of port 0, so then `localhost` is IPv4.
+ * Returns the addresses to bind, so that clients can connect over IPv4 and IPv6. `localhost` means both loopback addresses, and a
+ * wildcard includes IPv6, as in Go. With port 0, `localhost` means only IPv4, because two sockets would get different ports.
  */
 export function expandAddress<T extends Address>(address: T): readonly T[] {
   const hasIpv6 = Object.values(networkInterfaces()).some((list) =>
@@ -45,7 +44,7 @@ export async function runTestServer(
   const signal = context.watchSignals();
   let store: TestStore | undefined;
   try {
-    // Imported on demand, so that the help and usage errors are fast.
+    // The server is imported on demand, so that the help and usage errors appear quickly.
     const loaded = await import('../sim/script/test-server.ts');
     store = await orStartFailure(loaded.TestStore.start(options));
     announce(store);

@@ -3,13 +3,11 @@ import type { ClusterOptions } from '../cluster/api.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 
-/** `--transport`. */
 export const TRANSPORT_OPTION: Options = {
   '--transport KIND':
     'How the threads of the nodes reach each other: channel (MessageChannel) or tcp (gRPC on free ports of 127.0.0.1) (default channel)',
 };
 
-/** Returns the value of `--transport`. Throws a {@link UsageError}. */
 export function parseTransport(args: Args): Pick<ClusterOptions, 'transport'> {
   const transport = args.text('transport');
   if (transport === undefined) return {};

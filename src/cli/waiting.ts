@@ -1,14 +1,14 @@
 /** Reports on standard error why a command waits, once that takes longer than a second. */
 import type { Context } from './command.ts';
 
-/** The first and the longest interval of the checks; each interval is twice the one before. */
+/** The first and the longest interval between two checks. Each interval is twice as long as the one before. */
 const PAUSE_MS_MIN = 1000;
 const PAUSE_MS_MAX = 8000;
 
 /**
- * Reports why a command waits, and again when the reason changes.
+ * Reports why a command waits, and reports again when the reason changes.
  *
- * @param reasonNow undefined while the command makes progress
+ * @param reasonNow returns the current reason, or undefined while the command makes progress
  * @returns a function that stops the reports
  */
 export function reportWait(context: Context, reasonNow: () => Promise<string | undefined>): () => void {

@@ -5,7 +5,7 @@ import { readKey, readValue, ttlOf } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { withStore } from '../store.ts';
 
-/** Exit code 1 if the key has another value: then nothing has changed. */
+/** Exits with 1, and changes nothing, if the key has another value. */
 export const command: CliCommand = {
   name: 'cas',
   positionals: ['KEY', 'EXPECTED', '[VALUE]'],

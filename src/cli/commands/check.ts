@@ -15,15 +15,13 @@ import { CommandError, EXIT } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
 import { tableLines } from '../../lib/units.ts';
 
-/** The file cannot be read, or is not a history. */
+/** The exit code for a file that cannot be read or is not a history. */
 const EXIT_MALFORMED = 2;
-/** 3: undecided within the budget. */
 const EXIT_CODES = { linearizable: EXIT.ok, violation: EXIT.failed, undecided: 3 } as const;
 
 const STORY_LINES_MAX = 40;
 const KEYS_SHOWN_MAX = 8;
 
-/** Exit code 0 for linearizable, 1 for a violation, 2 for a file that cannot be read, 3 for undecided. */
 export const command: CliCommand = {
   name: 'check',
   positionals: ['HISTORY'],
@@ -75,7 +73,7 @@ async function read(path: string, context: Context, progress: ProgressLine): Pro
   return reader.finish();
 }
 
-/** The error for a file that cannot be read, or is not a history. All others stay as they are. */
+/** Converts a read error or a parse error to a {@link CommandError}. Returns any other error unchanged. */
 function asMalformed(error: unknown): unknown {
   const isFromSystem = error instanceof Error && 'syscall' in error;
   if (!(error instanceof HistoryError) && !isFromSystem) return error;
@@ -146,7 +144,7 @@ function keysText(keys: readonly string[]): string {
 
 type StoryLines = readonly { readonly operation: Operation; readonly text: string }[];
 
-/** `#1    0.000 ms to 1.500 ms  process 3  set "k" to "a"`, in columns; times count from the first start of the history. */
+/** Formats rows such as `#1    0.000 ms to 1.500 ms  process 3  set "k" to "a"`. Times count from the start of the history. */
 function storyLines(lines: StoryLines, history: readonly Operation[]): readonly string[] {
   let origin = history[0]?.start ?? 0n;
   for (const { start } of history) if (start < origin) origin = start;

@@ -6,7 +6,6 @@ import { EXIT, UsageError } from '../failure.ts';
 import { withStore } from '../store.ts';
 import { counted } from '../../lib/units.ts';
 
-/** Exit code 1 if no key existed. */
 export const command: CliCommand = {
   name: 'del',
   positionals: ['[KEY]'],

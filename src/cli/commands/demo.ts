@@ -1,4 +1,4 @@
-/** `oxide-kv demo`: a cluster in a terminal dashboard, or as plain lines without a terminal. */
+/** `oxide-kv demo`: shows a cluster in a terminal dashboard, or as plain lines if there is no terminal. */
 import { resolve } from 'node:path';
 import type { ClusterOptions } from '../../cluster/api.ts';
 import { given } from '../../lib/options.ts';
@@ -18,8 +18,8 @@ import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
 
 const NODES = 5;
 /**
- * Twice the default timeouts. Heartbeats are most of the work of an idle cluster, and an election that takes half a second is
- * visible at four frames a second.
+ * The demo doubles the default timeouts. Heartbeats are most of the work of an idle cluster, and an election that takes half a
+ * second is visible at four frames a second.
  */
 const TIMING = { heartbeatMs: 100, electionMs: 500 } as const;
 /** The default seed of a simulated cluster, so that a script gives the same run every time. */
@@ -28,7 +28,7 @@ const SEED = 27;
 /** These options apply to real threads and real time only. */
 const REAL_NAMES = ['transport', 'slow'];
 
-/** Ends with `q`, Ctrl-C or a signal. It then stops the cluster, and removes its data unless `--data` was given. */
+/** Runs until `q`, Ctrl-C or a signal. It then stops the cluster, and removes the data unless `--data` was given. */
 export const command: CliCommand = {
   name: 'demo',
   positionals: [],

@@ -5,7 +5,6 @@ import { jsonField, readKey, shown } from '../data.ts';
 import { EXIT } from '../failure.ts';
 import { withStore } from '../store.ts';
 
-/** Prints the exact bytes of the value to a pipe, and sanitized text to a terminal. Exit code 1 if the key does not exist. */
 export const command: CliCommand = {
   name: 'get',
   positionals: ['KEY'],

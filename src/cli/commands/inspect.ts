@@ -1,4 +1,4 @@
-/** `oxide-kv inspect`: shows the content of a data directory, without starting a node, and without changes. */
+/** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
 import { type Holder, holderOf } from '../../cluster/directory-lock.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
@@ -12,12 +12,11 @@ import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { inspectionJson, inspectionLines } from '../inspect-text.ts';
 import { ProgressLine, progressBar } from '../progress.ts';
 
-/** The path is not a data directory. */
+/** The exit code for a path that is not a data directory. */
 const EXIT_NOT_ONE = 2;
-/** A running node replaces files while they are read, so damage must show in each of several attempts. */
+/** A running node replaces files while they are read, so damage is reported only if every attempt finds some. */
 const ATTEMPTS_MAX = 3;
 
-/** Exit code 0 for sound, 1 for damaged, 2 if the path is not a data directory. */
 export const command: CliCommand = {
   name: 'inspect',
   positionals: ['DIR'],
@@ -96,7 +95,7 @@ interface Inspected {
   readonly holder: Holder | undefined;
 }
 
-/** Inspects one directory, and prints it unless JSON will be. */
+/** Inspects one directory, and prints the report unless `--json` is given. */
 async function inspectOne(path: string, args: Args, context: Context): Promise<Inspected> {
   const progress = new ProgressLine(context, args);
   let report = read(path, args, progress);

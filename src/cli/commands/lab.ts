@@ -21,7 +21,7 @@ const SPINNER = '◐◓◑◒';
 const SPINNER_MS = 250;
 const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 
-/** A single check ends with 0 if all stages held, 1 if not, and 130 if it was interrupted. */
+/** A single check exits with 0 if all stages passed, with 1 if one failed, and with 130 if it was interrupted. */
 export const command: CliCommand = {
   name: 'lab',
   positionals: ['[init]', '[FILE]'],
@@ -108,7 +108,7 @@ async function checkAtEverySave(check: Check, stop: AbortSignal): Promise<void> 
     if (result !== undefined) {
       await watcher.add(result.files, startedAtMs);
       out.line('');
-      // A long report scrolls its first line off the screen.
+      // The summary is repeated because a long report scrolls its first line off the screen.
       out.line(
         `${result.passed.length} of 4 stages held. Save ${check.path} to check it again. Press Ctrl-C to stop.`,
       );
@@ -157,7 +157,9 @@ async function checkAndPrint(
   }
 }
 
-/** The report is of use without its page, for example in a directory that cannot be written. */
+/**
+ * Writes the failure page. An error, such as a read-only directory, is returned, because the report is useful without the page.
+ */
 async function createLink(
   { outcome }: LabResult,
   path: string,

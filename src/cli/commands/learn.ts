@@ -2,7 +2,6 @@
 import type { CliCommand } from '../command.ts';
 import { SERVER_OPTIONS, servePage } from '../serve-page.ts';
 
-/** Runs until Ctrl-C or a signal. */
 export const command: CliCommand = {
   name: 'learn',
   positionals: [],

@@ -11,7 +11,6 @@ import { runUntilStopped } from '../show-cluster.ts';
 const CHECK = 'check';
 const LINK = 'link';
 
-/** Exit code 1 if a check has failed, 64 if the file is not a level. */
 export const command: CliCommand = {
   name: 'lesson',
   positionals: ['[check|link]', '[FILE]'],
@@ -55,7 +54,7 @@ export const command: CliCommand = {
   },
 };
 
-/** Prints each finding at once. The cluster runs as on the page: without threads, directories and ports. */
+/** Prints each result as soon as it is known. As in the browser, the cluster runs without threads, directories or ports. */
 async function check(level: Level, json: boolean, context: Context): Promise<number> {
   const { out, err } = context;
   const { checkLevel } = await import('../../demo/lessons/level-check.ts');

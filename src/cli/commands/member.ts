@@ -12,7 +12,7 @@ import { withCluster } from '../store.ts';
 import { tableLines } from '../../lib/units.ts';
 
 const ACTIONS = 'list, add, promote or remove';
-/** The number of arguments of each action, including itself. */
+/** The number of arguments that each action takes, counting the action's name. */
 const COUNTS: ReadonlyMap<string, number> = new Map([
   ['list', 1],
   ['add', 3],
@@ -20,7 +20,7 @@ const COUNTS: ReadonlyMap<string, number> = new Map([
   ['remove', 2],
 ]);
 
-/** Exit code 1 if the change was refused. */
+/** Exits with 1 if the change was rejected. */
 export const command: CliCommand = {
   name: 'member',
   positionals: ['ACTION', '[ID]', '[ADDR]'],
@@ -79,7 +79,7 @@ export const command: CliCommand = {
   },
 };
 
-/** @param addr the address in the command */
+/** `addr` is the address given on the command line, which may differ from the member's current address. */
 function alreadyThere(status: StatusDocument, id: number, addr: string): CommandError {
   const { address = '' } = membersIn(status).find((member) => member.id === id) ?? {};
   const where = address === '' || address === addr ? '' : `, at ${address}`;

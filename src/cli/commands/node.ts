@@ -24,7 +24,7 @@ import { ENGINE_OPTION, HISTORY_OPTION, clusterNameOf, engineOf, historyOf } fro
 import { CommandError, EXIT, orStartFailure, UsageError } from '../failure.ts';
 import { SECRET_OPTION, readSecret } from '../secret.ts';
 
-/** The default client port is the port for nodes plus this. */
+/** The default client port is the peer port plus this offset. */
 const CLIENT_PORT_OFFSET = 1000;
 const OPEN_REMEDY =
   'Give all nodes the same --secret FILE, or add --insecure-listen if the network is private';
@@ -151,7 +151,7 @@ export function readPlan(args: Args): SingleNodeOptions {
 }
 
 interface Addresses {
-  /** The addresses for other nodes and for clients. */
+  /** `addr` is advertised to the other nodes, and `client` is advertised to clients. */
   readonly addr: Address;
   readonly client: Address;
   readonly listen: Address;
@@ -171,7 +171,7 @@ function readAddresses(args: Args): Addresses {
       'Give --client-addr',
     );
   }
-  // The secret protects only the port for nodes. Without protection of its own, the client port is open on this machine only.
+  // The secret protects only the peer port. Unless the client port has its own protection, it accepts local connections only.
   const isLocal = args.has('secret') && !args.has('insecure-listen') && !args.has('client-ca');
   const client =
     clientText === undefined
@@ -201,7 +201,9 @@ function readAddresses(args: Args): Addresses {
   return { addr, client, listen, clientListen };
 }
 
-/** With a name, nodes may have different addresses for a peer, so that ids cannot come from the order of the addresses. */
+/**
+ * In a named cluster, nodes may use different addresses for the same peer, so ids cannot be derived from the order of addresses.
+ */
 function readClusterName(args: Args): string | undefined {
   const name = clusterNameOf(args);
   if (name !== undefined && args.list('peers').some((peer) => !peer.includes('='))) {
@@ -210,7 +212,7 @@ function readClusterName(args: Args): string | undefined {
   return name;
 }
 
-/** The commands that add a node which was started with `--join`. */
+/** Returns the commands that add a node which was started with `--join`. */
 function commandsToAdd({ id, addr, wasFounder }: SingleNodeOptions): string {
   const add = `oxide-kv member add ${id} ${addr}`;
   return wasFounder === true

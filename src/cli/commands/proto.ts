@@ -13,7 +13,6 @@ service Peers {
 }
 `;
 
-/** Needs no store. */
 export const command: CliCommand = {
   name: 'proto',
   positionals: [],

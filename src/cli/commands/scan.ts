@@ -11,7 +11,7 @@ import { leasesOf } from '../leases.ts';
 import { withStore } from '../store.ts';
 import { counted } from '../../lib/units.ts';
 
-/** A key, or with `--watch` a change of one. Without a value, it was deleted. */
+/** A key, or with `--watch` a change to a key. The value is undefined if the key was deleted. */
 interface Found extends KeyMetadata {
   readonly key: Uint8Array;
   readonly value: Uint8Array | undefined;
@@ -19,7 +19,7 @@ interface Found extends KeyMetadata {
   readonly ttlMs?: number | undefined;
 }
 
-/** Exit code 0 even if no key matches. */
+/** Exits with 0 even if no key matches. */
 export const command: CliCommand = {
   name: 'scan',
   positionals: ['[PREFIX]'],
@@ -76,7 +76,7 @@ export const command: CliCommand = {
     };
     await withStore(args, context, async (client) => {
       let count = 0;
-      // One more row shows whether the limit has cut the result.
+      // Asking for one more key shows whether the limit has truncated the result.
       const found = async (): Promise<AsyncIterable<Found>> =>
         inOrder((await client.scans(range, limit + 1)).map(rowsOf), ({ key }) => latin1(key));
       const rows = isWatch ? client.watch(prefix, { after: 0 }) : await found();
@@ -92,7 +92,7 @@ export const command: CliCommand = {
   },
 };
 
-/** The rows of one cluster, with the remaining time of keys that expire. */
+/** Yields the key-values of one cluster, with the remaining time of keys that expire. */
 async function* rowsOf({ store, pages }: StoreScan): AsyncGenerator<Found, void> {
   for await (const { rows } of pages) {
     const leases = await leasesOf(rows, store);

@@ -122,14 +122,14 @@ async function serve(
 ): Promise<number> {
   const { out, err } = context;
   const isJson = args.has('json');
-  // Imported on demand, so that the help and usage errors are fast.
+  // The cluster is imported on demand, so that the help and usage errors appear quickly.
   const { Cluster } = await import('../../cluster/cluster.ts');
   const cluster = await orStartFailure(Cluster.start(options));
   const startedMs = Date.now() - cluster.view().atMs;
   try {
     printWarnings(cluster, startedMs, err);
     if (!isJson) announce(cluster, out);
-    // Before the wait for a leader, so that the first election is logged.
+    // Logging starts before the wait for a leader, so that the first election is logged.
     const stopLogging = args.has('events') ? () => {} : printEvents(cluster, startedMs, args, context);
     const isReady = await Promise.race([ready(cluster, context, args), signal.stopped.then(() => false)]);
     if (!isReady) return EXIT.interrupted;
@@ -166,7 +166,7 @@ function readyLine(leader: number, { nodes }: Pick<ClusterHandle, 'nodes'>): unk
   return { event: 'ready', leader, nodes: nodes.map(({ id, client }) => ({ id, client })) };
 }
 
-/** Options without a meaning for `--test`. */
+/** These options have no meaning together with `--test`. */
 const NOT_IN_TESTS = ['data', 'engine', 'transport', 'history-revisions', 'no-forward', 'events'];
 
 /** Runs the test server, until a signal ends it. */
@@ -201,7 +201,7 @@ async function disksFailed(cluster: ClusterHandle): Promise<string> {
   return await new Promise((settle) => {
     cluster.onEvent(({ kind }) => {
       if (kind !== 'storage') return;
-      // Only then does the view show which nodes restart.
+      // The view shows which nodes are restarting only after this event has been handled.
       queueMicrotask(() => {
         const { nodes } = cluster.view();
         const reasons = nodes

@@ -3,7 +3,6 @@ import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS, done } from '../command.
 import { readKey, readValue, ttlOf } from '../data.ts';
 import { withStore } from '../store.ts';
 
-/** Returns once the write is committed and applied. */
 export const command: CliCommand = {
   name: 'set',
   positionals: ['KEY', 'VALUE'],

@@ -15,9 +15,9 @@ import { nearest } from '../../lib/nearest.ts';
 import { describeFailure, describeTotals, jsonTotals, progressText } from '../campaign-text.ts';
 import { appendFileSync } from 'node:fs';
 
-/** The limit of runs to shrink a failure. */
+/** The maximum number of runs that are spent on shrinking a failure. */
 const SHRINK_RUNS_MAX = 300;
-/** The seeds of a job. Jobs should take seconds, so that progress is visible, and Ctrl-C works. */
+/** The number of seeds in one job, for each profile. A job should take seconds, so that progress is visible and Ctrl-C works. */
 const BATCH = {
   core: 50,
   log: 20,
@@ -39,7 +39,7 @@ interface Campaign {
   readonly doubledEvery: number;
 }
 
-/** Exit code 0: all invariants held. 1: a violation was found. */
+/** Exits with 0 if all invariants held, and with 1 if a violation was found. */
 export const command: CliCommand = {
   name: 'sim',
   positionals: [],
@@ -191,7 +191,7 @@ async function runBatches(
       if (isDone()) return;
       const batch: Batch = { profile, seeds, broken, doubledEvery, stopsAtFailure: broken !== undefined };
       const done = await pool.run(batch);
-      // Not before the wait, since other threads have added their totals meanwhile.
+      // The totals must be read after the wait, because other threads add to them in the meantime.
       state.totals = add(state.totals, done);
       onProgress(state.totals);
     }
@@ -207,7 +207,7 @@ async function runBatches(
   return state;
 }
 
-/** @param runsMax limits the runs to shorten its script, which takes minutes; 0 after Ctrl-C */
+/** Shrinking the script can take minutes, so `runsMax` limits its runs. The limit is 0 after Ctrl-C. */
 function reportFailure(campaign: Campaign, first: SeedFailure, runsMax: number, context: Context): void {
   const { profile, broken } = campaign;
   const options: RunOptions = { seed: first.seed, ...(broken === undefined ? {} : { broken }) };
@@ -215,7 +215,6 @@ function reportFailure(campaign: Campaign, first: SeedFailure, runsMax: number, 
   for (const line of describeFailure(first, shrunk, campaign)) context.out.line(line);
 }
 
-/** Appends a result. Throws what the file system throws. */
 function appendResult(file: string, result: Readonly<Record<string, unknown>>): void {
   const machine = `${cpus()[0]?.model ?? 'unknown'} × ${cpus().length}, ${platform()}`;
   const line = { at: new Date().toISOString(), node: process.version, machine, ...result };

@@ -9,8 +9,8 @@ import { clustersOf, connectOptionsOf, withNode } from '../store.ts';
 import { reportWait } from '../waiting.ts';
 
 /**
- * Exit code 1 if an endpoint has refused, or the file is incomplete; 69 if none was reached, or none sent a backup; 130 if it is interrupted, which
- * leaves no file.
+ * Exits with 1 if an endpoint rejected the request or the file is incomplete, and with 69 if no endpoint was reached or sent a
+ * backup. An interrupted command exits with 130 and leaves no file.
  */
 export const command: CliCommand = {
   name: 'snapshot',

@@ -19,19 +19,19 @@ import { clustersOf, connectOptionsOf, timeoutOf, unreadyAmong, withNode } from 
 import { reportWait } from '../waiting.ts';
 import { bytesText, tableLines } from '../../lib/units.ts';
 
-/** The limit of queried endpoints, including the members that others name. */
+/** The maximum number of endpoints to query, including the members that other nodes report. */
 const ENDPOINTS_MAX = 64;
-/** With `--wait`: the timeout of one attempt, and the time between two. */
+/** The timeout of one attempt of `--wait`, and the pause between two attempts. */
 const ATTEMPT_MS_MAX = 1000;
 const PAUSE_MS = 100;
-/** So that a health check takes less than a second, including the start of Node.js. */
+/** This timeout keeps a health check under a second, including the start of Node.js. */
 const HEALTH_MS_MAX = 600;
 /** Limits the wait for a node that hangs. */
 const ANSWER_MS_MAX = 2000;
 
 /**
- * Exit code 69 if no node answered; 1 without a leader, or with nodes of two clusters; with `--node` or `--wait`, 1 unless all
- * endpoints are ready.
+ * Exits with 69 if no node responded, and with 1 if there is no leader or the nodes belong to different clusters. With `--node`
+ * or `--wait`, exits with 1 unless all endpoints are ready.
  */
 export const command: CliCommand = {
   name: 'status',
@@ -112,14 +112,14 @@ function attemptMsOf(args: Args): number {
 
 interface Row {
   readonly endpoint: string;
-  /** The status of the node; undefined if it did not answer. */
+  /** The status of the node, or undefined if it did not respond. */
   readonly status?: StatusDocument;
   readonly why?: string;
-  /** The id of a member whose client port is open on its own machine only, which is not this one. */
+  /** The member's id, if it runs on another machine and accepts only local clients, so that it cannot be queried. */
   readonly distant?: number;
 }
 
-/** Queries all endpoints of a cluster at once; then, without `--node`, the other members that they name. */
+/** Queries all endpoints of a cluster in parallel. Without `--node`, it then queries the other members that they report. */
 async function queryCluster(given: readonly string[], args: Args, context: Context): Promise<readonly Row[]> {
   const options = connectOptionsOf(args, context, attemptMsOf(args));
   let endpoints = given;
@@ -141,8 +141,8 @@ async function queryCluster(given: readonly string[], args: Args, context: Conte
 }
 
 /**
- * Whether the client port of a member is open on its own machine only, as with a secret, and the node with this status runs on
- * another machine.
+ * Whether a member accepts only local clients, as it does with `--secret`, and runs on a different machine than the node that
+ * reported `status`.
  */
 function isDistant({ address, client }: MemberEntry, status: StatusDocument): boolean {
   const self = membersIn(status).find(({ id }) => id === valueAt(status, 'raft', 'id'));
@@ -151,7 +151,7 @@ function isDistant({ address, client }: MemberEntry, status: StatusDocument): bo
   return isLoopback(clientHost) && !isLoopback(host) && host !== own;
 }
 
-/** A row for each distant member. */
+/** Returns a row for each member that cannot be queried because it accepts only local clients on another machine. */
 function distantIn(rows: readonly Row[]): readonly Row[] {
   const found = new Map<number, Row>();
   for (const { status = {} } of rows) {
@@ -172,7 +172,10 @@ async function query(endpoint: string, options: ConnectOptions): Promise<Row> {
   }
 }
 
-/** The id of the leader with the highest term; without one, that of a distant member that others follow. */
+/**
+ * Returns the id of the leader with the highest term. If no leader responded, returns a local-only member that other nodes
+ * follow.
+ */
 function leaderOf(rows: readonly Row[]): number | undefined {
   const leaders = rows.filter((row) => textAt(row, 'raft', 'role') === 'leader');
   const highest = leaders.toSorted((a, b) => numberAt(b, 'raft', 'term') - numberAt(a, 'raft', 'term'))[0];
@@ -181,7 +184,7 @@ function leaderOf(rows: readonly Row[]): number | undefined {
   return rows.find(({ distant }) => distant !== undefined && leadersOfOthers.has(distant))?.distant;
 }
 
-/** The id; 0 if the node did not answer. */
+/** Returns the id of the node, or 0 if it did not respond. */
 function idOf(row: Row): number {
   return row.distant ?? numberAt(row, 'raft', 'id');
 }
@@ -189,13 +192,13 @@ function idOf(row: Row): number {
 const HEADER: readonly string[] =
   'NODE ENDPOINT ROLE TERM LEADER COMMIT APPLIED LAST WAL FREE ENGINE KEYS REVISION VERSION'.split(' ');
 
-/** The names of the clusters, which joining nodes need. Normally there is one. */
+/** Lists the cluster names, which a joining node needs. Normally there is only one. */
 function clustersIn(rows: readonly Row[]): readonly string[] {
   const names = rows.flatMap(({ status }) => (status === undefined ? [] : [clusterIn(status)]));
   return [...new Set(names)].map((name) => sanitize(`Cluster ${name}`));
 }
 
-/** An error if two endpoints of one cluster belong to different ones. */
+/** Returns an error message if two endpoints that should share a cluster belong to different clusters. */
 function mixedClustersIn(rows: readonly Row[]): readonly string[] {
   const [first, ...others] = rows.filter(({ status }) => status !== undefined);
   const other = others.find(({ status = {} }) => clusterIn(status) !== clusterIn(first?.status ?? {}));
@@ -204,7 +207,7 @@ function mixedClustersIn(rows: readonly Row[]): readonly string[] {
     : [differentClustersText(first.endpoint, other.endpoint)];
 }
 
-/** A line for each problem, with the nodes that report it. */
+/** Returns a line for each problem, with the nodes that report it. */
 function problemsIn(rows: readonly Row[]): readonly string[] {
   const reporters = new Map<string, string[]>();
   for (const row of rows) {
@@ -253,12 +256,12 @@ function table(rows: readonly Row[]): readonly string[] {
   return tableLines([HEADER, ...cells]);
 }
 
-/** Formats a number of bytes that not every node reports. */
+/** Formats a number of bytes, or `?` if the node does not report it. */
 function bytesIn(value: unknown): string {
   return typeof value === 'number' ? bytesText(value) : '?';
 }
 
-/** The role of a node; for a learner or a node that is no member, that instead. */
+/** Returns the Raft role of a node. A follower that is a learner, or is not a member, is labelled as such. */
 function roleOf(row: Row): string {
   const role = textAt(row, 'raft', 'role');
   if (role !== 'follower' || !Array.isArray(row.status?.['members'])) return role;
@@ -267,7 +270,7 @@ function roleOf(row: Row): string {
   return self.role === 'learner' || self.role === 'promoting' ? 'learner' : role;
 }
 
-/** For a leader, the target of a transfer, or `(lease)` if it has one that outlasts the next heartbeat. */
+/** Returns a note on a leader: the target of its leadership transfer, or `(lease)` if its lease outlasts the next heartbeat. */
 function leadOf(row: Row): string {
   const to = numberAt(row, 'raft', 'transfer_to');
   if (to !== 0) return ` (transfers to ${to})`;

@@ -3,7 +3,7 @@ import { type CliCommand, CLIENT_OPTIONS, done } from '../command.ts';
 import { nodeId } from '../addresses.ts';
 import { withCluster } from '../store.ts';
 
-/** Exit code 1 if the transfer was refused; 75 if its outcome is unknown, as after a timeout. */
+/** Exits with 1 if the transfer was rejected, and with 75 if its outcome is unknown, as after a timeout. */
 export const command: CliCommand = {
   name: 'transfer',
   positionals: ['[ID]'],

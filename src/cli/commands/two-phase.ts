@@ -15,7 +15,6 @@ import { EXIT, orStartFailure } from '../failure.ts';
 const SILENCE_MS = 2000;
 const COLUMN_CHARS = 42;
 
-/** Waits for Enter after each step, if there is a terminal. */
 export const command: CliCommand = {
   name: 'two-phase',
   positionals: [],
@@ -86,7 +85,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     await this.#show(end, true);
   }
 
-  /** Runs a transaction. @param writes the client crashes after this many */
+  /** Runs a transaction as the client `name`, which crashes after `writes` writes. */
   async #as<T>(
     name: string,
     run: (tx: Attempt) => T | Promise<T>,
@@ -118,7 +117,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     return this.#as('reader', (tx) => tx.getText(name));
   }
 
-  /** Prints a text, and all keys of both stores: locks and records are ordinary keys. */
+  /** Prints a text and all keys of both stores. Locks and transaction records are ordinary keys, so they appear too. */
   async #show(text: string, isLast?: boolean): Promise<void> {
     const columns = await Promise.all(
       this.#clients.map(async (client) => (await client.scan('')).map(rowText)),

@@ -25,7 +25,7 @@ export const HONOURED_FLAGS: Options = {
   '--version': "Print the version in etcd's format",
 };
 
-/** The flags without effect that take no value, or only one after `=`. */
+/** The ignored flags that take no value, or take one only after `=`. */
 const IGNORED_SWITCHES = `
   compact-hash-check-enabled debug discovery-insecure-skip-tls-verify discovery-insecure-transport enable-distributed-tracing
   enable-grpc-gateway enable-lease-checkpoint enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2
@@ -33,7 +33,7 @@ const IGNORED_SWITCHES = `
   peer-skip-client-san-verification pre-vote socket-reuse-address socket-reuse-port stop-grpc-service-on-defrag
   strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync`;
 
-/** The other flags without effect. limits.ts rejects the values that a test would depend on. */
+/** The other ignored flags. limits.ts rejects the values that a test would depend on. */
 const IGNORED_OPTIONS = `
   auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention backend-batch-interval backend-batch-limit
   backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes cipher-suites client-cert-allowed-hostname
@@ -64,7 +64,7 @@ const KNOWN = [...honoured.map(([name = '']) => name), ...IGNORED];
 /** Go's flag package exits with this code. */
 const EXIT_BAD_FLAG = 2;
 
-/** A command line of etcd. In `args` a switch that is false is absent, and so is an empty value. */
+/** A parsed etcd command line. `args` omits switches that are false and flags whose value is empty. */
 export interface EtcdFlags {
   readonly args: Args;
   /** The given flags that have no effect. */
@@ -100,7 +100,7 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
   };
 }
 
-/** One dash means the same as two, a value may begin with a dash, and the last value of a flag wins. */
+/** As in Go's flag package, one dash means the same as two, a value may begin with a dash, and the last value of a flag wins. */
 function parseWords(argv: readonly string[]): Map<string, string> {
   const values = new Map<string, string>();
   const words = argv.at(-1) === '--' ? argv.slice(0, -1) : [...argv];
@@ -125,7 +125,7 @@ function parseWords(argv: readonly string[]): Map<string, string> {
   return values;
 }
 
-/** etcd 3.6 has dropped the prefix from many flags of 3.5. */
+/** Removes the prefix `experimental-`, which etcd 3.6 has dropped from many flags of 3.5. */
 function normalizeName(name: string): string {
   return name.replace(/^experimental-/, '');
 }

@@ -1,13 +1,13 @@
 /**
- * The flags of etcd that the test server cannot honour. A flag is rejected if ignoring it could let a wrong test pass, or would
- * split a cluster into separate stores. If a test that depends on the flag fails visibly, a warning is enough.
+ * Checks the flags of etcd that the test server cannot honour. A flag is rejected if ignoring it could let a wrong test pass, or
+ * would split a cluster into separate stores. If a test that depends on the flag fails visibly, a warning is enough.
  */
 import { TXN_OPERATIONS_MAX } from '../../kv/operation.ts';
 import { LIMITS } from '../../net/protocol.ts';
 import type { Args } from '../args.ts';
 import { UsageError } from '../failure.ts';
 
-/** A smaller quota is one that a test means to exceed. */
+/** A test that sets a smaller quota presumably intends to exceed it. */
 const QUOTA_BYTES_MIN = 64 * 1024 * 1024;
 const ONE_PROCESS = 'the whole cluster runs in this process. Start it once, and give all clients its address';
 const ONLY_CA = 'client certificates are checked only against --trusted-ca-file';

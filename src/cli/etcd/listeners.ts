@@ -35,7 +35,10 @@ export function readListeners(args: Args): TestStoreOptions['listen'] {
   }));
 }
 
-/** Returns none if each client can be told the address that it has dialled. On a Unix socket a client names no address. */
+/**
+ * Returns the client URLs to advertise. The list is empty if each client can be told the address that it has dialled, which is
+ * not possible on a Unix socket.
+ */
 export function readAdvertisedUrls(args: Args): readonly string[] {
   if (readUrls(args, 'advertise-client-urls').length > 0) return args.list('advertise-client-urls');
   const urls = args.list('listen-client-urls');
@@ -56,7 +59,7 @@ function readUrls(args: Args, flag: string): readonly Url[] {
   });
 }
 
-/** Returns one URL for each socket: `localhost` and `127.0.0.1` may both be given. */
+/** Returns one URL for each socket, because `localhost` and `127.0.0.1` may both be given. */
 function listSockets(urls: readonly Url[]): readonly Url[] {
   const sockets = new Map<string, Url>();
   for (const url of urls.flatMap(expandAddress)) {

@@ -43,14 +43,14 @@ export async function run(argv: readonly string[], context: Context): Promise<nu
     return EXIT.ok;
   } catch (error) {
     const { message, exitCode } = explain(error);
-    // Fixtures look for Go's words, and then try another port.
+    // Test fixtures look for Go's error message, and then try another port.
     const isTaken = error instanceof Error && codeOf(error.cause) === 'EADDRINUSE';
     context.err.line(`oxide-etcd: ${message}${isTaken ? ' (bind: address already in use)' : ''}`);
     return exitCode === EXIT.usage ? EXIT.failed : exitCode;
   }
 }
 
-/** Fixtures parse the first line, and some expect all four. */
+/** Test fixtures parse the first line, and some expect all four lines. */
 function formatVersion(): string {
   const platform = `${process.platform}/${process.arch === 'x64' ? 'amd64' : process.arch}`;
   return `etcd Version: ${ETCD_VERSION}\nGit SHA: oxide-kv-${VERSION}\nGo Version: none\nGo OS/Arch: ${platform}\n`;

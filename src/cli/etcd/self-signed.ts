@@ -1,4 +1,7 @@
-/** A self-signed certificate for `--auto-tls`. Node.js can sign but has no X.509 encoder, so this writes the DER of RFC 5280, §4.1. */
+/**
+ * Generates a self-signed certificate for `--auto-tls`. Node.js can sign but has no X.509 encoder, so this file writes the DER
+ * encoding of RFC 5280, §4.1.
+ */
 import { X509Certificate, generateKeyPairSync, sign } from 'node:crypto';
 import type { Certificates } from '../../net/tls.ts';
 

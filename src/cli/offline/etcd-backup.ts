@@ -33,15 +33,13 @@ const ARCHIVES = [
   ['tar', 257, 'ustar  \0'],
 ] as const;
 
-/** A file, or bytes that were read from a pipe. */
 export type Readable = Pick<File, 'size' | 'read'>;
 
-/** A lease, which continues after the restore. */
 interface SavedLease {
   readonly id: bigint;
-  /** Its remaining time. */
+  /** The remaining time of the lease. */
   readonly ttlMs: number;
-  /** Its time to live after a renewal. */
+  /** The time to live that a renewal restores. */
   readonly grantedTtlSeconds: number;
 }
 
@@ -55,14 +53,14 @@ export interface KeyPosition {
 /** The contents of a verified file, except for the values, which stay in the file. */
 export interface VerifiedBackup {
   readonly revision: number;
-  /** In the order of their revisions. */
+  /** The keys are in the order of their revisions. */
   readonly keys: readonly KeyPosition[];
   readonly leases: ReadonlyMap<bigint, SavedLease>;
   /** The file is from an etcd with authentication enabled. This store has no users or roles. */
   readonly hadUsers?: true;
   /** The file is the database of an etcd, so only its structure could be checked. */
   readonly lacksChecksum?: true;
-  /** Reads a key. */
+  /** Reads the version of a key from the file. */
   versionAt(position: KeyPosition): Version;
 }
 
@@ -94,7 +92,7 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
     const { key, version, lease, revision: changed } = readRow(parseVersion, row, path);
     revision = changed;
     number += 1;
-    // Deleted first, so that the map is in the order of revisions.
+    // The key is deleted first, so that the map stays in the order of revisions.
     keys.delete(key);
     if (version > 0) keys.set(key, { revision, offset: row.offset, bytes: row.value.length, lease });
     if (number % ROWS_A_STEP === 0) yield { file: path, bytes: 0 };
@@ -161,7 +159,7 @@ function convertLeaseId(id: bigint): bigint {
     : refuse(`its lease id ${id} is out of range`);
 }
 
-/** The version at a position, without its place among the changes of its revision. */
+/** Reads the version at a position. Its sub-revision is not preserved. */
 function versionAt(file: Readable, { revision, offset, bytes }: KeyPosition): Version {
   const version = versionOfRow({ key: revisionKey(revision, 0), value: file.read(offset, bytes) });
   return { ...version, lease: leaseIdOf(version.lease) };

@@ -5,12 +5,15 @@ import type { Finding } from './report.ts';
 export class Findings {
   readonly list: Finding[] = [];
 
-  /** @param file relative to the data directory */
+  /** `file` is relative to the data directory. */
   add(file: string, kind: Finding['kind'], message: string): void {
     this.list.push({ file, kind, message });
   }
 
-  /** Returns the result of `read`; undefined if the data are damaged or unreadable, which becomes a finding. Rethrows bugs. */
+  /**
+   * Returns the result of `read`. If the data are damaged or unreadable, adds a finding and returns undefined. Rethrows other
+   * errors.
+   */
   attempt<T>(file: string, read: () => T): T | undefined {
     try {
       return read();

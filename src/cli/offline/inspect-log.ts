@@ -20,7 +20,9 @@ export interface LogContents {
 interface Reading {
   readonly segments: SegmentReport[];
   readonly replay: Replay;
-  /** A record that does not fit to those before it was found. Only the first is reported, since all later ones would not fit either. */
+  /**
+   * Whether the replay has stopped at a bad record. Only the first such record is reported, since no later one would fit either.
+   */
   isBroken: boolean;
   hasRecords: boolean;
 }

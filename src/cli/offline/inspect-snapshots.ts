@@ -11,11 +11,11 @@ import { readVersions } from '../../storage/version-lines.ts';
 import type { Findings } from './findings.ts';
 import type { ReadProgress, SnapshotReport } from './report.ts';
 
-/** Limits of the first and the last line of a snapshot. */
+/** The maximum sizes of the first and the last line of a snapshot. */
 const HEADER_BYTES_MAX = 65_536;
 const END_BYTES_MAX = 256;
 const NEWLINE = 0x0a;
-/** About as much as {@link SnapshotFile.verify} reads in a step. */
+/** This is about as much as {@link SnapshotFile.verify} reads in one step. */
 const STEP_BYTES = 1_048_576;
 
 /** The snapshots, and the configuration in the newest one. */
@@ -25,7 +25,7 @@ export interface SnapshotContents {
   readonly leftovers: readonly string[];
 }
 
-/** Reads the first and last lines of all snapshots, from the oldest; with `verify` their whole contents. */
+/** Reads the first and last line of every snapshot, oldest first. With `verify`, it reads the whole files. */
 export function* inspectSnapshots(
   fs: FileSystem,
   directory: string,
@@ -61,10 +61,9 @@ function namesIn(fs: FileSystem, directory: string, findings: Findings): readonl
 }
 
 /**
- * Reads a file in the format of snapshot-file.ts.
+ * Reads a file in the format of snapshot-file.ts. If the file cannot be read at all, adds a finding and returns undefined.
  *
- * @param options.index the index in its name; undefined if there is none
- * @returns undefined, and a finding, when it cannot be read at all
+ * @param options.index the index in the file's name, if the name has one
  */
 export function* inspectSnapshot(
   fs: FileSystem,
@@ -87,7 +86,6 @@ export function* inspectSnapshot(
   }
 }
 
-/** Reads the whole file, and checks it. */
 function* verifySnapshot(
   file: File,
   options: { readonly name: string; readonly index: number | undefined; readonly findings: Findings },
@@ -109,7 +107,7 @@ function* verifySnapshot(
   }
 }
 
-/** Throws CorruptionError for a line that is not a version where one should be. */
+/** Throws a CorruptionError if a line that should hold a version cannot be parsed. */
 function checkVersions(snapshot: SnapshotFile): void {
   for (const _ of readVersions(snapshot.lines(), snapshot.stateLines, []));
 }
@@ -127,7 +125,7 @@ function peek(
   const { format, index, term, stateLines } = head ?? {};
   const { end, lines } = tail ?? {};
   if (!isNatural(format) || !isNatural(index) || !isNatural(term) || end !== true || !isNatural(lines)) {
-    // The verification has reported the reason.
+    // With `verify`, the verification has already reported the reason.
     if (!how.verify)
       how.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
     return undefined;

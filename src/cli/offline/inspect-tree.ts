@@ -28,7 +28,7 @@ interface Options {
   readonly findings: Findings;
 }
 
-/** Reads the tree in `directory`/lsm; undefined when there is none, or its manifest cannot be read. */
+/** Reads the tree in `directory`/lsm. Returns undefined if there is no tree, or if its manifest cannot be read. */
 export function* inspectTree(
   fs: FileSystem,
   directory: string,
@@ -36,7 +36,7 @@ export function* inspectTree(
 ): Generator<ReadProgress, TreeContents | undefined> {
   const { findings } = options;
   const root = `${directory}/lsm`;
-  // On an overlay, because `findManifest` removes the remains of an interrupted first start.
+  // An overlay protects the directory, because `findManifest` removes the remains of an interrupted first start.
   const overlay = new OverlayFileSystem(fs);
   const found = findings.attempt('lsm', () => findManifest({ fs: overlay, directory: root }));
   if (found === undefined) return undefined;
@@ -53,7 +53,7 @@ export function* inspectTree(
   };
 }
 
-/** Checks that a table exists and has the right size; with `verify` reads all of it. */
+/** Checks that a table exists and has the right size. With `verify`, it reads the whole table. */
 function* inspectTableFile(
   fs: FileSystem,
   root: string,
@@ -132,7 +132,7 @@ function levelOf(level: number, tables: readonly PlacedTable[]): LevelReport {
   };
 }
 
-/** Files that the next start removes or continues: those of a checkpoint that is being received, and unreferenced ones. */
+/** Lists the files that the next start removes or resumes. They are unreferenced, or belong to a partly received checkpoint. */
 function leftoversOf(
   fs: FileSystem,
   root: string,

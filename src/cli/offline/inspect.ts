@@ -1,6 +1,6 @@
 /**
- * Reports the contents of a node's data directory, file by file, without a lock and without changing a byte. It works while a node runs
- * on the directory; then only data that were durable before are certain to be in the report.
+ * Reports the contents of a node's data directory, file by file, without taking a lock or changing a byte. It also works while a
+ * node runs on the directory. In that case, only data that were already durable are certain to be in the report.
  */
 import type { Config } from '../../raft/membership.ts';
 import { decodeConfig, describeConfig } from '../../raft/membership.ts';
@@ -19,14 +19,17 @@ import { type TreeContents, inspectTree } from './inspect-tree.ts';
 import type { MembersReport, NodeReport, ReadProgress } from './report.ts';
 
 export interface InspectOptions {
-  /** Default: the disks of this machine. Never written to. */
+  /** The file system, which is only read. The default is the real one. */
   readonly fs?: FileSystem;
   readonly path: string;
-  /** Reads and checks every byte. Otherwise checks only the log, the small files, and the metadata of the other files. */
+  /**
+   * Whether to read and check every byte. Otherwise only the log, the small files and the metadata of the other files are
+   * checked.
+   */
   readonly verify: boolean;
 }
 
-/** The data directories at `path`: `path` itself if it belongs to a node, or one for each node if it belongs to a cluster. */
+/** Lists the data directories at `path`. That is `path` itself if it belongs to a node, or one for each node of a cluster. */
 export function nodeDirectories(path: string, fs: FileSystem = new NodeFileSystem()): readonly string[] {
   if (fs.exists(`${path}/node.json`)) return [path];
   if (!fs.exists(`${path}/cluster.json`)) return [];
@@ -37,7 +40,7 @@ export function nodeDirectories(path: string, fs: FileSystem = new NodeFileSyste
   return ids.toSorted((a, b) => a - b).map((id) => `${path}/node-${id}`);
 }
 
-/** The approximate number of bytes that {@link inspect} will read; 0 for a directory that cannot be listed. */
+/** Estimates the number of bytes that {@link inspect} will read. A directory that cannot be listed counts as 0. */
 export function bytesToRead(options: InspectOptions): number {
   const { fs = new NodeFileSystem(), path, verify } = options;
   const folders = verify ? ['wal', 'snapshots', 'lsm'] : ['wal'];
@@ -100,7 +103,7 @@ function newestConfig(
   return config === undefined ? undefined : { index: newestIndex(tree, snapshots), config };
 }
 
-/** Checks that the log continues at the checkpoint: otherwise the node would not start. */
+/** Checks that there is no gap between the checkpoint and the log, which would keep the node from starting. */
 function checkFit(log: LogContents, checkpointIndex: number, findings: Findings): void {
   const { base, hard } = log.replay;
   if (base.index <= checkpointIndex || hard.term === 0 || findings.list.length > 0) return;
@@ -108,7 +111,7 @@ function checkFit(log: LogContents, checkpointIndex: number, findings: Findings)
   findings.add('wal', 'damaged', why);
 }
 
-/** The last configuration in the log, else that of the checkpoint. */
+/** Returns the last configuration in the log, or that of the checkpoint if the log has no newer one. */
 function membersOf(
   log: LogContents,
   checkpoint: { readonly index: number; readonly config: Config } | undefined,
@@ -122,7 +125,7 @@ function membersOf(
     : { index: checkpoint.index, text: describeConfig(checkpoint.config) };
 }
 
-/** Ignores files that cannot be opened: they are reported where they are read. */
+/** Counts files and bytes. Files that cannot be opened are ignored here, because the code that reads them reports them. */
 function sizesIn(fs: FileSystem, directory: string): { readonly files: number; readonly bytes: number } {
   const ignored = new Findings();
   let files = 0;

@@ -1,16 +1,16 @@
-/** The report on a data directory: plain data, for people and for JSON. */
+/** Defines the report on a data directory. It is plain data, which is printed as text or as JSON. */
 import type { EngineKind } from '../../storage/version-engine.ts';
 
-/** A problem that keeps a node from starting, or would lose data, with file and offset. */
+/** A problem that keeps a node from starting, or would lose data. */
 export interface Finding {
   /** The file or directory, relative to the data directory. */
   readonly file: string;
-  /** `damaged`: the contents have changed; `unreadable`: a later format, a foreign file, or an error of the system. */
+  /** `damaged` means that the contents have changed. `unreadable` means a later format, a foreign file, or a system error. */
   readonly kind: 'damaged' | 'unreadable';
   readonly message: string;
 }
 
-/** The first and the last of some entries; zeros when there is none. */
+/** The first and the last of a list of entries. All fields are 0 if the list is empty. */
 export interface EntryRange {
   readonly firstIndex: number;
   readonly lastIndex: number;
@@ -24,14 +24,14 @@ export interface SegmentReport extends EntryRange {
   readonly bytes: number;
   readonly records: number;
   readonly entries: number;
-  /** Size of the torn write at the end, which the next start truncates. */
+  /** The size of the torn write at the end, which the next start truncates. */
   readonly tornBytes: number;
 }
 
 /** The log as a node would read it, without the entries that were replaced. */
 export interface LogReport extends EntryRange {
   readonly segments: readonly SegmentReport[];
-  /** Term, vote and commit index in the last record; undefined without a record. */
+  /** The term, vote and commit index in the last record, or undefined if there is no record. */
   readonly hardState: { readonly term: number; readonly vote: number; readonly commit: number } | undefined;
 }
 
@@ -42,26 +42,24 @@ export interface SnapshotReport {
   readonly format: number;
   readonly index: number;
   readonly term: number;
-  /** Number of versions of keys; undefined for a later format. */
+  /** The number of key versions, or undefined if the file has a later format. */
   readonly versions: number | undefined;
   /** Whether the checksum of the whole file was compared. */
   readonly verified: boolean;
 }
 
-/** A level of the LSM tree. */
 export interface LevelReport {
   readonly level: number;
   readonly tables: number;
   readonly bytes: number;
   readonly versions: number;
-  /** As latin-1 strings, one character a byte. */
+  /** Both keys are latin-1 strings, with one character for each byte. */
   readonly firstKey: string;
   readonly lastKey: string;
   readonly revisionMin: number;
   readonly revisionMax: number;
 }
 
-/** The LSM tree. */
 export interface TreeReport {
   readonly manifest: string;
   readonly horizon: number;
@@ -72,15 +70,14 @@ export interface TreeReport {
 
 /** The newest configuration in this directory. */
 export interface MembersReport {
-  /** Its index in the log, or the index of the checkpoint that contains it. */
+  /** The index of the configuration in the log, or the index of the checkpoint that contains it. */
   readonly index: number;
   readonly text: string;
 }
 
-/** A node's data directory. */
 export interface NodeReport {
   readonly path: string;
-  /** Format of `node.json`; undefined when that cannot be read. */
+  /** The format of `node.json`, or undefined if that file cannot be read. */
   readonly format: number | undefined;
   readonly identity:
     | {
@@ -90,14 +87,14 @@ export interface NodeReport {
         readonly engine: EngineKind;
       }
     | undefined;
-  /** Undefined when `node.json` cannot be read. */
+  /** The engine is undefined if `node.json` cannot be read. */
   readonly engine: EngineKind | undefined;
   readonly initialMembers: readonly number[] | undefined;
   readonly members: MembersReport | undefined;
   readonly log: LogReport | undefined;
   readonly snapshots: readonly SnapshotReport[];
   readonly tree: TreeReport | undefined;
-  /** Files that the next start removes: incomplete or unreferenced ones. */
+  /** The incomplete or unreferenced files that the next start removes. */
   readonly leftovers: readonly string[];
   readonly files: number;
   readonly bytes: number;

@@ -1,6 +1,7 @@
 /**
- * Creates data directories from a backup. Each node of the new cluster gets the same checkpoint at the same position, with no
- * log before it. So they agree as if a leader had sent it to them, and elect a leader that continues from there.
+ * Creates data directories from a backup. Each node of the new cluster gets the same checkpoint at the same position, with no log
+ * before it. The nodes therefore agree as if a leader had sent them the checkpoint, and they elect a leader that continues from
+ * there.
  */
 import { assert } from '../../lib/assert.ts';
 import { given } from '../../lib/options.ts';
@@ -26,7 +27,7 @@ const KEYS_A_STEP = 500;
 const REVISION_EPOCH_MS = 1_735_689_600_000;
 /** No store sustains 100,000 writes a second. At this rate the revisions reach 10^14 in the year 2056. */
 const REVISIONS_PER_MS = 100;
-/** Normally more than the old store has written after the snapshot. */
+/** This is normally more than the old store has written since the snapshot. */
 const REVISIONS_SKIPPED = 1_000_000_000;
 
 /**
@@ -47,12 +48,12 @@ export function revisionOfRestore(saved: number, epochMs: number): number {
 
 /** A node of the new cluster. */
 export interface RestoreTarget {
-  /** Does not exist yet. */
+  /** The data directory, which must not exist yet. */
   readonly directory: string;
   readonly nodeId: number;
-  /** Every node of the new cluster. */
+  /** The ids of all nodes of the new cluster. */
   readonly founders: readonly number[];
-  /** A name that no cluster has had, so that members of the old one are refused. */
+  /** A name that no cluster has had, so that members of the old cluster are rejected. */
   readonly cluster: string;
   readonly engine: EngineKind;
   /** The time of the restore, the same for all nodes. */
@@ -60,7 +61,7 @@ export interface RestoreTarget {
   readonly newIncarnation: () => string;
 }
 
-/** A snapshot file, verified and open. */
+/** An open snapshot file, which is first verified and then restored. */
 export class SnapshotToRestore {
   readonly totalBytes: number;
   readonly #fs: FileSystem;
@@ -69,8 +70,8 @@ export class SnapshotToRestore {
   #snapshot: VerifiedBackup | undefined;
 
   /**
-   * @param bytes its contents, if it can be read only once, such as a pipe
-   * @throws StorageError when it cannot be opened
+   * @param bytes the contents of a file that can be read only once, such as a pipe
+   * @throws StorageError if the file cannot be opened
    */
   constructor(path: string, fs: FileSystem = new NodeFileSystem(), bytes?: Uint8Array) {
     this.#fs = fs;
@@ -79,7 +80,7 @@ export class SnapshotToRestore {
     this.totalBytes = this.#file.size();
   }
 
-  /** Must be called first. @throws CorruptionError for a damaged file */
+  /** Must be called before {@link restore}. @throws CorruptionError if the file is damaged */
   *verify(): Generator<
     ReadProgress,
     Pick<VerifiedBackup, 'revision' | 'hadUsers' | 'lacksChecksum'> & {
@@ -93,7 +94,7 @@ export class SnapshotToRestore {
     return { revision, keys: keys.length, leases: leases.size, ...given({ hadUsers, lacksChecksum }) };
   }
 
-  /** Creates the data directory of a node. After a failure it is incomplete. */
+  /** Creates the data directory of a node. A failure leaves the directory incomplete. */
   *restore(target: RestoreTarget): Generator<ReadProgress, void> {
     const snapshot = this.#snapshot;
     assert(snapshot !== undefined, 'A snapshot is verified before it is restored');
@@ -138,7 +139,7 @@ export class SnapshotToRestore {
       sinceReport = 0;
     }
     const lines = tally.stateLines(revisionOfRestore(snapshot.revision, target.epochMs));
-    // Fails now for a state that the node would refuse when it starts.
+    // A trial restore detects a state that the node would reject when it starts.
     new StateMachine(store.engine).restore(index, lines);
     write(store, { index, term: TERM, config }, lines);
     yield { file: target.directory, bytes: sinceReport };
@@ -173,7 +174,7 @@ class Tally {
     for (const id of snapshot.leases.keys()) this.#keysOf.set(id, new Set());
   }
 
-  /** The position of the next key within its revision. */
+  /** Returns the sub-revision of the next key, which is its position within its revision. */
   subOf({ revision }: KeyPosition): number {
     this.#sub = revision === this.#revision ? this.#sub + 1 : 0;
     this.#revision = revision;
@@ -188,7 +189,9 @@ class Tally {
     this.#keysOf.set(lease, keys.add(key));
   }
 
-  /** Leases continue with their remaining time. One that is missing in the snapshot was revoked while it was saved, and expires at once. */
+  /**
+   * Leases continue with their remaining time. A lease that the snapshot lacks was revoked during the save, and expires at once.
+   */
   stateLines(revision: number): readonly string[] {
     const { leases } = this.#snapshot;
     const counters = { count: this.#count, bytes: this.#bytes, historyBytes: 0, hash: this.hash.hex() };

@@ -1,7 +1,7 @@
 /**
- * Reads the keys in a data directory without a node: the newest checkpoint, with all entries of the log applied. Whether the last entries
- * are committed is unknown here, but a client may have received an acknowledgement for them. It works on an overlay, so that nothing is
- * written.
+ * Reads the keys in a data directory without starting a node, by applying all log entries to the newest checkpoint. The last
+ * entries are applied even if they are not known to be committed, because a client may have received an acknowledgement for them.
+ * An overlay file system ensures that nothing is written.
  */
 import { prefixEnd } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
@@ -15,20 +15,18 @@ import type { EngineKind, Version } from '../../storage/version-engine.ts';
 import { Findings } from './findings.ts';
 import { inspectLog } from './inspect-log.ts';
 
-/** The newest rows. */
 export interface StoredRows {
-  /** The last applied entry; a running cluster may have committed more. */
+  /** The index of the last applied entry. A running cluster may have committed more. */
   readonly index: number;
-  /** Known to be committed up to here. The cluster may have dropped later entries, if no client got an acknowledgement for them. */
+  /** The highest index that is known to be committed. The cluster may have dropped later entries that it never acknowledged. */
   readonly committed: number;
   readonly revision: number;
-  /** The first damage in the log, if any: only entries before it are applied. */
+  /** The first damage in the log, if any. Only the entries before it are applied. */
   readonly damage: string | undefined;
-  /** In key order, read on demand. */
+  /** The newest version of each key, in key order. The versions are read on demand. */
   readonly rows: IterableIterator<Version>;
-  /** The remaining time to live of a row, never too short; undefined if it does not expire. */
+  /** Returns an upper bound on the remaining time to live of a key, or undefined if the key does not expire. */
   readonly ttlMsOf: (row: Version) => number | undefined;
-  /** Closes the files. */
   close(): void;
 }
 
