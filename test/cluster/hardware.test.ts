@@ -135,7 +135,7 @@ describe('clocks', () => {
     // @ts-expect-error -- JavaScript can pass anything
     expect(() => cluster.node(1).setDisk('fast')).toThrow('"healthy", "slow", "full" or "failing"');
     // @ts-expect-error -- JavaScript can pass anything
-    expect(() => cluster.node(1).setClock(10)).toThrow('"right"');
+    expect(() => cluster.node(1).setClock(10)).toThrow('"normal"');
     expect(hardware(cluster)).toEqual([SOUND, SOUND, SOUND]);
   });
 });

@@ -59,7 +59,7 @@ describe('handshakes in a cluster', () => {
       const refusals = network
         .host(id)
         .takeEvents()
-        .filter(({ kind }) => kind === 'refuse');
+        .filter(({ kind }) => kind === 'rejectPeer');
       expect(refusals[0]?.text).toContain(`refuses n${other}`);
     }
     for (const id of rest) network.crash(id);

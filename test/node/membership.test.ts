@@ -335,10 +335,10 @@ describe('a node that was removed', () => {
     expect(change(made, leader, remove(gone)).kind).toBe('ok');
     made.start(gone);
     made.run(made.nowMs + 1000);
-    expect(textsOf(made, gone, 'refused')).toContain(
+    expect(textsOf(made, gone, 'rejectedByPeer')).toContain(
       `is refused by n${leader}: n${gone} is no longer a member of this cluster`,
     );
-    expect(textsOf(made, leader, 'refuse')).toEqual([
+    expect(textsOf(made, leader, 'rejectPeer')).toEqual([
       `refuses n${gone}: n${gone} is no longer a member of this cluster`,
     ]);
     const { term } = statusOf(made, leader).raft;
@@ -356,7 +356,7 @@ describe('a node that was removed', () => {
     made.run(made.nowMs + 10_000);
     made.heal();
     made.run(made.nowMs + 3000);
-    expect(textsOf(made, gone, 'refused').at(-1)).toContain('is no longer a member of this cluster');
+    expect(textsOf(made, gone, 'rejectedByPeer').at(-1)).toContain('is no longer a member of this cluster');
     expect(votesAskedBy(made, gone, () => made.run(made.nowMs + 5000))).toBe(0);
   });
 
@@ -399,7 +399,7 @@ describe('a node that lost its directory', () => {
     made.wipe(lost);
     made.start(lost);
     made.run(made.nowMs + 3000);
-    expect(textsOf(made, lost, 'refused')[0]).toContain(`remove n${lost} and add it again`);
+    expect(textsOf(made, lost, 'rejectedByPeer')[0]).toContain(`remove n${lost} and add it again`);
     expect(votesAskedBy(made, lost, () => made.run(made.nowMs + 3000))).toBe(0);
     expect(statusOf(made, lost).raft.commit).toBe(0);
     expect(change(made, leader, remove(lost)).kind).toBe('ok');
@@ -414,7 +414,7 @@ describe('a node that lost its directory', () => {
     made.wipe(lost);
     made.start(lost);
     made.run(made.nowMs + 2000);
-    expect(textsOf(made, third, 'refuse').at(-1)).toContain('new data directory');
+    expect(textsOf(made, third, 'rejectPeer').at(-1)).toContain('new data directory');
   });
 
   test('is reported with the remedy to remove it, unless too few voters are left to commit the removal', () => {

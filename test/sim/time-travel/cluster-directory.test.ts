@@ -80,7 +80,9 @@ describe('the data directory of a VirtualCluster', () => {
     rmSync(join(dataDir, 'node-1'), { recursive: true });
     const second = await started({ dataDir });
     const refusing = new Set<number>();
-    second.onEvent(({ kind, node, text }) => kind === 'refuse' && text.includes('n1') && refusing.add(node));
+    second.onEvent(
+      ({ kind, node, text }) => kind === 'rejectPeer' && text.includes('n1') && refusing.add(node),
+    );
     await until('both others refuse it', () => refusing.size === 2);
     expect(await second.client().getText('color')).toBe('red');
   });

@@ -150,7 +150,7 @@ describe('VirtualCluster', () => {
     await cluster.node(lost).wipe();
     expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'crashed', status: undefined });
     void cluster.node(lost).restart();
-    await student.goOnUntil(() => events.filter(({ kind }) => kind === 'refuse').length === 4);
+    await student.goOnUntil(() => events.filter(({ kind }) => kind === 'rejectPeer').length === 4);
     expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
   });
 
