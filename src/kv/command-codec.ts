@@ -67,9 +67,7 @@ const forms = {
   operation: binaryFormOf(operation),
 };
 
-/**
- * This encoding is written by hand, because each replica decodes every command twice and a declared schema takes twice as long.
- */
+/** This is written by hand, because each replica decodes every command twice and a declared schema takes twice as long. */
 const form: BinaryForm<Command> = {
   bytesMin: HEAD_BYTES,
   write(writer, of) {

@@ -33,9 +33,7 @@ export type Result =
   /** The operation was executed. Its result may still be a rejection. */
   | { readonly kind: 'done'; readonly index: number; readonly result: OperationResult }
   | { readonly kind: 'session'; readonly id: number }
-  /**
-   * The command was not applied, because its session was evicted, was never opened, or holds too many unacknowledged responses.
-   */
+  /** The command was not applied, because its session was evicted or never opened, or has too many stored responses. */
   | { readonly kind: 'sessionExpired'; readonly id: number }
   /** The command was not applied, because the client has already acknowledged its response. */
   | { readonly kind: 'sessionRefused'; readonly id: number; readonly why: string };

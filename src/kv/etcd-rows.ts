@@ -71,10 +71,7 @@ export function rowOfLease(lease: EtcdLease): EtcdRow {
   return { key: bigEndian(lease.id), value: LEASE.encode(lease) };
 }
 
-/**
- * Returns the id that a lease gets in etcd. Single-key leases have negative ids, which etcd drops when it starts, so their ids
- * are negated.
- */
+/** Returns the id of a lease in etcd. The negative ids of single-key leases are negated, since etcd drops them at startup. */
 export function leaseIdOf(lease: bigint): bigint {
   return lease < KEY_LEASES_END ? -lease : lease;
 }

@@ -43,10 +43,7 @@ interface Session {
 
 /** The session table is deterministic, so equal calls in equal order give equal tables. */
 export class SessionTable {
-  /**
-   * The least recently used session comes first. Each use moves a session to the end, so the order depends on the log and not on
-   * a clock.
-   */
+  /** The least recently used session comes first. The order depends only on the log, and never on a clock. */
   readonly #sessions = new Map<number, Session>();
   #newest: Session | undefined;
   #bytes = 0;

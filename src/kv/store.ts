@@ -1,7 +1,4 @@
-/**
- * The multi-version store on top of a storage engine. It assigns revisions and versions to changes, and counts keys and bytes.
- * executor.ts executes the operations.
- */
+/** The multi-version store on top of a storage engine. It assigns revisions to changes, and counts keys and bytes. */
 import { assert } from '../lib/assert.ts';
 import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
 import type { Version, VersionEngine } from '../storage/version-engine.ts';
@@ -50,9 +47,7 @@ export class Store {
   count: number = 0;
   /** The total size of the keys that exist and of their values. */
   bytes: number = 0;
-  /**
-   * The estimated size of the versions that were replaced or deleted and are not compacted yet. It is the same on all replicas.
-   */
+  /** The estimated size of the replaced and deleted versions that are not compacted yet. It is the same on all replicas. */
   historyBytes: number = 0;
   /** The hash of all changes so far. */
   readonly hash: RowSetHash = new RowSetHash();

@@ -18,10 +18,7 @@ export interface RaftOptions {
   readonly baseConfig?: Config;
   /** The log entries after `base`. */
   readonly entries: readonly Entry[];
-  /**
-   * The entries that the disk has lost and that this node may have acknowledged. The node abstains from elections until they are
-   * restored.
-   */
+  /** The lost entries that this node may have acknowledged. It abstains from elections until they are restored. */
   readonly abstainBelow?: LostLog | undefined;
   /** The source of election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
   readonly random: Delays;
@@ -41,15 +38,9 @@ export interface RaftConfig {
   readonly appendBytesMax: number;
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
-  /**
-   * A leader rejects proposals that would take its uncommitted entries above this size. If nothing is uncommitted, it accepts one
-   * proposal of any size.
-   */
+  /** A leader rejects proposals that would take its uncommitted entries above this size, unless it has none. */
   readonly uncommittedBytesMax: number;
-  /**
-   * Enables lease reads (thesis §6.4.1). All nodes must have the same setting, and their clocks must not drift apart by more than
-   * `leaseDrift`.
-   */
+  /** Enables lease reads (thesis §6.4.1). All nodes must agree on it, and their clock drift must be within `leaseDrift`. */
   readonly leaseReads: boolean;
   /** The fraction by which the fastest clock may run ahead of the slowest, from 0 to below 1. */
   readonly leaseDrift: number;
@@ -58,10 +49,7 @@ export interface RaftConfig {
    * the thread also stops the heartbeats, and after that time every follower has started an election.
    */
   readonly storageStallMs: number;
-  /**
-   * Heartbeats and election timers stop after the cluster has been idle for this long. 0 disables quiescence, and so does
-   * `leaseReads`, which needs heartbeats.
-   */
+  /** Heartbeats and election timers stop after this much idle time, unless it is 0 or `leaseReads` is on. */
   readonly quiesceAfterMs: number;
   /**
    * Shifts the range of election timeouts by `timeoutOffset` × `electionMs`. The range is `timeoutSpread` × `electionMs` wide.

@@ -207,10 +207,7 @@ export class Core {
     this.#hardChanged = true;
   }
 
-  /**
-   * The reason why this replica abstains from elections after it may have lost votes or acknowledged entries. It is undefined if
-   * the replica does not abstain.
-   */
+  /** Why this replica abstains from elections, if it may have lost votes or acknowledged entries. */
   get lossObstacle(): string | undefined {
     const lost = this.#lost;
     const { last } = this.log;
@@ -222,18 +219,12 @@ export class Core {
     return `it has lost ${what} that it may have acknowledged, and its log ends at ${last.index}`;
   }
 
-  /**
-   * Records that this node is not an initial member. If its log is empty, it abstains from elections, because it may be a former
-   * member that lost its disk.
-   */
+  /** Makes this node abstain from elections if its log is empty, because it may be a former member that lost its disk. */
   disown(): void {
     if (this.log.last.index === 0) this.#lost ??= this.rules.lostBeforeJoining(AFTER_EVERY_LOG);
   }
 
-  /**
-   * Records the position at which a leader begins to replicate to this empty log (rule `lostBeforeJoining`). The next write
-   * persists the position.
-   */
+  /** Records, for the next write, where a leader begins to replicate to this empty log (rule `lostBeforeJoining`). */
   join(position: LogPosition): void {
     const lost = this.#lost;
     if (lost === undefined || this.log.last.index > 0) return;
@@ -280,10 +271,7 @@ export class Core {
     return this.#ids.uint32();
   }
 
-  /**
-   * Records whether the host has run out of a resource. The time that writes wait for the resource does not count as disk
-   * latency.
-   */
+  /** Records whether the host has run out of a resource. Waiting for the resource does not count as disk latency. */
   setShort(isShort: boolean): void {
     this.isShort = isShort;
     this.#shortReportedMs = this.nowMs;
@@ -388,10 +376,7 @@ export class Core {
     return tookMs;
   }
 
-  /**
-   * Stops this replica and keeps its data. It is called when the log of `leader` contradicts committed entries, which means that
-   * acknowledged writes are lost.
-   */
+  /** Stops this replica and keeps its data, because the log of `leader` shows that acknowledged writes are lost. */
   contradict(leader: NodeId, why: string): void {
     this.event({ kind: 'corruption', leader, why });
     this.fail();

@@ -76,9 +76,7 @@ export function makeEntry(fields: {
   return new Entry(term, index, kind, encoded, 0, encoded.length);
 }
 
-/**
- * Creates command entries with indexes from `first` on. They share one chunk, so that they are sent and written without a copy.
- */
+/** Creates command entries from index `first` on. They share one chunk, so they are sent and written without a copy. */
 export function makeCommands(term: Term, first: LogIndex, payloads: readonly Uint8Array[]): readonly Entry[] {
   let total = 0;
   for (const payload of payloads) total += ENTRY_HEADER_BYTES + payload.length;

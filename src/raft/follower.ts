@@ -1,7 +1,4 @@
-/**
- * A follower appends the leader's entries, acknowledges them once they are durable, and starts an election after a timeout (§5.2,
- * §5.3).
- */
+/** A follower appends the leader's entries, acknowledges them once durable, and campaigns after a timeout (§5.2, §5.3). */
 import { unreachable } from '../lib/assert.ts';
 import type { Core, MessageOf, RoleMessage, RoleState, Transitions } from './core.ts';
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';

@@ -146,9 +146,7 @@ export class LeaderRounds {
     if (!this.#core.rules.mayLeaseOn(this.newest, this.#transferRound)) this.leaseUntilMs = -Infinity;
   }
 
-  /**
-   * Resumes rounds after an aborted transfer or after quiescence. No round was sent meanwhile, so missing replies do not count.
-   */
+  /** Resumes rounds after an aborted transfer or quiescence. No round was sent meanwhile, so missing replies do not count. */
   thaw(): void {
     const { nowMs, config } = this.#core;
     this.isFrozen = false;

@@ -20,9 +20,7 @@ export class LeaderTransfer {
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   readonly #rounds: Readonly<LeaderRounds>;
   readonly #shortages: LeaderShortages;
-  /**
-   * The target, or 0 if there is no transfer. During a transfer the leader rejects proposals, so that the target can catch up.
-   */
+  /** The target, or 0 without a transfer. During a transfer the leader rejects proposals, so that the target can catch up. */
   to: NodeId = 0;
   /** When the transfer is aborted, or Infinity if there is no transfer. */
   deadlineMs: number = Infinity;
@@ -79,10 +77,7 @@ export class LeaderTransfer {
     if (this.#rounds.isFrozen) this.#sendTimeoutNow(this.to);
   }
 
-  /**
-   * Sends `timeoutNow` to the target or the best voter when this leader steps down, so that the cluster need not wait for an
-   * election timeout.
-   */
+  /** Sends `timeoutNow` to a successor when this leader steps down, so that the cluster need not wait for a timeout. */
   notifySuccessor(): void {
     const to = this.to === 0 ? this.#best() : this.to;
     if (to !== 0) this.#sendTimeoutNow(to);
@@ -108,10 +103,7 @@ export class LeaderTransfer {
     return membersOf(log.config).includes(target) ? 'not_voter' : 'not_member';
   }
 
-  /**
-   * Returns the voter with the highest match index, preferably one that is reachable and can write, or 0 if there is no other
-   * voter.
-   */
+  /** Returns the other voter with the highest match index, preferably one that is reachable and can write, or 0. */
   #best(): NodeId {
     const { log, id, nowMs, config } = this.#core;
     const answers = (one: Progress): boolean => !one.isShort && one.hasAnswered(nowMs, config.electionMs);

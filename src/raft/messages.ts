@@ -108,9 +108,7 @@ export type Message = Header &
     | { readonly kind: 'heartbeatReply'; readonly round: Round; readonly short?: true }
     /** Tells a follower that its disk has lost entries up to `index` that it had acknowledged. */
     | { readonly kind: 'lossNotice'; readonly index: LogIndex; readonly round: Round }
-    /**
-     * Tells the target of a leadership transfer to start an election now. `round` is the leader's newest round (thesis §3.10).
-     */
+    /** Tells the target of a transfer to start an election now. `round` is the leader's newest round (thesis §3.10). */
     | { readonly kind: 'timeoutNow'; readonly round: Round }
     /** A follower requests a read index (thesis §6.4). It never uses an `id` twice. */
     | { readonly kind: 'readRequest'; readonly id: number }
@@ -145,10 +143,7 @@ export type Input =
    * follower gets the index from its leader. `mode` is `index` by default.
    */
   | { readonly kind: 'read'; readonly ids: readonly number[]; readonly mode?: ReadMode }
-  /**
-   * Changes the members of the cluster (§6), all at once. The {@link RequestOutcome} is `committed` when the joint configuration has
-   * ended.
-   */
+  /** Changes the members atomically (§6). The outcome is `committed` when the joint configuration has ended. */
   | { readonly kind: 'changeMembers'; readonly id: number; readonly changes: readonly MemberChange[] }
   /**
    * Transfers leadership to the voter `to`, or to the most up-to-date voter if `to` is 0. The {@link RequestOutcome} is
@@ -225,9 +220,7 @@ export interface Write {
   readonly mark: LogMark;
   readonly snapshot?: InstalledSnapshot | undefined;
   readonly hard?: HardState;
-  /**
-   * The entries that the disk has lost. The loss is persisted, so that the node still abstains from elections after a restart.
-   */
+  /** The entries that the disk has lost. The loss is persisted, so that the node still abstains after a restart. */
   readonly lost?: LostLog | undefined;
   /** `entries` replace all entries on disk with an index above `after`. */
   readonly append?: { readonly after: LogIndex; readonly entries: readonly Entry[] } | undefined;
@@ -304,10 +297,7 @@ export type Event =
       readonly term: Term;
       readonly why: string;
     }
-  /**
-   * A pre-vote found no majority. `by` lists the voters that granted it, including this node, and `needed` has the size of each
-   * majority.
-   */
+  /** A pre-vote failed. `by` lists the voters that granted it, including this node. `needed` has the size of each majority. */
   | {
       readonly kind: 'noQuorum';
       readonly by: readonly NodeId[];
@@ -361,9 +351,7 @@ export type Event =
     }
   | { readonly kind: 'drop'; readonly message: Message; readonly why: string };
 
-/**
- * The work for the host. Messages in `send` may be sent immediately, because the core holds back those that depend on a write.
- */
+/** The work for the host. It may send the messages immediately, because the core holds back those that depend on a write. */
 export interface Output {
   readonly write?: Write | undefined;
   readonly send: readonly Message[];

@@ -31,10 +31,7 @@ export function isMajority(quorums: Quorums, includes: (voter: NodeId) => boolea
   return quorumValue(quorums, (voter) => (includes(voter) ? 1 : 0)) === 1;
 }
 
-/**
- * Returns the result of an election so far. It is `won` with a majority in every group, and `lost` once rejections rule out a
- * majority in any group.
- */
+/** An election is `won` with a majority in every group, and `lost` once rejections rule out a majority in any group. */
 export function voteResult(
   quorums: Quorums,
   votes: readonly { readonly from: NodeId; readonly granted: boolean }[],

@@ -17,9 +17,7 @@ export type RoleCause =
       readonly votes: readonly NodeId[];
       readonly voterCounts: readonly number[];
     }
-  /**
-   * `splitVote` means that the election timed out without a result, and `electionLost` that a majority rejected the candidate.
-   */
+  /** `splitVote` means that the election timed out, and `electionLost` that a majority rejected the candidate. */
   | { readonly kind: 'splitVote' | 'electionLost'; readonly term: Term }
   /** A message of `from` had a higher term (§5.1), or showed that `from` is the leader of the term (§5.2). */
   | { readonly kind: 'higherTerm' | 'leaderFound'; readonly from: NodeId; readonly term: Term }

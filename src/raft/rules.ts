@@ -11,15 +11,10 @@ import type { LeaderRound, LogMark, LogPosition, LostLog, Round } from './messag
 import { isMajority, quorumValue, voteResult } from './quorum.ts';
 
 export interface Rules {
-  /**
-   * A node has one vote per term. It votes for the first candidate that requests it, and repeats that vote if asked again (§5.2).
-   */
+  /** A node has one vote per term. It votes for the first candidate that asks, and repeats that vote if asked again (§5.2). */
   mayVoteFor(vote: NodeId, candidate: NodeId): boolean;
 
-  /**
-   * A voter rejects a candidate whose log is less up-to-date than its own. The later last term wins, then the longer log
-   * (§5.4.1).
-   */
+  /** A voter rejects a candidate whose log is less up-to-date. The later last term wins, then the longer log (§5.4.1). */
   isUpToDate(candidate: LogPosition, own: LogPosition): boolean;
 
   /** A voter that has heard from a leader within an election timeout does not help to depose it (thesis §4.2.3, §9.6). */
@@ -172,10 +167,7 @@ export interface Rules {
     readonly drift: number;
   }): number;
 
-  /**
-   * A promise not to vote is not persisted. So a restarted node does not vote for an election timeout, in case it had made one.
-   * Returns the time from which it may vote.
-   */
+  /** Returns when a restarted node may vote. It waits an election timeout, since its promises not to vote are not on disk. */
   promiseAfterRestart(state: {
     /** Whether the node has never run before. */
     readonly isFresh: boolean;
