@@ -1,6 +1,6 @@
 /**
  * Checks the responses to clients: each request has at most one, errors have a known code, no two writes have the same index, and
- * a retried command of a session gets the same response (I18, I30).
+ * a retried command of a session gets the same response.
  */
 import { isErrorCode } from '../../lib/errors.ts';
 import type { CommandSession } from '../../kv/command.ts';
@@ -12,7 +12,7 @@ import { fail } from './violation.ts';
 /** The kind of a successful response, by the kind of the request. */
 const RESPONSES: Readonly<Record<Request['kind'] | 'operation', Reply['kind']>> = {
   operation: 'done',
-  /** A write that opens a session. */
+  /** The only write that is not an operation is the one that opens a session. */
   write: 'session',
   query: 'read',
   changeMembers: 'ok',
@@ -29,7 +29,7 @@ export class Answers {
   /** The write that was acknowledged with each index. */
   readonly #indexes: Map<LogIndex, string> = new Map();
 
-  /** A node received a request. `id` is never used again. */
+  /** Records that a node received a request. Each `id` must be unique within the run. */
   submitted(id: number, request: Request): void {
     this.#requests.set(id, request);
     const session = operationIn(request)?.session;
@@ -39,12 +39,12 @@ export class Answers {
     for (const seq of answers.keys()) if (seq < session.ackedBelow) answers.delete(seq);
   }
 
-  /** The node crashed before it answered. */
+  /** Forgets a request whose node crashed before it responded. */
   lost(id: number): void {
     this.#requests.delete(id);
   }
 
-  /** A node answered. */
+  /** Checks a node's response to a request. */
   replied(id: number, reply: Reply): void {
     const request = this.#requests.get(id);
     if (request === undefined) fail('one response', `request ${id} was answered twice, or was never sent`);

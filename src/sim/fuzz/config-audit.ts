@@ -1,6 +1,6 @@
 /**
- * Checks configurations (I13, and the majorities of I1 and I9): configurations change one at a time, and voters change only
- * through joint consensus (§6, thesis §4.3). It counts majorities in the simplest way, independently of the core.
+ * Checks configuration safety: configurations change one at a time, and voters change only through joint consensus (§6, thesis
+ * §4.3). This file also counts majorities for the other checks, in the simplest way and independently of the Raft core.
  */
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
@@ -19,7 +19,7 @@ export class ConfigAudit {
   /** The configuration of the leader of the highest term, committed or not. */
   leaders: { readonly term: number; readonly config: Members };
 
-  /** @param voters the first voters of the cluster */
+  /** @param voters the initial voters of the cluster */
   constructor(voters: readonly NodeId[]) {
     const config: Members = { voters, outgoing: [] };
     this.committed = { index: 0, config };
@@ -29,8 +29,8 @@ export class ConfigAudit {
   /**
    * Checks the configuration of a node after a turn.
    *
-   * @param last its previous observation since its start
-   * @param hash of its log up to the configuration; undefined when that is compacted
+   * @param last the previous observation of the node since it started
+   * @param hash the hash of the node's log up to the configuration entry, or undefined if that entry is compacted
    * @param commit the highest index that any node has committed
    */
   observed(
@@ -48,13 +48,14 @@ export class ConfigAudit {
     }
     if (raft.role === 'leader' && raft.term >= this.leaders.term)
       this.leaders = { term: raft.term, config: raft.config };
-    // A node may commit one configuration and append the next in the same turn. One that a snapshot replaced may be uncommitted.
+    // A node may commit one configuration and append the next in the same turn. A configuration that a snapshot replaced may
+    // never have been committed.
     const isInLog = last !== undefined && isKept(last, seen) && last.raft.configIndex > seen.base.index;
     for (const { configIndex: index, config } of isInLog ? [last.raft, raft] : [raft])
       if (index <= raft.commit && index > this.committed.index) this.committed = { index, config };
   }
 
-  /** Equal logs have the same configuration at a position. */
+  /** Checks that equal logs have the same configuration at the same position. */
   #comparePosition({ id, config, configIndex }: RaftStatus, hash: number | undefined): void {
     if (hash === undefined || configIndex === 0) return;
     const position = `${configIndex}/${hash}`;
@@ -74,7 +75,7 @@ export class ConfigAudit {
         'configuration safety',
         `n${now.id} has the configurations ${before.configIndex} and ${now.configIndex} uncommitted at once`,
       );
-    // Checked only for a leader, and only if there can be no other configuration between the two.
+    // The transition is checked only on a leader, and only if there can be no other configuration between the two.
     const isNext = now.configIndex === before.last.index + 1 || now.commit <= before.last.index;
     const isSameLeader = now.role === 'leader' && before.role === 'leader' && now.term === before.term;
     if (!isSameLeader || !isNext || mayFollow(before.config, now.config)) return;
@@ -90,7 +91,10 @@ function isKept(last: Observation, { cutAfter = Infinity }: Observation): boolea
   return cutAfter >= last.raft.configIndex;
 }
 
-/** After a joint configuration come its new voters alone; voters change only through a joint one. */
+/**
+ * Whether `after` may directly follow `before`. Voters change only through a joint configuration, and a joint configuration is
+ * followed by its new voters alone.
+ */
 function mayFollow(before: Members, after: Members): boolean {
   if (before.outgoing.length > 0) return after.outgoing.length === 0 && isSame(after.voters, before.voters);
   return isSame(after.outgoing.length > 0 ? after.outgoing : after.voters, before.voters);
@@ -118,7 +122,7 @@ function isMajority(voters: readonly NodeId[], agrees: (id: NodeId) => boolean):
   return 2 * count > voters.length;
 }
 
-/** The configuration after all pending promotions. */
+/** Returns the configuration that results once all pending promotions are complete. */
 export function whenPromoted(config: Config): Config {
   const { voters, promoting } = config;
   return { ...config, voters: [...voters, ...promoting.filter((id) => !voters.includes(id))] };

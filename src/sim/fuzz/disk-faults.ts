@@ -1,10 +1,10 @@
 /**
- * Disk faults: failed calls, full and slow disks, disks that do not sync, bit rot, and lost disks.
+ * Injects disk faults: failed calls, full and slow disks, disks that do not sync, bit rot, and lost disks.
  *
- * Faults that destroy data affect at most a minority of the disks, and a run has only one kind of them: no cluster survives more.
- * One such fault is a disk that acknowledges syncs without writing, and then loses power. Its node has lost votes and
- * acknowledged entries without noticing, so it could be part of a majority that lacks an acknowledged write. Therefore that node
- * runs partitioned from the others, to check that it starts or refuses to start cleanly. Then its disk is wiped.
+ * Faults that destroy data affect at most a minority of the disks, and a run has only one kind of them, because no cluster
+ * survives more. One such fault is a disk that acknowledges syncs without writing, and then loses power. Its node has lost votes
+ * and acknowledged entries without noticing, so it could be part of a majority that lacks an acknowledged write. Therefore that
+ * node runs partitioned from the others, to check that it starts or refuses to start cleanly. Then its disk is wiped.
  */
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
@@ -14,7 +14,7 @@ import { drawDuration } from './generate.ts';
 import { type DiskState, HEALTHY_DISK, type Observation } from '../engine/host.ts';
 import type { Disturb, Target } from './target.ts';
 
-/** A fault affects one of so many next calls. */
+/** An injected fault hits one of the next `CALLS_AHEAD` disk calls. */
 const CALLS_AHEAD = 60;
 
 type Lasting = 'wipe' | 'bitRot' | 'logRot' | 'lyingDisk';
@@ -22,7 +22,7 @@ type Passing =
   | ('cutInCall' | 'cutAfterSend' | 'ioError' | 'shortWrite' | 'dropPages')
   | ('fullDisk' | 'fullDisks' | 'noDescriptors' | 'slowDisk');
 
-/** The random parameters that all kinds share. */
+/** The random parameters that all transient faults share. */
 interface FaultOptions {
   readonly durationMs: number;
   /** The number of the call that fails. */
@@ -30,9 +30,8 @@ interface FaultOptions {
   readonly errno: Errno;
 }
 
-/** The disks of one run. */
 export class DiskFaults {
-  /** Nodes with damaged data, which may refuse to start, or be refused by others. */
+  /** Nodes with damaged data. Such a node may refuse to start, and its peers may reject it. */
   readonly damaged: Set<NodeId> = new Set();
   /** Nodes that have lost votes and acknowledged entries. They no longer count as members, and are not checked. */
   readonly wiped: Set<NodeId> = new Set();
@@ -40,11 +39,14 @@ export class DiskFaults {
   readonly #target: Target;
   readonly #disturbances: Disturbances;
   #damageKind: 'gone' | 'rotten' | undefined;
-  /** Damaged nodes of which only the log is damaged. Once it is repaired they are whole again, and another fault may follow. */
+  /**
+   * The damaged nodes whose damage is limited to the log. Once its log is repaired, a node counts as undamaged, and another fault
+   * may follow.
+   */
   readonly #repairable: Set<NodeId> = new Set();
   /** Nodes whose disks acknowledge syncs without writing, until their power is cut. */
   readonly #lying: Map<NodeId, Random> = new Map();
-  /** Nodes that run partitioned after such a disk has lost power. */
+  /** Nodes that run partitioned because their disk ignored syncs and then lost power. */
   readonly #forgetful: Set<NodeId> = new Set();
 
   constructor(target: Target, disturbances: Disturbances) {
@@ -53,7 +55,7 @@ export class DiskFaults {
     this.disturb = { ...this.#dataLoss(), ...this.#passingFaults() };
   }
 
-  /** Ends all faults: nodes that have lost a part of their data are wiped. */
+  /** Ends all faults, and wipes the nodes whose disks have silently lost data. */
   end(): void {
     for (const id of this.#forgetful) this.#target.scheduler.wipe(id, false);
     this.#forgetful.clear();
@@ -72,7 +74,7 @@ export class DiskFaults {
     else this.#endLie(id, random);
   }
 
-  /** Faults that destroy data, unless the cluster could not survive them. */
+  /** Returns the faults that destroy data. Such a fault is skipped if the cluster could not survive it. */
   #dataLoss(): Readonly<Record<Lasting, Disturb>> {
     const { plan, scheduler, supervisor } = this.#target;
     return {
@@ -96,7 +98,7 @@ export class DiskFaults {
         scheduler.crash(id);
         return `corrupt the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flipRecent' })}`;
       },
-      /** Its syncs do nothing until the power is cut. */
+      /** The disk ignores syncs until the power is cut. */
       lyingDisk: (id, random) => {
         const durationMs = drawDuration(plan, random);
         if (!this.#mayDamage(id, 'gone')) return undefined;
@@ -108,7 +110,7 @@ export class DiskFaults {
     };
   }
 
-  /** Faults after which the disk works again. */
+  /** Returns the faults after which the disk works again. */
   #passingFaults(): Readonly<Record<Passing, Disturb>> {
     const { plan, scheduler } = this.#target;
     const arm = (id: NodeId, fault: DiskFault): void =>
@@ -127,7 +129,7 @@ export class DiskFaults {
         return `cut the power of n${id} in its ${atCall}. call to the disk`;
       }),
       cutAfterSend: onDisk((id, _, random) => {
-        // A turn sends before it syncs.
+        // A node sends the messages of a turn before it syncs.
         arm(id, { atCall: random.int(1, 8), kind: 'sync', fault: { kind: 'powerCut' } });
         return `cut the power of n${id} in a sync, with its messages sent`;
       }),
@@ -144,7 +146,7 @@ export class DiskFaults {
         return `fail a sync of n${id} and forget what it should have written`;
       }),
       fullDisk: onDisk((id, { durationMs }, random) => this.#fill(id, durationMs, random)),
-      /** All nodes share a disk. */
+      /** All disks fill up at once, as if the nodes shared one disk. */
       fullDisks: (_, random) => {
         const durationMs = drawDuration(plan, random);
         const ids = plan.nodes.filter((id) => !this.#hasLyingDisk(id));
@@ -179,7 +181,7 @@ export class DiskFaults {
     return `${what} for ${Math.round(durationMs)} ms`;
   }
 
-  /** Whether its disk acknowledges syncs without writing, or has done so. */
+  /** Whether the node's disk acknowledges syncs without writing, or has done so. */
   #hasLyingDisk(id: NodeId): boolean {
     return this.#lying.has(id) || this.#forgetful.has(id);
   }

@@ -1,6 +1,6 @@
 /**
- * Checks the elections of a run, independently of the core: each node votes once a term (I2), and each term has at most one
- * leader, elected by a majority (I1).
+ * Checks the elections of a run, independently of the Raft core. Each node votes once per term, and each term has at most one
+ * leader, which a majority has elected.
  */
 import type { NodeId, Term } from '../../raft/entry.ts';
 import { type Members, isQuorum } from './config-audit.ts';
@@ -8,17 +8,19 @@ import { fail } from './violation.ts';
 
 interface Vote {
   readonly id: NodeId;
-  /** Number of its data directory. With a new one a node has lost its votes, and counts as another voter. */
+  /**
+   * The number of the voter's data directory. A node with a new directory has lost its votes, and counts as a different voter.
+   */
   readonly directory: number;
   readonly candidate: NodeId;
 }
 
 export class Elections {
   readonly #votes: Map<Term, Vote[]> = new Map();
-  /** The leader of each term, with the number of its start. */
+  /** The leader of each term, with its boot id. */
   readonly #leaders: Map<Term, string> = new Map();
 
-  /** A vote was cast; candidates vote for themselves. */
+  /** Records a vote, including a candidate's vote for itself. */
   voted({ id, directory }: Omit<Vote, 'candidate'>, term: Term, candidate: NodeId): void {
     const votes = this.#votes.get(term) ?? [];
     if (votes.length === 0) this.#votes.set(term, votes);
@@ -28,7 +30,11 @@ export class Elections {
       fail('one vote per term', `n${id} votes for n${known.candidate} and n${candidate} in term ${term}`);
   }
 
-  /** A node leads. @param configs the configurations that may have been in effect at its election */
+  /**
+   * Checks a node that has become leader.
+   *
+   * @param configs the configurations that may have been in effect at its election
+   */
   won(
     { id, life }: { readonly id: NodeId; readonly life: number },
     term: Term,
@@ -46,7 +52,7 @@ export class Elections {
   }
 }
 
-/** `n1 n2`, or `nobody`. */
+/** Formats a set of nodes as `n1 n2`, or as `nobody` if it is empty. */
 export function namesOf(nodes: ReadonlySet<NodeId>): string {
   return [...nodes].map((id) => `n${id}`).join(' ') || 'nobody';
 }

@@ -1,6 +1,6 @@
 /**
- * Checks keys with a time to live, separately from the keys of the workload: they are renewed now and then, and must not expire
- * early.
+ * Checks that keys with a time to live do not expire early. These keys are separate from those of the workload, and are renewed
+ * at random times.
  */
 import type { Random } from '../../lib/random.ts';
 import { type Put, leaseFor, putOf } from '../../kv/operation.ts';
@@ -9,13 +9,13 @@ import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 import type { WorkloadOptions } from './workload.ts';
 
-/** Number of keys that are renewed and read; older ones are dropped. */
+/** The number of keys that are renewed and read. Older keys are no longer tracked. */
 const KEYS_MAX = 20;
 
 interface Expiring {
   readonly key: string;
   readonly ttlMs: number;
-  /** It must not expire before this time. */
+  /** The key must not expire before this time. */
   untilMs: number;
 }
 
@@ -31,7 +31,7 @@ export class ExpiringKeys {
   readonly #options: ExpiringOptions;
   readonly #keys: Expiring[] = [];
   #count = 0;
-  /** When {@link act} next has something to do. */
+  /** The time at which {@link act} next has something to do. */
   deadlineMs = 0;
 
   constructor(random: Random, options: ExpiringOptions) {
@@ -39,7 +39,11 @@ export class ExpiringKeys {
     this.#options = options;
   }
 
-  /** Writes, renews or reads a key, if that is due. @param up nodes that may get the request */
+  /**
+   * Writes, renews or reads a key, if a request is due.
+   *
+   * @param up the nodes that may receive the request
+   */
   act(up: readonly NodeId[]): void {
     const random = this.#random;
     const nowMs = this.#options.nowMs();

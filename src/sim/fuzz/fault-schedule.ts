@@ -1,23 +1,23 @@
-/** Schedules and records the disturbances of a run, and ends all of them before the cluster has to recover. */
+/** Schedules and records the faults of a run, and ends all of them before the cluster has to recover. */
 
-/** A planned disturbance. Its details are drawn when it happens, from a random stream of its own. */
+/** A planned fault. Its details are generated when it happens, from a random stream of its own. */
 export interface Planned<K extends string> {
   readonly number: number;
   readonly atMs: number;
   readonly kind: K;
 }
 
-/** A disturbance that has happened, such as a fault or a change of members. */
+/** A fault that was injected. Membership changes count as faults, too. */
 export interface Disturbance {
-  /** Its number within the run, for `omit`. */
+  /** The number of the fault within the run, by which `omit` refers to it. */
   readonly number: number;
   readonly atMs: number;
-  /** A description: `cut n1 from n2 n3`. */
+  /** A description, such as `cut n1 from n2 n3`. */
   readonly text: string;
 }
 
 export class Disturbances {
-  /** The disturbances that have happened, in order. */
+  /** The faults that have been injected, in order. */
   readonly script: Disturbance[] = [];
   readonly #counts: Map<string, number> = new Map();
   readonly #time: { readonly nowMs: number; after(delayMs: number, run: () => void): unknown };
@@ -27,16 +27,16 @@ export class Disturbances {
     this.#time = time;
   }
 
-  /** Number of disturbances of each kind. */
+  /** The number of injected faults of each kind. */
   get counts(): Readonly<Record<string, number>> {
     return Object.fromEntries(this.#counts);
   }
 
   /**
-   * Schedules disturbances. Their times count from now.
+   * Schedules faults. Their times are relative to the current time.
    *
-   * @param omit numbers of those to leave out
-   * @param disturb begins a disturbance @returns its description; undefined when it was impossible
+   * @param omit the numbers of the faults to leave out
+   * @param disturb injects a fault and returns its description, or undefined if the fault was not possible
    */
   begin<K extends string>(
     planned: readonly Planned<K>[],
@@ -54,7 +54,7 @@ export class Disturbances {
     }
   }
 
-  /** Calls `act` after a while, unless all disturbances have ended by then. */
+  /** Calls `act` after the delay, unless fault injection has ended by then. */
   later(delayMs: number, act: () => void): void {
     this.#time.after(delayMs, () => {
       if (!this.isOver) act();

@@ -1,6 +1,7 @@
 /**
- * Draws the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their times. It uses swarm
- * testing (Groce and others, 2012): runs that each omit some kinds of faults reach more states than runs with a little of all kinds.
+ * Generates the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their times. It uses
+ * swarm testing (Groce and others, 2012), in which each run omits some kinds of faults. Such runs reach more states than runs
+ * with a little of every kind.
  */
 import { Random } from '../../lib/random.ts';
 import { type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
@@ -13,7 +14,6 @@ import { FAULTLESS, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
 import type { Pace } from '../engine/pace.ts';
 
-/** The kinds of disturbance. */
 export const FAULTS = [
   'partition',
   'flap',
@@ -49,37 +49,42 @@ export const FAULTS = [
 
 export type FaultKind = (typeof FAULTS)[number];
 
-/** The plan of a run. */
 export interface RunPlan {
-  /** The first voters, `node.voters`, and nodes that wait to be added. */
+  /** All nodes: the initial voters (`node.voters`) and the spare nodes that may be added later. */
   readonly nodes: readonly NodeId[];
   readonly node: Omit<NodePlan, 'id'> & { readonly raft: Pick<RaftConfig, 'leaseDrift' | 'storageStallMs'> };
   readonly electionMs: number;
   readonly heartbeatMs: number;
-  /** See `RaftConfig.timeoutOffset`: one for each node. */
+  /** The `RaftConfig.timeoutOffset` of each node. */
   readonly timeoutOffsets: readonly number[];
-  /** Largest deviation of a clock's rate from 1, which leases allow for. */
+  /** The largest deviation of a clock's rate from 1. Leader leases must tolerate this much drift. */
   readonly clockSpread: number;
   readonly pace: Pace;
-  /** Link quality in the calm phases, and in the phase with disturbances. */
+  /** The link quality outside the fault phase (`calm`) and during it (`rough`). */
   readonly calm: LinkQuality;
   readonly rough: LinkQuality;
-  /** Whether a leader is elected before the first disturbance. Otherwise nodes have had no handshakes, and none may be wiped. */
+  /**
+   * Whether a leader is elected before the first fault. Otherwise the nodes have not completed their handshakes, so no node may
+   * be wiped.
+   */
   readonly hasWarmUp: boolean;
   readonly roughMs: number;
-  /** 1 to 8: with more, checking linearizability would take too long. */
+  /** The number of clients, from 1 to 8. With more, checking linearizability would take too long. */
   readonly clients: number;
   readonly keys: number;
-  /** Longest pause of a client between two operations. */
+  /** The longest pause of a client between two operations. */
   readonly thinkMsMax: number;
-  /** Whether clients scan: then all keys must be checked together, which takes longer. */
+  /** Whether clients scan all keys. If so, the keys must be checked together, which takes longer. */
   readonly scans: boolean;
   /** A client's request timeout. It is longer than the node's, so that the client sees the node's errors. */
   readonly clientTimeoutMs: number;
   readonly disturbances: readonly Planned<FaultKind>[];
 }
 
-/** Faults that a profile excludes. No run has both lost disks and membership changes, which determine how many disks may be lost. */
+/**
+ * The faults that each profile excludes. No run has both lost disks and membership changes, because the membership determines how
+ * many disks may be lost.
+ */
 const EXCLUDED: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKind[]>> = {
   full: ['members', 'replace'],
   membership: ['wipe', 'lyingDisk', 'bitRot'],
@@ -89,7 +94,7 @@ const EXCLUDED: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKin
 };
 /** Faults that occur only in the profiles that list them below. */
 const SPECIAL: readonly FaultKind[] = ['fullDisks', 'noDescriptors', 'depose', 'logRot', 'rotTrap'];
-/** Additional faults of a profile. */
+/** The faults that a profile adds to every run. A kind that is listed several times is chosen more often. */
 const FAVOURED: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
   disk: [
     'powerCut',
@@ -111,11 +116,14 @@ const FAVOURED: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
   lease: ['pause', 'pause', 'drift', 'partition', 'clog', 'hunt', 'slowDisk', 'transfer'],
   damage: ['depose', 'depose', 'depose', 'depose', 'rotTrap', 'rotTrap', 'logRot', 'logRot'],
 };
-/** Operations that clients would do in a run without faults; with faults it is at least about half of them. */
+/**
+ * The minimum number of operations that clients would complete in a run without faults. With faults, they complete at least about
+ * half as many.
+ */
 const OPERATIONS_MIN = 100;
 const SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 
-/** Draws a run. Equal seeds give equal runs. */
+/** Generates the plan of a run. Equal seeds give equal plans. */
 export function drawRun(profile: NodeProfile, seed: number, broken: string | undefined): RunPlan {
   if (profile === 'paper') {
     const plan = drawRun(seed % 3 === 0 ? 'membership' : 'full', seed, broken);
@@ -123,7 +131,7 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
   }
   const name = `${profile}/${seed}`;
   const random = new Random(`${name}/plan`);
-  // Only a minority of the logs may be damaged, and fewer than three nodes have none.
+  // Only a minority of the logs may be damaged, which requires at least three nodes.
   const size = Math.max(random.pick(SIZES), profile === 'damage' ? 3 : 1);
   const electionMs = random.pick([400, 700, 1400, 1400, 2500]);
   const heartbeatMs = Math.max(2, Math.floor(electionMs / random.pick([2, 3, 5, 5, 5])));
@@ -152,7 +160,7 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
     },
     electionMs,
     heartbeatMs,
-    // The word "priorities" is part of the seed: with another one, all known seeds would be different runs.
+    // The word "priorities" is part of the seed. Changing it would change the run of every known seed.
     timeoutOffsets: drawTimeoutOffsets(new Random(`${name}/priorities`), size + spares),
     clockSpread: clockSpread(tuning.raft.leaseDrift),
     pace: {
@@ -176,13 +184,15 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
   };
 }
 
-/** Draws how much later each node stands for election: usually 0 for all, sometimes up to one election timeout. */
+/**
+ * Generates the extra election delay of each node, in election timeouts from 0 to 1. With probability `alike`, all delays are 0.
+ */
 export function drawTimeoutOffsets(random: Random, count: number, alike = 0.8): readonly number[] {
   if (random.chance(alike)) return Array.from({ length: count }, () => 0);
   return Array.from({ length: count }, () => (10 - random.int(0, 10)) / 10);
 }
 
-/** Settings of the nodes, including unreasonable ones. */
+/** Generates the settings of the nodes, including unreasonable ones. */
 function drawTuning(
   profile: NodeProfile,
   random: Random,
@@ -212,8 +222,8 @@ function drawTuning(
 type Storage = Pick<NodePlan, 'historyRevisions' | 'reserveBytes' | 'storage'>;
 
 /**
- * Draws the storage, with trees so small that they flush and compact all the time. It uses a random stream of its own, so that it does not
- * change anything else.
+ * Generates the storage settings, with LSM trees so small that they flush and compact all the time. The function uses a random
+ * stream of its own, so that it does not affect the rest of the plan.
  */
 function drawStorage(profile: NodeProfile, name: string): Storage {
   const random = new Random(`${name}/storage`);
@@ -239,7 +249,7 @@ function drawStorage(profile: NodeProfile, name: string): Storage {
   };
 }
 
-/** Links with lasting faults, in most runs. */
+/** Generates the link quality for the fault phase. In most runs, it is worse than `calm`. */
 function roughen(calm: LinkQuality, random: Random, electionMs: number): LinkQuality {
   const some = (p: number, value: () => number): number => (random.chance(p) ? value() : 0);
   if (random.chance(0.3)) return calm;
@@ -269,7 +279,7 @@ function drawDisturbances(options: {
   return times.map((atMs, i) => ({ number: i + 1, atMs, kind: random.pick(kinds) }));
 }
 
-/** Duration of a fault: a fraction of an election timeout up to several. */
+/** Generates the duration of a fault in milliseconds, from a fraction of an election timeout up to several timeouts. */
 export function drawDuration({ electionMs }: RunPlan, random: Random): number {
   return electionMs * random.pick([0.3, 1, 3, 10]) * (0.5 + random.ratio());
 }

@@ -1,8 +1,9 @@
 /**
- * The invariants of a cluster, checked after every turn: the properties in Figure 3 of the paper, and the invariants that they
- * depend on. It uses only the observed states of nodes, across crashes, and its cost depends on what has changed.
+ * Checks the invariants of a cluster after every turn: the properties in Figure 3 of the paper, and the invariants that they
+ * depend on. The checker uses only the observed states of the nodes, and tracks them across crashes. The cost of a check depends
+ * on how much has changed.
  *
- * It throws the first violation, which ends the run.
+ * The checker throws the first violation, which ends the run.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
@@ -13,7 +14,7 @@ import type { Grant, HostResult, Observation } from '../engine/host.ts';
 import { LogHashes, rolled } from './log-hashes.ts';
 import { fail } from './violation.ts';
 
-/** Far more indexes than a run has, so that (term, index) fits in one exact number. */
+/** This is far more indexes than a run has, so that (term, index) fits in one exact number. */
 const INDEXES = 2 ** 32;
 
 type Up = Extract<HostResult, { readonly kind: 'up' }>;
@@ -23,19 +24,20 @@ type Progress = Pick<RaftStatus, 'id' | 'term' | 'vote' | 'commit' | 'applied'>;
 /** The state of one node, across its restarts. */
 interface Tracked {
   readonly id: NodeId;
-  /** Number of data directories before this one: with a new one it is a new node to Raft. */
+  /** How many data directories the node had before this one. With a new directory, it is a new node to Raft. */
   readonly directory: number;
   life: number;
   /**
-   * Whether it counts as having all committed entries. Either its disk may have more than was observed, because the node crashed or the disk
-   * failed in the middle of a turn. Or the disk has lost entries and the node abstains: then it elects no candidate without them.
-   * That lasts until the restored entries are durable: after a crash before that, the node abstains again.
+   * Whether the node counts as having all committed entries. There are two reasons for this. First, its disk may hold more than
+   * was observed, because the node crashed or the disk failed in the middle of a turn. Second, the disk may have lost entries, in
+   * which case the node abstains and cannot elect a candidate that lacks them. The second case lasts until the restored entries
+   * are durable, because after an earlier crash the node would abstain again.
    */
   mayHoldMore: boolean;
   readonly log: LogHashes;
   /** The last durable index that was observed. */
   durable: LogIndex;
-  /** The last observation since its start. */
+  /** The last observation of the node since it started. */
   seen: Observation | undefined;
   /** The durable term and vote, which survive a crash. */
   hardTerm: Term;
@@ -45,7 +47,7 @@ interface Tracked {
 /** The committed entry at an index. */
 interface Committed {
   readonly hash: number;
-  /** The term in which it was seen committed: leaders of later terms must have it. */
+  /** The term in which the entry was observed as committed. Leaders of later terms must have the entry. */
   readonly term: Term;
 }
 
@@ -54,31 +56,35 @@ export class Invariants {
   readonly #configs: ConfigAudit;
   readonly #nodes: Map<NodeId, Tracked> = new Map();
   readonly #elections: Elections = new Elections();
-  /** By (term, index): the hash of the log up to there, for all positions that any log ever had. */
+  /** Maps each (term, index) that any log has ever had to the hash of the log up to that position. */
   readonly #positions: Map<number, number> = new Map([[0, 0]]);
   readonly #committed: Map<LogIndex, Committed> = new Map();
   #commit: LogIndex = 0;
   /** The hash of the state machine at each applied index that was observed. */
   readonly #states: Map<LogIndex, string> = new Map();
 
-  /** @param options.voters the first voters of the cluster */
+  /** @param options.voters the initial voters of the cluster */
   constructor(options: { readonly voters: readonly NodeId[] }) {
     this.#configs = new ConfigAudit(options.voters);
   }
 
-  /** The nodes start with a snapshot from before this run, as after a restore. */
+  /** Records that the nodes start with a snapshot from before this run, as they do after a restore. */
   restored({ term, index }: LogPosition): void {
     this.#positions.set(keyOf(term, index), rolled(0, term, index));
   }
 
-  /** A node starts for the `life`-th time. */
+  /** Records that a node has started with the given boot id. */
   started(node: NodeId, life: number): void {
     const tracked = this.#tracked(node);
     tracked.life = life;
     tracked.seen = undefined;
   }
 
-  /** A node went down; its directory stays. `inTurn`: during a turn or a start, so that the state of its disk is unknown. */
+  /**
+   * Records that a node went down and kept its data directory.
+   *
+   * @param inTurn whether the node went down during a turn or a start, so that the state of its disk is unknown
+   */
   wentDown(node: NodeId, { cause, reason, granted }: Down, inTurn: boolean): void {
     const tracked = this.#tracked(node);
     for (const { term, candidate } of granted) this.#elections.voted(tracked, term, candidate);
@@ -87,7 +93,7 @@ export class Invariants {
     if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
   }
 
-  /** The directory of a node was deleted, with its log and votes. */
+  /** Records that the data directory of a node was deleted, with its log and votes. */
   wiped(node: NodeId): void {
     const { directory } = this.#tracked(node);
     this.#nodes.set(node, newcomer(node, directory + 1));
@@ -117,7 +123,7 @@ export class Invariants {
     this.#checkCommit(tracked, last, seen);
     this.#checkState(tracked, last, seen);
     tracked.seen = seen;
-    // In a shortage they are not durable yet: no vote has left the node, and a crash undoes them.
+    // During resource exhaustion, the term and vote may not be durable yet. No vote has left the node, and a crash undoes both.
     if (!isShort(seen)) {
       tracked.hardTerm = seen.raft.term;
       tracked.hardVote = seen.raft.vote;
@@ -130,7 +136,7 @@ export class Invariants {
     return tracked;
   }
 
-  /** I2: a node votes once a term, also across restarts. */
+  /** Checks that a node votes once per term, also across restarts. */
   #checkVotes(tracked: Tracked, raft: RaftStatus, granted: readonly Grant[]): void {
     if (raft.role === 'leader') this.#elections.voted(tracked, raft.term, tracked.id);
     for (const { term, candidate } of granted) {
@@ -143,7 +149,7 @@ export class Invariants {
     }
   }
 
-  /** The disk of a node failed. Its contents are seen at the next start. */
+  /** Handles a node whose disk has failed. The contents of the disk are observed at the next start. */
   #observedFailed(tracked: Tracked, seen: Observation): void {
     if (seen.raft.role === 'leader')
       fail('durable before reply', `n${tracked.id} leads with a disk that failed`);
@@ -151,7 +157,10 @@ export class Invariants {
     tracked.seen = undefined;
   }
 
-  /** I11: each of these indexes is a bound for the next. In a shortage, an accepted snapshot may not be written yet. */
+  /**
+   * Checks the order of the node's indexes, each of which is a bound for the next. During resource exhaustion, an accepted
+   * snapshot may not be written yet.
+   */
   #checkOrder(tracked: Tracked, seen: Observation): void {
     const { raft, snapshotIndex, base } = seen;
     const promised = Math.min(raft.durable, raft.first - 1);
@@ -171,13 +180,16 @@ export class Invariants {
     );
   }
 
-  /** I12, for durable values also across restarts. */
+  /** Checks monotonicity. The durable term and vote are also checked across restarts. */
   #checkMonotonic({ id, hardTerm, hardVote }: Tracked, last: Observation | undefined, now: RaftStatus): void {
     checkMonotonic({ id, term: hardTerm, vote: hardVote, commit: 0, applied: 0 }, now);
     if (last !== undefined) checkMonotonic(last.raft, now);
   }
 
-  /** The first observation after a start has the whole log: no committed and durable entry may be missing (I9, for one disk). */
+  /**
+   * Checks the first observation after a start, which contains the whole log. No committed entry that was durable on this disk
+   * may be missing.
+   */
   #recovered(tracked: Tracked, seen: Observation): void {
     const { log } = tracked;
     const index = Math.min(this.#commit, tracked.durable);
@@ -195,7 +207,7 @@ export class Invariants {
     if (cutAfter !== undefined && cutAfter >= log.first) log.cutAfter(cutAfter);
     if (base.index !== log.first) {
       const hash = this.#baseHash(tracked, seen);
-      // A snapshot of a peer may end at an entry that conflicts with the own log.
+      // A snapshot from a peer may end at an entry that conflicts with this node's log.
       if (log.at(base.index) === hash) log.forgetBelow(base.index);
       else if (base.index < log.first || log.last <= base.index) log.reset(base.index, hash);
       else
@@ -207,7 +219,9 @@ export class Invariants {
     this.#append(tracked, seen);
   }
 
-  /** The hash of the log up to the base of this one. I10: a snapshot contains exactly the committed entries. */
+  /**
+   * Returns the hash of the log up to the node's snapshot, and checks that the snapshot contains exactly the committed entries.
+   */
   #baseHash({ id }: Tracked, { base }: Observation): number {
     const hash = this.#positions.get(keyOf(base.term, base.index));
     if (hash === undefined)
@@ -221,7 +235,7 @@ export class Invariants {
     return hash;
   }
 
-  /** I5: logs with the same index and term at a position are equal up to there. */
+  /** Records new entries and checks Log Matching: two logs with the same term at an index are equal up to that index. */
   #append({ id, log }: Tracked, { appended, raft }: Observation): void {
     for (const { index, term, crc } of appended) {
       const hash = rolled(log.end, term, crc);
@@ -238,13 +252,13 @@ export class Invariants {
     );
   }
 
-  /** I4: a leader never truncates its log. */
+  /** Checks Leader Append-Only: a leader never truncates its log. */
   #checkAppendOnly({ id, log }: Tracked, { cutAfter, raft }: Observation): void {
     if (cutAfter !== undefined && cutAfter < log.last)
       fail('leader append-only', `n${id} cut its log after ${cutAfter} as leader of term ${raft.term}`);
   }
 
-  /** I1 and I6. */
+  /** Checks Election Safety and Leader Completeness. */
   #checkNewLeader(tracked: Tracked, last: Observation | undefined, raft: RaftStatus): void {
     const { id, log } = tracked;
     const { term } = raft;
@@ -258,7 +272,7 @@ export class Invariants {
       fail('leader completeness', `n${id} leads term ${term} without entry ${index}`);
   }
 
-  /** I3: acknowledged entries are on the follower's disk, unless a later leader has changed its log. */
+  /** Checks that the entries that a follower has acknowledged are on its disk, unless a later leader has changed its log. */
   #checkMatches({ log }: Tracked, last: Observation | undefined, { id, term, peers }: RaftStatus): void {
     for (const [i, { id: peer, match }] of peers.entries()) {
       const before = last?.raft.peers[i];
@@ -274,7 +288,7 @@ export class Invariants {
     }
   }
 
-  /** I7, I9, I10: committed entries are the same on all nodes, and stay on the disks of a majority. */
+  /** Checks that committed entries are the same on all nodes, and stay on the disks of a majority. */
   #checkCommit(tracked: Tracked, last: Observation | undefined, seen: Observation): void {
     const { log, id } = tracked;
     const { commit, term } = seen.raft;
@@ -297,7 +311,7 @@ export class Invariants {
       this.#checkCounted(last, seen);
   }
 
-  /** I9: the last committed entry is on the disks of a majority. */
+  /** Checks that the last committed entry is on the disks of a majority. */
   #checkDurable(): void {
     const holders = this.#holders(this.#commit);
     if (holders === undefined) return;
@@ -314,13 +328,13 @@ export class Invariants {
     );
   }
 
-  /** I9, I13: entries that a leader has just committed are on a majority of its own configuration. */
+  /** Checks that the entries that a leader has just committed are on a majority of its own configuration. */
   #checkCounted(last: Observation, { raft }: Observation): void {
     const holders = this.#holders(raft.commit);
     if (holders === undefined) return;
     const isHolder = (id: NodeId): boolean => holders.has(id);
     if (isQuorum(raft.config, isHolder)) return;
-    // It may have committed them first, and then appended a new configuration in the same turn.
+    // The leader may have committed the entries first, and then appended a new configuration in the same turn.
     if (raft.configIndex !== last.raft.configIndex && isQuorum(last.raft.config, isHolder)) return;
     fail(
       'committed is durable',
@@ -328,7 +342,7 @@ export class Invariants {
     );
   }
 
-  /** The nodes whose disks have the committed log up to `index`; undefined when that is unknown. */
+  /** Returns the nodes whose disks have the committed log up to `index`, or undefined if that is unknown. */
   #holders(index: LogIndex): ReadonlySet<NodeId> | undefined {
     const hash = this.#committed.get(index)?.hash;
     if (hash === undefined) return undefined;
@@ -337,7 +351,7 @@ export class Invariants {
     return holders;
   }
 
-  /** I8: equal states at equal applied indexes. */
+  /** Checks that state machines are equal at equal applied indexes. */
   #checkState(tracked: Tracked, last: Observation | undefined, seen: Observation): void {
     const { applied } = seen.raft;
     if (last !== undefined && last.raft.applied === applied && last.stateHash === seen.stateHash) return;
@@ -354,7 +368,7 @@ function newcomer(id: NodeId, directory: number): Tracked {
   return { id, directory, life: 0, log, ...known };
 }
 
-/** I12: term, commit and applied index never decrease, and a vote does not change in its term. */
+/** Checks that the term, commit index and applied index never decrease, and that a vote does not change within its term. */
 export function checkMonotonic(before: Progress, now: Progress): void {
   const went = (what: string, from: number, to: number): never =>
     fail('monotonic state', `the ${what} of n${now.id} went from ${from} to ${to}`);
@@ -374,7 +388,7 @@ function isLeaderStill(before: RaftStatus, now: RaftStatus): boolean {
   return before.role === 'leader' && now.role === 'leader' && before.term === now.term;
 }
 
-/** Whether there is nothing to check: the usual case, so it must be fast. */
+/** Whether there is nothing to check. This is the usual case, so the test must be fast. */
 function isUnchanged(last: Observation, seen: Observation): boolean {
   const a = last.raft;
   const b = seen.raft;
@@ -399,12 +413,12 @@ function isUnchanged(last: Observation, seen: Observation): boolean {
   );
 }
 
-/** The highest term in which a node was observed. */
+/** Returns the highest term in which a node was observed. */
 function termOf({ seen, hardTerm }: Tracked): Term {
   return seen === undefined ? hardTerm : Math.max(seen.raft.term, hardTerm);
 }
 
-/** Whether a shortage of disk space, descriptors or memory may delay its writes. */
+/** Whether a lack of disk space, file descriptors or memory may delay the node's writes. */
 function isShort({ storage }: Observation): boolean {
   return storage === 'full' || storage === 'short';
 }

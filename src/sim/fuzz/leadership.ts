@@ -7,19 +7,17 @@ import type { RaftStatus } from '../../raft/messages.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { fail } from './violation.ts';
 
-/** Checks the leaders of one run. */
 export class Leadership {
   readonly #storageStallMs: number;
-  /** The last term that each node led, with the number of its start. */
+  /** The last term that each node led, with the node's boot id at that time. */
   readonly #led: Map<NodeId, { readonly term: Term; readonly life: number }> = new Map();
 
-  /** @param options.storageStallMs the setting of all nodes */
   constructor(options: { readonly storageStallMs: number }) {
     this.#storageStallMs = options.storageStallMs;
   }
 
   /**
-   * A node has taken a turn.
+   * Checks a node after a turn.
    *
    * @param turn how long the disk blocked the turn, and the number of new entries
    * @param others all other nodes except those that have lost their votes
@@ -39,12 +37,15 @@ export class Leadership {
       if (id !== node.id) checkLease({ winner: node.id, term: raft.term }, seen?.raft, clock.read(nowMs));
   }
 
-  /** The node led before this turn, has written in it, and still leads. With a slow disk only a single voter may do that. */
+  /**
+   * Checks a node that was leader before this turn and still is. After a write that took too long, it must have stepped down,
+   * unless it is the only voter.
+   */
   #checkDisk(
     { id, syncMs, clock, seen }: ScheduledNode,
     turn: { readonly diskMs: number; readonly appended: number },
   ): void {
-    // It can measure only with its own clock.
+    // The node can measure the sync only with its own clock, which may drift.
     if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appended === 0) return;
     if (seen?.raft.config.voters.every((voter) => voter === id) === true) return;
     fail(
@@ -54,7 +55,11 @@ export class Leadership {
   }
 }
 
-/** A node has won a term: `other`, whose clock shows `nowMs`, must not still hold a lease from an earlier term. */
+/**
+ * Checks that `other` holds no lease from an earlier term once `winner` leads `term`.
+ *
+ * @param nowMs the time on the clock of `other`
+ */
 export function checkLease(
   { winner, term }: { readonly winner: NodeId; readonly term: Term },
   other: RaftStatus | undefined,

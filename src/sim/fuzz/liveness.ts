@@ -1,8 +1,10 @@
 /**
- * Checks liveness: the progress that a cluster must make once faults have ended (I27). First a majority is healthy, while all other nodes
- * are down, partitioned or slow: the majority must elect a leader, and serve without a long gap (I28). Then all nodes are
- * healthy: they must get the same log and state, every request must be answered, and no acknowledged write may be lost. The
- * number of messages since the election must be bounded (I26).
+ * Checks liveness, the progress that a cluster must make once faults have ended.
+ *
+ * In the first phase, a majority is healthy, while all other nodes are down, partitioned or slow. The majority must elect a
+ * leader and serve writes without a long gap. In the second phase, all nodes are healthy. They must converge on the same log and
+ * state, every request must get a response, and no acknowledged write may be lost. The number of messages since the election must
+ * be bounded.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -16,22 +18,21 @@ import { fail } from './violation.ts';
 import { putOf } from '../../kv/operation.ts';
 import { writeOf } from '../../net/request-kinds.ts';
 
-/** Writes that a majority must acknowledge, and their clients. */
+/** The number of writes that the majority must acknowledge, and the number of clients that send them. */
 const OPERATIONS = 20;
 const WRITERS = 4;
-/** Election timeouts without an acknowledged write; each is up to twice `electionMs`. */
+/** The longest allowed gap between acknowledged writes, in election timeouts of up to twice `electionMs`. */
 const GAP_ELECTIONS = 5;
-/** Latest arrival of messages in flight. */
+/** Messages in flight arrive within this time. */
 const LATE_MS = 2000;
-/** After this delay every node is started. */
+/** Every healthy node has started after this delay. */
 const START_MS = 25;
-/** Election timeouts that a majority may take for an election; each is up to twice `electionMs`. */
+/** The time that a majority may take to elect a leader, in election timeouts of up to twice `electionMs`. */
 const ELECTIONS = 10;
-/** Delay between two attempts at an operation. */
 const RETRY_MS = 10;
 const CATCH_UP_MS = 30_000;
 
-/** Ends the faults of a run and checks its recovery. Throws the violation. */
+/** Ends the faults of a run and checks its recovery. Throws if an invariant is violated. */
 export function recover(run: RunState): void {
   const random = new Random(`${run.plan.node.seed}/recovery`);
   run.supervisor.hold();
@@ -44,16 +45,19 @@ export function recover(run: RunState): void {
   run.traffic.check(run.scheduler.nowMs);
 }
 
-/** The faults of the other nodes in the first phase. */
+/**
+ * The faults of the nodes outside the majority in the first phase. An `away` node is partitioned, a `deaf` node cannot receive,
+ * and a `dumb` node cannot send.
+ */
 const MINORITY_FAULTS = ['dead', 'away', 'deaf', 'dumb', 'slow'] as const;
 
-/** The healthy nodes, and the slow ones, which may lead, too. */
+/** The healthy nodes, and the nodes with slow disks, which may also become leader. */
 interface Healthy {
   readonly core: readonly NodeId[];
   readonly slow: readonly NodeId[];
 }
 
-/** Lets all nodes complete pending membership changes: before that it is unknown which majority counts. */
+/** Lets all nodes complete pending membership changes. Until then, it is unknown which majority counts. */
 function endChanges(run: RunState): void {
   const { scheduler, plan } = run;
   scheduler.remark('let membership changes finish');
@@ -66,7 +70,10 @@ function endChanges(run: RunState): void {
   scheduler.run(scheduler.nowMs + 2 * plan.node.requestTimeoutMs + ELECTIONS * 2 * plan.electionMs + LATE_MS);
 }
 
-/** A random majority of the voters; or all undamaged nodes during a membership change, when several configurations may count. */
+/**
+ * Picks a random majority of the voters. During a membership change several configurations may count, so it returns all undamaged
+ * nodes.
+ */
 function drawMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
   const known = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
@@ -100,7 +107,7 @@ function healMajority(run: RunState, core: readonly NodeId[], random: Random): H
     if (core.includes(id)) revive(run, id, random.ratio() * 20);
     else {
       const drawn = random.pick(MINORITY_FAULTS);
-      // Without the extensions, a node that sends and cannot receive blocks the majority for ever (thesis §6.2, §9.6).
+      // Without pre-vote and check-quorum, a node that can send but not receive blocks the majority forever (thesis §6.2, §9.6).
       const fate = drawn === 'deaf' && plan.node.raft.preVote === false ? 'away' : drawn;
       injectFault(run, id, fate, random);
       if (fate === 'slow') slow.push(id);
@@ -145,7 +152,10 @@ function injectFault(
   }
 }
 
-/** The leader among these nodes, followed by the members of its cluster in `core`; undefined without a leader. */
+/**
+ * Returns the leader among these nodes, followed by the members of its configuration that are in `core`. Returns undefined if
+ * there is no leader.
+ */
 function membersIn(
   run: RunState,
   core: readonly NodeId[],
@@ -190,7 +200,7 @@ function follows({ seen }: ScheduledNode, leader: NodeId, term: number): boolean
   return seen !== undefined && seen.raft.leader === leader && seen.raft.term === term;
 }
 
-/** Some clients write one value after the other, and retry failed writes. */
+/** Runs a few clients that write one value after another, and retry failed writes. */
 function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
   const { scheduler, plan } = run;
   const watch = new Availability(GAP_ELECTIONS * 2 * plan.electionMs, scheduler.nowMs);
@@ -213,10 +223,11 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
     });
   };
   for (let i = 0; i < WRITERS; i++) next();
-  // A leader that sends one entry at a time makes progress, too, while it commits the entries from before the repair.
+  // A leader that sends one entry at a time may need long to commit the entries from before the recovery. That counts as
+  // progress.
   const left = Math.max(...core.concat(slow).map((id) => scheduler.node(id).seen?.raft.last.index ?? 0));
   let committed = 0;
-  // Meanwhile requests time out and are retried. So it also makes progress while it commits faster than its log grows.
+  // Meanwhile, requests time out and are retried. So it also counts as progress if the leader commits faster than its log grows.
   let backlogMin = Infinity;
   const isDone = (): boolean => {
     const raft = membersIn(run, core, slow)?.[0]?.seen?.raft;
@@ -229,7 +240,7 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
     if (done < OPERATIONS) watch.check(scheduler.nowMs);
     return done === OPERATIONS;
   };
-  // Checks happen only after events.
+  // The gap is checked only after an event, so the loop needs a time limit of its own.
   const withinMs = OPERATIONS * GAP_ELECTIONS * 2 * plan.electionMs;
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
   const nodes = core.map((id) => scheduler.node(id));
@@ -259,7 +270,7 @@ function bringBack(run: RunState): void {
   if (hashes.size > 1) fail('equal states', `after the recovery, the states are ${[...hashes].join(', ')}`);
 }
 
-/** Runs until all members have applied the same log, and no change of members or request is pending. @returns the members */
+/** Runs until all members have applied the same log, and no membership change or request is pending. Returns the members. */
 function settle(run: RunState, complaint: string): readonly ScheduledNode[] {
   const { scheduler, workload, plan } = run;
   const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;

@@ -5,7 +5,11 @@
 import { at } from '../../lib/assert.ts';
 import type { LogIndex, Term } from '../../raft/entry.ts';
 
-/** The hash of a log after one more entry. @param what a hash of the entry's content */
+/**
+ * Returns the hash of a log after one more entry.
+ *
+ * @param what a hash of the entry's content
+ */
 export function rolled(before: number, term: Term, what: number): number {
   let h = Math.imul(before ^ what, 0x85ebca6b);
   h = Math.imul(h ^ (h >>> 13) ^ term, 0xc2b2ae35);
@@ -41,7 +45,7 @@ export class LogHashes {
     this.#hashes.push(hash);
   }
 
-  /** Starts over with one position. */
+  /** Discards all hashes, and restarts the log at `index`. */
   reset(index: LogIndex, hash: number): void {
     this.first = index;
     this.#hashes = [hash];
@@ -52,7 +56,7 @@ export class LogHashes {
     this.#hashes.length = Math.min(this.#hashes.length, index - this.first + 1);
   }
 
-  /** Compacts the log before `index`, which it must have. */
+  /** Compacts the log before `index`, which must be in the log. */
   forgetBelow(index: LogIndex): void {
     this.#hashes.splice(0, index - this.first);
     this.first = index;

@@ -1,10 +1,10 @@
-/** Draws random membership changes. Some are invalid by the time they arrive. */
+/** Generates random membership changes. Some are invalid by the time they arrive. */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { type Config, type MemberChange, membersOf } from '../../raft/membership.ts';
 
-/** One to three changes, to take effect together. */
+/** Generates one to three changes that take effect together. */
 export function drawChanges(
   config: Config,
   nodes: readonly NodeId[],
@@ -27,7 +27,7 @@ export function drawChanges(
   return changes;
 }
 
-/** `add n4, remove n1`. */
+/** Formats changes as `add n4, remove n1`. */
 export function changesText(changes: readonly MemberChange[]): string {
   return changes.map(({ kind, node }) => `${kind} n${node}`).join(', ');
 }

@@ -1,6 +1,6 @@
 /**
- * Injects the disturbances of a run at their planned times. Each has a random stream of its own, depends only on the state of the cluster
- * at that moment, and ends by itself. So any of them can be omitted without changing the randomness of others.
+ * Injects the faults of a run at their planned times. Each fault has a random stream of its own, depends only on the state of the
+ * cluster at that moment, and ends by itself. So any fault can be omitted without changing the random choices of the others.
  */
 import { putOf } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
@@ -18,20 +18,22 @@ import { changesText, drawChanges } from './member-changes.ts';
 import { PARTITIONS, type Pair, partition } from '../engine/network.ts';
 import type { Target, Disturb } from './target.ts';
 
-/** Replacing a machine: intervals in election timeouts, and limits, of checks for its removal and of requests to add the new one. */
+/**
+ * To replace a machine, the nemesis polls until the member is removed, and then requests that the new one be added. These are the
+ * intervals (in election timeouts) and the maximum attempts of both steps.
+ */
 const CHECK_EVERY = 0.5;
 const CHECKS_MAX = 24;
 const REQUEST_EVERY = 2;
 const REQUESTS_MAX = 4;
-/** The most writes that a leader gets while it is being deposed. */
+/** The maximum number of writes that a leader receives while it is being deposed. */
 const DEPOSED_WRITES_MAX = 30;
 
-/** The disturbances of one run. */
 export class Nemesis {
   readonly disks: DiskFaults;
   readonly disturbances: Disturbances;
   readonly #target: Target;
-  /** Each is called with the next node that truncates its log. */
+  /** Callbacks that wait for a node to truncate its log. Each truncation triggers one of them. */
   readonly #traps: ((id: NodeId) => void)[] = [];
   readonly #disturb: Readonly<Record<FaultKind, Disturb>>;
 
@@ -42,7 +44,7 @@ export class Nemesis {
     this.#disturb = { ...this.#ofLinks(), ...this.#ofNodes(), ...this.#ofMembers(), ...this.disks.disturb };
   }
 
-  /** Schedules all disturbances except those in `omit`. Their times count from now. */
+  /** Schedules all faults except those in `omit`. Their times are relative to the current time. */
   begin(omit: ReadonlySet<number> | undefined): void {
     const { plan, scheduler } = this.#target;
     this.disturbances.begin(plan.disturbances, omit, ({ number, kind }) => {
@@ -53,13 +55,13 @@ export class Nemesis {
     });
   }
 
-  /** No disturbance begins or ends from now on. */
+  /** Stops fault injection. From now on, no fault begins or ends by itself. */
   stop(): void {
     this.disturbances.end();
     this.disks.end();
   }
 
-  /** A node has taken a turn. */
+  /** Must be called after each turn of a node. */
   observed(id: NodeId, seen: Observation): void {
     this.disks.observed(id, seen);
     if (seen.cutAfter !== undefined && !this.disturbances.isOver) this.#traps.pop()?.(id);
@@ -82,7 +84,7 @@ export class Nemesis {
     });
   }
 
-  /** Picks a node, often the leader, since that finds more. */
+  /** Picks a node. The leader is preferred, because faults of the leader find more bugs. */
   #pickNode(random: Random): NodeId {
     const { plan, scheduler } = this.#target;
     const anyone = random.pick(plan.nodes);
@@ -160,7 +162,7 @@ export class Nemesis {
     return `isolate the leader n${leader} with ${writes} writes for ${Math.round(durationMs)} ms`;
   }
 
-  /** Cuts links for a while. @param then called when they are repaired */
+  /** Cuts links for `durationMs`, and calls `then` when they are restored. */
   #cut(pairs: readonly Pair[], durationMs: number, then: () => void = () => undefined): void {
     const { network } = this.#target.scheduler;
     for (const [from, to] of pairs) network.cut(from, to);
@@ -177,8 +179,8 @@ export class Nemesis {
   }
 
   /**
-   * Partitions or crashes one leader after the other, and repairs each before the next one. So logs end in entries of many terms that only
-   * few nodes have (Figure 8 of the paper).
+   * Partitions or crashes one leader after another, and lets each recover in between. As a result, logs end in entries of many
+   * terms that only a few nodes have (Figure 8 of the paper).
    */
   #hunt(times: number, random: Random): void {
     const { plan, scheduler } = this.#target;
@@ -288,7 +290,7 @@ export class Nemesis {
     const { leader } = scheduler;
     const raft = leader === 0 ? undefined : scheduler.node(leader).seen?.raft;
     if (raft === undefined || raft.configIndex > raft.commit || raft.config.outgoing.length > 0) return false;
-    // The node may lead itself, while the others are too new to have a configuration.
+    // The node may itself be the leader, while the others are too new to have a configuration.
     if (membersOf(raft.config).includes(id)) return false;
     return scheduler.nodes.every(
       ({ id: other, config }) => other === id || config === undefined || !membersOf(config).includes(id),

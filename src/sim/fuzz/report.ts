@@ -1,5 +1,5 @@
 /**
- * The report of a simulated run, in the same form for all profiles. Fuzzing campaigns, shrinking and result tables use only this
+ * Builds the report of a simulated run, in the same format for all profiles. Fuzz runs, shrinking and result tables use only this
  * report.
  */
 
@@ -31,11 +31,11 @@ export type NodeProfile = Exclude<ProfileName, 'core' | 'log' | 'paper-core'>;
 
 export interface RunOptions {
   readonly seed: number;
-  /** Name of a rule or duty to break, for lessons and mutation tests; undefined for none. */
+  /** The name of a Raft rule or safety hook to break, for lessons and mutation tests. */
   readonly broken?: string;
   /**
-   * Numbers of disturbances to omit. Each has a random stream of its own, so that omitting one changes nothing else: this is how a failing
-   * run is shrunk.
+   * The numbers of the faults to omit, which is how a failing run is shrunk. Each fault has a random stream of its own, so
+   * omitting one does not change the others.
    */
   readonly omit?: ReadonlySet<number>;
   /** Called with a line of text for each event. */
@@ -48,7 +48,7 @@ export interface RunReport {
   readonly seed: number;
   readonly simulatedMs: number;
   readonly events: number;
-  /** Hash of all events and their outcomes: equal for equal runs. */
+  /** A hash of all events and their outcomes. Equal runs have equal hashes. */
   readonly hash: string;
   readonly operations: { readonly ok: number; readonly failed: number; readonly unknown: number };
   /** How often each kind of fault happened. */
@@ -60,7 +60,7 @@ export interface RunReport {
 }
 
 /**
- * The rare paths that a run has covered. A path is identified by the text of an event, without its numbers. A campaign that never
+ * The rare paths that a run has covered. A path is identified by the text of an event, without its numbers. A fuzz run that never
  * covers a path proves nothing about it.
  */
 export class Paths {
@@ -86,13 +86,13 @@ export class Paths {
 
 /** The violation that ended a run. */
 export interface RunFailure {
-  /** The name of the violated invariant: `I1 election safety`, `I25 linearizable read`, `I27 liveness`. */
+  /** The name of the violated invariant, such as `I1 election safety`. */
   readonly invariant: string;
-  /** The observation, in one sentence. */
+  /** What was observed, in one sentence. */
   readonly message: string;
   readonly atMs: number;
   readonly event: number;
-  /** All disturbances that happened before, in order. */
+  /** All faults that were injected before the violation, in order. */
   readonly script: readonly Disturbance[];
 }
 
@@ -102,14 +102,14 @@ export interface RunResult {
   readonly failure: RunFailure | undefined;
 }
 
-/** With fewer successful operations a run proves nothing. */
+/** A run with fewer successful operations than this proves nothing. */
 const OPERATIONS_MIN = 20;
 
 /**
  * Executes a run, and returns its result.
  *
- * @param run its counters, which change meanwhile
- * @param go executes the run; it throws a violation, and returns false when the history could not be checked
+ * @param run the counters of the run, which `go` updates
+ * @param go executes the run. It throws on a violation, and returns false if the history could not be checked.
  */
 export function resultOf(
   run: {

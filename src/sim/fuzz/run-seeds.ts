@@ -1,4 +1,4 @@
-/** Runs the seeds of a profile: one, or a batch with totals; and shrinks a failing run. */
+/** Runs one seed or a batch of seeds of a profile, and shrinks a failing run. */
 import { runCore, runLog, runPaperCore } from './core/run.ts';
 import type { ProfileName, RunFailure, RunOptions, RunResult } from './report.ts';
 import type { SeedRange } from './seeds.ts';
@@ -16,7 +16,7 @@ export interface Batch {
   readonly seeds: SeedRange;
   readonly broken: string | undefined;
   readonly doubledEvery: number;
-  /** Ends with the first failure. */
+  /** Whether the batch ends at the first failure. */
   readonly stopsAtFailure: boolean;
 }
 
@@ -28,7 +28,7 @@ export function simulate(profile: ProfileName, options: RunOptions): RunResult {
   return runNodes(profile)(options, breaker);
 }
 
-/** Runs a batch, some of its seeds twice. */
+/** Runs a batch. Some seeds run twice, to check that runs are deterministic. */
 export function runBatch(batch: Batch): Totals {
   const { profile, seeds, broken, doubledEvery, stopsAtFailure } = batch;
   let totals = NO_TOTALS;
@@ -53,7 +53,7 @@ export function shrinkFailure(
   return shrink((shorter) => simulate(profile, shorter), options, failure, runsMax);
 }
 
-/** @returns the first run, as failed if the second one differs */
+/** Returns the result of the first run, marked as failed if the second run differs. */
 function compare(first: RunResult, second: RunResult): RunResult {
   if (first.failure !== undefined || first.report.hash === second.report.hash) return first;
   const message = `one run ended with ${first.report.hash} after ${first.report.events} events, the other with ${second.report.hash} after ${second.report.events}`;

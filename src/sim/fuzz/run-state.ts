@@ -23,6 +23,6 @@ export interface RunState {
   lostData(id: NodeId): void;
   /** From now on clients send requests only to these nodes, and begin no new operations. */
   serve(nodes: readonly NodeId[]): void;
-  /** Lets the clients continue. Call it whenever they may have something to do. */
+  /** Lets the clients continue. Call this whenever a client may have something to do. */
   act(): void;
 }

@@ -1,6 +1,6 @@
 /** Parses lists of seeds: `7`, `1..1000`, `1,5,20..30`. */
 
-/** Limit of the seeds in one campaign. */
+/** The maximum number of seeds in one fuzz run. */
 export const SEEDS_MAX = 10_000_000;
 
 /** Consecutive seeds, both ends included. */
@@ -9,7 +9,7 @@ export interface SeedRange {
   readonly to: number;
 }
 
-/** Parses a list of seeds. @returns undefined for an invalid or too long one */
+/** Parses a list of seeds. Returns undefined if the list is invalid or too long. */
 export function parseSeeds(text: string): readonly SeedRange[] | undefined {
   const ranges: SeedRange[] = [];
   for (const part of text.split(',')) {
@@ -22,7 +22,6 @@ export function parseSeeds(text: string): readonly SeedRange[] | undefined {
   return countSeeds(ranges) <= SEEDS_MAX ? ranges : undefined;
 }
 
-/** Number of seeds in all ranges. */
 export function countSeeds(ranges: readonly SeedRange[]): number {
   return ranges.reduce((sum, { from, to }) => sum + to - from + 1, 0);
 }

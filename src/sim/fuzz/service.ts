@@ -1,11 +1,11 @@
 /**
- * Checks that the cluster is available while only a minority has faults (I28), and that the number of messages is bounded (I26).
- * liveness.ts decides when the checks apply.
+ * Checks that the cluster is available while only a minority has faults, and that the number of messages is bounded. liveness.ts
+ * decides when the checks apply.
  */
 import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 
-/** Limit of the messages, as a multiple of the necessary ones. */
+/** The nodes may send at most this many times the necessary number of messages. */
 const TRAFFIC_FACTOR = 10;
 
 /** Counts the messages of a run since {@link TrafficMeter.begin}. */
@@ -16,7 +16,7 @@ export class TrafficMeter {
   #messages = 0;
   #copies = 0;
   #reads = 0;
-  /** Nodes that have just started: their next observation contains the whole log, not only new entries. */
+  /** The nodes that have just started. Their next observation contains the whole log, not only new entries. */
   readonly #fresh: Set<NodeId> = new Set();
 
   constructor(options: { readonly members: number; readonly heartbeatMs: number }) {
@@ -24,23 +24,21 @@ export class TrafficMeter {
     this.#heartbeatMs = options.heartbeatMs;
   }
 
-  /** A node starts. */
   started(node: NodeId): void {
     this.#fresh.add(node);
   }
 
-  /** A node has sent messages and appended entries. */
+  /** Counts the messages that a node has sent and the entries that it has appended in a turn. */
   worked(node: NodeId, messages: number, copies: number): void {
     this.#messages += messages;
     if (!this.#fresh.delete(node)) this.#copies += copies;
   }
 
-  /** A node received a read. */
   readReceived(): void {
     this.#reads += 1;
   }
 
-  /** Counts from now on. */
+  /** Resets the counters. */
   begin(nowMs: number): void {
     this.#sinceMs = nowMs;
     this.#messages = 0;
@@ -49,8 +47,8 @@ export class TrafficMeter {
   }
 
   /**
-   * Throws when the nodes sent more than {@link TRAFFIC_FACTOR} times the necessary messages (I26): an entry needs an append, an
-   * acknowledgement and a commit index for each peer; a read needs a round of heartbeats.
+   * Throws if the nodes sent more than {@link TRAFFIC_FACTOR} times the necessary messages. An entry needs an append, an
+   * acknowledgement and a commit index for each peer. A read needs a round of heartbeats.
    */
   check(nowMs: number): void {
     const durationMs = nowMs - this.#sinceMs;
@@ -65,18 +63,22 @@ export class TrafficMeter {
   }
 }
 
-/** I28: while only a minority has faults, writes are acknowledged without a long gap. */
+/** Checks that writes are acknowledged without a long gap while only a minority has faults. */
 export class Availability {
   readonly #gapMsMax: number;
   #lastMs: number;
 
-  /** Create it when clients write and a majority is healthy. @param gapMsMax longest time without an acknowledged write */
+  /**
+   * Starts the check. Clients must be writing, and a majority must be healthy.
+   *
+   * @param gapMsMax the longest allowed time without an acknowledged write
+   */
   constructor(gapMsMax: number, nowMs: number) {
     this.#gapMsMax = gapMsMax;
     this.#lastMs = nowMs;
   }
 
-  /** A write was acknowledged. Throws when the gap before it was too long. */
+  /** Records an acknowledged write. Throws if the gap before it was too long. */
   acknowledged(nowMs: number): void {
     this.check(nowMs);
     this.#lastMs = nowMs;

@@ -1,7 +1,7 @@
 /**
- * Checks a shortage that hits all nodes at once, as if they shared a machine, without other faults (I28). While all disks are
- * full, the leader stays, reads succeed, and writes are answered soon; afterwards writes succeed under the same leader. No
- * shortage stops a node for good.
+ * Checks availability when all nodes run out of a resource at once, as if they shared a machine, and there are no other faults.
+ * While all disks are full, the leader stays, reads succeed, and writes get a response soon. Afterwards, writes succeed under the
+ * same leader. Resource exhaustion never stops a node permanently.
  */
 import { putOf } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
@@ -13,18 +13,18 @@ import { fail } from './violation.ts';
 import { writeOf } from '../../net/request-kinds.ts';
 
 const NAME = 'availability';
-/** Duration of a shortage, and limit for each answer, in election timeouts. */
+/** How long a resource stays exhausted, and the time limit for each response, in election timeouts. */
 const SHORTAGE_ELECTIONS = 12;
 const ANSWER_ELECTIONS = 4;
-/** Limit for an election afterwards, in election timeouts. */
+/** The time limit for an election after the resource is back, in election timeouts. */
 const ELECTIONS = 20;
-/** Requests during a shortage, and writes that must succeed afterwards. */
+/** The number of requests while a resource is exhausted, and the number of writes that must succeed afterwards. */
 const REQUESTS = 24;
 const WRITES_AFTER = 4;
 const KEY = 'short';
 const READ: Request = { kind: 'query', query: { kind: 'row', key: KEY } };
 
-/** Causes shortages in a cluster without faults: of disk space, then of file descriptors. Throws the violation. */
+/** Exhausts first the disk space and then the file descriptors of a healthy cluster. Throws if an invariant is violated. */
 export function checkShortages(run: RunState): void {
   const { plan } = run;
   const random = new Random(`${plan.node.seed}/shortage`);
@@ -33,7 +33,7 @@ export function checkShortages(run: RunState): void {
     disk: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.node.reserveBytes - 1) }),
     keepsLeader: true,
   });
-  // The leader may change: nodes need a new file, without which they cannot write, at different times.
+  // The leader may change, because the nodes reach the point where they need a new file, and so stop writing, at different times.
   const disk = { ...HEALTHY_DISK, noDescriptors: true };
   checkShortage(run, random, { what: 'let no node open a file', disk: () => disk, keepsLeader: false });
 }
@@ -62,7 +62,7 @@ function checkShortage(
   watch.run(shortageMs + ANSWER_ELECTIONS * plan.electionMs, true);
   scheduler.remark('resources are available again');
   for (const { id } of nodes) scheduler.mendDisk(id);
-  // Each node notices the end by itself, and reports it to the leader in its next heartbeat reply.
+  // Each node notices by itself that the resource is back, and tells the leader in its next heartbeat response.
   watch.run((shortage.keepsLeader ? ANSWER_ELECTIONS : ELECTIONS) * plan.electionMs, false);
   for (let i = 0; i < WRITES_AFTER; i++) {
     const { id } = random.pick(nodes);
@@ -77,9 +77,9 @@ class Watch {
   readonly #nodes: readonly ScheduledNode[];
   /** The leader that must stay, and its term; undefined when it may change. */
   #leader: { readonly node: ScheduledNode; readonly term: number } | undefined;
-  /** Whether all nodes have noticed the shortage. */
+  /** Whether all nodes have noticed that the resource is exhausted. */
   #hasBegun = false;
-  /** The index of each node's snapshot when the shortage began. */
+  /** The index of each node's snapshot when the resource ran out. */
   readonly #snapshots: ReadonlyMap<number, number | undefined>;
   readonly #open: Map<number, { readonly what: string; readonly sinceMs: number }> = new Map();
 
@@ -92,7 +92,11 @@ class Watch {
     this.#leader = keepsLeader ? { node, term: node.seen?.raft.term ?? 0 } : undefined;
   }
 
-  /** @param expected the kind of the reply; undefined for any */
+  /**
+   * Sends a request.
+   *
+   * @param expected the kind that the response must have, or undefined to accept any
+   */
   ask(node: number, request: Request, expected: 'read' | 'done' | undefined): void {
     const { scheduler } = this.#run;
     const what = `${request.kind} at n${node}`;
@@ -117,7 +121,10 @@ class Watch {
     });
   }
 
-  /** A node that reports no shortage may only not have noticed it yet, unless all had, or it has saved a snapshot since. */
+  /**
+   * Whether a node has freed space. A node that reports healthy storage may simply not have noticed the exhaustion yet. That is
+   * ruled out if all nodes had noticed it, or if the node has saved a snapshot since.
+   */
   #hasFreedSpace({ id, seen }: ScheduledNode): boolean {
     return seen?.storage === 'ok' && (this.#hasBegun || seen.snapshotIndex !== this.#snapshots.get(id));
   }

@@ -1,19 +1,20 @@
 /**
- * Shrinks a failing run: omits disturbances as long as the same invariant is violated (ddmin, Zeller and Hildebrandt, "Simplifying and
- * Isolating Failure-Inducing Input", 2002). Each disturbance has a random stream of its own, so that omitting one changes nothing else.
+ * Shrinks a failing run by omitting faults as long as the same invariant is violated (ddmin, Zeller and Hildebrandt, "Simplifying
+ * and Isolating Failure-Inducing Input", 2002). Each fault has a random stream of its own, so omitting one does not change the
+ * others.
  */
 import type { RunFailure, RunOptions, RunResult } from './report.ts';
 
 /** The shortest failing run that was found. */
 export interface Shrunk {
-  /** Numbers of the disturbances to omit, sorted. */
+  /** The numbers of the faults to omit, sorted. */
   readonly omit: readonly number[];
   readonly failure: RunFailure;
-  /** Number of runs that were needed. */
+  /** The number of runs that shrinking took. */
   readonly runs: number;
 }
 
-/** Shrinks `failing`, the run of `options`. @param runsMax limit for further runs */
+/** Shrinks the run that failed with `options`, using at most `runsMax` further runs. */
 export function shrink(
   run: (options: RunOptions) => RunResult,
   options: RunOptions,

@@ -34,10 +34,10 @@ import { type InvariantName, fail } from './violation.ts';
 import { Workload, type WorkloadOptions } from './workload.ts';
 import type { RunState } from './run-state.ts';
 
-/** Polling interval of idle clients. */
+/** The polling interval of idle clients. */
 const IDLE_MS = 1;
 
-/** Events of nodes that prove a violation, with the invariant. */
+/** Maps the kinds of node events that prove a violation to the violated invariant. */
 const PROOFS: ReadonlyMap<string, InvariantName> = new Map([
   ['logLoss', 'durable before reply'],
   ['corruption', 'committed is immutable'],
@@ -56,7 +56,7 @@ export function runNodes(profile: NodeProfile): RunSeed {
   };
 }
 
-/** One run: it calls the phases in order, and checks the invariants after every turn. */
+/** Executes one run. It calls the phases in order, and checks the invariants after every turn. */
 class Simulation implements RunState, SchedulerObserver {
   readonly plan: RunPlan;
   readonly scheduler: Scheduler;
@@ -75,7 +75,7 @@ class Simulation implements RunState, SchedulerObserver {
   #served: readonly NodeId[];
   #mayBegin = true;
   readonly distrusted: Set<NodeId> = new Set();
-  /** Whether a disk has lost durable data: then nodes may report it. */
+  /** Whether a disk has lost durable data. If so, a node that reports a loss violates no invariant. */
   #hasLostData = false;
   #actAtMs = Infinity;
 
@@ -119,7 +119,6 @@ class Simulation implements RunState, SchedulerObserver {
     this.#expiring = new ExpiringKeys(new Random(`${seed}/expiring`), { ...plan, ...wire });
   }
 
-  /** Runs all phases. */
   run(): RunResult {
     const { profile, options, scheduler: time, workload, nemesis } = this;
     const { seed } = options;
@@ -149,7 +148,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.#invariants.wiped(id);
   }
 
-  /** Whether a node is checked. */
+  /** Whether the invariants apply to this node. */
   #counts(id: NodeId): boolean {
     return !this.nemesis.disks.wiped.has(id) && !this.distrusted.has(id);
   }
@@ -177,7 +176,7 @@ class Simulation implements RunState, SchedulerObserver {
     });
   }
 
-  /** Whether clients may use this node: not before it is added, and not after it was removed. */
+  /** Whether clients may use this node, which they may only while it is a member. */
   #belongs(id: NodeId): boolean {
     if (this.plan.nodes.length === this.plan.node.voters.length) return true;
     const { config } = this.scheduler;

@@ -8,7 +8,6 @@ import type { Scheduler } from '../engine/scheduler.ts';
 /** The shortest delay of a restart. */
 const QUICK_MS = 20;
 
-/** Restarts the nodes of one run. */
 export class Supervisor {
   readonly #scheduler: Scheduler;
   readonly #electionMs: number;
@@ -21,7 +20,7 @@ export class Supervisor {
   #epoch = 0;
   #isHeld = false;
 
-  /** @param options.electionMs scale for the delays */
+  /** @param options.electionMs the unit by which restart delays are scaled */
   constructor(
     scheduler: Scheduler,
     { seed, electionMs }: { readonly seed: string; readonly electionMs: number },
@@ -31,7 +30,7 @@ export class Supervisor {
     this.#randoms = new Map(scheduler.nodes.map(({ id }) => [id, new Random(`${seed}/supervisor/${id}`)]));
   }
 
-  /** A node is down. */
+  /** Schedules the restart of a node that went down. */
   wentDown(id: NodeId): void {
     const random = this.#randoms.get(id);
     if (random === undefined || this.#isHeld || this.#waiting.has(id)) return;
@@ -39,7 +38,7 @@ export class Supervisor {
     this.startAfter(id, random.chance(0.4) ? QUICK_MS : slowMs);
   }
 
-  /** The disk of a running node has failed: kills the node. */
+  /** Kills a running node shortly after its disk has failed. */
   diskFailed(id: NodeId): void {
     const random = this.#randoms.get(id);
     if (random === undefined || this.#waiting.has(id)) return;

@@ -1,7 +1,8 @@
 /**
- * Checks two disk faults that no checksum detects: an old copy of a data directory is restored, or a log loses its end. In a cluster
- * without other faults the result is certain: peers refuse the old copy, and lost entries are replicated again by the same leader, before
- * there is a second failure. It also checks that a leader repairs a rotten log by itself, which later elections would hide.
+ * Checks two disk faults that no checksum detects: an old copy of a data directory is restored, or a log loses its end. In a
+ * cluster without other faults, the result is certain. Peers reject the old copy, and the same leader replicates lost entries
+ * again before there is a second failure. This file also checks that a leader repairs a follower's corrupt log by itself, because
+ * later elections would hide a failure to do so.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -13,10 +14,10 @@ import { putOf } from '../../kv/operation.ts';
 import { writeOf } from '../../net/request-kinds.ts';
 
 const WRITES = 5;
-/** Limit for each step in election timeouts, which are up to twice `electionMs`. */
+/** The time limit for each step, in election timeouts of up to twice `electionMs`. */
 const ELECTIONS_MAX = 20;
 
-/** Tampers with the disk of one node, in some runs. Throws the violation. */
+/** Tampers with the disk of one node, in some runs. Throws if an invariant is violated. */
 export function tamper(run: RunState): void {
   const { plan, scheduler, nemesis, sound } = run;
   const random = new Random(`${plan.node.seed}/tampering`);
@@ -29,7 +30,7 @@ export function tamper(run: RunState): void {
   else cutLog(run, id, random);
 }
 
-/** Deposes the leader, and damages its log after it has replaced its last entries. Throws the violation. */
+/** Deposes the leader, and damages its log after it has replaced its last entries. Throws if an invariant is violated. */
 export function rotDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
   if (nemesis.disks.damaged.size > 0) return;
@@ -74,7 +75,7 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   run.distrusted.add(id);
   scheduler.start(id);
   write(run);
-  // It must still be refused after another start.
+  // The old copy must still be rejected after another restart.
   scheduler.crash(id);
   scheduler.start(id);
   write(run);
@@ -119,7 +120,7 @@ function awaitConvergence({ scheduler, plan }: RunState, why: string): void {
     fail('liveness', `${why}, and after ${withinMs} ms the nodes have not converged`);
 }
 
-/** Some writes, one after the other, at the leader. */
+/** Sends writes to the leader one after another, until `WRITES` of them have succeeded. */
 function write({ scheduler, plan }: RunState): void {
   let done = 0;
   const next = (): void => {
@@ -142,7 +143,7 @@ function leaderOf({ scheduler }: RunState): NonNullable<ScheduledNode['seen']> {
   return defined(scheduler.node(scheduler.leader).seen, 'a leader that runs');
 }
 
-/** The leader's match index of this node. */
+/** Returns the leader's match index for this node. */
 function matchOf(run: RunState, id: NodeId): number | undefined {
   return leaderOf(run).raft.peers.find((peer) => peer.id === id)?.match;
 }

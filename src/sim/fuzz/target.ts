@@ -1,11 +1,11 @@
-/** The types that all kinds of disturbances share: the cluster that they act on, and how each one begins. */
+/** The types that all kinds of faults share: the cluster that they affect, and the function that injects a fault. */
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { RunPlan } from './generate.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import type { Supervisor } from './supervisor.ts';
 
-/** The cluster to disturb. */
+/** The cluster into which faults are injected. */
 export interface Target {
   readonly scheduler: Scheduler;
   readonly supervisor: Supervisor;
@@ -14,5 +14,5 @@ export interface Target {
   readonly replaced: (id: NodeId) => void;
 }
 
-/** Begins a disturbance of a node. @returns its description; undefined when it was impossible */
+/** Injects a fault at a node. Returns its description, or undefined if the fault was not possible. */
 export type Disturb = (id: NodeId, random: Random) => string | undefined;

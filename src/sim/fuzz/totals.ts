@@ -1,10 +1,9 @@
 /** Adds up the reports of many runs. Totals are plain data, so that those of several threads can be added too. */
 import type { RunFailure, RunResult } from './report.ts';
 
-/** `vacuous`: seeds that proved nothing; `doubled`: seeds that were run twice and compared. */
+/** `vacuous` counts the seeds that proved nothing, and `doubled` counts the seeds that were run twice and compared. */
 const COUNTED = ['seeds', 'simulatedMs', 'events', 'ok', 'failed', 'unknown', 'vacuous', 'doubled'] as const;
 
-/** A tally as plain data. */
 export interface Totals extends Readonly<Record<(typeof COUNTED)[number], number>> {
   /** How often each kind of fault happened. */
   readonly faults: ReadonlyMap<string, number>;
@@ -18,10 +17,9 @@ export interface SeedFailure {
   readonly failure: RunFailure;
 }
 
-/** Limit of the failures; those with the lowest seeds are kept. */
+/** The maximum number of failures to keep. Those with the lowest seeds are kept. */
 const FAILURES_MAX = 100;
 
-/** The totals before the first run. */
 export const NO_TOTALS: Totals = {
   seeds: 0,
   simulatedMs: 0,
@@ -36,7 +34,7 @@ export const NO_TOTALS: Totals = {
   failures: [],
 };
 
-/** The totals of one run. */
+/** Returns the totals of a single run. */
 export function totalsOf(result: RunResult, wasDoubled: boolean): Totals {
   const { report, failure } = result;
   return {
@@ -52,7 +50,6 @@ export function totalsOf(result: RunResult, wasDoubled: boolean): Totals {
   };
 }
 
-/** Adds totals. */
 export function add(a: Totals, b: Totals): Totals {
   let sum: Totals = {
     ...a,

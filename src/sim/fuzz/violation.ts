@@ -1,6 +1,5 @@
 /** The names of the invariants, and the error for a violation. */
 
-/** The names of the invariants, for tables and failures. */
 export type InvariantName =
   | 'election safety'
   | 'one vote per term'
@@ -32,14 +31,13 @@ export class InvariantViolation extends Error {
   override readonly name = 'InvariantViolation';
   readonly invariant: InvariantName;
 
-  /** @param detail the observation, in one sentence without a period */
+  /** @param detail what was observed, in one sentence without a period */
   constructor(invariant: InvariantName, detail: string) {
     super(detail);
     this.invariant = invariant;
   }
 }
 
-/** Throws the violation. */
 export function fail(invariant: InvariantName, detail: string): never {
   throw new InvariantViolation(invariant, detail);
 }

@@ -34,14 +34,14 @@ export interface ClientContext {
   ended(operation: Operation): void;
 }
 
-/** Attempts at one operation. */
+/** The maximum number of attempts at one operation. */
 const ATTEMPTS_MAX = 6;
 const BACKOFF_MS_MAX = 40;
 
 const ALL_KEYS: Query = { kind: 'page', range: keysWith('k'), revision: 0, limit: 1000 };
 const READ_ALL: Request = { kind: 'query', query: ALL_KEYS };
 
-/** An operation without its response; a transaction is a scan. */
+/** An operation without its response. The only transaction is a scan of all keys. */
 type Plan = Action | { readonly kind: 'openSession' };
 
 interface Task {
@@ -60,12 +60,12 @@ export class WorkloadClient {
   #process: number;
   #session: { readonly id: number; nextSeq: number } | undefined;
   #task: Task | undefined;
-  /** The request in flight. */
+  /** Identifies the request in flight, so that late responses to earlier attempts are ignored. */
   #inFlight: symbol | undefined;
   /** The leader that the last error reported. */
   #hint: NodeId = 0;
   #lastSeen: Map<string, string | undefined> = new Map();
-  /** When {@link act} has something to do: a timeout, a retry or a new operation. */
+  /** The time at which {@link act} next has something to do: a timeout, a retry or a new operation. */
   wakeMs: number = 0;
 
   constructor(workload: ClientContext, random: Random, usesSession: boolean) {
@@ -79,7 +79,12 @@ export class WorkloadClient {
     return this.#task === undefined;
   }
 
-  /** Continues if something is due. @param up nodes that may get a request @param mayBegin whether it may begin a new operation */
+  /**
+   * Continues if something is due.
+   *
+   * @param up the nodes that may receive a request
+   * @param mayBegin whether the client may begin a new operation
+   */
   act(up: readonly NodeId[], mayBegin: boolean): void {
     if (this.#workload.nowMs < this.wakeMs) return;
     const task = this.#task ?? (mayBegin ? this.#begin(this.#plan(), false) : undefined);
@@ -163,7 +168,7 @@ export class WorkloadClient {
     this.#workload.ask(node, task.request, done, { forward: this.#random.chance(0.7), repeat: true });
   }
 
-  /** `lost`: the node crashed, or the client timed out. */
+  /** Handles a response. `lost` means that the node crashed, or that the client timed out. */
   #answered(task: Task, answer: Answer): void {
     this.#inFlight = undefined;
     if (answer === 'lost') {
@@ -183,7 +188,7 @@ export class WorkloadClient {
     this.#again(task);
   }
 
-  /** Retries where that is safe, else ends the operation. */
+  /** Retries the operation if that is safe, and otherwise ends it. */
   #again(task: Task): void {
     const isHarmless =
       !isWrite(task.plan) || !task.mayHaveHappened || operationIn(task.request)?.session !== undefined;
@@ -207,7 +212,7 @@ export class WorkloadClient {
     }
     if (plan.kind === 'get' && result?.kind === 'row') return this.#saw(task, plan.key, result.row);
     if (plan.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
-      // A refused compare-and-set is a read of the current value.
+      // A compare-and-set whose comparison fails is a read of the current value.
       this.#saw(task, plan.key, result.previous);
       if (this.#lastSeen.get(plan.key) !== plan.expected) return;
       fail(
@@ -227,7 +232,7 @@ export class WorkloadClient {
     this.#giveUp(task);
   }
 
-  /** Ends an operation that has read the row of a key. */
+  /** Ends an operation that has read a key. */
   #saw(task: Task, key: string, row: KeyValue | undefined): void {
     const value = row && displayText(row.value);
     this.#lastSeen.set(key, value);
@@ -259,12 +264,11 @@ export class WorkloadClient {
   }
 }
 
-/** Whether an operation may write. */
 export function isWrite({ kind }: Plan): boolean {
   return kind === 'set' || kind === 'cas' || kind === 'delete';
 }
 
-/** An atomic read of all keys. */
+/** Creates an atomic read of all keys. */
 function scanOf(keys: readonly string[], values: ReadonlyMap<string, string>): Action {
   return { kind: 'txn', steps: keys.map((key) => ({ kind: 'get', key, value: values.get(key) })) };
 }

@@ -27,13 +27,13 @@ export interface WorkloadOptions extends Pick<
   ) => void;
 }
 
-/** The clients of one run. Deterministic: equal seeds and equal answers give equal requests. */
+/** The clients of one run. They are deterministic: equal seeds and equal responses give equal requests. */
 export class Workload implements ClientContext {
   readonly options: WorkloadOptions;
   readonly keys: readonly string[];
   /** Operations that have ended, in the order of their ends. */
   readonly history: Operation[] = [];
-  /** Outcomes of operations; reads without a response count as failed. */
+  /** The number of operations with each outcome. Reads without a response count as failed. */
   readonly counts: { ok: number; failed: number; unknown: number } = { ok: 0, failed: 0, unknown: 0 };
   readonly #clients: readonly WorkloadClient[];
   readonly #clock: HistoryClock = new HistoryClock();
@@ -41,7 +41,7 @@ export class Workload implements ClientContext {
   nowMs = 0;
   #processes = 0;
   #values = 0;
-  /** Keys left for the final reads; undefined before {@link finalReads}. */
+  /** The keys that are left for the final reads. Undefined until {@link finalReads} is called. */
   #finalKeys: string[] | undefined;
 
   constructor(options: WorkloadOptions) {
@@ -59,12 +59,17 @@ export class Workload implements ClientContext {
     return (this.#finalKeys ?? []).length === 0 && this.#clients.every((client) => client.isIdle);
   }
 
-  /** When {@link act} next has something to do. */
+  /** The time at which {@link act} next has something to do. */
   get deadlineMs(): number {
     return Math.min(...this.#clients.map(({ wakeMs }) => wakeMs));
   }
 
-  /** Lets every client continue. @param up nodes that clients may use @param mayBegin whether they may begin new operations */
+  /**
+   * Lets every client continue.
+   *
+   * @param up the nodes that clients may use
+   * @param mayBegin whether clients may begin new operations
+   */
   act(up: readonly NodeId[], mayBegin: boolean): void {
     this.nowMs = this.options.nowMs();
     for (const client of this.#clients) {
@@ -79,7 +84,7 @@ export class Workload implements ClientContext {
     this.#finalKeys ??= this.keys.toReversed();
   }
 
-  /** Checks whether the history is linearizable (I25). Throws the violation. @returns false when it takes too long to decide */
+  /** Checks that the history is linearizable, and throws if it is not. Returns false if the check takes too long to decide. */
   judge(): boolean {
     const verdict = judgeHistory(this.history);
     if (verdict.kind !== 'violation') return verdict.kind === 'linearizable';
@@ -96,7 +101,6 @@ export class Workload implements ClientContext {
     this.options.ask(node, request, answered, manner);
   }
 
-  /** A unique time stamp for the history. */
   stamp(): bigint {
     return this.#clock.stamp(this.nowMs);
   }
@@ -105,12 +109,10 @@ export class Workload implements ClientContext {
     return this.#processes++;
   }
 
-  /** A value that was never written. */
   newValue(): string {
     return `v${++this.#values}`;
   }
 
-  /** Records an operation that has ended. */
   ended(operation: Operation): void {
     const { action, outcome } = operation;
     this.counts[outcome === 'fail' ? 'failed' : outcome] += 1;

@@ -1,7 +1,7 @@
 /**
  * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the paper, and the invariants that they
- * depend on. The cost depends only on what has changed. It observes all messages, writes and turns, across crashes, and shares no
- * code with the rules that it checks.
+ * depend on. The checker observes all messages, writes and turns, across crashes, and shares no code with the rules that it
+ * checks. The cost of a check depends only on what has changed.
  */
 import { at, defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
@@ -14,7 +14,7 @@ import { type ModelSnapshot, hashAfter, proposalOf } from './model-log.ts';
 import type { Replica } from './replica.ts';
 import { fail } from '../violation.ts';
 
-/** More entries than any run has, so that a position fits in one small integer. */
+/** This is more entries than any run has, so that a position fits in one small integer. */
 const INDEX_LIMIT = 16_384;
 
 /** A log up to an index, with the term in which it was observed. */
@@ -33,17 +33,17 @@ interface Seen {
   /** For a leader, the match index of each peer. */
   readonly matches: Map<NodeId, { readonly match: LogIndex; readonly since: LogIndex }>;
   durableTerm: Term;
-  /** The last acknowledged log: the disk keeps it while the node follows that leader. */
+  /** The log that the node last acknowledged. Its disk must keep that log while it follows the same leader. */
   acked: Known | undefined;
 }
 
 interface Committed {
-  /** Hash of the log up to here. */
+  /** The hash of the log up to this entry. */
   readonly hash: number;
   readonly term: Term;
-  /** 0 for none. */
+  /** The id of the client's proposal, or 0 if the entry is not a command. */
   readonly proposal: number;
-  /** The term in which it was committed; never decreases. */
+  /** The term in which the entry was committed. It never decreases along the log. */
   readonly inTerm: Term;
 }
 
@@ -55,7 +55,7 @@ export class CoreChecker {
   readonly #hashes: Map<number, number> = new Map();
   /** The committed log, by index. */
   readonly #committed: Committed[] = [{ hash: 0, term: 0, proposal: 0, inTerm: 0 }];
-  /** The configuration of the leader that committed last: a majority of it has all committed entries. */
+  /** The configuration of the leader that committed last. A majority of this configuration has all committed entries. */
   #config: Config;
 
   constructor(nodes: readonly Replica[]) {
@@ -71,7 +71,6 @@ export class CoreChecker {
     }));
   }
 
-  /** The last committed index. */
   get committedIndex(): LogIndex {
     return this.#committed.length - 1;
   }
@@ -81,12 +80,12 @@ export class CoreChecker {
     return { index: this.committedIndex, hash: at(this.#committed, this.committedIndex).hash };
   }
 
-  /** A node has a new disk, and is not bound by the votes and acknowledgements of the old one. */
+  /** Records that a node has a new disk. The votes and acknowledgements of the old disk no longer bind it. */
   wiped(node: Replica): void {
     Object.assign(this.#seenOf(node), { durableTerm: 0, acked: undefined });
   }
 
-  /** The proposal committed at `index`, 0 for none; undefined after the last committed index. */
+  /** Returns the proposal committed at `index`, 0 if the entry is not a proposal, or undefined if `index` is not committed. */
   proposalAt(index: LogIndex): number | undefined {
     return this.#committed[index]?.proposal;
   }
@@ -96,12 +95,15 @@ export class CoreChecker {
     return hash !== undefined && this.#committed[index]?.hash === hash;
   }
 
-  /** The hash of the log up to a position; undefined if no log ever had it. */
+  /** Returns the hash of the log up to a position, or undefined if no log ever had that position. */
   hashOf(index: LogIndex, term: Term): number | undefined {
     return index === 0 ? 0 : this.#hashes.get(key(index, term));
   }
 
-  /** A node has sent a message: the state on which it depends must be durable (I3), and a node votes once a term (I2). */
+  /**
+   * Checks a message that a node has sent. The state on which the message depends must be durable, and a node votes once per
+   * term.
+   */
   sent(node: Replica, message: Message): void {
     if (message.kind === 'appendReply') this.#acknowledged(node, message);
     else if (message.kind === 'voteReply' && message.granted && !message.pre)
@@ -110,12 +112,12 @@ export class CoreChecker {
   }
 
   /**
-   * A node has won an election: no other node leads the term (I1), and its log has all entries committed in earlier terms (I6).
-   * It may win late, when later terms have begun.
+   * Checks a node that has won an election. No other node may lead the term (Election Safety), and the winner's log must have all
+   * entries committed in earlier terms (Leader Completeness). A node may win late, when later terms have begun.
    */
   won(node: Replica, term: Term): void {
     const { hard } = node.disk;
-    // Its own vote, which is in no message if it has no peers.
+    // Record the node's vote for itself, which appears in no message if it has no peers.
     if (hard.term === term && hard.vote === node.id) this.#voted(node, term, node.id);
     this.#elections.won(node, term, [node.memory.config]);
     const { memory } = node;
@@ -125,7 +127,7 @@ export class CoreChecker {
       fail('leader completeness', `n${node.id} leads term ${term} without the committed entry ${last}`);
   }
 
-  /** A core has output a write: logs with the same index and term at a position are equal up to there (I5). */
+  /** Checks a write that a core has output. Logs with the same term at an index must be equal up to that index (Log Matching). */
   wrote(node: Replica, write: Write): void {
     for (const { index, term, kind } of write.append?.entries ?? []) {
       const hash = defined(node.memory.hashAt(index), 'hash of a new entry');
@@ -146,8 +148,8 @@ export class CoreChecker {
   }
 
   /**
-   * A leader has committed its log up to `index`. Newly committed entries are on a majority of disks (I9), and no node that lacks
-   * them could win an election (I6). Entries that were committed before are unchanged (I10).
+   * Checks a leader that has committed its log up to `index`. Newly committed entries must be on a majority of disks, and no node
+   * that lacks them may be able to win an election. Entries that were committed before must be unchanged.
    *
    * @param onNew called for each newly committed proposal
    */
@@ -168,12 +170,15 @@ export class CoreChecker {
     this.#checkElectable();
   }
 
-  /** A core has output entries to apply: they are committed, and the same on all nodes (I10). */
+  /** Checks that the entries that a core wants applied are committed, and the same on all nodes. */
   toApply(node: Replica, entries: readonly Entry[]): void {
     for (const { index } of entries) this.#compareCommitted(node, index);
   }
 
-  /** A state machine has applied an entry: in order, and the same entry as all other nodes (I7). */
+  /**
+   * Applies an entry to a node's state machine. Checks that the entry is the next in order, and the same as on all other nodes
+   * (State Machine Safety).
+   */
   applied(node: Replica, entry: Entry): void {
     if (entry.index !== node.applied + 1)
       fail('state machine safety', `n${node.id} applies ${entry.index} after ${node.applied}`);
@@ -183,7 +188,7 @@ export class CoreChecker {
     this.#checkState(node);
   }
 
-  /** A snapshot has replaced the state machine of a node: never by an earlier state (I12). */
+  /** Replaces the state machine of a node with a snapshot, and checks that the state does not move backwards. */
   installed(node: Replica, snapshot: ModelSnapshot): void {
     const { index } = snapshot.position;
     if (index < node.applied)
@@ -194,7 +199,11 @@ export class CoreChecker {
     this.#checkState(node);
   }
 
-  /** A write has become durable. `kept`: the last unchanged index of the log. */
+  /**
+   * Checks a disk after a write has become durable.
+   *
+   * @param kept the last index of the log that the write left unchanged
+   */
   persisted(node: Replica, kept: LogIndex): void {
     const seen = this.#seenOf(node);
     const { hard, log } = node.disk;
@@ -217,7 +226,7 @@ export class CoreChecker {
       );
   }
 
-  /** A node has finished a turn that may have changed its state. */
+  /** Checks a node after a turn that may have changed its state. */
   turned(node: Replica, status: RaftStatus): void {
     const { commit, applied, last } = status;
     const base = status.first - 1;
@@ -226,7 +235,7 @@ export class CoreChecker {
         'index order',
         `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`,
       );
-    // Up to the base, the index of a configuration is no longer known.
+    // The index of a configuration is no longer known once its entry is compacted.
     const { configIndex } = node.memory;
     if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasFailed)
       fail(
@@ -245,8 +254,8 @@ export class CoreChecker {
   }
 
   /**
-   * A leader changes the members: the previous change and an entry of its own term must be committed (§6; Ongaro, raft-dev,
-   * July 2015).
+   * Checks a leader that changes the membership. The previous change and an entry of the leader's own term must be committed (§6;
+   * Ongaro, raft-dev, July 2015).
    */
   #checkChange(node: Replica, index: LogIndex): void {
     const { memory, term } = node;
@@ -263,7 +272,7 @@ export class CoreChecker {
 
   #compareCommitted(node: Replica, index: LogIndex): void {
     const known = this.#committed[index]?.hash;
-    // A snapshot may have replaced it within the turn.
+    // A snapshot may have replaced the entry within the turn.
     if (index < node.memory.baseIndex && known !== undefined) return;
     if (known !== undefined && known === node.memory.hashAt(index)) return;
     const why =
@@ -287,7 +296,7 @@ export class CoreChecker {
     const durable = log.hashAt(match);
     const own = node.memory.hashAt(match);
     const isOld = match < log.baseIndex;
-    // In a later term it may have truncated what it acknowledged in this one.
+    // In a later term, the node may have truncated what it acknowledged in this one.
     const isOther = own !== undefined && own !== durable && node.term === term;
     if (hard.term < term || (!isOld && (durable === undefined || isOther)))
       fail(
@@ -303,7 +312,7 @@ export class CoreChecker {
     seen.acked = { term, index: match, hash: durable };
   }
 
-  /** A leader never changes its log except by appending (I4), and its match indexes are right. */
+  /** Checks that a leader only appends to its log (Leader Append-Only), and that its match indexes are correct. */
   #checkLeader(node: Replica, seen: Seen, status: RaftStatus): void {
     const { memory } = node;
     const { term } = status;
@@ -313,7 +322,7 @@ export class CoreChecker {
       fail('leader append-only', `n${node.id} changed its log as leader of term ${term}`);
     seen.led = { term, index: memory.lastIndex, hash: memory.lastHash };
     for (const { id, match } of status.peers) {
-      // A member that was removed and added again begins at 0.
+      // The match index of a member that was removed and added again restarts at 0.
       const since = memory.config.since.get(id) ?? 0;
       const known = seen.matches.get(id);
       const before = known === undefined || known.since !== since ? 0 : known.match;
@@ -341,7 +350,7 @@ export class CoreChecker {
       );
   }
 
-  /** The last committed entry, and so all others, are on the disks of a majority. */
+  /** Checks that the last committed entry, and therefore every earlier one, is on the disks of a majority. */
   #checkDurable(): void {
     const index = this.committedIndex;
     const { hash } = at(this.#committed, index);
@@ -357,7 +366,7 @@ export class CoreChecker {
     );
   }
 
-  /** With the current disks, no node without the last committed entry could win an election (§5.4.1, §5.4.2). */
+  /** Checks that, with the current disks, no node without the last committed entry could win an election (§5.4.1, §5.4.2). */
   #checkElectable(): void {
     const index = this.committedIndex;
     const { hash } = at(this.#committed, index);

@@ -1,6 +1,6 @@
 /**
- * The clients of a simulated run. They send requests with pauses, without waiting for responses: mostly to the leader, and
- * sometimes to a deposed leader.
+ * The clients of a simulated run. They send requests at random intervals, without waiting for responses. Most requests go to the
+ * leader, and some go to a deposed leader.
  */
 import { Random } from '../../../lib/random.ts';
 import type { Event } from '../../../raft/messages.ts';
@@ -8,7 +8,7 @@ import type { Replica } from './replica.ts';
 import type { Watcher } from './observers.ts';
 import type { CoreCluster } from './core-cluster.ts';
 
-/** Limit for the requests of a run, so that its log stays short. */
+/** The maximum number of requests in a run, which keeps its log short. */
 const REQUESTS_MAX = 800;
 
 export class Clients implements Watcher {
@@ -30,7 +30,7 @@ export class Clients implements Watcher {
     this.#cluster.watchers.delete(this);
   }
 
-  /** Sends a request to a new leader at once, in some cases. */
+  /** Sometimes sends a request to a new leader right after its election. */
   event(node: Replica, event: Event): boolean {
     if (event.kind !== 'role' || event.to !== 'leader') return false;
     const random = this.#eager;
@@ -56,7 +56,7 @@ export class Clients implements Watcher {
     cluster.request(node, kind, count, random.int(4, cluster.plan.payloadBytesMax));
   }
 
-  /** Chooses a node, mostly a leader, possibly of an old term. */
+  /** Chooses the node for a request. It is usually a leader, possibly of an old term. */
   #choose(random: Random): Replica {
     const { nodes, leader, plan } = this.#cluster;
     if (random.chance(0.1)) return random.pick(nodes);

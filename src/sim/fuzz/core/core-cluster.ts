@@ -1,6 +1,6 @@
 /**
- * A simulated cluster of Raft cores, with models of disks, links and time. It passes each event to its core, executes the core's output,
- * and reports everything to the checker. Clients, disturbances and healing act through its methods.
+ * A simulated cluster of Raft cores, with models of disks, links and time. The cluster passes each event to its core, executes
+ * the core's output, and reports everything to the checker. Clients, faults and the healing phase control it through its methods.
  */
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
@@ -39,9 +39,9 @@ export class CoreCluster {
   readonly transfers: Transfers;
   readonly watchers: Set<Watcher> = new Set();
   readonly trace: ((line: string) => void) | undefined;
-  /** Largest delay of timers. */
+  /** The maximum time by which a timer fires late. */
   timerLateMs = 0;
-  /** Probability that the report of a finished sync is delayed until the next sync. */
+  /** The probability that the report of a finished sync is delayed until the next sync. */
   reportLateness = 0;
   readonly #code: ReturnType<Breaker>;
   readonly #hooks: ScriptHooks | undefined;
@@ -49,8 +49,8 @@ export class CoreCluster {
   readonly #random: Random;
 
   /**
-   * @param code the rules and duties, one of which may be broken
-   * @param hooks of a script that delivers all messages itself
+   * @param code the Raft rules and safety hooks, one of which may be broken
+   * @param hooks the hooks of a script that delivers all messages itself
    */
   constructor(
     plan: CorePlan,
@@ -104,12 +104,11 @@ export class CoreCluster {
     return best;
   }
 
-  /** Adds a line to the trace. */
   traceLine(text: () => string): void {
     this.trace?.(`${this.time.nowMs.toFixed(3).padStart(10)}  ${text()}`);
   }
 
-  /** Gives a core an input, after a delay or in the next turn, unless the node crashes before. */
+  /** Gives a core an input, after a delay or in the next turn, unless the node crashes first. */
   give(node: Replica, input: Input, delayMs = 0): void {
     if (delayMs > 0) this.#later(node, delayMs, () => this.#arrive(node, input));
     else this.#arrive(node, input);
@@ -176,8 +175,8 @@ export class CoreCluster {
   }
 
   /**
-   * Replaces the disk of a node by an empty one, and restarts it: it waits to be added.
-   * @returns false, and does nothing, unless its removal is committed
+   * Replaces the disk of a node with an empty one, and restarts the node, which then waits to be added. Does nothing and returns
+   * false unless the node's removal is committed.
    */
   wipe(node: Replica): boolean {
     const { leader, checker } = this;
@@ -191,19 +190,19 @@ export class CoreCluster {
     node.disk.real = this.#newLog(node);
     checker.wiped(node);
     this.network.forget();
-    // A whole node takes messages before requests, and none of a member that it has just added before their handshake.
+    // A real node handles messages before requests, and accepts no message from a newly added member before their handshake.
     for (const other of this.nodes)
       other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
     this.start(node);
     return true;
   }
 
-  /** Pauses a node: its timers do not fire and its input waits, but its disk works on. */
+  /** Pauses a node. Its timers do not fire and its input waits, but its disk keeps working. */
   pause(node: Replica): void {
     if (node.raft !== undefined) node.isPaused = true;
   }
 
-  /** Ends a pause. `timersFirst`: the node handles its timer before its input, as a naive host would. */
+  /** Ends a pause. With `timersFirst`, the node handles its timer before its input, as a naive host would. */
   resume(node: Replica, timersFirst: boolean): void {
     if (node.raft === undefined || !node.isPaused) return;
     node.isPaused = false;
@@ -213,7 +212,7 @@ export class CoreCluster {
     this.#turn(node);
     if (node.raft === undefined) return;
     if (!timersFirst) node.core.step(nowMs, { kind: 'tick' });
-    // Also without input: the timer may have produced output.
+    // This is needed even without input, because the timer may have produced output.
     this.#settleTurn(node, false);
   }
 
@@ -239,7 +238,7 @@ export class CoreCluster {
     this.#arrive(node, { kind: 'changeMembers', id: this.begin('change', node), changes });
   }
 
-  /** Sends an operator's request to `node` to transfer its leadership to `to`; 0 for any voter. */
+  /** Asks `node` to transfer its leadership to `to`, or to any voter if `to` is 0. */
   transfer(node: Replica, to: NodeId): void {
     if (node.raft === undefined) return;
     this.#arrive(node, { kind: 'transfer', id: this.begin('transfer', node), to });
@@ -250,11 +249,11 @@ export class CoreCluster {
     if (!node.isPaused) this.compactAt(node, node.applied, keeps);
   }
 
-  /** Takes a snapshot of the state at `index`, and compacts the log in the same way. */
+  /** Like {@link compact}, but takes the snapshot at `index`. */
   compactAt(node: Replica, index: LogIndex, keeps: number): void {
     const { disk } = node;
     const term = disk.log.termAt(index);
-    // During a shortage a newer snapshot may be waiting for space.
+    // While the disk is full, a newer snapshot may be waiting for space.
     if (node.raft === undefined || node.hasFailed || node.isShort) return;
     if (index <= disk.snapshot.position.index || term === undefined || index < node.memory.baseIndex) return;
     const hash = defined(disk.log.hashAt(index), 'hash of the applied log');
@@ -305,14 +304,14 @@ export class CoreCluster {
     this.sync(node);
   }
 
-  /** Begins a request. @returns its number */
+  /** Registers a request and returns its id. */
   begin(kind: Request['kind'], node: Replica): number {
     const { id } = this.requests.begin(kind, node.id, this.checker.committedIndex);
     node.pendingRequests.add(id);
     return id;
   }
 
-  /** The real log of a new disk, if the plan has one. */
+  /** Creates the real log for a new disk, if the plan uses real logs. */
   #newLog(node: Replica): RealLog | undefined {
     const { name, segmentBytesMax } = this.plan;
     if (segmentBytesMax === undefined) return undefined;
@@ -320,7 +319,7 @@ export class CoreCluster {
     return new RealLog({ segmentBytesMax, duties: this.#code.duties, random });
   }
 
-  /** Calls `act` after a delay, unless the node crashes before. @returns the time */
+  /** Calls `act` after a delay, unless the node crashes first. Returns the time at which the call is due. */
   #later(node: Replica, delayMs: number, act: () => void): number {
     const { life } = node;
     return this.time.after(delayMs, () => {
@@ -356,7 +355,7 @@ export class CoreCluster {
     if (input.kind === 'message') {
       const { message } = input;
       if (this.trace !== undefined) this.traceLine(() => messageLine(message, '→'));
-      // This may change the match index at a leader without output.
+      // This message may change a leader's match index without producing output.
       if (message.kind === 'appendReply') node.hasNews = true;
       this.#stability.arrives(node, message, nowMs, isAlone, this.plan.raft.electionMs);
     } else if (input.kind === 'persisted') {
@@ -374,7 +373,7 @@ export class CoreCluster {
     node.lateness = this.#random.ratio();
     const nowMs = node.clock.read(this.time.nowMs);
     const { deadlineMs } = node.core;
-    // The conversion between clocks rounds.
+    // The conversion between clocks has rounding errors.
     if (nowMs + 1e-6 < deadlineMs) return this.#schedule(node);
     node.core.step(Math.max(nowMs, deadlineMs), { kind: 'tick' });
     this.#settleTurn(node, false);
@@ -404,7 +403,7 @@ export class CoreCluster {
     this.#schedule(node);
   }
 
-  /** @returns false when the node has crashed meanwhile */
+  /** Executes one output of a core. Returns false if the node crashed in the process. */
   #execute(node: Replica, output: Output): boolean {
     const { write } = output;
     let crashes = false;
@@ -422,7 +421,7 @@ export class CoreCluster {
       for (const watcher of this.watchers) crashes = watcher.sent?.(node, message) === true || crashes;
     }
     if (crashes) {
-      // Mostly before the write of the same output is durable.
+      // Usually, the node crashes before the write of the same output is durable.
       this.crash(node, this.#random.chance(0.25) ? Infinity : 0);
       return false;
     }
@@ -448,7 +447,11 @@ export class CoreCluster {
     this.checker.wrote(node, write);
   }
 
-  /** @param installed end of a snapshot in the same output */
+  /**
+   * Traces and checks an event of a core. Returns true if a watcher wants the node to crash.
+   *
+   * @param installed the last index of a snapshot that the same output installs
+   */
   #noted(node: Replica, event: Event, installed: LogIndex | undefined): boolean {
     const text = describeEvent(event, node.role === 'leader');
     this.traceLine(() => `n${node.id} ${text}`);
@@ -485,7 +488,7 @@ export class CoreCluster {
     this.requests.settle(node.id, outcome, (index) => this.checker.proposalAt(index));
   }
 
-  /** Makes a write durable: at once, or by a sync later. */
+  /** Makes the pending writes durable, either at once or with a later sync. */
   #persist(node: Replica): void {
     const isInstant = node.sync.minMs + node.sync.spanMs === 0;
     if (!isInstant || node.isSyncing || node.isStuck || node.failsNextSync || node.isPaused)
@@ -493,7 +496,7 @@ export class CoreCluster {
     for (const report of this.#flush(node, node.disk.givenSeq)) this.#step(node, report, true);
   }
 
-  /** A sync of all writes up to `seq` has ended. */
+  /** Completes a sync of all writes up to `seq`. */
   #synced(node: Replica, seq: number): void {
     node.isSyncing = false;
     if (node.isStuck) return;
@@ -513,7 +516,10 @@ export class CoreCluster {
       else if (!node.isSyncing) this.give(node, report, 1 + this.#random.ratio() * this.plan.raft.electionMs);
   }
 
-  /** Makes all writes up to `seq` durable, or tries again later if the disk is full. @returns the reports for the core */
+  /**
+   * Makes all writes up to `seq` durable, or schedules a retry if the disk is full. Returns the inputs that report the result to
+   * the core.
+   */
   #flush(node: Replica, seq: number): readonly Input[] {
     const { disk } = node;
     const wasShort = node.isShort;

@@ -12,7 +12,7 @@ import { ModelLog, type ModelSnapshot } from './model-log.ts';
 /** A write that is not durable yet. */
 interface Given {
   readonly write: Write;
-  /** The snapshot that the write installs; undefined for none. */
+  /** The snapshot that the write installs, if any. */
   readonly snapshot: ModelSnapshot | undefined;
 }
 
@@ -21,21 +21,22 @@ export class ModelDisk {
   hard: HardState = { term: 0, vote: 0, commit: 0 };
   snapshot: ModelSnapshot;
   log: ModelLog;
-  /** The real log, in runs with one: it decides what survives a power cut. */
+  /** The real log, in runs that use one. It then decides what survives a power cut. */
   real: RealLog | undefined;
-  /** Number of the newest write. */
+  /** The sequence number of the newest write. */
   givenSeq = 0;
-  /** Lost entries, for the next start of the core; undefined while the loss is unnoticed. */
+  /** The entries that the disk has lost, as reported to the core at its next start. Undefined while the loss is unnoticed. */
   lost: LostLog | undefined;
-  /** Lost entries, noticed or not, with the old end of the log. */
+  /** The entries that the disk has lost, whether noticed or not, with the previous end of the log. */
   #damage: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
   #given: Given[] = [];
-  /** If this node was added as a member before this index, it had another disk then. */
+  /** If the node was added as a member before this index, it had a different disk at that time. */
   readonly since: LogIndex;
 
   /**
-   * @param config the first configuration of the cluster
-   * @param before if the disk replaces a lost one: the end of the committed log, which the node lacks until it is added again
+   * @param config the initial configuration of the cluster
+   * @param before the end of the committed log, if this disk replaces a lost one. The node lacks that log until it is added
+   * again.
    */
   constructor(config: Config, before?: { readonly index: LogIndex; readonly hash: number }) {
     this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };
@@ -53,7 +54,7 @@ export class ModelDisk {
     return this.#given;
   }
 
-  /** The pending writes up to `seq`. */
+  /** Returns the pending writes up to `seq`. */
   givenUpTo(seq: number): readonly Write[] {
     return this.#given.filter(({ write }) => write.seq <= seq).map(({ write }) => write);
   }
@@ -69,7 +70,7 @@ export class ModelDisk {
     this.#given.push({ write, snapshot });
   }
 
-  /** Makes the oldest write durable. @returns the last unchanged index of the log */
+  /** Makes the oldest write durable. Returns the last index of the log that the write left unchanged. */
   sync(): LogIndex {
     const { write, snapshot } = defined(this.#given.shift(), 'a write');
     const kept = this.log.write(write, snapshot);
@@ -79,14 +80,15 @@ export class ModelDisk {
     return kept;
   }
 
-  /** A power cut: pending writes are lost. */
+  /** Discards the pending writes, as a power cut does. */
   lose(): void {
     this.#given = [];
     this.givenSeq = 0;
   }
 
   /**
-   * Loses the log after `after`. `blind`: the node does not know where its log ended; `unnoticed`: it does not notice the loss
+   * Drops the log after the index `after`. With `blind`, the node does not know where its log ended. With `unnoticed`, it does
+   * not notice the loss at all.
    */
   damage(after: LogIndex, how: 'noticed' | 'blind' | 'unnoticed'): void {
     const { index, hash } = this.log.last;

@@ -1,14 +1,14 @@
-/** The context of a disturbance: its random stream, the cluster, and functions to undo its effects later. */
+/** The context of a fault: its random stream, the cluster, and functions to undo its effects later. */
 import type { Random } from '../../../lib/random.ts';
 import type { Disturbances } from '../fault-schedule.ts';
 import type { CoreLink } from './links.ts';
 import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
 
-/** Begins a disturbance. @returns a description; undefined when it was impossible */
+/** Injects a fault. Returns its description, or undefined if the fault was not possible. */
 export type Disturb = (fault: FaultContext) => string | undefined;
 
-/** The context of one disturbance. Once healing begins, it changes nothing more. */
+/** The context of one fault. Its scheduled callbacks no longer run once healing has begun. */
 export class FaultContext {
   readonly cluster: CoreCluster;
   readonly random: Random;
@@ -25,7 +25,7 @@ export class FaultContext {
     return this.cluster.plan.raft.electionMs;
   }
 
-  /** A random time up to `units` election timeouts, mostly short. */
+  /** Returns a random duration in milliseconds of up to `units` election timeouts. Short durations are more likely. */
   span(units: number): number {
     const r = this.random.ratio();
     return this.unitMs * units * r * r;
@@ -36,19 +36,19 @@ export class FaultContext {
     this.#disturbances.later(delayMs, act);
   }
 
-  /** A random node, often the leader. */
+  /** Picks a random node, with a preference for the leader. */
   victim(): Replica {
     const { leader, nodes } = this.cluster;
     return leader !== undefined && this.random.chance(0.4) ? leader : this.random.pick(nodes);
   }
 
-  /** Each node with probability `p`, and at least one. */
+  /** Picks each node with probability `p`, and at least one node. */
   some(p: number): readonly Replica[] {
     const chosen = this.cluster.nodes.filter(() => this.random.chance(p));
     return chosen.length > 0 ? chosen : [this.random.pick(this.cluster.nodes)];
   }
 
-  /** Changes links, and undoes it after `forMs`. @returns that time in whole milliseconds */
+  /** Changes links, and undoes the change after `forMs`. Returns that time in whole milliseconds. */
   onLinks(links: readonly CoreLink[], forMs: number, change: (link: CoreLink, by: 1 | -1) => void): number {
     for (const link of links) change(link, 1);
     this.later(forMs, () => {
@@ -57,7 +57,7 @@ export class FaultContext {
     return Math.round(forMs);
   }
 
-  /** All links, those of one node, those in one direction, or one. */
+  /** Picks all links, the links of one node in both directions or in one, or a single link. */
   someLinks(): { readonly links: readonly CoreLink[]; readonly where: string } {
     const all = this.cluster.network.links;
     const { id } = this.victim();
@@ -81,7 +81,7 @@ export class FaultContext {
   }
 }
 
-/** Names of nodes as one text: `n1 n3`. */
+/** Formats nodes as `n1 n3`. */
 export function names(nodes: readonly { readonly id: number }[]): string {
   return nodes.map(({ id }) => `n${id}`).join(' ');
 }

@@ -1,6 +1,6 @@
 /**
- * The second phase of a run: all faults end. At first a minority may stay down; then all nodes run. In bounded time (I27) the
- * cluster must elect a leader, answer twenty requests, and converge on one log, with no request left pending.
+ * The second phase of a run, in which all faults end. At first a minority may stay down, and later all nodes run. Within a
+ * bounded time, the cluster must elect a leader, serve twenty requests, and converge on one log, with no request left pending.
  */
 import { Random } from '../../../lib/random.ts';
 import { membersOf } from '../../../raft/membership.ts';
@@ -9,17 +9,21 @@ import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import { fail } from '../violation.ts';
 
-/** Limit for an election, in election timeouts. One is at most twice `electionMs`. */
+/** The time limit for an election, in election timeouts of up to twice `electionMs`. */
 const ELECTIONS_MAX = 10;
 const OPERATIONS = 20;
-/** Links and disks without faults. */
+/** The latencies of healthy links and disks. */
 const LINK_MIN_MS = 0.2;
 const LINK_SPAN_MS = 1;
 const SYNC = { minMs: 0.2, spanMs: 0.8 };
-/** Limit for replicating an entry, when each is sent alone: the append, the sync, and the reply. */
+/** The time limit for replicating an entry that is sent on its own. It covers the append, the sync and the response. */
 const ENTRY_MS = 5;
 
-/** Ends all faults and waits. @throws InvariantViolation when the cluster does not recover in time */
+/**
+ * Ends all faults and waits for the cluster to recover.
+ *
+ * @throws InvariantViolation if the cluster does not recover in time
+ */
 export function heal(cluster: CoreCluster): void {
   const random = new Random(`${cluster.plan.name}/healing`);
   repair(cluster, random);
@@ -49,7 +53,7 @@ function repair(cluster: CoreCluster, random: Random): void {
   }
 }
 
-/** Draws nodes that stay down: the others are a majority in every configuration that any node has. */
+/** Picks the nodes that stay down. The remaining nodes are a majority in every configuration that any node has. */
 function drawMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
   const { nodes } = cluster;
   const configs = nodes.flatMap(({ memory, disk }) => [memory.config, disk.log.config]);
@@ -65,7 +69,10 @@ function drawMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
   return [...dead];
 }
 
-/** The limit for an election: longer if nodes let others stand first, because of a slow disk or a timeout offset. */
+/**
+ * Returns the time limit for an election. The limit allows for nodes that let others campaign first, because of a slow disk or a
+ * timeout offset.
+ */
 function electionsMs({ plan }: CoreCluster): number {
   const { raft, timeoutOffsets } = plan;
   const patience = timeoutOffsets.some((offset) => offset > 0) ? 3 : 2;
@@ -87,7 +94,7 @@ function elect(cluster: CoreCluster, random: Random): void {
   );
 }
 
-/** The leader that every running member follows. */
+/** Returns the leader if every running member follows it. */
 function followed({ leader, running }: CoreCluster): Replica | undefined {
   if (leader === undefined) return undefined;
   const members = membersOf(leader.memory.config);

@@ -29,7 +29,6 @@ const ECHOED: Readonly<Record<Role, readonly MessageKind[]>> = {
 type Kind = 'partition' | 'mute' | 'lose' | 'double' | 'delay' | 'hold' | 'replay' | 'echo' | 'hints';
 type Lasting = 'losing links' | 'doubling links' | 'slow links' | 'lowered hints';
 
-/** The disturbances by kind. */
 export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
   'losing links': ({ cluster, random }) => {
     const share = random.ratio() * random.pick([0.02, 0.1, 0.3]);
@@ -124,7 +123,7 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
   },
 };
 
-/** Some links lose, duplicate or delay more messages for a while. */
+/** Makes some links lose, duplicate or delay more messages for a while. */
 function worsen(fault: FaultContext, what: 'loss' | 'doubling' | 'spanMs', draw: () => number): string {
   const { links, where } = fault.someLinks();
   const amount = draw();

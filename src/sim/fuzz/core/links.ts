@@ -1,5 +1,5 @@
 /**
- * The network between replicas. Each link has its own faults. They are reference-counted, so that they can overlap. The last
+ * The network between replicas. Each link has its own faults, which are reference-counted so that they can overlap. The last
  * messages of each kind are kept for replays.
  */
 import { at } from '../../../lib/assert.ts';
@@ -10,30 +10,30 @@ import type { Replica } from './replica.ts';
 import type { CorePlan } from './plan.ts';
 import type { Timeline } from './timeline.ts';
 
-/** Limit of the messages of each kind that are kept. */
+/** The maximum number of messages of each kind that are kept for replays. */
 const RECENT_MAX = 96;
-/** Shortest interval between two messages on an ordered link. */
+/** The shortest interval between two messages on an ordered link. */
 const APART_MS = 0.001;
 
 export type MessageKind = Message['kind'];
 
-/** The faults of one directed link. Each fault adds to a field, and later subtracts the same. */
+/** The faults of one directed link. Each fault adds an amount to a field, and subtracts it again when it ends. */
 export class CoreLink {
   readonly from: NodeId;
   readonly to: NodeId;
-  /** Above 0: all messages are lost. */
+  /** The number of active cuts. While it is above 0, all messages are lost. */
   cuts = 0;
-  /** Above 0: messages are held back. */
+  /** The number of active holds. While it is above 0, messages are held back. */
   holds = 0;
   readonly held: (() => void)[] = [];
-  /** Probabilities that a message is lost, and that it is duplicated. */
+  /** The probabilities that a message is lost and that it is duplicated. */
   loss = 0;
   doubling = 0;
   minMs = 0;
   spanMs = 0;
   /** Kinds of messages that are lost, with the number of faults that drop each kind. */
   readonly muted: Map<MessageKind, number> = new Map();
-  /** Arrival of the last message, which no later one overtakes on an ordered link. */
+  /** The arrival time of the last message. On an ordered link, no later message arrives before it. */
   lastMs = 0;
   readonly random: Random;
 
@@ -43,7 +43,7 @@ export class CoreLink {
     this.random = random;
   }
 
-  /** A random latency, mostly short and sometimes long. */
+  /** Returns a random latency in milliseconds, which is usually short and sometimes long. */
   latency(): number {
     const r = this.random.ratio();
     return this.minMs + this.spanMs * r * r * r;
@@ -84,13 +84,12 @@ export class CoreLink {
   }
 }
 
-/** The links of one run. */
 export class CoreNetwork {
   /** Every link from one node to another. */
   readonly links: readonly CoreLink[];
-  /** The links by their ends. */
+  /** The links, indexed by sender and receiver. */
   readonly #byEnds: readonly CoreLink[];
-  /** Probability that the hint of a rejection is lowered, as if the peer had found a less precise hint. */
+  /** The probability that the hint of a rejection is lowered, as if the peer had found a less precise hint. */
   hintLowering = 0;
   readonly #nodes: readonly Replica[];
   readonly #time: Timeline;
@@ -98,7 +97,7 @@ export class CoreNetwork {
   readonly #arrive: (message: Message) => void;
   readonly #recent: Map<MessageKind, { next: number; readonly ring: Message[] }> = new Map();
 
-  /** @param arrive delivers a message to its receiver, whether it runs or not */
+  /** @param arrive delivers a message to its receiver, whether or not the receiver is running */
   constructor(plan: CorePlan, nodes: readonly Replica[], time: Timeline, arrive: (message: Message) => void) {
     this.#arrive = arrive;
     this.#nodes = nodes;
@@ -119,20 +118,24 @@ export class CoreNetwork {
     return at(this.#byEnds, (from - 1) * this.#nodes.length + to - 1);
   }
 
-  /** The last messages of a kind, delivered or not, oldest first. */
+  /** Returns the last messages of a kind, delivered or not, oldest first. */
   recent(kind: MessageKind): readonly Message[] {
     const kept = this.#recent.get(kind);
     return kept === undefined ? [] : [...kept.ring.slice(kept.next), ...kept.ring.slice(0, kept.next)];
   }
 
-  /** Delivers a message after a delay, even if the receiver has restarted. @param over the connection on which it was sent */
+  /**
+   * Delivers a message after a delay, even if the receiver has restarted.
+   *
+   * @param over the connection on which the message was sent
+   */
   carry(message: Message, delayMs: number, over: number = this.#connection(message)): void {
     this.#time.after(delayMs, () => {
       if (over === this.#connection(message)) this.#arrive(message);
     });
   }
 
-  /** Identifies a connection: the number grows when either end gets a new disk. */
+  /** Returns a number that identifies a connection. The number grows when either end gets a new disk. */
   #connection({ from, to }: Message): number {
     return at(this.#nodes, from - 1).disk.since + at(this.#nodes, to - 1).disk.since;
   }
@@ -178,7 +181,7 @@ export class CoreNetwork {
     kept.next = (kept.next + 1) % RECENT_MAX;
   }
 
-  /** Lowers the hint of a rejection, unless it says how much of a damaged log is left. */
+  /** Lowers the hint of a rejection, unless the hint reports how much of a damaged log is left. */
   #withLowerHint(message: Message, { random }: CoreLink): Message {
     if (message.kind !== 'appendReject' || message.lost === true) return message;
     if (!random.chance(this.hintLowering)) return message;

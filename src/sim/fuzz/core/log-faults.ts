@@ -7,7 +7,6 @@ import { type Disturb, type FaultContext, names } from './fault-context.ts';
 
 type Append = Extract<Message, { readonly kind: 'append' }>;
 
-/** The disturbances by kind. */
 export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', Disturb>> = {
   /** The disk may become full anywhere within a write. */
   'full disk': (fault) => {
@@ -52,10 +51,8 @@ function replaces({ entries }: Append, { disk }: Replica): boolean {
 }
 
 /**
- * Returns the append as it was before its entries were committed, with all entries up to now, and a snapshot that ends before the last of
- * them.
- *
- * @returns nothing while too few are committed
+ * Returns two inputs: the append as it was before its entries were committed, extended to all entries so far, and a snapshot that
+ * ends before the last of them. Returns no inputs while too few entries are committed.
  */
 function withSnapshot({ random, cluster }: FaultContext, leader: Replica, message: Append): readonly Input[] {
   const { prev, from, term } = message;

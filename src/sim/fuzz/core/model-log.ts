@@ -9,11 +9,11 @@ import { LogHashes, rolled } from '../log-hashes.ts';
 import { type Config, decodeConfig } from '../../../raft/membership.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
 
-/** A snapshot: its position, with the hash of the log up to there in place of the state. */
+/** A model of a snapshot. The hash of the log up to its position stands in for the state. */
 export interface ModelSnapshot {
   readonly position: LogPosition;
   readonly hash: number;
-  /** In effect at the position. */
+  /** The configuration in effect at the position. */
   readonly config: Config;
 }
 
@@ -22,12 +22,12 @@ interface IndexedConfig {
   readonly config: Config;
 }
 
-/** The hash of a log after one more entry. */
+/** Returns the hash of a log after one more entry. */
 export function hashAfter(before: number, entry: Entry): number {
   return rolled(before, entry.term, entry.kind === 'command' ? proposalOf(entry) : crc32(entry.encoded));
 }
 
-/** A command of a simulated client: its number, followed by any bytes. */
+/** Encodes the command of a simulated client as a 4-byte id, followed by arbitrary bytes. */
 export function commandOf(id: number, rest: Uint8Array): Uint8Array {
   const payload = new Uint8Array(4 + rest.length);
   for (let i = 0; i < 4; i++) payload[i] = (id >>> (8 * i)) & 0xff;
@@ -35,7 +35,7 @@ export function commandOf(id: number, rest: Uint8Array): Uint8Array {
   return payload;
 }
 
-/** The number at the start of a simulated client's command. */
+/** Decodes the id at the start of a simulated client's command. */
 export function proposalOf(entry: Entry): number {
   const { encoded } = entry;
   const i = ENTRY_HEADER_BYTES;
@@ -49,7 +49,7 @@ export class ModelLog {
   #entries: Entry[] = [];
   #hashes: LogHashes = new LogHashes();
 
-  /** @param config in effect at the base */
+  /** @param config the configuration in effect at the base of the log */
   constructor(config: Config) {
     this.#configs = [{ index: 0, config }];
   }
@@ -59,12 +59,12 @@ export class ModelLog {
     return at(this.#configs, this.#configs.length - 1).config;
   }
 
-  /** The index of that configuration. */
+  /** The index of the configuration in effect. */
   get configIndex(): LogIndex {
     return at(this.#configs, this.#configs.length - 1).index;
   }
 
-  /** The index of the last configuration before `index`, or the base. */
+  /** Returns the index of the last configuration before `index`, or 0 if there is none. */
   configBefore(index: LogIndex): LogIndex {
     return this.#configs.findLast((each) => each.index < index)?.index ?? 0;
   }
@@ -94,7 +94,7 @@ export class ModelLog {
     return { index: this.lastIndex, term: this.lastTerm, hash: this.lastHash };
   }
 
-  /** The hash of the log up to `index`; undefined after its end and before its base. */
+  /** Returns the hash of the log up to `index`, or undefined if `index` is after its end or before its base. */
   hashAt(index: LogIndex): number | undefined {
     return this.#hashes.at(index);
   }
@@ -107,7 +107,7 @@ export class ModelLog {
     return index === this.baseIndex ? this.baseTerm : this.entryAt(index)?.term;
   }
 
-  /** Executes a write, which may install `snapshot`. @returns the last unchanged index */
+  /** Executes a write, which may install `snapshot`. Returns the last index that the write left unchanged. */
   write(write: Write, snapshot: ModelSnapshot | undefined): LogIndex {
     let kept = this.lastIndex;
     if (write.snapshot !== undefined) {
@@ -161,7 +161,7 @@ export class ModelLog {
     return log;
   }
 
-  /** Restarts the log after a snapshot. `keepLog`: later entries stay. */
+  /** Restarts the log after a snapshot. With `keepLog`, the entries after the snapshot are kept. */
   startOver({ position, hash, config }: ModelSnapshot, keepLog = false): void {
     const kept = keepLog ? this.#entries.filter((entry) => entry.index > position.index) : [];
     this.baseTerm = position.term;

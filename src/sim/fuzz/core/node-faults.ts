@@ -36,7 +36,6 @@ type Disks = 'slow disks' | 'late reports' | 'slow disk' | 'stuck disk' | 'faili
 type Clocks = 'uneven clocks' | 'late timers' | 'pause' | 'clock';
 type Orders = 'campaign' | 'unreachable' | 'burst' | 'members' | 'turnover' | 'transfer';
 
-/** The disturbances by kind. */
 export const NODE_FAULTS: Readonly<
   Record<'crash' | 'crash all' | 'trap' | Disks | Clocks | Orders, Disturb>
 > = {
@@ -103,7 +102,7 @@ export const NODE_FAULTS: Readonly<
     fault.cluster.timerLateMs = fault.span(0.3);
     return `timers come up to ${Math.round(fault.cluster.timerLateMs)} ms late`;
   },
-  /** Sometimes the node has a pending read when the pause ends. */
+  /** Pauses a node. Sometimes the node has a pending read when the pause ends. */
   pause: (fault) => {
     const { random, cluster } = fault;
     const node = fault.victim();
@@ -128,7 +127,7 @@ export const NODE_FAULTS: Readonly<
     for (const node of nodes) fault.cluster.give(node, { kind: 'campaign' });
     return `let ${names(nodes)} campaign`;
   },
-  /** A node gets reports that its connection to a peer broke. */
+  /** Reports to a node that its connection to a peer broke. */
   unreachable: (fault) => {
     const { cluster, random } = fault;
     const node = fault.victim();
@@ -139,7 +138,7 @@ export const NODE_FAULTS: Readonly<
       fault.later(fault.span(2), () => cluster.give(node, { kind: 'unreachable', peer: peer.id }));
     return `report to n${node.id} that n${peer.id} is unreachable`;
   },
-  /** Many requests at once, to all leaders and some other nodes. */
+  /** Sends many requests at once, to all leaders and some other nodes. */
   burst: ({ random, cluster }) => {
     const count = random.int(3, 20);
     for (const node of cluster.nodes) {
@@ -160,7 +159,9 @@ export const NODE_FAULTS: Readonly<
   },
 };
 
-/** Crashes a node, which keeps a random number of its pending writes, and restarts it later. @returns how long it is down */
+/**
+ * Crashes a node, which keeps a random number of its pending writes, and restarts it later. Returns the downtime in milliseconds.
+ */
 function crash(fault: FaultContext, node: Replica): number {
   const { random, cluster } = fault;
   cluster.crash(node, random.chance(0.6) ? 0 : random.int(0, node.disk.outstanding));
@@ -177,7 +178,7 @@ function restartLater(fault: FaultContext, node: Replica): number {
   return downMs;
 }
 
-/** Crashes a node right after a certain message or event, with writes pending; sometimes repeatedly. */
+/** Crashes a node right after a certain message or event, while writes are pending. The fault may trigger several times. */
 function trap(fault: FaultContext): string {
   const { random, cluster } = fault;
   const target = random.chance(0.5) ? undefined : fault.victim();
@@ -235,7 +236,7 @@ function cutWithOldMembers(fault: FaultContext, node: Replica): void {
   watchers.add(watcher);
 }
 
-/** @param wanted random changes by default */
+/** Requests the `wanted` membership changes, or random ones by default. */
 function changeMembers(fault: FaultContext, wanted?: readonly MemberChange[]): string | undefined {
   const { cluster, random } = fault;
   const node = requestTarget(fault);

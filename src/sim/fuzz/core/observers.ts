@@ -5,9 +5,9 @@ import type { Replica } from './replica.ts';
 
 /** Observes messages and events, and can crash a node at any of them. */
 export interface Watcher {
-  /** A node has sent a message, and its other output is still pending. @returns true to crash it now */
+  /** Called when a node has sent a message and its other output is still pending. Return true to crash the node now. */
   readonly sent?: (node: Replica, message: Message) => boolean;
-  /** A core has reported an event. @returns true to crash the node once its messages are sent */
+  /** Called when a core has reported an event. Return true to crash the node once its messages are sent. */
   readonly event: (node: Replica, event: Event) => boolean;
 }
 
@@ -20,6 +20,6 @@ export interface ScriptHooks {
   event(node: Replica, event: Event, text: string): void;
   settled(node: Replica, outcome: RequestOutcome): void;
   applied(node: Replica, entries: readonly Entry[]): void;
-  /** A write was given to the disk. */
+  /** Called when a write is given to a disk that is stuck. */
   writing(node: Replica, write: Write): void;
 }

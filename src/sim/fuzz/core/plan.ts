@@ -1,6 +1,6 @@
 /**
- * Draws the plan of a run from its seed: its size, all settings, the kinds of disturbances (swarm testing, Groce and others 2012) and
- * their times. Only the details of a disturbance are drawn later, from a random stream of its own.
+ * Generates the plan of a run from its seed: its size, all settings, the kinds of faults (swarm testing, Groce and others 2012)
+ * and their times. Only the details of a fault are generated later, from a random stream of its own.
  */
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
@@ -10,7 +10,7 @@ import type { Planned } from '../fault-schedule.ts';
 import { drawTimeoutOffsets } from '../generate.ts';
 import type { SyncSpeed } from './replica.ts';
 
-/** Disturbances that last for the whole run. */
+/** Faults that last for the whole run. */
 const LASTING_FAULTS = [
   'losing links',
   'doubling links',
@@ -22,7 +22,7 @@ const LASTING_FAULTS = [
   'late reports',
 ] as const;
 
-/** Disturbances that end after a while. */
+/** Faults that end after a while. A `shape` is a scenario from scenario-list.ts. */
 const PASSING_FAULTS = [
   'crash',
   'crash all',
@@ -50,7 +50,7 @@ const PASSING_FAULTS = [
   'transfer',
 ] as const;
 
-/** In some runs members change all the time, together with a few of these. */
+/** In some runs, the membership changes all the time. Those runs also have a few of these faults. */
 const WITH_TURNOVER = [
   'crash',
   'trap',
@@ -62,10 +62,13 @@ const WITH_TURNOVER = [
   'campaign',
   'pause',
 ] as const;
-/** Length of such a run in election timeouts: many short ones find more. */
+/**
+ * The length of a run with constant membership changes, in election timeouts. Many short runs find more bugs than a few long
+ * ones.
+ */
 const TURNOVER_UNITS = 40;
 
-/** Additional disturbances with real logs. */
+/** The additional faults of runs with real logs. */
 const WITH_REAL_LOG = [
   'crash',
   'crash',
@@ -82,7 +85,7 @@ export type DisturbanceKind =
   | (typeof WITH_REAL_LOG)[number]
   | 'turnover';
 
-/** Settings of the cores; others have their defaults. */
+/** The settings of the cores. Those that are left out have their defaults. */
 export type Tuning = NonNullable<RaftOptions['config']> & {
   readonly electionMs: number;
   readonly heartbeatMs: number;
@@ -90,55 +93,54 @@ export type Tuning = NonNullable<RaftOptions['config']> & {
   readonly storageStallMs: number;
 };
 
-/** The plan of a run. Times are in milliseconds. */
 export interface CorePlan {
   readonly seed: number;
-  /** Seeds all random streams of the run. */
+  /** The name that seeds all random streams of the run. */
   readonly name: string;
-  /** Number of nodes. The first `voters` are voters from the beginning; the others wait to be added. */
+  /** The number of nodes. The first `voters` of them are the initial members, and the others wait to be added. */
   readonly nodes: number;
   readonly voters: number;
   readonly raft: Tuning;
-  /** See `RaftConfig.timeoutOffset`: one for each node. */
+  /** The `RaftConfig.timeoutOffset` of each node. */
   readonly timeoutOffsets: readonly number[];
-  /** Largest deviation of a clock's rate from 1. */
+  /** The largest deviation of a clock's rate from 1. */
   readonly clockSpread: number;
-  /** Entries between two snapshots of a node; Infinity for none. */
+  /** The number of entries between two snapshots of a node, or Infinity for no snapshots. */
   readonly snapshotEntries: number;
-  /** Entries before a snapshot's position that stay in the log. */
+  /** The number of entries before a snapshot's position that stay in the log. */
   readonly snapshotKeeps: number;
-  /** How long inputs may be collected for a turn; 0: each input has its own turn. */
+  /** How long inputs may be collected for one turn. With 0, each input has its own turn. */
   readonly turnMs: number;
-  /** Links keep the order of messages. */
+  /** Whether links preserve the order of messages. */
   readonly isOrdered: boolean;
   readonly linkMinMs: number;
   readonly linkSpanMs: number;
   readonly sync: SyncSpeed;
-  /** The segment size of the real log; undefined: run on the model of the log. */
+  /** The segment size of the real log. If it is undefined, the run uses the model of the log. */
   readonly segmentBytesMax?: number;
-  /** Longest transfer of a snapshot, and the probability that it fails. */
+  /** The longest duration of a snapshot transfer, and the probability that a transfer fails. */
   readonly transferMs: number;
   readonly transferFailure: number;
   readonly clients: number;
-  /** Mean pause of a client between two requests. */
+  /** The mean pause of a client between two requests. */
   readonly thinkMs: number;
   readonly readShare: number;
   readonly payloadBytesMax: number;
-  /** Probability that a new leader gets a request at once. */
+  /** The probability that a new leader receives a request right after its election. */
   readonly eagerness: number;
-  /** Probability that a request goes to any node that acts as leader, even a deposed one, instead of the newest leader. */
+  /** The probability that a request goes to any node that acts as leader, even a deposed one, instead of the newest leader. */
   readonly stubbornness: number;
   readonly safetyMs: number;
   readonly disturbances: readonly Planned<DisturbanceKind>[];
 }
 
-/** Duration of the first part of a run, with disturbances; healing follows. */
+/** The duration of the first phase of a run, in which faults are injected. The healing phase follows. */
 const SAFETY_MS = 28_000;
 const DISTURBANCES_MAX = 200;
-/** Interval between two shapes in election timeouts: most have ended by then. */
+/** The minimum interval between two scenarios, in election timeouts. Most scenarios have ended by then. */
 const SHAPE_UNITS = 2.5;
 
-/** The plan of a seed with the real log, with more writes to the disk. */
+/** Generates the plan of a run with the real log, which writes more to the disk. */
 export function planLog(seed: number): CorePlan {
   const plan = planCore(seed, `log/${seed}`);
   const { name, raft, safetyMs } = plan;
@@ -156,19 +158,19 @@ export function planLog(seed: number): CorePlan {
   };
 }
 
-/** The plan of a seed. @param name seeds all random streams of the run */
+/** Generates the plan of a run. `name` seeds all of its random streams. */
 export function planCore(seed: number, name = `core/${seed}`): CorePlan {
   const random = new Random(name);
   const turnover = new Random(`${name}/turnover`);
   const hasTurnover = turnover.chance(0.15);
   const many = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
-  // In the first configuration of every log, a founder that started alone is a majority by itself.
+  // A single initial member is a majority by itself in the first configuration of every log.
   const voters = hasTurnover && turnover.chance(0.6) ? 1 : many;
   const few = random.chance(0.6) ? voters : Math.min(8, voters + random.int(1, 3));
   const nodes = hasTurnover ? Math.min(8, voters + 3) : few;
   const isOrdered = random.chance(0.5);
   const drawn = drawRaft(random, nodes, isOrdered);
-  // New members get the log entry by entry, so that they can be stopped at each.
+  // New members receive the log entry by entry, so that they can be stopped at any entry.
   const raft = hasTurnover
     ? { ...drawn, appendBytesMax: 1, inflightMessagesMax: turnover.pick([1, 1, 8]) }
     : drawn;
@@ -233,7 +235,7 @@ function drawSync(random: Random, electionMs: number): SyncSpeed {
   return { minMs: random.ratio() * 2, spanMs: random.ratio() * random.pick([1, 5, 20, electionMs / 4]) };
 }
 
-/** Draws which kinds occur, their probabilities and times. */
+/** Generates the kinds of faults that occur, their probabilities and their times. */
 function drawDisturbances(
   random: Random,
   electionMs: number,
@@ -268,7 +270,7 @@ function drawDisturbances(
   return planned;
 }
 
-/** Plans only shapes, one after the other. */
+/** Plans only scenarios, one after another. */
 function drawShapes(random: Random, electionMs: number, before: number): readonly Planned<DisturbanceKind>[] {
   const planned: Planned<DisturbanceKind>[] = [];
   let atMs = electionMs * (1 + 3 * random.ratio());

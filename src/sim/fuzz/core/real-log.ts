@@ -12,12 +12,12 @@ import type { LogPosition, Write } from '../../../raft/messages.ts';
 import { CrashFileSystem, PowerCut } from '../../engine/disk.ts';
 
 const DIRECTORY = 'data';
-/** Approximate maximum of file system calls for a write, and for opening the log. */
+/** The approximate maximum number of file system calls for a write, and for opening the log. */
 const CALLS_A_WRITE = 5;
 const CALLS_TO_OPEN = 12;
-/** Probability that the power fails again while the log is being opened. */
+/** The probability that the power fails again while the log is being opened. */
 const SECOND_CUT = 0.2;
-/** Fraction of the writes after which a restart is tried on a copy. */
+/** The fraction of writes after which a restart is tried on a copy of the disk. */
 const RESTART_SHARE = 0.1;
 
 export interface RealLogOptions {
@@ -53,12 +53,12 @@ export class RealLog {
     return this.#options.random.chance(RESTART_SHARE);
   }
 
-  /** Sets the free space on the disk; Infinity for no limit. */
+  /** Sets the free space on the disk. Infinity removes the limit. */
   setRoom(bytes: number): void {
     this.#fs.capacityBytes = this.#fs.usedBytes + bytes;
   }
 
-  /** Makes writes durable. @returns false after a shortage: then all of them must be written again */
+  /** Makes writes durable. Returns false if the disk is full, in which case all of them must be written again. */
   write(writes: readonly Write[]): boolean {
     try {
       this.#attempt(writes);
@@ -81,7 +81,7 @@ export class RealLog {
     this.#fs.intercept = undefined;
   }
 
-  /** A checkpoint is durable: compacts the log up to `floor`. Some segments may be removed later. */
+  /** Records a durable checkpoint, and compacts the log up to `floor`. Some segments may be removed later. */
   compact(position: LogPosition, floor: LogIndex): void {
     this.#checkpoint.position = position;
     try {
@@ -106,14 +106,14 @@ export class RealLog {
     }
   }
 
-  /** Tries a restart on a copy of the disk. @returns the recovered state */
+  /** Tries a restart on a copy of the disk, and returns the recovered state. */
   tryRestart(): Recovered {
     const { store, recovered } = this.#open(this.#fs.copy());
     store.close();
     return recovered;
   }
 
-  /** Writes like a node (node/disk-quota.ts). */
+  /** Performs the writes in the same way as a node does (node/disk-quota.ts). */
   #attempt(writes: readonly Write[]): void {
     for (const write of writes) {
       const position = write.snapshot?.position;
@@ -132,7 +132,7 @@ export class RealLog {
     return error instanceof StorageError && error.isShortage && !this.#store.hasFailed;
   }
 
-  /** Runs a function, and cuts the power in one of the next `callsMax` file system calls, if it makes so many. */
+  /** Runs a function, and cuts the power in one of the next `callsMax` file system calls, if the function makes that many. */
   #untilPowerCut(callsMax: number, run: () => void): void {
     const last = this.#fs.calls + this.#options.random.int(1, callsMax);
     this.#fs.intercept = ({ number }) => (number === last ? { kind: 'powerCut' } : undefined);

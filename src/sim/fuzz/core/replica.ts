@@ -8,7 +8,7 @@ import { NodeClock } from '../../../lib/node-clock.ts';
 import { ModelDisk } from './disk.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
 
-/** Duration of a disk's syncs: `minMs`, and up to `spanMs` more. Both 0: within the turn. */
+/** A sync takes `minMs` plus up to `spanMs`. If both are 0, it completes within the turn. */
 export interface SyncSpeed {
   minMs: number;
   spanMs: number;
@@ -24,7 +24,7 @@ interface Waiting {
 
 export class Replica {
   readonly id: NodeId;
-  /** Number of starts. */
+  /** How often the node has started. */
   life = 0;
   raft: Raft | undefined;
   /** A copy of the core's log, rebuilt from its writes. */
@@ -43,32 +43,30 @@ export class Replica {
   effective: Config;
   /** The configuration in effect at `applied`. */
   config: Config;
-  /** Snapshots and entries to apply once the write with this number is durable. */
+  /** The snapshots and entries that wait to be applied until the write `seq` is durable. */
   waiting: Waiting[] = [];
   /** The last write that was reported to the core as durable. */
   persistedSeq = 0;
-  /** Ids of pending requests. */
   readonly pendingRequests: Set<number> = new Set();
 
-  /** Whether the state of its core may have changed without output. */
+  /** Whether the state of the core may have changed without producing output. */
   hasNews = false;
   /** Input for the next turn. */
   inbox: Input[] = [];
   isTurnDue = false;
   isPaused = false;
-  /** Its timer does not fire, but it handles input. */
+  /** Whether the node's timer is stopped. The node still handles input. */
   isFrozen = false;
-  /** When its timer is due, in true time. */
+  /** The time at which the node's timer is due, on the simulation's clock rather than the node's. */
   tickAtMs: number = Infinity;
-  /** Delay of its next timer, as a fraction of the maximum delay. */
+  /** The delay of the next timer, as a fraction of the maximum delay. */
   lateness = 0;
   isSyncing = false;
-  /** Its syncs do not complete. */
+  /** Whether the node's syncs hang. */
   isStuck = false;
-  /** The next sync reports an error. */
   failsNextSync = false;
   hasFailed = false;
-  /** Its disk is full, and writes wait. */
+  /** Whether the disk is full, so that writes have to wait. */
   isShort = false;
   sync: SyncSpeed = { minMs: 0, spanMs: 0 };
 
@@ -81,12 +79,16 @@ export class Replica {
     this.disk = new ModelDisk(config);
   }
 
-  /** Handles a `config` event. @param installed end of a snapshot in the same output: earlier configurations are obsolete */
+  /**
+   * Handles a `config` event.
+   *
+   * @param installed the last index of a snapshot that the same output installs. Configurations up to that index are obsolete.
+   */
   configChanged({ phase, index, config }: ConfigEvent, installed: LogIndex | undefined): void {
     if (phase !== 'committed' && (installed === undefined || index > installed)) this.effective = config;
   }
 
-  /** Crashes the replica: it loses its memory. */
+  /** Crashes the replica, which loses its volatile state. */
   die(): void {
     this.raft = undefined;
     this.role = 'follower';
@@ -106,13 +108,15 @@ export class Replica {
     return this.raft?.status;
   }
 
-  /** The running core. */
   get core(): Raft {
     return defined(this.raft, 'a running core');
   }
 }
 
-/** Models handshakes: a member with a new disk is refused until it has the entry that added it again. */
+/**
+ * Whether the first node rejects the handshake of the second. A member with a new disk is rejected until one of the two has the
+ * entry that added it again.
+ */
 export function refuses({ memory: { config } }: Replica, { id, disk, memory: own }: Replica): boolean {
   const since = config.since.get(id) ?? 0;
   return membersOf(config).includes(id) && since < disk.since && (own.config.since.get(id) ?? 0) <= since;

@@ -4,7 +4,7 @@ import type { LogIndex, NodeId } from '../../../raft/entry.ts';
 import type { RequestOutcome, Refusal } from '../../../raft/messages.ts';
 import { fail } from '../violation.ts';
 
-/** `unknown`: the client cannot know whether it had an effect. */
+/** The state of a request. `unknown` means that the client cannot know whether the request had an effect. */
 export type Verdict = 'open' | 'ok' | 'failed' | 'unknown';
 
 /** The successful outcome of each kind of request. */
@@ -15,17 +15,17 @@ const ANSWERS: Readonly<Record<Request['kind'], string>> = {
   transfer: 'transferred',
 };
 
-/** A request of a client. The payload of a proposal contains its number. */
+/** A request of a client. The payload of a proposal contains the request's id. */
 export interface Request {
   readonly id: number;
   readonly kind: 'propose' | 'read' | 'change' | 'transfer';
   readonly node: NodeId;
-  /** The last committed index when it began. */
+  /** The last committed index when the request began. */
   readonly committedBefore: LogIndex;
   verdict: Verdict;
-  /** The core's answer; undefined before it. */
+  /** The core's response, or undefined while there is none. */
   outcome: RequestOutcome | undefined;
-  /** The index at which it was committed; 0 before. */
+  /** The index at which the proposal was committed, or 0 if it is not committed. */
   index: LogIndex;
 }
 
@@ -37,7 +37,6 @@ export class Requests {
     return this.#all.length;
   }
 
-  /** Begins a request at a node. */
   begin(kind: Request['kind'], node: NodeId, committedBefore: LogIndex): Request {
     const request: Request = {
       id: this.#all.length + 1,
@@ -66,7 +65,11 @@ export class Requests {
     this.counts[verdict] += 1;
   }
 
-  /** A core has reported an outcome. `proposalAt`: the proposal committed at an index. */
+  /**
+   * Checks an outcome that a core has reported, and ends its request.
+   *
+   * @param proposalAt returns the proposal that is committed at an index
+   */
   settle(node: NodeId, outcome: RequestOutcome, proposalAt: (index: LogIndex) => number | undefined): void {
     const request = this.get(outcome.id);
     if (request.node !== node)
@@ -93,7 +96,7 @@ export class Requests {
       );
   }
 
-  /** A proposal was committed, by any leader. */
+  /** Records that any leader has committed a proposal. */
   committed(id: number, index: LogIndex): void {
     assert(id >= 1 && id <= this.#all.length, 'An unknown proposal is committed');
     const request = this.get(id);
@@ -113,7 +116,7 @@ export class Requests {
   }
 }
 
-/** Whether a refusal says that the request certainly had no effect. */
+/** Whether a rejection guarantees that the request had no effect. */
 export function isCertain(reason: Refusal): boolean {
   return !('mayCommit' in reason) || !reason.mayCommit;
 }

@@ -25,18 +25,18 @@ const DISTURB: Readonly<Record<DisturbanceKind, Disturb>> = {
 export const runCore: RunSeed = (options: RunOptions, breaker: Breaker): RunResult =>
   runPlan(planCore(options.seed), options, breaker);
 
-/** Runs one seed of the profile `log`: the same with the real log on simulated disks. */
+/** Runs one seed of the profile `log`, which is like `core` but uses the real log on simulated disks. */
 export const runLog: RunSeed = (options: RunOptions, breaker: Breaker): RunResult =>
   runPlan(planLog(options.seed), options, breaker);
 
-/** Runs one seed of the profile `paper-core`: like `core`, with the elections of the paper. */
+/** Runs one seed of the profile `paper-core`, which is like `core` but holds elections as in the paper. */
 export const runPaperCore: RunSeed = (options: RunOptions, breaker: Breaker): RunResult => {
   const plan = planCore(options.seed, `paper-core/${options.seed}`);
   const result = runPlan({ ...plan, raft: { ...plan.raft, ...WITHOUT_EXTENSIONS } }, options, breaker);
   return { ...result, report: { ...result.report, profile: 'paper-core' } };
 };
 
-/** Runs a plan: that of a seed, or a changed one. */
+/** Runs a plan, which may be generated from a seed or modified by the caller. */
 export function runPlan(plan: CorePlan, options: RunOptions, breaker: Breaker): RunResult {
   const cluster = new CoreCluster(plan, breaker(options.broken), options.trace);
   const { time, paths, requests } = cluster;

@@ -1,5 +1,5 @@
 /**
- * Shapes: sequences of events that are known to break incorrect implementations, written as lists of moves.
+ * Scenarios are sequences of events that are known to break incorrect implementations, written as lists of moves.
  *
  *   elect a · wait 0.4         a campaigns until it wins · about 0.4 election timeouts pass
  *   propose a 2 · read a       clients send 2 writes to a · a read to a
@@ -9,7 +9,7 @@
  *   mute a vote · gag a vote   messages of this kind to a, or from a, are lost until:  unmute a
  *   crash start pause resume compact a · stick unstick a: its disk · slow hurry a: its clock, within the limit of drift
  *   replay vote                some old messages of this kind are delivered again
- *   heal                       ends every cut, hold, mute and pause of this shape
+ *   heal                       ends every cut, hold, mute and pause of this scenario
  *
  * The voters, in a random order, are a, b, c and so on; the last is z. `c+` means c and all after it, one by one; `leader` is the current
  * leader.
@@ -17,34 +17,34 @@
 import { assert } from '../../../lib/assert.ts';
 import type { MessageKind } from './links.ts';
 
-/** A position in a random order of the nodes, or the current leader. */
+/** Refers to a node by its position in a random order of the nodes, or to the current leader. */
 export type Who = number | 'leader';
 
 const KINDS = ['append', 'appendReply', 'heartbeat', 'vote', 'voteReply', 'timeoutNow'] as const;
 
 export interface Move {
   readonly verb: string;
-  /** The node that it concerns; undefined for none. */
+  /** The node that the move affects, if any. */
   readonly who: Who | undefined;
   /** A count, or a duration in election timeouts. */
   readonly amount: number;
   readonly others: readonly Who[];
-  /** The kind of messages. */
+  /** The kind of message that the move affects. */
   readonly what: MessageKind;
 }
 
 export interface Shape {
   readonly name: string;
-  /** The shape tests lease reads: it only matters when followers promise not to vote during a lease. */
+  /** Whether the scenario tests lease reads. It matters only when followers withhold their votes during a lease. */
   readonly isForLeases?: true;
-  /** May depend on the number of voters. */
+  /** The moves as text, or a function that builds the text for `n` voters. */
   readonly moves: string | ((n: number) => string);
 }
 
-/** Parsed shapes, since they are played often. */
+/** A cache of parsed scenarios, which are played often. */
 const PARSED: Map<string, readonly Move[]> = new Map();
 
-/** The moves of a shape for `n` voters. */
+/** Returns the moves of a scenario for `n` voters. */
 export function movesOf(shape: Shape, n: number): readonly Move[] {
   const name = `${shape.name} ${n}`;
   const moves = PARSED.get(name) ?? parse(shape, n);
@@ -69,7 +69,7 @@ function parse({ moves }: Shape, n: number): readonly Move[] {
   });
 }
 
-/** @returns undefined for a word that names no node */
+/** Returns the nodes that a word refers to, or undefined if it is not the name of a node. */
 function positionsOf(word: string, n: number): readonly Who[] | undefined {
   if (word === 'leader') return [word];
   const position = word === 'z' ? n - 1 : 'abcdefgh'.indexOf(word.charAt(0));
@@ -78,7 +78,7 @@ function positionsOf(word: string, n: number): readonly Who[] | undefined {
   return word.length === 1 && position >= 0 ? [position] : undefined;
 }
 
-/** All shapes. Times are in election timeouts. */
+/** All scenarios. Times are in election timeouts. */
 export const SHAPES: readonly Shape[] = [
   {
     // Figure 8 of the paper: an entry of an earlier term reaches a majority, while another node has one of a later term.
@@ -87,13 +87,13 @@ export const SHAPES: readonly Shape[] = [
       join a, elect a, wait 1.7, crash a, start z, heal, elect z, wait 0.6, start a`,
   },
   {
-    // Several candidates in one term, with late and duplicated votes.
+    // Several candidates compete in one term, with late and duplicated votes.
     name: 'split vote',
     moves: `pause leader, wait 1.2, elect a, elect b, elect z, replay voteReply, wait 0.2, replay voteReply
       heal, wait 0.5`,
   },
   {
-    // A node that gets no heartbeats, and campaigns again and again.
+    // A node receives no heartbeats, and campaigns again and again.
     name: 'disruptive server',
     moves: `mute a heartbeat append, wait 3, propose leader, wait 1, heal, wait 0.3, elect a, wait 1`,
   },
@@ -105,18 +105,19 @@ export const SHAPES: readonly Shape[] = [
       replay append, replay appendReply, wait 0.4, heal`,
   },
   {
-    // A candidate that missed committed entries, while the nodes that have them are busy.
+    // A node that missed committed entries campaigns while the nodes that have them are busy.
     name: 'lagging candidate',
     moves: `isolate a, propose leader 4, wait 0.5, pause leader, join a, wait 1.1
       elect a, wait 0.5, elect a, wait 0.5, heal`,
   },
   {
-    // A leader that is paused during an election, and gets requests when it resumes.
+    // A leader is paused during an election, and receives requests when it resumes.
     name: 'sleeping leader',
     moves: `propose leader, pause leader, wait 2.2, propose leader 2, wait 0.3, read a, read b, read c, heal, wait 0.3`,
   },
   {
-    // A leader that is paused with replies in flight. It gets a read when it resumes, and handles the old replies before newer messages.
+    // A leader is paused with responses in flight. It receives a read when it resumes, and handles the old responses before newer
+    // messages.
     name: 'late answers',
     moves: `elect a, wait 0.4, hold a, wait 0.3, pause a, wait 1.6, elect z, wait 0.8, propose leader 2, wait 0.4
       read a, release a, wait 0.2, resume a, wait 0.2, heal`,
@@ -136,7 +137,7 @@ export const SHAPES: readonly Shape[] = [
       propose leader, read a, wait 0.3, heal`,
   },
   {
-    // Two candidates in one term, and voters that restart between the two requests.
+    // Two candidates compete in one term, and the voters restart between the two vote requests.
     name: 'asked twice',
     moves: (n) => {
       const restarts = 'b c a d e f g h'
@@ -148,35 +149,37 @@ export const SHAPES: readonly Shape[] = [
     },
   },
   {
-    // A long tail of an old term against a short one of a later term (§5.4.1).
+    // A long log that ends in an old term competes with a short one that ends in a later term (§5.4.1).
     name: 'long tail',
     moves: `elect a, wait 0.4, isolate a, propose a 12, wait 0.6, elect b, wait 0.6, elect b, wait 0.4
       propose leader, wait 0.3, pause leader, join a, wait 1, elect a, wait 0.6, heal`,
   },
   {
-    // The replies on which a lease rests arrive late, without newer ones, and then the leader is paused.
+    // The responses that grant a lease arrive late, without newer ones, and then the leader is paused.
     name: 'late lease',
     isForLeases: true,
     moves: `elect a, wait 0.4, hold a, wait 0.1, gag a heartbeat append, wait 0.5, release a, wait 0.1, pause a, wait 0.3
       elect b, elect c, wait 0.8, propose leader, wait 0.2, heal`,
   },
   {
-    // The leader has the slowest clock that is allowed, and the others the fastest: the lease must still end before their promises.
+    // The leader has the slowest allowed clock, and the others have the fastest. The lease must still end before the followers
+    // may vote again.
     name: 'slow clock',
     isForLeases: true,
     moves: `elect a, slow a, hurry b+, wait 0.6, isolate a, wait 0.3, elect b, elect c, wait 1.2
       propose leader, read a, wait 0.2, heal`,
   },
   {
-    // All nodes but the leader restart at once, and have lost their promises not to vote.
+    // All followers restart at once, and forget that they must withhold their votes during the lease.
     name: 'forgotten promises',
     isForLeases: true,
     moves: `elect a, wait 0.5, crash b+, start b+, isolate a, wait 0.1, elect b, wait 0.5
       propose leader, read a, wait 0.3, heal`,
   },
   {
-    // A candidate whose vote requests are lost, and a voter with a valid promise that learns of its term by another message and then
-    // campaigns. The successive waits are long enough to request votes, but not so long that the leader steps down.
+    // A candidate's vote requests are lost. A voter that is still bound by the lease learns the candidate's term from another
+    // message, and then campaigns. The successive waits are long enough to request votes, but not so long that the leader steps
+    // down.
     name: 'term without a vote',
     isForLeases: true,
     moves: `elect a, wait 0.5, gag b vote voteReply, mute a vote, transfer a b, wait 0.05
@@ -189,7 +192,7 @@ export const SHAPES: readonly Shape[] = [
     moves: `elect a, wait 0.5, only b a, transfer a z, only a b, wait 0.5, propose z, wait 0.2, read b, wait 0.8, heal`,
   },
   {
-    // A leader that reaches only a minority gets reads, while the others elect a new one.
+    // A leader that reaches only a minority receives reads, while the others elect a new leader.
     name: 'minority leader',
     moves: (
       n,
@@ -197,7 +200,8 @@ export const SHAPES: readonly Shape[] = [
       read a 2, wait 0.5, heal, read a`,
   },
   {
-    // One node has a long tail that no other has, and the new leader compacts its log: a snapshot replaces conflicting entries.
+    // One node has many entries that no other has, and the new leader compacts its log, so a snapshot replaces the conflicting
+    // entries.
     name: 'buried tail',
     moves: `elect a, wait 0.4, isolate a, propose a 6, elect b, wait 1.3, elect b, wait 0.4
       propose leader 8, wait 0.6, compact a+, heal, wait 0.8`,

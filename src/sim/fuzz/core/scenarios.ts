@@ -9,23 +9,27 @@ import type { Replica } from './replica.ts';
 import { type Move, SHAPES, type Who, movesOf } from './scenario-list.ts';
 import type { FaultContext } from './fault-context.ts';
 
-/** Attempts to let a node win an election, and their interval in election timeouts: short, so that no other node campaigns before. */
+/**
+ * The number of attempts to make a node win an election, and their interval in election timeouts. The interval is short, so that
+ * no other node campaigns first.
+ */
 const ELECT_TRIES = 12;
 const ELECT_EVERY = 0.13;
-/** A replay chooses from so many of the newest messages. */
+/** A replay chooses from this many of the newest messages. */
 const REPLAYED_MAX = 12;
 
-/** Plays a random shape, with random changes. */
+/** Plays a random scenario, with random changes. */
 export function playShape(fault: FaultContext): string {
   const { random, cluster } = fault;
   const isForLeases = cluster.plan.raft.leaseReads === true && random.chance(0.5);
   const suitable = SHAPES.filter((one) => (one.isForLeases === true) === isForLeases);
   const shape = random.pick(suitable);
-  // Voters first, since the moves refer to them.
+  // The voters come first, because the moves refer to them.
   const { config } = (cluster.leader ?? random.pick(cluster.nodes)).memory;
   const order = random.shuffled(cluster.nodes);
   const voters = order.filter(({ id }) => config.voters.includes(id));
-  // Most shapes begin with electing the first node: usually the present leader, since others would not be elected.
+  // Most scenarios begin by electing the first node. That is usually the current leader, because other nodes would not be
+  // elected.
   if (random.chance(0.8)) voters.sort((a, b) => Number(b === cluster.leader) - Number(a === cluster.leader));
   const others = order.filter(({ id }) => !config.voters.includes(id));
   const n = Math.max(1, voters.length);
@@ -41,7 +45,7 @@ interface Undo {
   readonly undo: () => void;
 }
 
-/** A shape that is being played. */
+/** Plays one scenario, and undoes its effects at the end. */
 class Play {
   readonly #fault: FaultContext;
   readonly #order: readonly Replica[];
@@ -133,7 +137,7 @@ class Play {
     this.#fault.later(this.#fault.unitMs * ELECT_EVERY, () => this.#elect(node, times - 1));
   }
 
-  /** Changes links because of a node, until `#heal`. */
+  /** Changes the matching links until `#heal` undoes the change for this node. */
   #onLinks(
     node: Replica,
     what: Undo['what'],

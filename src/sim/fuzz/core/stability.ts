@@ -1,7 +1,7 @@
 /**
- * Checks availability: a leader without a majority (thesis §6.2) or with a stalled disk (hashicorp/raft #503) steps down in time,
- * and a replica that hears from a live leader does not help to depose it (thesis §4.2.3, §9.6). It ignores cases in which time or
- * order are uncertain.
+ * Checks availability. A leader without a majority (thesis §6.2) or with a stalled disk (hashicorp/raft #503) must step down in
+ * time. A replica that hears from a live leader must not help to depose it (thesis §4.2.3, §9.6). Cases in which time or order
+ * are uncertain are ignored.
  */
 import { at } from '../../../lib/assert.ts';
 import type { NodeId, Term } from '../../../raft/entry.ts';
@@ -12,19 +12,19 @@ import type { Replica } from './replica.ts';
 import type { Tuning } from './plan.ts';
 import { fail } from '../violation.ts';
 
-/** Tolerance for the leader to notice, in heartbeats. */
+/** The extra time that a leader gets to notice a problem, in heartbeat intervals. */
 const SLACK_HEARTBEATS = 4;
 
-/** Times are on the node's own clock. */
+/** When a node last heard from its peers and its disk. Times are on the node's own clock. */
 interface Contact {
-  /** By id: the last reply of each node in the leader's term. */
+  /** The time of each peer's last response in the leader's term, indexed by id - 1. */
   readonly repliedMs: number[];
-  /** Missing replies before this do not count: the leader was elected or paused until then. */
+  /** Missing responses before this time do not count, for example because the leader was not yet elected or was paused. */
   excusedMs: number;
-  /** The last message of the leader of `heardTerm`; -Infinity for none. */
+  /** The time of the last message from the leader of `heardTerm`, or -Infinity if there was none. */
   heardMs: number;
   heardTerm: Term;
-  /** A pre-vote has just arrived while the leader is alive. */
+  /** Whether a pre-vote request has just arrived while the leader is alive. */
   mustRefuse: boolean;
   /** Writes that were not reported to the core as durable, oldest first. */
   writes: { readonly seq: number; readonly givenMs: number }[];
@@ -44,7 +44,6 @@ export class Stability {
     }));
   }
 
-  /** A node starts. */
   started(node: Replica, nowMs: number): void {
     const contact = this.#of(node.id);
     contact.heardMs = -Infinity;
@@ -52,12 +51,11 @@ export class Stability {
     contact.writes = [];
   }
 
-  /** A core has output a write. */
   wrote(node: Replica, seq: number, nowMs: number): void {
     this.#of(node.id).writes.push({ seq, givenMs: nowMs });
   }
 
-  /** Writes up to `seq` were reported to a core as durable. */
+  /** Records that the writes up to `seq` were reported to a core as durable. */
   persisted(node: Replica, seq: number): void {
     const { writes } = this.#of(node.id);
     let done = 0;
@@ -65,12 +63,12 @@ export class Stability {
     writes.splice(0, done);
   }
 
-  /** A pause of a node has ended. */
+  /** Restarts the time limits of a node, after a pause or while its disk is full. */
   excused(node: Replica, nowMs: number): void {
     this.#of(node.id).excusedMs = nowMs;
   }
 
-  /** A node receives a message. `isAlone`: it is the only input of this turn. */
+  /** Records a message that a node receives. `isAlone` is true if the message is the only input of the turn. */
   arrives(node: Replica, message: Message, nowMs: number, isAlone: boolean, electionMs: number): void {
     const contact = this.#of(node.id);
     const isFollower = isAlone && node.role === 'follower';
@@ -88,7 +86,6 @@ export class Stability {
     }
   }
 
-  /** A core has reported an event. */
   event(node: Replica, event: Event, nowMs: number): void {
     const contact = this.#of(node.id);
     if (event.kind === 'role') {
@@ -98,7 +95,7 @@ export class Stability {
         contact.excusedMs = nowMs;
       }
     }
-    // After a change of members, a transfer or sleep, it has sent no heartbeats for a while.
+    // After a membership change, a leadership transfer or quiescence, the leader may have sent no heartbeats for a while.
     if (event.kind === 'config' || event.kind === 'transfer' || event.kind === 'quiesce')
       contact.excusedMs = nowMs;
     if (event.kind === 'vote' && event.pre && event.granted && contact.mustRefuse)
@@ -108,10 +105,13 @@ export class Stability {
       );
   }
 
-  /** The timer of a leader has fired: a majority must have replied recently, and its disk must have finished its writes. */
+  /**
+   * Checks a leader whose timer has fired. A majority must have responded recently, and the leader's disk must have finished its
+   * writes.
+   */
   ticked(node: Replica, nowMs: number, config: Tuning, lateMs: number): void {
     if (node.role !== 'leader' || node.isPaused) return;
-    // With a full disk it stays leader as long as no majority could write without it.
+    // A leader with a full disk stays leader as long as no majority could write without it.
     if (!node.isShort) this.#checkDisk(node, nowMs, config, lateMs);
     if (config.checkQuorum === false) return;
     const { repliedMs, excusedMs } = this.#of(node.id);
@@ -125,7 +125,7 @@ export class Stability {
     );
   }
 
-  /** Ignores a leader that no other node could replace. */
+  /** Checks that the leader's disk has not stalled, unless no other node could replace the leader. */
   #checkDisk(node: Replica, nowMs: number, config: Tuning, lateMs: number): void {
     const { writes, excusedMs } = this.#of(node.id);
     const [oldest] = writes;

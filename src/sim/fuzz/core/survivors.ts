@@ -14,7 +14,12 @@ import { fail } from '../violation.ts';
 
 type Found = Pick<Recovered, 'hard' | 'entries'>;
 
-/** Checks that a restart recovers all durable data. @param found state after a restart on a copy @throws InvariantViolation */
+/**
+ * Checks that a restart recovers all durable data.
+ *
+ * @param found the state that a restart on a copy of the disk recovered
+ * @throws InvariantViolation if that state differs from the model
+ */
 export function compareLogs({ id, disk }: Replica, found: Found): void {
   const { log, hard, snapshot } = disk;
   const { index } = snapshot.position;
@@ -32,10 +37,11 @@ export function compareLogs({ id, disk }: Replica, found: Found): void {
 }
 
 /**
- * The power was cut during the pending writes: the model adopts the remaining log.
+ * Makes the model adopt the log that remains after a power cut during the pending writes.
  *
  * @returns the last index up to which the log is unchanged
- * @throws InvariantViolation when durable data are lost that no pending write replaces, or the log has entries that it should not have
+ * @throws InvariantViolation if durable data that no pending write replaces is lost, or if the log has entries that it should not
+ * have
  */
 export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): LogIndex {
   const { id, disk } = node;
@@ -67,7 +73,7 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
   return kept;
 }
 
-/** The last index that a write does not change. */
+/** Returns the last index that a write does not change. */
 function firstChange({ append, snapshot }: Replica['disk']['pending'][number]['write']): LogIndex {
   const dropped = snapshot?.keepLog === false ? snapshot.position.index : Infinity;
   return Math.min(append?.after ?? Infinity, dropped);

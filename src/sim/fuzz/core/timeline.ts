@@ -4,7 +4,7 @@ import { EventQueue } from '../../engine/event-queue.ts';
 import { RunHash } from '../../engine/run-hash.ts';
 import { fail } from '../violation.ts';
 
-/** With more events, a run would never become idle (I26). */
+/** A run with more events than this is assumed never to become idle, which violates the bound on traffic. */
 const EVENTS_MAX = 600_000;
 
 export class Timeline {
@@ -13,19 +13,21 @@ export class Timeline {
   readonly hash: RunHash = new RunHash();
   readonly #queue: EventQueue<() => void>;
 
-  /** @param random draws the order of simultaneous events */
+  /** @param random decides the order of simultaneous events */
   constructor(random: Random) {
     this.#queue = new EventQueue(random);
   }
 
-  /** Schedules an event. @returns its time */
+  /** Schedules an event and returns its time. */
   after(delayMs: number, run: () => void): number {
     const atMs = this.nowMs + delayMs;
     this.#queue.push(atMs, run);
     return atMs;
   }
 
-  /** Runs the next event up to `untilMs`, or advances the time to `untilMs`. @returns whether there was an event */
+  /**
+   * Runs the next event if it is due by `untilMs`, and otherwise advances the time to `untilMs`. Returns whether an event ran.
+   */
   next(untilMs: number): boolean {
     const atMs = this.#queue.nextMs;
     const run = atMs > untilMs ? undefined : this.#queue.pop();

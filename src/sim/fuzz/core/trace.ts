@@ -2,12 +2,11 @@
 import { unreachable } from '../../../lib/assert.ts';
 import type { LogPosition, Message, RequestOutcome } from '../../../raft/messages.ts';
 
-/** A message with its arrow. */
+/** Formats a message with its sender and receiver, joined by `arrow`. */
 export function messageLine(message: Message, arrow: string): string {
   return `n${message.from}@${message.term} ${arrow} n${message.to} ${messageText(message)}`;
 }
 
-/** The outcome of a request. */
 export function outcomeText(outcome: RequestOutcome): string {
   if (outcome.ok && outcome.kind === 'transferred') return `transferred to n${outcome.leader}`;
   if (outcome.ok) {
@@ -45,7 +44,7 @@ export function outcomeText(outcome: RequestOutcome): string {
   }
 }
 
-/** A position in a log: `3@1`. */
+/** Formats a log position as `index@term`. */
 export function at(position: LogPosition): string {
   return `${position.index}@${position.term}`;
 }
@@ -82,7 +81,7 @@ function messageText(message: Message): string {
   }
 }
 
-/** The number of a follower's read within its run: ids begin at a random multiple of 2^20. */
+/** Returns the number of a follower's read since the follower started. Ids begin at a random multiple of 2^20. */
 function requestNumber(id: number): number {
   return id % 2 ** 20;
 }

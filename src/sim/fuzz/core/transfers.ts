@@ -8,7 +8,7 @@ import type { CorePlan } from './plan.ts';
 import type { Replica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
 
-/** Gives a core an input, after a delay or in the next turn, unless the node crashes before. */
+/** Gives a core an input, after a delay or in the next turn, unless the node crashes first. */
 type Give = (node: Replica, input: Input, delayMs: number) => void;
 
 export class Transfers {
@@ -31,12 +31,12 @@ export class Transfers {
     this.#give = give;
   }
 
-  /** A node has received a snapshot. */
+  /** Stores a snapshot that a node has received. */
   keep(snapshot: ModelSnapshot): void {
     this.#arrived.set(snapshot.position.index, snapshot);
   }
 
-  /** The snapshot that a write installs; undefined for none. */
+  /** Returns the snapshot that a write installs, if any. */
   installedBy(write: Write): ModelSnapshot | undefined {
     if (write.snapshot === undefined) return undefined;
     const { position } = write.snapshot;
