@@ -10,30 +10,31 @@ import { decide } from './search.ts';
 import { type InitialState, matters } from './moves.ts';
 import { type Explanation, explain } from './explanation.ts';
 
-/** Limits, and the initial state. */
 export interface JudgeOptions {
-  /** `unknown` if the history is the end of a longer one. Default `empty`. */
+  /** Use `unknown` if the history is the end of a longer one. The default is `empty`. */
   readonly initialState?: InitialState;
-  /** Limit of the moves tried in total. The verdict for a history and a limit is deterministic. */
+  /** The maximum number of moves to try in total. The result for a given history and limit is deterministic. */
   readonly stepsMax?: number;
-  /** Polled periodically; true ends the check, with `undecided` unless a violation was found before. */
+  /** Polled periodically. Returning true ends the check with `undecided`, unless a violation was already found. */
   readonly isOver?: () => boolean;
   /** Called after each group of keys with the number of operations checked so far. */
   readonly onProgress?: (judged: number) => void;
 }
 
-/** The result of a check. */
 export type Verdict =
   | { readonly kind: 'linearizable' }
-  /** Not linearizable. The explanation is for the first group of keys in which a violation was found. */
+  /** The history is not linearizable. The explanation is for the first group of keys in which a violation was found. */
   | { readonly kind: 'violation'; readonly keys: readonly string[]; readonly explanation: Explanation }
-  /** `keys` were undecided after that many steps; the other keys are linearizable. */
+  /** `keys` were still undecided after `after` steps. The other keys are linearizable. */
   | { readonly kind: 'undecided'; readonly keys: readonly string[]; readonly after: number };
 
-/** The default limit of a check: a few seconds of work. */
+/** The default limit of a check, which amounts to a few seconds of work. */
 export const STEPS_MAX = 10_000_000;
 
-/** Moves for each group of keys at first, then ten times as many: a hard group must not hide a violation in another. */
+/**
+ * The number of moves that each group of keys gets in the first round. Each further round gets ten times as many, so that a hard
+ * group cannot hide a violation in another.
+ */
 const FIRST_STEPS = 20_000;
 
 /** Checks a history, whose operations may come in any order. */
@@ -72,7 +73,7 @@ interface Group {
   readonly operations: readonly Operation[];
 }
 
-/** Groups of keys that transactions join, with their operations. Groups and keys are in the order of their first appearance. */
+/** Groups the keys that transactions join, with their operations. Groups and keys are in the order of their first appearance. */
 function groupsOf(history: readonly Operation[]): readonly Group[] {
   const kept = history.filter(matters);
   /** Joined keys share one list. */

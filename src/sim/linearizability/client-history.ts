@@ -1,9 +1,10 @@
 /**
- * The requests and replies of a cluster's clients, so that linearizability can be checked at any time. A request is recorded when it is
- * sent, because a pending one may have taken effect already.
+ * Records the requests and responses of a cluster's clients, so that linearizability can be checked at any time. A request is
+ * recorded when it is sent, because a pending one may have taken effect already.
  *
- * Memory is bounded: only the latest operations of each key are kept, and the key's initial value counts as unknown. Older ones
- * are dropped only at a point where one reply alone determines the value. So a linearizable history stays linearizable.
+ * To bound memory, only the latest operations of each key are kept, and the key's initial value counts as unknown. Older
+ * operations are dropped only at a point where one response alone determines the value, so a linearizable history stays
+ * linearizable.
  */
 import type { Clock } from '../../client/clock.ts';
 import { type Action, endOf, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
@@ -17,40 +18,45 @@ import { WriteTally } from './tally.ts';
 
 /** At least this many ended operations of a key are kept. */
 const KEPT_MIN = 32;
-/** Writes with unknown outcome may take effect at any time, so they are kept much longer. */
+/**
+ * The maximum number of ended operations that are kept for a key. It is high because a write with an unknown outcome may take
+ * effect at any time.
+ */
 const KEPT_MAX = 500;
-/** The keys that were used longest ago are forgotten beyond this number. */
+/** Beyond this number of keys, the least recently used are forgotten. */
 export const KEYS_MAX = 1000;
-/** Longer keys and values are cut, and get a checksum. */
+/** Longer keys and values are truncated, and a checksum is appended. */
 const CHARACTERS_MAX = 200;
 /** Operations recorded within this time belong to one moment. */
 const MOMENT_MS = 0.001;
-/** The steps of one check: a few milliseconds. */
+/** The step limit of one check, which amounts to a few milliseconds. */
 const STEPS_MAX = 20_000;
 
-/** The verdict over all replies so far. */
+/** The result of checking all responses so far. */
 export interface HistoryVerdict {
-  /** Requests that ended as done or refused. */
+  /** The number of requests that succeeded or were rejected. */
   readonly answerCount: number;
-  /** The first replies that contradict each other in every possible order. Undefined: there are none. */
+  /** The first responses that contradict each other in every possible order, if there are any. */
   readonly contradiction: Explanation | undefined;
-  /** Keys that cannot be checked: other programs write them, or too many requests overlapped. */
+  /** The keys that cannot be checked, because other programs write them or too many requests overlapped. */
   readonly unsure: readonly string[];
 }
 
 /** The source of a request. Each source is one process in the history. */
 export type Source = 'screen' | 'load' | 'others';
 
-/** The process of each source. */
 export const PROCESSES: Readonly<Record<Source, number>> = { screen: 1, load: 2, others: 3 };
 
-/** A step with its reply. `revision`: that of the store after a put or at a read; `modRevision`: that of the value that was read. */
+/**
+ * A step with its response. `revision` is the revision of the store after a put or at a read. `modRevision` is the revision of
+ * the value that was read.
+ */
 export type Observed = Step & { readonly revision?: number; readonly modRevision?: number };
 
-/** Records requests, and judges their replies. */
+/** Records requests, and checks their responses. */
 export interface History {
   readonly verdict: HistoryVerdict;
-  /** Sends a request and records it. `answered` adds the reply to the step. */
+  /** Sends a request and records it. `answered` adds the response to the step. */
   record<T>(
     source: Source,
     step: Step,
@@ -61,17 +67,17 @@ export interface History {
 
 /** A pending request. */
 export interface RecordedRequest {
-  /** The request has ended. `step` includes the reply if the outcome is `ok`. */
+  /** Ends the request. `step` includes the response if the outcome is `ok`. */
   end(outcome: Outcome, step: Step): void;
 }
 
 interface KeyHistory {
-  /** In the order of their ends. */
+  /** The operations that have ended, in the order of their ends. */
   ended: Operation[];
   /** Beyond this number, old operations are dropped. */
   endedMax: number;
   readonly underWay: Set<Operation>;
-  /** Writes that may still take effect were dropped. */
+  /** Whether writes that may still take effect were dropped. */
   hasGaps: boolean;
   isJudged: boolean;
 }
@@ -80,7 +86,7 @@ interface KeyHistory {
 export class ClientHistory implements History {
   readonly #clock: Pick<Clock, 'nowMs'>;
   #stamps = new HistoryClock();
-  /** In the order of the last use. */
+  /** The history of each key, least recently used first. */
   readonly #keys = new Map<string, KeyHistory>();
   readonly #unsure = new Set<string>();
   /** Whether every write was recorded. Otherwise a contradiction may just be a write that is missing. */
@@ -92,7 +98,7 @@ export class ClientHistory implements History {
     this.#clock = clock;
   }
 
-  /** Checks the new operations first. */
+  /** Checks the operations that are new since the last call, and returns the result. */
   get verdict(): HistoryVerdict {
     for (const [key, history] of this.#keys) this.#judge(key, history);
     return {
@@ -102,7 +108,9 @@ export class ClientHistory implements History {
     };
   }
 
-  /** The run was rewound to `atMs`: later requests never happened, and those that were pending then may still take effect. */
+  /**
+   * Rewinds the history to `atMs`. Later requests never happened, and those that were pending at that time may still take effect.
+   */
   rewind(atMs: number): void {
     this.#stamps = new HistoryClock();
     const now = this.#stamps.stamp(atMs + MOMENT_MS);
@@ -119,7 +127,7 @@ export class ClientHistory implements History {
     }
   }
 
-  /** Call it when a write could not be recorded. */
+  /** Must be called when a write could not be recorded. */
   missedWrite(): void {
     this.#seesAll = false;
   }
@@ -139,7 +147,7 @@ export class ClientHistory implements History {
         history.underWay.delete(open);
         if (outcome !== 'unknown') this.#answers.add(this.#clock.nowMs());
         const end = outcome === 'ok' ? this.#stamps.stamp(this.#clock.nowMs()) : undefined;
-        // A request without effect, or a read without reply, constrains nothing.
+        // A request without effect, or a read without a response, does not constrain the order.
         if (outcome === 'fail' || (outcome === 'unknown' && answered.kind === 'get')) return;
         history.ended.push({ process, action: shortened(answered), start, end, outcome });
         history.isJudged = false;
@@ -199,7 +207,7 @@ export class ClientHistory implements History {
     else if (this.#unsure.size < KEYS_MAX) this.#unsure.add(key);
   }
 
-  /** Drops all operations before the last reply that alone determines the value of the key. */
+  /** Drops all operations before the last response that alone determines the value of the key. */
   #shorten(key: string, history: KeyHistory): void {
     this.#judge(key, history);
     const first = lastFixed(history)?.start ?? 0n;
@@ -210,7 +218,7 @@ export class ClientHistory implements History {
   }
 }
 
-/** The operation as it was before its reply. A pending read constrains nothing. */
+/** Returns the operation as it was before its response. A pending read is dropped, because it does not constrain the order. */
 function unanswered(operation: Operation): readonly Operation[] {
   return operation.action.kind === 'get' ? [] : [{ ...operation, end: undefined, outcome: 'unknown' }];
 }
@@ -219,7 +227,10 @@ function newHistory(): KeyHistory {
   return { ended: [], endedMax: 2 * KEPT_MIN, underWay: new Set(), hasGaps: false, isJudged: true };
 }
 
-/** The last operation after which the value of the key was certain, since no other was pending. Excludes the latest ones. */
+/**
+ * Finds the last operation after which the value of the key was certain, because no other was pending. The latest `KEPT_MIN`
+ * operations are excluded.
+ */
 function lastFixed({ ended, underWay }: KeyHistory): Operation | undefined {
   const certain = ended.filter(({ outcome }) => outcome === 'ok');
   let nextStart = [...underWay].reduce<bigint | undefined>(
@@ -245,7 +256,7 @@ function fixes(action: Action): boolean {
   return action.kind !== 'txn' && (action.kind !== 'cas' || action.swapped === true);
 }
 
-/** Cuts the long keys and values of a step. Its other fields stay. */
+/** Truncates the long keys and values of a step, and keeps its other fields. */
 export function shortened(step: Step): Step {
   const key = shortText(step.key);
   switch (step.kind) {

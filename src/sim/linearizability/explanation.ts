@@ -1,6 +1,6 @@
 /**
- * Explains why a history is not linearizable: shows a few operations that prove it, and the point at which every order gets
- * stuck. It is called only after a check has found a violation.
+ * Explains why a history is not linearizable, by showing a few operations that prove it and the point at which every order gets
+ * stuck. This code runs only after a check has found a violation.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { compareTimes, type Operation, type Step, stepsOf } from './history.ts';
@@ -10,26 +10,28 @@ import { shrink, type Suspect, type Suspects } from './shrink.ts';
 
 /** Why a history is not linearizable. */
 export interface Explanation {
-  /** The operations that show it, in the order of their starts. */
+  /** The operations that show the violation, in the order of their starts. */
   readonly lines: readonly ExplanationLine[];
-  /** Sentences without the last period; `#1` is the first line. */
+  /** One or more sentences without the final period, in which `#1` refers to the first line. */
   readonly reason: string;
 }
 
-/** An operation of an explanation. */
 export interface ExplanationLine {
   readonly operation: Operation;
-  /** Its effect and response, as far as they matter here. Contains raw keys and values: not safe for a terminal. */
+  /**
+   * The operation's effect and response, as far as they matter here. The text contains raw keys and values, so it is not safe to
+   * print to a terminal.
+   */
   readonly text: string;
 }
 
-/** Operations of one object that have no order. */
+/** Operations on one object that are not linearizable. */
 interface Violation {
   readonly operations: readonly Operation[];
   readonly initialState: InitialState;
-  /** Steps of the check that found this out. */
+  /** The number of steps that the check took to find the violation. */
   readonly steps: number;
-  /** The whole history, with failed operations: the origin of a value is looked up there. */
+  /** The whole history, including failed operations, in which the origin of a value is looked up. */
   readonly history: readonly Operation[];
 }
 
@@ -85,7 +87,7 @@ function quoted(value: string | undefined): string {
   return JSON.stringify(isLong ? `${value.slice(0, SHOWN_CHARACTERS_MAX)}…` : value);
 }
 
-/** The simplest explanation: a value that no operation can have written in time. */
+/** Looks for the simplest explanation, which is a value that no operation can have written in time. */
 function unexplainedValue(
   suspects: readonly Suspect[],
   history: readonly Operation[],
@@ -117,7 +119,7 @@ function originText(origin: Operation | undefined, number: number): string {
   return `and ended before #${number} began to write it`;
 }
 
-/** False for a failed operation, and for a swap that was refused. */
+/** Returns false for a failed operation, and for a cas whose comparison failed. */
 function hasEffect({ action, outcome }: Operation): boolean {
   if (outcome === 'fail') return false;
   return outcome === 'unknown' || action.kind !== 'cas' || action.swapped !== false;
@@ -127,7 +129,7 @@ function byStart(a: Operation, b: Operation): number {
   return compareTimes(a.start, b.start);
 }
 
-/** The value that the key certainly had at this step; undefined if it is not known, or was absent. */
+/** Returns the value that the key certainly had at this step, or undefined if the value is unknown or the key was absent. */
 function neededValue(step: Step): string | undefined {
   if (step.kind === 'get') return step.value;
   return step.kind === 'cas' && step.swapped === true ? step.expected : undefined;
@@ -141,7 +143,7 @@ function mayWrite({ action }: Operation, key: string, value: string): boolean {
 
 const DEAD_END_STEPS_MAX = 500_000;
 
-/** The end of the longest order, and why nothing can come next. */
+/** Describes the longest valid order, and why no operation can come next. */
 function stuckReason({ list: suspects, initialState }: Suspects): string {
   const operations = suspects.map(({ weaker }) => weaker);
   const moves = compile(operations, initialState);
@@ -168,7 +170,7 @@ function heldAt({ keys, values }: Moves, held: readonly number[]): Map<string, s
   return new Map(held.map((pair, key) => [keys[key] ?? '', values[pair]]));
 }
 
-/** The response that contradicts the current values of the keys. */
+/** Describes the response of a move that contradicts the current values of the keys. */
 function obstacle({ moves }: Moves, index: number, held: ReadonlyMap<string, string | undefined>): string {
   const now = new Map(held);
   const action = moves[index]?.operation.action;
@@ -183,7 +185,7 @@ function obstacle({ moves }: Moves, index: number, held: ReadonlyMap<string, str
   return 'does not fit';
 }
 
-/** The response of the step, if it contradicts this value of its key. */
+/** Describes the response of the step if it contradicts this value of its key. */
 function contradiction(step: Step, value: string | undefined): string | undefined {
   switch (step.kind) {
     case 'get':

@@ -1,8 +1,8 @@
 /**
- * The history of a run: the requests of clients with their responses, in memory and as JSON lines, for our own checker (check.ts) and
- * for external ones. This file checks no history itself.
+ * The history of a run is the requests of its clients with their responses. This file represents it in memory and as JSON lines, for our
+ * own checker (check.ts) and for external ones.
  *
- * One object a line, times in nanoseconds as decimal strings, `null` for an absent value:
+ * Each line holds one object. Times are nanoseconds as decimal strings, and `null` is an absent value:
  *
  *   {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}
  *   {"process":2,"op":"get","key":"k","value":null,"start":"11","end":"19","outcome":"ok"}
@@ -18,14 +18,14 @@ import { type Shape, flag, listOf, misfit, object, oneOf, parseJson, text } from
 
 /** An operation on one key, with its response. The response counts only if the outcome is `ok`. */
 export type Step =
-  /** `value` was seen; undefined: the key was absent. */
+  /** `value` is the value that was read, or undefined if the key was absent. */
   | { readonly kind: 'get'; readonly key: string; readonly value?: string | undefined }
   | { readonly kind: 'set'; readonly key: string; readonly value: string }
   /** `existed` is undefined when the store does not report it. */
   | { readonly kind: 'delete'; readonly key: string; readonly existed?: boolean | undefined }
   /**
-   * Sets `value` if the key has the value `expected`; undefined: if it is absent. `swapped` is undefined only if the outcome is not `ok`:
-   * the parser rejects an `ok` cas without it, because that would weaken the check.
+   * Sets `value` if the key has the value `expected`. An undefined `expected` requires the key to be absent. `swapped` is
+   * undefined only if the outcome is not `ok`. The parser rejects an `ok` cas without it, because that would weaken the check.
    */
   | {
       readonly kind: 'cas';
@@ -36,26 +36,29 @@ export type Step =
     };
 
 /**
- * One step, or an atomic transaction of several, each of which sees the effects of those before it. A scan is a transaction with a `get`
- * for every key that could exist. A `cas` that fails changes nothing and does not stop the steps after it: if a transaction was refused
- * as a whole, record only its reads.
+ * One step, or an atomic transaction of several, each of which sees the effects of those before it. A scan is a transaction with
+ * a `get` for every key that could exist. A `cas` that fails changes nothing and does not stop the steps after it. So if a
+ * transaction was rejected as a whole, record only its reads.
  */
 export type Action = Step | { readonly kind: 'txn'; readonly steps: readonly Step[] };
 
 /**
- * `ok`: succeeded, with these responses. `fail`: certainly had no effect. `unknown`: a write may take effect once, at any time after its
- * start, or never.
+ * `ok` means that the operation succeeded with the recorded responses, and `fail` that it certainly had no effect. `unknown`
+ * means that a write may take effect once, at any time after its start, or never.
  */
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
 /** One operation of one client. */
 export interface Operation {
-  /** The client, for explanations only. */
+  /** The client that sent the operation. It is used only in explanations. */
   readonly process: number;
   readonly action: Action;
   /** Nanoseconds on a clock that all clients share. */
   readonly start: bigint;
-  /** When the response arrived, not before `start`; undefined without a response, so never with the outcome `ok`. */
+  /**
+   * When the response arrived, which is not before `start`. It is undefined if there was no response, so never with the outcome
+   * `ok`.
+   */
   readonly end: bigint | undefined;
   readonly outcome: Outcome;
 }
@@ -65,11 +68,11 @@ export interface HistoryLimits {
   readonly bytesMax: number;
   readonly lineBytesMax: number;
   readonly operationsMax: number;
-  /** Steps of all operations together. */
+  /** The maximum number of steps of all operations together. */
   readonly stepsMax: number;
 }
 
-/** Enough for any history that can be checked at once, with a few gigabytes of memory at most. */
+/** These limits admit any history that can be checked at once, and need a few gigabytes of memory at most. */
 export const HISTORY_LIMITS: HistoryLimits = {
   bytesMax: 536_870_912,
   lineBytesMax: 4_194_304,
@@ -80,7 +83,7 @@ export const HISTORY_LIMITS: HistoryLimits = {
 /** A history that cannot be read. */
 export class HistoryError extends Error {
   override readonly name = 'HistoryError';
-  /** The first line is 1. */
+  /** The number of the line, counted from 1. */
   readonly line: number;
 
   constructor(line: number, reason: string) {
@@ -96,7 +99,7 @@ export class HistoryError extends Error {
 export class HistoryClock {
   #last = -1n;
 
-  /** @param nowMs not below that of earlier calls */
+  /** @param nowMs must not be less than in earlier calls */
   stamp(nowMs: number): bigint {
     const now = BigInt(Math.round(nowMs * 1e6));
     this.#last = now > this.#last ? now : this.#last + 1n;
@@ -104,23 +107,21 @@ export class HistoryClock {
   }
 }
 
-/** The steps of an action. */
 export function stepsOf(action: Action): readonly Step[] {
   return action.kind === 'txn' ? action.steps : [action];
 }
 
-/** The end of an operation that has a response. */
+/** Returns the end time of an operation, which must have a response. */
 export function endOf(operation: Operation): bigint {
   return defined(operation.end, 'end of an operation that has a response');
 }
 
-/** Orders times, the earliest first. */
 export function compareTimes(a: bigint, b: bigint): number {
   if (a === b) return 0;
   return a < b ? -1 : 1;
 }
 
-/** The operation as a line, without its line end. Responses are left out unless the outcome is `ok`. */
+/** Formats an operation as one line, without the newline. Responses are left out unless the outcome is `ok`. */
 export function formatOperation({ process, action, start, end, outcome }: Operation): string {
   const hasResponse = outcome === 'ok';
   const what =
@@ -163,7 +164,6 @@ export class HistoryReader {
     this.#lines = new LineSplitter(limits.lineBytesMax);
   }
 
-  /** How many operations were read so far. */
   get count(): number {
     return this.#operations.length;
   }

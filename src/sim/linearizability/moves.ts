@@ -10,12 +10,12 @@ import { compareTimes, endOf, type Operation, type Step, stepsOf } from './histo
  * `key` is the key of the pair.
  */
 export type Instruction =
-  /** Possible only while the key has the pair's value. */
+  /** The instruction is possible only while the key has the pair's value. */
   | { readonly kind: 'require'; readonly key: number; readonly pair: number }
-  /** Possible only while it does not. */
+  /** The instruction is possible only while the key does not have the pair's value. */
   | { readonly kind: 'forbid'; readonly key: number; readonly pair: number }
   | { readonly kind: 'write'; readonly key: number; readonly pair: number }
-  /** Writes if the key has the value `expected`. Stands for a cas without a response. */
+  /** Writes if the key has the value `expected`. This represents a cas without a response. */
   | { readonly kind: 'swap'; readonly key: number; readonly expected: number; readonly pair: number };
 
 /** An operation that an order must contain (`isCertain`) or may contain. */
@@ -23,13 +23,13 @@ export interface Move {
   readonly operation: Operation;
   readonly instructions: readonly Instruction[];
   readonly isCertain: boolean;
-  /** Certain, and never changes anything. */
+  /** Whether the move is certain and never changes anything. */
   readonly isObserver: boolean;
-  /** Position of its start in the sequence of starts and ends, from 1 on. */
+  /** The position of the move's start in the sequence of starts and ends, counted from 1. */
   readonly start: number;
-  /** Position of its end; Infinity for an uncertain move, which may never take effect. */
+  /** The position of the move's end. It is Infinity for an uncertain move, which may never take effect. */
   readonly end: number;
-  /** Equal for two uncertain moves with the same instructions. */
+  /** A number that is equal for two uncertain moves with the same instructions. */
   readonly signature: number;
 }
 
@@ -37,11 +37,11 @@ export interface Move {
 export interface Moves {
   readonly keys: readonly string[];
   readonly moves: readonly Move[];
-  /** The value of each pair; undefined for absence. */
+  /** The value of each pair, or undefined for an absent key. */
   readonly values: readonly (string | undefined)[];
-  /** The initial pair of each key; {@link UNKNOWN} if any is possible. */
+  /** The initial pair of each key, or {@link UNKNOWN} if any pair is possible. */
   readonly first: readonly number[];
-  /** The length of the sequence. */
+  /** The length of the sequence of starts and ends. */
   readonly positions: number;
 }
 
@@ -51,10 +51,10 @@ export interface Moves {
  */
 export type InitialState = 'empty' | 'unknown';
 
-/** Instead of a pair: the key has whatever value the first instruction that reads it expects. */
+/** Used in place of a pair when the key has whatever value the first instruction that reads it expects. */
 export const UNKNOWN = -1;
 
-/** Whether the operation can restrict an order: it did not fail, and if its outcome is unknown it writes. */
+/** Whether the operation can restrict an order. It can if it succeeded, or if it is a write with an unknown outcome. */
 export function matters({ action, outcome }: Operation): boolean {
   if (outcome === 'fail') return false;
   return outcome === 'ok' || stepsOf(action).some(({ kind }) => kind !== 'get');
@@ -92,7 +92,7 @@ export function compile(operations: readonly Operation[], initialState: InitialS
 /** A move whose start and end are times at first, and later positions. */
 type Draft = Move & { start: number; end: number };
 
-/** Replaces times by positions. The moves are in the order of their starts. @returns the number of positions */
+/** Replaces times with positions, and returns the number of positions. The moves must be in the order of their starts. */
 function replaceTimes(moves: readonly Draft[]): number {
   const byEnd = moves.filter(({ isCertain }) => isCertain).toSorted((a, b) => a.end - b.end);
   let position = 0;
@@ -142,7 +142,7 @@ class Pairs {
   readonly keys: string[] = [];
   readonly values: (string | undefined)[] = [];
   readonly #keyNumbers = new Map<string, number>();
-  /** By key, its pairs by value. */
+  /** For each key, a map from its values to their pairs. */
   readonly #pairs: Map<string | undefined, number>[] = [];
 
   key(name: string): number {
@@ -164,7 +164,7 @@ class Pairs {
   }
 }
 
-/** Responses become tests. Without a response only possible writes count. */
+/** Compiles a step. A response becomes a test, and a step without a response contributes only its possible writes. */
 function instructionsOf(step: Step, isCertain: boolean, pairs: Pairs): readonly Instruction[] {
   const key = pairs.key(step.key);
   switch (step.kind) {
@@ -197,13 +197,13 @@ function instructionsOf(step: Step, isCertain: boolean, pairs: Pairs): readonly 
 
 /** Counts how the remaining moves depend on the values of keys. */
 export class Demand {
-  /** By pair: moves that are possible only while the key has this value. */
+  /** For each pair, the number of moves that are possible only while the key has this value. */
   readonly #needs: Int32Array;
-  /** By pair: moves whose effect may depend on this value. */
+  /** For each pair, the number of moves whose effect may depend on this value. */
   readonly #looks: Int32Array;
-  /** By key: moves that are impossible while the key has a certain value. */
+  /** For each key, the number of moves that are impossible while the key has a certain value. */
   readonly #avoids: Int32Array;
-  /** By pair: moves that may write it. */
+  /** For each pair, the number of moves that may write it. */
   readonly #gives: Int32Array;
 
   constructor(counts: { readonly pairs: number; readonly keys: number }) {
@@ -218,7 +218,8 @@ export class Demand {
     for (const instruction of instructions) {
       switch (instruction.kind) {
         case 'require':
-          // Counted even if the operation has written this value itself: then it is also in `#gives`, which at worst keeps a useless move.
+          // This counts even if the operation has written the value itself. The value is then also in `#gives`, which at worst
+          // keeps a useless move.
           add(this.#needs, instruction.pair, by);
           add(this.#looks, instruction.pair, by);
           break;
@@ -267,7 +268,10 @@ function count(table: Int32Array, index: number): number {
   return table[index] ?? 0;
 }
 
-/** Unknown swaps may depend on each other's values. After so many rounds the rest is kept, which only costs time. */
+/**
+ * Swaps with unknown outcomes may depend on each other's values. After this many rounds of removal, the remaining moves are kept,
+ * which only costs time.
+ */
 const UNSEEN_ROUNDS_MAX = 8;
 
 /** Removes uncertain moves that make no other one possible, so that the search never tries them. */
@@ -287,7 +291,6 @@ function withoutUnseen(drafts: readonly Draft[]): readonly Draft[] {
   return kept;
 }
 
-/** The demand of all these moves. */
 export function demandOf(moves: readonly { readonly instructions: readonly Instruction[] }[]): Demand {
   let pairs = 0;
   let keys = 0;

@@ -10,15 +10,13 @@
 import { at } from '../../lib/assert.ts';
 import { type Move, type Moves, UNKNOWN } from './moves.ts';
 
-/** The result of the fast check. */
 export type RegisterVerdict =
-  /** The check does not apply: there are several keys, conditions or deletions, or a value was set twice. */
+  /** The check does not apply, because there are several keys, conditions or deletions, or a value was set twice. */
   | { readonly kind: 'inapplicable' }
   | { readonly kind: 'linearizable' }
-  /** These moves, as indexes, are enough to prove the violation. */
+  /** The moves with these indexes are enough to prove the violation. */
   | { readonly kind: 'violation'; readonly culprits: readonly number[] };
 
-/** Checks in time O(n log n). */
 export function judgeRegister({ keys, moves, first }: Moves): RegisterVerdict {
   if (keys.length !== 1 || at(first, 0) === UNKNOWN) return { kind: 'inapplicable' };
   // The initial value counts as written before everything else.
@@ -67,7 +65,7 @@ function join(cluster: Cluster, index: number, { start, end }: Move, moves: read
   });
 }
 
-/** The members of two clusters that exclude each other. */
+/** Finds two clusters that exclude each other, and returns their members. */
 function conflict(clusters: readonly Cluster[]): readonly number[] | undefined {
   const certain = clusters.filter(({ firstEnd, lastStart }) => firstEnd < lastStart);
   certain.sort((a, b) => a.firstEnd - b.firstEnd);
@@ -84,7 +82,7 @@ function conflict(clusters: readonly Cluster[]): readonly number[] | undefined {
   return undefined;
 }
 
-/** The last of these disjoint intervals that begins before this position. */
+/** Finds the last of these disjoint intervals that begins before this position. */
 function lastBefore(certain: readonly Cluster[], position: number): Cluster | undefined {
   let low = 0;
   let high = certain.length;

@@ -10,7 +10,10 @@ export class Remaining {
   readonly #moves: readonly Move[];
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
-  /** Index of the move that starts at a position; its complement for one that ends there. */
+  /**
+   * For each position, the index of the move that starts there, or the bitwise complement of the index of the move that ends
+   * there.
+   */
   readonly #events: Int32Array;
   readonly #unknownHead: number;
 
@@ -45,12 +48,12 @@ export class Remaining {
     return this.#next[0] === 0;
   }
 
-  /** The first remaining position; 0 for none. */
+  /** Returns the first remaining position, or 0 if there is none. */
   first(): number {
     return at(this.#next, 0);
   }
 
-  /** The next remaining position, also after one that was just removed; 0 for none. */
+  /** Returns the next remaining position, or 0 if there is none. `position` may just have been removed. */
   after(position: number): number {
     return at(this.#next, position);
   }
@@ -60,12 +63,12 @@ export class Remaining {
     return position === 0 || at(this.#events, position) < 0;
   }
 
-  /** The move that starts at this position. */
+  /** Returns the index of the move that starts at this position. */
   moveAt(position: number): number {
     return at(this.#events, position);
   }
 
-  /** The uncertain moves that started before this position. */
+  /** Returns the uncertain moves that started before this position. */
   unknownBefore(position: number): readonly number[] {
     const found: number[] = [];
     let next = at(this.#next, this.#unknownHead);
@@ -77,7 +80,7 @@ export class Remaining {
   /** Removes a move. */
   lift(index: number): void {
     const { start, end, isCertain } = at(this.#moves, index);
-    // The end first: an iteration that stands at the start then continues correctly from there.
+    // The end is removed first, so that an iteration that is at the start continues correctly from there.
     if (isCertain) this.#join(at(this.#previous, end), at(this.#next, end));
     this.#join(at(this.#previous, start), at(this.#next, start));
   }
@@ -100,12 +103,14 @@ export class Remaining {
   }
 }
 
-/** Limit of the stored numbers. Above it nothing more is stored, and the search is slower but still correct. */
+/**
+ * The maximum number of 32-bit words in the cache. Beyond it nothing more is stored, and the search is slower but still correct.
+ */
 const WORDS_MAX = 40_000_000;
-/** Estimated overhead of an entry. */
+/** The estimated overhead of a cache entry, in words. */
 const ENTRY_WORDS = 24;
 
-/** Cache of configurations from which no order continues, found by hash and compared in full. */
+/** A cache of the configurations from which no order continues. They are looked up by hash and compared in full. */
 export class FailedConfigurations {
   readonly #held: Int32Array;
   readonly #isUsed: Uint8Array;
@@ -135,7 +140,7 @@ export class FailedConfigurations {
     return entries?.some((entry) => this.#covers(entry, firstEnd, pending)) === true;
   }
 
-  /** Stores the current configuration as failed. `used`: the uncertain moves placed in it. */
+  /** Stores the current configuration as failed. `used` lists the uncertain moves that were placed in it. */
   add(firstEnd: number, pending: readonly number[], used: readonly number[]): void {
     if (this.#words > WORDS_MAX) return;
     const entry = Int32Array.from([firstEnd, pending.length, ...pending, ...this.#held, ...used]);

@@ -25,11 +25,10 @@ import {
 import { judgeRegister } from './register.ts';
 import { FailedConfigurations, Remaining } from './search-state.ts';
 
-/** Limits of a search. */
 export interface SearchLimits {
-  /** Limit of the moves tried. */
+  /** The maximum number of moves to try. */
   readonly stepsMax: number;
-  /** Polled periodically; true ends the search. */
+  /** Polled periodically. Returning true ends the search. */
   readonly isOver?: (() => boolean) | undefined;
 }
 
@@ -37,7 +36,7 @@ export interface SearchLimits {
 export interface DeadEnd {
   /** The longest order, as indexes of moves. */
   readonly order: readonly number[];
-  /** One of these would have to come next, and none is possible. */
+  /** The moves of which one would have to come next, although none is possible. */
   readonly pending: readonly number[];
   /** The pair of each key after that order. */
   readonly held: readonly number[];
@@ -49,7 +48,9 @@ export interface SearchResult {
   readonly steps: number;
 }
 
-/** Checks operations as one object, even with several keys: with the fast check where it applies, else by a search. */
+/**
+ * Checks operations as one object, even if they have several keys. Uses the fast check where it applies, and a search otherwise.
+ */
 export function decide(
   operations: readonly Operation[],
   limits: SearchLimits,
@@ -60,12 +61,14 @@ export function decide(
   return quick.kind === 'inapplicable' ? search(moves, limits) : { kind: quick.kind, steps: 1 };
 }
 
-/** Searches for an order. */
 export function search(moves: Moves, limits: SearchLimits): SearchResult {
   return new Search(moves, limits, false).run();
 }
 
-/** For moves that are not linearizable: the longest valid prefix of an order; undefined if the limits are too low to find it. */
+/**
+ * Finds the longest valid prefix of an order for moves that are not linearizable. Returns undefined if the limits are too low to
+ * find it.
+ */
 export function deadEnd(moves: Moves, limits: SearchLimits): DeadEnd | undefined {
   const exhaustive = new Search(moves, limits, true);
   return exhaustive.run().kind === 'violation' ? exhaustive.furthest : undefined;
@@ -76,7 +79,7 @@ const STEPS_BETWEEN_CHECKS = 1024;
 class Search {
   readonly #moves: readonly Move[];
   readonly #limits: SearchLimits;
-  /** For an explanation: follows every order to its end, and keeps the longest. */
+  /** Whether the search follows every order to its end and keeps the longest, as an explanation needs. */
   readonly #isThorough: boolean;
   readonly #demand: Demand;
   readonly #remaining: Remaining;
@@ -136,7 +139,7 @@ class Search {
     );
   }
 
-  /** Places moves that change nothing, and lists those that may come next. Undefined when no certain move remains. */
+  /** Places the moves that change nothing, and lists those that may come next. Returns undefined when no certain move remains. */
   #enter(): Configuration | undefined {
     const orderFrom = this.#order.length;
     const pending: number[] = [];
@@ -163,7 +166,7 @@ class Search {
     return { firstEnd: position, pending, candidates, tried: 0, orderFrom, undoFrom: 0, isKnown };
   }
 
-  /** Makes the next possible move of this configuration; undefined when there is none left. */
+  /** Makes the next possible move of this configuration. Returns undefined when none is left. */
   #tryNext(configuration: Configuration): number | undefined | 'over' {
     this.#steps += 1;
     if (configuration.isKnown) return undefined;
@@ -293,7 +296,7 @@ class Search {
     this.#remaining.unlift(index);
   }
 
-  /** Removes the moves that were placed on entering. */
+  /** Removes the moves that were placed when the configuration was entered. */
   #leave({ orderFrom }: Configuration): void {
     while (this.#order.length > orderFrom) this.#unplace();
   }
@@ -312,17 +315,17 @@ class Search {
 
 /** A node in the tree of orders. */
 interface Configuration {
-  /** Position of the first end among the remaining moves. With `pending` it identifies the remaining moves. */
+  /** The position of the first end among the remaining moves. Together with `pending`, it identifies the remaining moves. */
   readonly firstEnd: number;
-  /** Remaining certain moves that started before it. */
+  /** The remaining certain moves that started before `firstEnd`. */
   readonly pending: readonly number[];
   /** Moves that may come next, the best guess first. */
   readonly candidates: readonly number[];
   tried: number;
-  /** Length of the order before this configuration was entered. */
+  /** The length of the order before this configuration was entered. */
   readonly orderFrom: number;
-  /** Length of the undo list before the current move. */
+  /** The length of the undo list before the current move. */
   undoFrom: number;
-  /** This configuration has failed before. */
+  /** Whether this configuration has failed before. */
   readonly isKnown: boolean;
 }

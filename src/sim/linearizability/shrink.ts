@@ -16,20 +16,26 @@ export interface Suspect {
   readonly weaker: Operation;
 }
 
-/** Limit of the operations checked and moves tried, in all checks together. Above it the result is not shrunk further. */
+/**
+ * The maximum number of operations checked and moves tried, in all checks together. Beyond it, the result is not shrunk further.
+ */
 const WORK_MAX = 3_000_000;
 /** A check may take this many steps, or twice as many as the first one. Beyond that it counts as "no violation". */
 const JUDGEMENT_STEPS = 10_000;
 
 /** Operations that are not linearizable. */
 export interface Suspects {
-  /** In the order of their starts. */
+  /** The operations, in the order of their starts. */
   readonly list: readonly Suspect[];
-  /** `unknown`: they are not linearizable for any initial values. */
+  /** `unknown` means that the operations are not linearizable for any initial values. */
   readonly initialState: InitialState;
 }
 
-/** Shrinks non-linearizable operations of one object. @param steps the steps of the check that found the violation */
+/**
+ * Shrinks the non-linearizable operations of one object.
+ *
+ * @param steps the number of steps of the check that found the violation
+ */
 export function shrink(
   operations: readonly Operation[],
   steps: number,
@@ -59,7 +65,7 @@ class Shrinker {
       this.#cutEnd();
       if (this.suspects.every(canFollowAnything)) this.#cutBeginning();
     }
-    // Reads go first: without them, many writes of unknown outcome make no other move possible, and can be removed, too.
+    // Reads are removed first. Without them, many writes of unknown outcome make no other move possible, and can be removed, too.
     for (const isWriter of [false, true]) {
       this.#inParts(
         () =>
@@ -103,7 +109,7 @@ class Shrinker {
    */
   #cutBeginning(): void {
     const starts = this.suspects.map(({ weaker }) => weaker.start).toSorted(compareTimes);
-    // Short parts are checked fast: doubles the length until there is no order, then searches in between.
+    // Short suffixes are fast to check, so the length is doubled until there is no order, and then bisected.
     let length = 1;
     while (length < starts.length && !this.#isBadSince(starts, length)) length *= 2;
     let low = Math.floor(length / 2);
@@ -161,8 +167,8 @@ function compiled(suspects: readonly Suspect[], initialState: InitialState): Mov
 }
 
 /**
- * The history as it was known at this time: without later operations, and without the responses of pending ones. Every such
- * prefix of a linearizable history is linearizable.
+ * Returns the history as it was known at this time, without later operations and without the responses of pending ones. Every
+ * such prefix of a linearizable history is linearizable.
  */
 export function until(suspects: readonly Suspect[], end: bigint): readonly Suspect[] {
   return suspects
@@ -175,8 +181,8 @@ export function until(suspects: readonly Suspect[], end: bigint): readonly Suspe
 }
 
 /**
- * The history since this time: without operations that ended before, and without the responses of those that were pending then.
- * Every such suffix of a linearizable history is linearizable for some initial values.
+ * Returns the history since this time, without operations that ended before and without the responses of those that were pending
+ * then. Every such suffix of a linearizable history is linearizable for some initial values.
  */
 export function since(suspects: readonly Suspect[], start: bigint): readonly Suspect[] {
   return suspects
@@ -185,13 +191,13 @@ export function since(suspects: readonly Suspect[], start: bigint): readonly Sus
     .filter(({ weaker }) => matters(weaker));
 }
 
-/** Whether the search supports it with unknown initial values; see {@link InitialState}. */
+/** Whether the search supports this operation with unknown initial values; see {@link InitialState}. */
 function canFollowAnything({ weaker: { action, outcome } }: Suspect): boolean {
   if (action.kind === 'txn') return action.steps.every(({ kind }) => kind !== 'cas');
   return action.kind !== 'cas' || outcome === 'unknown' || action.swapped !== undefined;
 }
 
-/** Drops the response: its writes may have happened at any time, or never, and its reads are gone. */
+/** Drops the response of an operation. Its writes may then have happened at any time or never, and its reads are removed. */
 function forgotten({ original, weaker }: Suspect): Suspect {
   const steps = stepsOf(weaker.action).filter(isWrite);
   if (steps.length === 0) return { original, weaker: { ...weaker, outcome: 'fail' } };
@@ -215,7 +221,7 @@ function isWrite(step: Step): boolean {
   }
 }
 
-/** Steps of a transaction that can be dropped one by one. */
+/** Returns the read-only steps of a transaction, which can be dropped one by one. */
 function sights({ action, outcome }: Operation): readonly Step[] {
   if (outcome !== 'ok' || action.kind !== 'txn' || action.steps.length < 2) return [];
   return action.steps.filter(

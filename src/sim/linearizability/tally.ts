@@ -1,12 +1,12 @@
-/** Counts the events of a run, and can be rewound with it. */
+/** A counter of the events of a run, which can be rewound together with the run. */
 
 /** Times are kept for this many of the latest events, about as many as a run keeps requests. */
 const TIMES_MAX = 100_000;
 
 export class WriteTally {
-  /** Events whose times were dropped. */
+  /** The number of events whose times were dropped. */
   #earlierCount = 0;
-  /** Ascending. */
+  /** The times of the latest events, in ascending order. */
   #times: number[] = [];
 
   get count(): number {
@@ -27,7 +27,7 @@ export class WriteTally {
     this.#times = this.#times.slice(forgottenCount);
   }
 
-  /** Removes all later events. */
+  /** Removes all events after `atMs`. */
   rewind(atMs: number): void {
     this.#times.length = this.#times.findLastIndex((time) => time <= atMs) + 1;
   }

@@ -1,4 +1,7 @@
-/** Finds a broken rule or duty by its name, for simulations, mutation tests and lessons. */
+/**
+ * The registry of mutants, which are broken Raft rules and safety hooks. Simulations, mutation tests and lessons look them up by
+ * name.
+ */
 import { OxideError } from '../../lib/errors.ts';
 import { DUTIES } from '../../node/safety-hooks.ts';
 import { RULES } from '../../raft/rules.ts';
@@ -6,13 +9,17 @@ import type { Breaker } from '../engine/host.ts';
 import { BROKEN_DUTIES } from './node.ts';
 import { BROKEN_RULES } from './raft.ts';
 
-/** Every rule or duty that can be broken, with the fault in one sentence. */
+/** Every mutant, with its bug described in one sentence. */
 export const BREAKABLE: readonly { readonly name: string; readonly what: string }[] = [
   ...BROKEN_RULES,
   ...BROKEN_DUTIES,
 ].map(({ name, what }) => ({ name, what }));
 
-/** @throws OxideError for an unknown name */
+/**
+ * Returns the rules and safety hooks with the named mutant in place, or the correct ones if no name is given.
+ *
+ * @throws OxideError for an unknown name
+ */
 export const breaker: Breaker = (name) => {
   if (name === undefined) return { rules: RULES, duties: DUTIES };
   const rule = BROKEN_RULES.find((twin) => twin.name === name);

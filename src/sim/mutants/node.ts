@@ -1,6 +1,6 @@
 /**
- * Nodes that neglect one duty: a broken version of each duty in node/safety-hooks.ts, most of them bugs of real systems. Like the broken
- * rules, they serve lessons, and prove that the simulator finds such bugs.
+ * Mutants of the safety hooks in node/safety-hooks.ts, most of them bugs of real systems. Like the mutants of the Raft rules,
+ * they are used in lessons, and prove that the simulator finds such bugs.
  */
 import { shortageOf } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
@@ -10,14 +10,14 @@ import { scanSegment, segmentNumber } from '../../storage/wal/segment.ts';
 import { operationIn, writeOf } from '../../net/request-kinds.ts';
 
 export interface BrokenDuty {
-  /** Unique among duties and rules, kebab-case. */
+  /** A kebab-case name that is unique among all mutants. */
   readonly name: string;
-  /** The fault, in one sentence. */
+  /** The bug, in one sentence. */
   readonly what: string;
   readonly duties: Duties;
 }
 
-/** At least one broken version of every duty. Never used in production. */
+/** At least one mutant of every safety hook. Mutants are never used in production. */
 export const BROKEN_DUTIES: readonly BrokenDuty[] = [
   // ra #145, openraft #2096: retries applied twice after a snapshot.
   broken(
@@ -25,19 +25,19 @@ export const BROKEN_DUTIES: readonly BrokenDuty[] = [
     'The snapshot lacks the session table, so that a node that starts from it applies retries twice and diverges from the others.',
     { snapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
   ),
-  // oxide-kv (Rust), node.rs:1897: the error of the write-ahead log is ignored and success is answered.
+  // oxide-kv (Rust), node.rs:1897: the error of the write-ahead log is ignored, and the client is told of success.
   broken(
     'ignores-a-failed-sync',
     'A node continues after a failed write or sync, as if the data were durable.',
     { stopsAfter: () => false },
   ),
-  // This store, before it distinguished the two: too many connections for a moment stopped a node for good.
+  // This store once confused the two, so that a brief excess of connections stopped a node permanently.
   broken(
     'gives-up-without-a-descriptor',
     'A node that has no free file descriptor takes that for a disk failure, and stops.',
     { waitsAfter: (error) => shortageOf(error) === 'space' },
   ),
-  // All four Raft packages of npm; etcd has it as a flag, --unsafe-no-fsync.
+  // All four Raft packages on npm have this bug. etcd offers it as the flag --unsafe-no-fsync.
   broken('never-syncs', 'A node treats its writes as durable without a sync.', {
     fileSystem: (fs) => forgetful(fs, () => true),
   }),
@@ -59,19 +59,20 @@ export const BROKEN_DUTIES: readonly BrokenDuty[] = [
     'A damaged record counts as the end of the log, so that acknowledged entries after it are lost.',
     { fileSystem: (fs) => credulous(fs) },
   ),
-  // oxide-kv (Rust), node.rs:1896: the cut is in memory, and the file is only ever appended to.
+  // oxide-kv (Rust), node.rs:1896: the log is truncated in memory, but the file is only ever appended to.
   broken(
     'cuts-only-in-memory',
     'Entries that were truncated because they conflict with the leader are back after a restart.',
     { endAfterReplay: (written, before) => Math.max(written, before) },
   ),
-  // openraft's FAQ and etcd both warn of it: a node that reuses an id without its data votes as before.
+  // openraft's FAQ and etcd both warn against a node that reuses an id without its data and votes as before.
   broken(
     'welcomes-the-wiped',
     'A member that lost its data directory keeps voting, as if it still knew its earlier votes.',
     { isSameDirectory: () => true },
   ),
-  // A restored backup, or a virtual machine reset to a snapshot: etcd's disaster recovery guide forbids both.
+  // This happens when a backup is restored or a virtual machine is reset to a snapshot. etcd's disaster recovery guide forbids
+  // both.
   broken(
     'welcomes-old-copies',
     'A member restarts from an old copy of its data directory, and votes again in a term in which it has voted.',
@@ -82,7 +83,7 @@ export const BROKEN_DUTIES: readonly BrokenDuty[] = [
     'A leader checks its lease against the time at the start of the turn, however long the turn was paused since.',
     { leaseClock: (turnMs) => turnMs },
   ),
-  // ra #145, curvine #676: no sequence numbers, or none that are stored.
+  // ra #145, curvine #676: commands have no sequence numbers, or the numbers are not stored.
   broken(
     'repeats-retries',
     'The log lacks the sequence numbers of commands, so that a retry is applied twice.',
@@ -99,7 +100,7 @@ function withoutSession(request: LeaderRequest): LeaderRequest {
   return command === undefined ? request : writeOf(command.operation);
 }
 
-/** A disk on which a segment of the log ends at its first damaged record. */
+/** Wraps a file system so that a log segment ends at its first damaged record. */
 function credulous(fs: FileSystem): FileSystem {
   return {
     ...passing(fs),
@@ -127,7 +128,7 @@ function cutAtDamage(fs: FileSystem, path: string, number: number): void {
   }
 }
 
-/** A disk that ignores syncs of the files selected by `isForgotten`. */
+/** Wraps a file system so that it ignores syncs of the files selected by `isForgotten`. */
 function forgetful(fs: FileSystem, isForgotten: (path: string) => boolean): FileSystem {
   return {
     ...passing(fs),
@@ -138,7 +139,7 @@ function forgetful(fs: FileSystem, isForgotten: (path: string) => boolean): File
   };
 }
 
-/** A disk that ignores syncs of directories. */
+/** Wraps a file system so that it ignores syncs of directories. */
 function nameless(fs: FileSystem): FileSystem {
   return { ...passing(fs), syncDirectory: () => undefined };
 }

@@ -1,18 +1,18 @@
 /**
- * Raft with one rule broken: a wrong version of each rule in raft/rules.ts, most of them bugs of real systems. Lessons use them to
+ * Mutants of the Raft rules in raft/rules.ts, most of them bugs of real systems. Each mutant breaks one rule. Lessons use them to
  * show the purpose of a rule, and tests prove that the simulator finds each one.
  */
 import { RULES, type Rules } from '../../raft/rules.ts';
 
 export interface BrokenRule {
-  /** Unique, kebab-case; used in scripts and lessons. */
+  /** A unique kebab-case name, which scripts and lessons use. */
   readonly name: string;
-  /** The fault, in one sentence. */
+  /** The bug, in one sentence. */
   readonly what: string;
   readonly rules: Rules;
 }
 
-/** At least one broken version of every rule in raft/rules.ts. Never used in production. */
+/** At least one mutant of every rule in raft/rules.ts. Mutants are never used in production. */
 export const BROKEN_RULES: readonly BrokenRule[] = [
   broken('votes-for-everyone', 'A voter grants its vote to every candidate of a term.', {
     mayVoteFor: () => true,
@@ -51,11 +51,11 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
         ? 'won'
         : RULES.electionResult(quorums, votes),
   }),
-  // oxide-kv (Rust), node.rs:1145: checks neither its role nor the term of a reply.
+  // oxide-kv (Rust), node.rs:1145: the node checks neither its own role nor the term of a response.
   broken('counts-old-replies', 'Replies from an earlier term count in the present one.', {
     isCurrentReply: () => true,
   }),
-  // liferaft: no term in the check of the previous entry.
+  // liferaft: the check of the previous entry ignores its term.
   broken('looks-only-at-the-index', 'A follower checks that the previous entry exists, but not its term.', {
     matchesPrevious: (ownTerm) => ownTerm !== undefined,
   }),
@@ -74,13 +74,13 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     'A follower acknowledges its whole log, not only the entries that the append has verified.',
     { verifiedIndex: ({ prevIndex, entryCount, ownLast }) => Math.max(prevIndex + entryCount, ownLast) },
   ),
-  // oxide-kv (Rust), node.rs:1916: the smaller of the leader's commit index and the follower's last index.
+  // oxide-kv (Rust), node.rs:1916: a follower commits up to the smaller of the leader's commit index and its own last index.
   broken(
     'commits-its-own-tail',
     'A follower commits up to the end of its own log, including entries that no append has verified.',
     { followerCommit: (leaderCommit, _verified, ownLast) => Math.min(leaderCommit, ownLast) },
   ),
-  // oxide-kv (Rust), storage.rs:89: the reply leaves without a sync. openraft ee460f37, redpanda #3003.
+  // oxide-kv (Rust), storage.rs:89: the response is sent without a sync. Also openraft ee460f37, redpanda #3003.
   broken('promises-before-the-disk', 'Votes and acknowledgements are sent before they are durable.', {
     mayLeave: () => true,
   }),
@@ -92,7 +92,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   broken('lets-match-go-back', 'A late acknowledgement lowers the match index of a follower.', {
     matchAfter: (_match, acknowledged) => acknowledged,
   }),
-  // openraft #1802: committed on two of five.
+  // openraft #1802: an entry was committed on two of five nodes.
   broken('commits-one-short', 'An entry is committed with one copy fewer than a majority.', {
     replicatedIndex: (quorums, match) =>
       Math.min(
@@ -108,13 +108,13 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     'A leader commits an entry of an earlier term because a majority holds it.',
     { mayCommitByCounting: () => true },
   ),
-  // This store, when a flipped bit brought back entries that had been replaced. etcd #13509, #16220.
+  // This store had the bug when a flipped bit brought back entries that had been replaced. Also etcd #13509, #16220.
   broken(
     'commits-by-heartbeat',
     'A follower commits whatever a heartbeat says, although its damaged log may differ from what it acknowledged.',
     { heartbeatCommit: (commit) => commit },
   ),
-  // etcd #7331, oxide-kv (Rust) become_leader: no no-op, reads at the old commit index.
+  // etcd #7331, oxide-kv (Rust) become_leader: a new leader appends no no-op, and reads at the old commit index.
   broken(
     'reads-before-its-no-op',
     'A new leader serves reads at the commit index that it knew as a follower.',
@@ -140,7 +140,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
       return voters.map(answered).toSorted((a, b) => b - a)[1] ?? answered(voters[0] ?? 0);
     },
   }),
-  // oxide-kv (Rust), request_votes: counts the peers of both configurations together. raft.md of etcd has the run.
+  // oxide-kv (Rust), request_votes: the peers of both configurations are counted together. etcd's raft.md shows the failing run.
   broken(
     'joint-counts-the-union',
     'In a joint configuration, one majority of all old and new voters together decides.',
@@ -177,7 +177,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     'A leader whose disk hangs does not step down, and its heartbeats prevent an election.',
     { isDiskTooSlow: () => false },
   ),
-  // This store, when it treated a full disk as a slow one: nodes on one machine had no leader, and served no reads.
+  // This store once treated a full disk as a slow one, so that nodes on one machine had no leader and served no reads.
   broken(
     'flees-from-a-full-disk',
     'A leader with a full disk steps down although all disks are full, and no other node can win.',
@@ -192,7 +192,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   broken('leases-through-a-transfer', 'A leader goes on reading by its lease during a leadership transfer.', {
     mayLeaseOn: () => true,
   }),
-  // jraft #34: two leaders for two seconds.
+  // jraft #34: there were two leaders for two seconds.
   broken(
     'counts-the-lease-from-the-answer',
     'A lease starts when the replies arrive, not when the heartbeats were sent.',
@@ -236,13 +236,13 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     'A node that lost the end of its log votes as if it had never acknowledged those entries.',
     { mustAbstain: () => false },
   ),
-  // This store: the leader never probed below the match index, and so never repaired the follower.
+  // This store's leader once never probed below the match index, and so never repaired the follower.
   broken(
     'trusts-a-damaged-log',
     'A leader assumes that all entries left in the damaged log of a follower match its own.',
     { matchAfterLoss: (match, hint) => Math.min(match, hint.index) },
   ),
-  // This store, when its README allowed to add a wiped node again under its old id.
+  // This store had the bug when its README allowed adding a wiped node again under its old id.
   broken(
     'trusts-an-empty-disk',
     'A node that was removed, wiped and added again votes with the old configuration in its log, as if it had never voted.',
@@ -265,7 +265,6 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   }),
 ];
 
-/** {@link RULES} with one fault. */
 function broken(name: string, what: string, wrong: Partial<Rules>): BrokenRule {
   return { name, what, rules: { ...RULES, ...wrong } };
 }

@@ -1,4 +1,6 @@
-/** What clients may be told: one answer each, of a suitable kind, and the same answer to the same command. */
+/**
+ * Tests the checks of responses. Each request gets one response of the right kind, and a retried command gets the same response.
+ */
 import { found, getOf, unmet, wrote } from '../../support/requests.ts';
 import { casOf, putOf } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -15,12 +17,12 @@ function set(session?: readonly [id: number, seq: number, ackedBelow?: number]):
   return writeOf(put, { id, seq, ackedBelow });
 }
 
-/** A compare-and-set at 5 that saw this instead. */
+/** Creates the response to a compare-and-set at index 5 that found this value instead of the expected one. */
 function saw(text: string): Reply {
   return unmet(5, utf8(text));
 }
 
-/** A judge that has seen these requests answered, in order, with ids from 1 on. */
+/** Creates a checker that has seen these requests and responses in order, with ids counted from 1. */
 function judgeOf(...exchanges: readonly (readonly [Request, Reply])[]): Answers {
   const judge = new Answers();
   for (const [i, [request, reply]] of exchanges.entries()) {
@@ -31,19 +33,19 @@ function judgeOf(...exchanges: readonly (readonly [Request, Reply])[]): Answers 
 }
 
 describe('one response', () => {
-  test('a second answer is found', () => {
+  test('detects a second response', () => {
     const judge = judgeOf([set(), wrote(1)]);
     expectViolation('one response', () => judge.replied(1, wrote(1)));
   });
 
-  test('an answer to a request that was lost with its node is found', () => {
+  test('detects a response to a request that was lost in a crash', () => {
     const judge = judgeOf();
     judge.submitted(1, set());
     judge.lost(1);
     expectViolation('one response', () => judge.replied(1, wrote(1)));
   });
 
-  test('an answer to something else is found, a refusal suits all', () => {
+  test('detects a response of the wrong kind, and accepts an error for any request', () => {
     judgeOf([getOf('k'), { kind: 'error', code: 'unavailable', message: '' }]);
     expectViolation('one response', () => judgeOf([getOf('k'), wrote(1)]));
     expectViolation('one response', () => judgeOf([set(), found(undefined)]));
@@ -51,31 +53,31 @@ describe('one response', () => {
 });
 
 describe('classified errors', () => {
-  test('a code that is not on the list is found', () => {
+  test('detects an unknown error code', () => {
     const reply: Reply = JSON.parse('{"kind":"error","code":"EIO","message":"i/o error"}');
     expectViolation('classified errors', () => judgeOf([set(), reply]));
   });
 });
 
 describe('exactly once', () => {
-  test('a command that is asked again has the same answer', () => {
+  test('requires the same response to a retried command', () => {
     judgeOf([set([1, 1]), wrote(5)], [set([1, 1]), wrote(5)]);
     expectViolation('exactly once', () => judgeOf([set([1, 1]), wrote(5)], [set([1, 1]), wrote(6)]));
   });
 
-  test('an answer is equal in all its bytes', () => {
+  test('compares responses byte by byte', () => {
     const cas: Request = writeOf(casOf('k', undefined, 'v'), { id: 1, seq: 1, ackedBelow: 0 });
     judgeOf([cas, saw('a')], [cas, saw('a')]);
     expectViolation('exactly once', () => judgeOf([cas, saw('a')], [cas, saw('b')]));
   });
 
-  test('two writes at one index are found', () => {
+  test('detects two writes at one index', () => {
     judgeOf([set(), wrote(5)], [set(), wrote(6)]);
     expectViolation('exactly once', () => judgeOf([set(), wrote(5)], [set(), wrote(5)]));
     expectViolation('exactly once', () => judgeOf([set([1, 1]), wrote(5)], [set([1, 2]), wrote(5)]));
   });
 
-  test('a snapshot may end where a write stands', () => {
+  test('accepts a snapshot that ends at the index of a write', () => {
     const compact: Request = { kind: 'compact' };
     expect(() => judgeOf([set(), wrote(5)], [compact, { kind: 'ok', index: 5 }])).not.toThrow();
   });

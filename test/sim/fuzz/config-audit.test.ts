@@ -1,4 +1,4 @@
-/** Configurations that follow one another as they may, and each way in which they may not (I13). */
+/** Tests that the checker accepts valid sequences of configurations, and detects each kind of invalid one. */
 import { describe, test } from 'vitest';
 import type { Config } from '../../../src/raft/membership.ts';
 import type { FakeNode } from '../engine/fake-node.ts';
@@ -15,14 +15,14 @@ function config(voters: readonly number[], outgoing: readonly number[] = []): Co
   };
 }
 
-/** The node appends an entry that holds a configuration. */
+/** Appends a configuration entry to the node's log. */
 function configure(node: FakeNode, next: Config, term = 1): void {
   node.append(term, `c`);
   node.config = next;
   node.configIndex = node.entries.length;
 }
 
-/** Five nodes, of which the first three are the cluster that n1 leads; everything is committed. */
+/** Creates five nodes, of which the first three form a cluster that n1 leads. All entries are committed. */
 function cluster(): Story {
   const story = new Story(3, 5);
   return story.elect('a').commit();
@@ -41,7 +41,7 @@ function follow(story: Story, ...ids: number[]): void {
 }
 
 describe('configuration safety', () => {
-  test('a change of all voters but one passes through a joint configuration', () => {
+  test('accepts replacing all voters but one through a joint configuration', () => {
     const story = cluster();
     const leader = story.node(1);
     configure(leader, config([1, 4, 5], [1, 2, 3]));
@@ -66,7 +66,7 @@ describe('configuration safety', () => {
     }
   });
 
-  test('an entry that only one side of a joint configuration has is not committed', () => {
+  test('detects committing an entry that only one side of a joint configuration has', () => {
     const story = cluster();
     const leader = story.node(1);
     configure(leader, config([1, 4, 5], [1, 2, 3]));
@@ -76,7 +76,7 @@ describe('configuration safety', () => {
     expectViolation('committed is durable', () => story.look(1));
   });
 
-  test('the new voters alone have what is committed after a joint configuration, though the leader failed in that turn', () => {
+  test('accepts an entry that only the new voters have after a joint configuration, even if the leader failed in that turn', () => {
     const story = cluster();
     const leader = story.node(1);
     configure(leader, config([1, 4, 5], [1, 2, 3]));
@@ -85,7 +85,8 @@ describe('configuration safety', () => {
     leader.append(1, 'x');
     story.look(1);
     follow(story, 4);
-    // It commits the joint configuration, goes on with the next, and its disk fails before anybody sees it lead with that.
+    // The leader commits the joint configuration and appends the next one. Its disk fails before it is observed with that
+    // configuration.
     leader.commits(leader.entries.length);
     configure(leader, config([1, 4, 5]));
     leader.role = 'follower';
@@ -94,19 +95,19 @@ describe('configuration safety', () => {
     follow(story, 4);
   });
 
-  test('voters that change without a joint configuration are found', () => {
+  test('detects voters that change without a joint configuration', () => {
     const story = cluster();
     configure(story.node(1), config([1, 2, 3, 4]));
     expectViolation('configuration safety', () => story.look(1));
   });
 
-  test('a joint configuration that leaves other voters than it should is found', () => {
+  test('detects a joint configuration with the wrong outgoing voters', () => {
     const story = cluster();
     configure(story.node(1), config([1, 4], [1, 2]));
     expectViolation('configuration safety', () => story.look(1));
   });
 
-  test('other voters than those of the joint configuration are found', () => {
+  test('detects voters that differ from those of the preceding joint configuration', () => {
     const story = cluster();
     const leader = story.node(1);
     configure(leader, config([1, 2, 4], [1, 2, 3]));
@@ -118,7 +119,7 @@ describe('configuration safety', () => {
     expectViolation('configuration safety', () => story.look(1));
   });
 
-  test('two uncommitted configurations in one log are found', () => {
+  test('detects two uncommitted configurations in one log', () => {
     const story = cluster();
     const leader = story.node(1);
     configure(leader, { ...config([1, 2, 3]), learners: [4] });
@@ -127,7 +128,7 @@ describe('configuration safety', () => {
     expectViolation('configuration safety', () => story.look(1));
   });
 
-  test('an uncommitted configuration may be cut and replaced', () => {
+  test('accepts truncating and replacing an uncommitted configuration', () => {
     const story = cluster();
     const node = story.node(3);
     configure(node, { ...config([1, 2, 3]), learners: [4] });
@@ -138,7 +139,7 @@ describe('configuration safety', () => {
     story.look(3);
   });
 
-  test('one place in the log with two configurations is found', () => {
+  test('detects two different configurations at one log position', () => {
     const story = cluster();
     const leader = story.node(1);
     configure(leader, { ...config([1, 2, 3]), learners: [4] });
@@ -149,7 +150,7 @@ describe('configuration safety', () => {
     expectViolation('configuration safety', () => story.look(2));
   });
 
-  test('a leader that only a majority of the new voters elected is found while the change is joint', () => {
+  test('detects a leader elected by only the new voters during a joint configuration', () => {
     const story = cluster();
     const leader = story.node(1);
     configure(leader, config([1, 4, 5], [1, 2, 3]));

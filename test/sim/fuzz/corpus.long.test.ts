@@ -1,15 +1,15 @@
-/** All seeds of the corpus: the sound ones find nothing, and what is broken on purpose is still caught. */
+/** Replays all seeds of the corpus. The correct store must show no violation, and every mutant must still be caught. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { type CorpusEntry, failureOf, parseCorpus } from '../../support/corpus.ts';
 
-/** When the system changes, a seed may tell another story: then one of its neighbours must catch what is broken. */
+/** When the code changes, a seed may produce a different run. One of this many following seeds must then catch the mutant. */
 const NEIGHBOURS = 12;
-/** A second of a quiet machine at most; a busy one takes longer. */
+/** A seed takes at most a second on an idle machine, but longer on a busy one. */
 const TIMEOUT_MS = 60_000;
 
-/** Whether the seed or, if it tells another story by now, one soon after it is caught. */
+/** Whether the seed, or one of the next few seeds, catches the mutant. */
 function isCaught(entry: CorpusEntry): boolean {
   for (let i = 0; i <= NEIGHBOURS; i++)
     if (failureOf({ ...entry, seed: entry.seed + i }) !== undefined) return true;
@@ -19,7 +19,7 @@ function isCaught(entry: CorpusEntry): boolean {
 const corpus = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
 const broken = corpus.filter((entry) => entry.broken !== undefined);
 
-test('the sound ones find nothing', { timeout: 2 * TIMEOUT_MS }, () => {
+test('the seeds without a mutant show no violation', { timeout: 2 * TIMEOUT_MS }, () => {
   for (const entry of corpus.filter((each) => each.broken === undefined))
     expect(failureOf(entry), `${entry.profile} ${entry.seed}`).toBeUndefined();
 });

@@ -1,4 +1,7 @@
-/** Replays one seed of the corpus for nearly all that was seen: it still holds. The others are for corpus.long.test.ts. */
+/**
+ * Replays one seed of the corpus for nearly every past failure, to check that it stays fixed. corpus.long.test.ts replays the
+ * other seeds.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
@@ -6,10 +9,10 @@ import { BREAKABLE } from '../../../src/sim/mutants/index.ts';
 import { corpusLine, failureOf, parseCorpus } from '../../support/corpus.ts';
 
 const CORPUS = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
-/** A second of a quiet machine at most; a busy one takes longer. */
+/** A seed takes at most a second on an idle machine, but longer on a busy one. */
 const TIMEOUT_MS = 60_000;
 
-/** They take a second each, or more: only corpus.long.test.ts has them. */
+/** These seeds take a second or more each, so only corpus.long.test.ts runs them. */
 const SLOW: ReadonlySet<string> = new Set([
   'full 5',
   'disk 31',
@@ -38,7 +41,7 @@ describe('the corpus', () => {
     CORPUS.filter((entry) => entry.broken === undefined).map((entry) => [entry.showed, entry]),
   );
 
-  test('has a seed for everything that can be broken', () => {
+  test('has a seed for every mutant', () => {
     const names = new Set(broken.map((entry) => entry.broken));
     const breakable = BREAKABLE.map(({ name }) => name);
     const missing = breakable.filter((name) => !names.has(name));
@@ -48,14 +51,14 @@ describe('the corpus', () => {
   const named = [...seen.values()].map((entry) => [`${entry.profile} ${entry.seed}`, entry] as const);
 
   test.each(named.filter(([name]) => !SLOW.has(name)))(
-    'finds nothing: %s',
+    'shows no violation: %s',
     (_, entry) => {
       expect(failureOf(entry)).toBeUndefined();
     },
     TIMEOUT_MS,
   );
 
-  test('reads what it writes, and refuses what is no entry', () => {
+  test('parses what it formats, and rejects invalid entries', () => {
     expect(parseCorpus(CORPUS.map(corpusLine).join('\n'))).toEqual(CORPUS);
     expect(() => parseCorpus('{"profile":"core","seed":1.5,"showed":""}')).toThrow('line 1');
     expect(() => parseCorpus('{"profile":"none","seed":1,"showed":""}')).toThrow('line 1');

@@ -1,4 +1,4 @@
-/** Keys with a time to live in simulated runs, against a store that keeps them as long as a test wants. */
+/** Tests the check of keys with a time to live, against a fake store that expires them when the test chooses. */
 import { found, wrote } from '../../support/requests.ts';
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
@@ -8,7 +8,11 @@ import { operationIn } from '../../../src/net/request-kinds.ts';
 import { ExpiringKeys } from '../../../src/sim/fuzz/expiring-keys.ts';
 import { expectViolation } from './story.ts';
 
-/** Runs for ten minutes. @param part of its time to live that a key is there @returns the requests by kind */
+/**
+ * Runs for ten simulated minutes, and returns the number of requests of each kind.
+ *
+ * @param part the fraction of its time to live for which the store keeps a key
+ */
 function run(part: number): ReadonlyMap<string, number> {
   const endsMs = new Map<string, number>();
   const counts = new Map<string, number>();
@@ -40,11 +44,11 @@ function run(part: number): ReadonlyMap<string, number> {
   return counts;
 }
 
-test('a key with a time to live that ends early is a violation, whether it was renewed or not', () => {
+test('a key that expires early is a violation, whether or not it was renewed', () => {
   expectViolation('time to live', () => run(0.89));
 });
 
-test('one that ends as early as clocks may run fast is none', () => {
+test('a key that expires early within the allowed clock drift is no violation', () => {
   const counts = run(0.92);
   expect(counts.get('query')).toBeGreaterThan(500);
   expect(counts.get('write')).toBeGreaterThan(500);

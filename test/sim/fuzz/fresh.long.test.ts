@@ -1,4 +1,4 @@
-/** Seeds that every run draws anew, and names. The fixed ones are in the corpus. */
+/** Runs new random seeds each time, and prints them in the test titles. The fixed seeds are in the corpus. */
 import { expect, test } from 'vitest';
 import { planCore } from '../../../src/sim/fuzz/core/plan.ts';
 import { failureOf } from '../../support/corpus.ts';
@@ -19,7 +19,7 @@ test.each([
   ['lease', 2],
   ['damage', 2],
 ] as const)(
-  `finds nothing: profile %s, %i seeds from ${FRESH} on`,
+  `finds no violation: profile %s, %i seeds from ${FRESH} on`,
   { timeout: 120_000 },
   (profile, count) => {
     for (let seed = FRESH; seed < FRESH + count; seed++)
@@ -27,7 +27,7 @@ test.each([
   },
 );
 
-test(`finds nothing where members change all the time: from ${FRESH} on`, { timeout: 240_000 }, () => {
+test(`finds no violation where members change all the time: from ${FRESH} on`, { timeout: 240_000 }, () => {
   const seeds = Array.from({ length: 300 }, (_, i) => FRESH + i).filter(isTurnover);
   expect(seeds.length).toBeGreaterThan(10);
   for (const seed of seeds)

@@ -1,19 +1,22 @@
-/** Each invariant is broken once by hand, and found under its name; what is legal although it looks odd passes. */
+/**
+ * Violates each invariant by hand, and checks that the violation is reported under the right name. States that look odd but are
+ * legal must pass.
+ */
 import { describe, expect, test } from 'vitest';
 import type { FakeNode } from '../engine/fake-node.ts';
 import { Story, expectViolation } from './story.ts';
 
 const POWER_CUT = { cause: 'powerCut', reason: 'the power was cut' } as const;
 
-/** n1 believes that n2 has everything. */
+/** Makes n1 believe that n2 has its whole log. */
 function believe(story: Story): void {
   story.node(1).peers = [{ id: 2, mode: 'replicate', match: story.node(1).entries.length, next: 9 }];
 }
 
 describe('election safety', () => {
-  test('a second leader of a term is found', () => {
+  test('detects a second leader in a term', () => {
     const story = new Story().elect('a');
-    // Without its directory n2 is another voter, and so both have a majority.
+    // Without its directory, n2 counts as a different voter, so both leaders have a majority.
     story.judge.wiped(2);
     story.start(2);
     story.node(2).entries = [];
@@ -24,7 +27,7 @@ describe('election safety', () => {
     expectViolation('election safety', () => story.look(3));
   });
 
-  test('a leader of each term passes', () => {
+  test('accepts one leader in each term', () => {
     const story = new Story().elect('a').commit();
     story.node(3).votes(2, 2);
     story.look(3);
@@ -32,7 +35,7 @@ describe('election safety', () => {
     story.look();
   });
 
-  test('a leader that comes back does not lead the same term', () => {
+  test('detects a restarted leader that leads the same term again', () => {
     const story = new Story().elect('a');
     story.down(1);
     story.start(1);
@@ -40,7 +43,7 @@ describe('election safety', () => {
     expectViolation('election safety', () => story.look(1));
   });
 
-  test('a leader without the votes of a majority is found', () => {
+  test('detects a leader without the votes of a majority', () => {
     const story = new Story(5);
     story.node(2).votes(1, 1);
     story.look();
@@ -48,7 +51,7 @@ describe('election safety', () => {
     expectViolation('election safety', () => story.look(1));
   });
 
-  test('votes that left a node before it died count', () => {
+  test('counts the votes that a node sent before it crashed', () => {
     const story = new Story();
     story.judge.wentDown(2, { ...POWER_CUT, granted: [{ term: 1, candidate: 1 }] }, true);
     story.node(1).leads(1);
@@ -57,7 +60,7 @@ describe('election safety', () => {
 });
 
 describe('one vote per term', () => {
-  test('the same vote twice passes, another does not, not even in a later life', () => {
+  test('accepts the same vote twice, and detects a different vote, even after a restart', () => {
     const story = new Story();
     story.node(2).votes(3, 1);
     story.look();
@@ -69,7 +72,7 @@ describe('one vote per term', () => {
     expectViolation('one vote per term', () => story.look(2));
   });
 
-  test('a vote that left before a death counts', () => {
+  test('counts a vote that was sent before a crash', () => {
     const story = new Story();
     story.judge.wentDown(2, { ...POWER_CUT, granted: [{ term: 1, candidate: 1 }] }, true);
     story.start(2);
@@ -77,7 +80,7 @@ describe('one vote per term', () => {
     expectViolation('one vote per term', () => story.look(2));
   });
 
-  test('a leader has voted for itself', () => {
+  test('counts a leader as having voted for itself', () => {
     const story = new Story();
     story.node(2).votes(1, 1);
     story.look();
@@ -86,7 +89,7 @@ describe('one vote per term', () => {
     expectViolation('one vote per term', () => story.look(2));
   });
 
-  test('a candidate that nobody has heard of yet has promised nothing: its vote may wait for room', () => {
+  test('lets a candidate lose its own vote on a full disk if it has sent no request yet', () => {
     const story = new Story();
     Object.assign(story.node(2), { term: 3, vote: 2, role: 'candidate', storage: 'full' });
     story.look();
@@ -96,7 +99,7 @@ describe('one vote per term', () => {
     story.look(2);
   });
 
-  test('a wiped node votes anew', () => {
+  test('lets a wiped node vote again', () => {
     const story = new Story();
     story.node(2).votes(3, 1);
     story.look();
@@ -108,14 +111,14 @@ describe('one vote per term', () => {
 });
 
 describe('durable before reply', () => {
-  test('a vote that the node itself does not stand by is found', () => {
+  test('detects a granted vote that the node has not recorded', () => {
     const story = new Story();
     story.node(2).term = 1;
     story.node(2).granted = [{ term: 1, candidate: 1 }];
     expectViolation('durable before reply', () => story.look(2));
   });
 
-  test('what a follower acknowledged is on its disk', () => {
+  test("requires acknowledged entries to be on the follower's disk", () => {
     const story = new Story().elect('ab');
     believe(story);
     story.look();
@@ -124,7 +127,7 @@ describe('durable before reply', () => {
     expectViolation('durable before reply', () => story.look(1));
   });
 
-  test('what a follower acknowledged is what the leader has', () => {
+  test("requires acknowledged entries to match the leader's log", () => {
     const story = new Story();
     story.node(3).votes(1, 2);
     story.look();
@@ -137,7 +140,7 @@ describe('durable before reply', () => {
     expectViolation('durable before reply', () => story.look(1));
   });
 
-  test('an acknowledgement may be older than the loss of the entry, or the sight of it', () => {
+  test('accepts an acknowledgement from before the entry was lost or observed', () => {
     const story = new Story().elect('ab');
     story.node(2).votes(2, 2);
     story.node(2).entries.pop();
@@ -150,7 +153,7 @@ describe('durable before reply', () => {
     story.look(1);
   });
 
-  test('a leader with a failed disk is found, a follower with one is not', () => {
+  test('detects a leader with a failed disk, and accepts such a follower', () => {
     const story = new Story().elect('a');
     story.node(2).storage = 'failed';
     story.look(2, 2);
@@ -160,7 +163,7 @@ describe('durable before reply', () => {
 });
 
 describe('leader append-only', () => {
-  test('a leader appends, a follower may cut', () => {
+  test('accepts a leader that appends and a follower that truncates', () => {
     const story = new Story().elect('abc');
     story.node(1).append(1, 'd');
     story.node(2).entries.pop();
@@ -168,7 +171,7 @@ describe('leader append-only', () => {
     story.look(1);
   });
 
-  test('a leader that replaces an entry is found', () => {
+  test('detects a leader that replaces an entry', () => {
     const story = new Story().elect('abc');
     story.node(1).entries.pop();
     story.node(1).append(1, 'd');
@@ -177,13 +180,13 @@ describe('leader append-only', () => {
 });
 
 describe('log matching', () => {
-  test('the same position with another past is found', () => {
+  test('detects equal positions with different earlier entries', () => {
     const story = new Story().elect('abc');
     story.node(3).entries = [{ term: 1, what: '?' }, ...story.node(3).entries.slice(1)];
     expectViolation('log matching', () => story.look(3));
   });
 
-  test('the same index in another term passes', () => {
+  test('accepts the same index in another term', () => {
     const story = new Story().elect('');
     story.node(1).append(1, 'ab');
     story.look(1);
@@ -195,7 +198,7 @@ describe('log matching', () => {
     story.look();
   });
 
-  test('entries that stay behind a snapshot which contradicts them are found', () => {
+  test('detects entries that are kept after a snapshot that conflicts with them', () => {
     const story = new Story();
     story.node(2).append(1, 'w').append(2, 'b');
     story.node(2).term = 2;
@@ -210,7 +213,7 @@ describe('log matching', () => {
     expectViolation('log matching', () => story.look(3));
   });
 
-  test('a snapshot may replace entries that contradict it', () => {
+  test('lets a snapshot replace conflicting entries', () => {
     const story = new Story();
     story.node(3).append(1, 'wxyz');
     story.node(3).term = 1;
@@ -226,7 +229,7 @@ describe('log matching', () => {
     story.look(3, 3);
   });
 
-  test('a log that begins after a position that no log ever had is found', () => {
+  test('detects a log that begins after a position that no log ever had', () => {
     const story = new Story();
     story.node(3).append(1, 'wx');
     story.node(3).term = 1;
@@ -238,7 +241,7 @@ describe('log matching', () => {
 });
 
 describe('leader completeness', () => {
-  test('a leader without a committed entry is found', () => {
+  test('detects a leader that lacks a committed entry', () => {
     const story = new Story(5).elect('ab');
     for (const id of [1, 2, 3]) story.node(id).commits(3);
     story.node(5).entries.length = 1;
@@ -252,7 +255,7 @@ describe('leader completeness', () => {
 
   test('a leader of an earlier term, elected late, may lack what a later term has committed', () => {
     const story = new Story(5);
-    // n5 asks for term 1 and gets the votes of n3 and n4, which it reads much later.
+    // n5 campaigns in term 1 and gets the votes of n3 and n4, which it receives much later.
     story.node(3).votes(1, 5);
     story.node(4).votes(1, 5);
     story.look();
@@ -271,7 +274,7 @@ describe('leader completeness', () => {
 });
 
 describe('equal states', () => {
-  test('another state at the same place is found, also behind a restart', () => {
+  test('detects different states at the same index, also after a restart', () => {
     const story = new Story().elect('ab').commit();
     story.down(2);
     story.start(2);
@@ -282,7 +285,7 @@ describe('equal states', () => {
     expectViolation('equal states', () => story.look(2));
   });
 
-  test('a state that changes without an entry is found', () => {
+  test('detects a state that changes without an entry', () => {
     const story = new Story().elect('ab').commit();
     story.node(2).stateHash = 'bad';
     expectViolation('equal states', () => story.look(2));
@@ -290,7 +293,7 @@ describe('equal states', () => {
 });
 
 describe('committed is durable', () => {
-  test('a leader that counts a disk too early is found', () => {
+  test('detects a leader that counts a copy before it is durable', () => {
     const story = new Story();
     story.node(2).votes(1, 1);
     story.look();
@@ -303,7 +306,7 @@ describe('committed is durable', () => {
     expectViolation('committed is durable', () => story.look(1));
   });
 
-  test('a node that died in the middle of its acknowledgement may be counted, until it is back', () => {
+  test('counts a node that crashed while acknowledging, until it restarts', () => {
     const story = new Story();
     story.node(2).votes(1, 1);
     story.look();
@@ -316,7 +319,7 @@ describe('committed is durable', () => {
     expectViolation('committed is durable', () => story.look(2));
   });
 
-  test('a node that lost a committed entry over a restart is found, though others have it', () => {
+  test('detects a node that lost a committed entry in a restart, even if others have it', () => {
     const story = new Story().elect('ab').commit();
     story.down(2);
     story.start(2);
@@ -325,7 +328,7 @@ describe('committed is durable', () => {
     expectViolation('committed is durable', () => story.look(2));
   });
 
-  test('a node that abstains may have lost a committed entry, until it ceases to', () => {
+  test('lets a node lack a committed entry only while it abstains', () => {
     const story = new Story().elect('ab').commit();
     for (const id of [2, 3]) {
       story.down(id);
@@ -343,7 +346,7 @@ describe('committed is durable', () => {
     });
   });
 
-  test('an uncommitted entry may be lost', () => {
+  test('accepts the loss of an uncommitted entry', () => {
     const story = new Story().elect('ab');
     story.node(2).commits(1);
     story.look(2);
@@ -353,7 +356,7 @@ describe('committed is durable', () => {
     story.look(2);
   });
 
-  test('a majority that forgets is found', () => {
+  test('detects a committed entry that a majority has lost', () => {
     const story = new Story(5).elect('ab').commit();
     for (const id of [2, 3]) {
       story.judge.wiped(id);
@@ -371,7 +374,7 @@ describe('committed is durable', () => {
 });
 
 describe('committed is immutable', () => {
-  test('a node that commits something else is found', () => {
+  test('detects a node that commits a different entry', () => {
     const story = new Story().elect('ab');
     story.node(1).commits(3);
     story.look(1);
@@ -381,7 +384,7 @@ describe('committed is immutable', () => {
     expectViolation('committed is immutable', () => story.look(3));
   });
 
-  test('a snapshot of something else is found', () => {
+  test('detects a snapshot of different entries', () => {
     const story = new Story().elect('ab');
     story.node(2).entries = [...story.node(2).entries.slice(0, 1), { term: 2, what: 'x' }];
     story.node(2).term = 2;
@@ -400,7 +403,10 @@ describe('committed is immutable', () => {
   });
 });
 
-/** Of three entries two are committed, and the log of n3, which had so many on disk, begins after them. */
+/**
+ * Observes n3 with two of three entries committed, and a log that begins after them. Before that, n3 had `durable` entries on
+ * disk.
+ */
 function lookBehind(change: Partial<FakeNode>, durable = 1): void {
   const story = new Story().elect('ab');
   story.node(3).durable = durable;
@@ -418,14 +424,14 @@ describe('index order', () => {
     ['commit', { commit: 9 }],
     ['durable', { durable: 9 }],
     ['term', { term: 0 }],
-  ] as const)('%s out of order is found', (_, change) => {
+  ] as const)('detects %s out of order', (_, change) => {
     const story = new Story().elect('ab');
     story.node(3).commits(2);
     Object.assign(story.node(3), change);
     expectViolation('index order', () => story.look(3));
   });
 
-  test('the log may begin behind a snapshot that waits for room, as long as nothing more is promised', () => {
+  test('lets the log begin after a snapshot that waits for disk space, as long as the durable index does not advance', () => {
     expect(() => lookBehind({ storage: 'full', durable: 2 }, 2)).not.toThrow();
     expect(() => lookBehind({ storage: 'full', durable: 1 })).not.toThrow();
     expectViolation('index order', () => lookBehind({ storage: 'full', durable: 2 }));
@@ -439,7 +445,7 @@ describe('monotonic state', () => {
     ['vote', (node: FakeNode): void => void (node.vote = 3)],
     ['commit', (node: FakeNode): void => void node.commits(1)],
     ['applied', (node: FakeNode): void => void (node.applied = 1)],
-  ] as const)('%s going back is found', (_, change) => {
+  ] as const)('detects %s moving backwards', (_, change) => {
     const story = new Story().elect('ab').commit();
     story.node(2).votes(2, 2);
     story.look(2);
@@ -447,7 +453,7 @@ describe('monotonic state', () => {
     expectViolation('monotonic state', () => story.look(2));
   });
 
-  test('a new life may begin with less committed and applied, not with an older term or another vote', () => {
+  test('accepts lower commit and applied indexes after a restart, but not an older term or a different vote', () => {
     const story = new Story().elect('ab').commit();
     story.down(2);
     story.start(2);
@@ -462,7 +468,7 @@ describe('monotonic state', () => {
   test.each([
     ['full', undefined],
     ['ok', 'monotonic state'],
-  ] as const)('a term that a disk had no room for goes with the process: disk %s', (storage, violated) => {
+  ] as const)('lets a crash lose the term only if the disk was full: disk %s', (storage, violated) => {
     const story = new Story().elect('ab').commit();
     const before = story.node(2).term;
     story.node(2).storage = storage;
@@ -478,7 +484,7 @@ describe('monotonic state', () => {
 });
 
 describe('assertion', () => {
-  test('a node that dies of a bug is found, one that is told to die is not', () => {
+  test('detects a crash caused by a bug, and accepts an injected crash', () => {
     const story = new Story();
     story.down(1);
     expectViolation('assertion', () =>
@@ -488,7 +494,7 @@ describe('assertion', () => {
 });
 
 describe('Invariants', () => {
-  test('a long sound run passes', () => {
+  test('accepts a long valid run', () => {
     const story = new Story().elect('').commit();
     for (let round = 0; round < 400; round++) {
       const [leader, ...others] = story.nodes;

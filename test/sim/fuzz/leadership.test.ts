@@ -1,4 +1,4 @@
-/** Who may go on leading: leases of earlier terms, and disks that are too slow (I25, I28). */
+/** Tests the checks of leaders for leases from earlier terms, and for disks that are too slow. */
 import { describe, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
@@ -9,7 +9,7 @@ import { expectViolation } from './story.ts';
 
 const NOTHING = { diskMs: 0, appended: 0 };
 
-/** A node that leads a term, and may read by its lease until its own clock shows `leaseUntilMs`. */
+/** Creates a node that leads a term, and holds a lease until its own clock shows `leaseUntilMs`. */
 function leader(
   id: number,
   term: number,
@@ -37,7 +37,7 @@ function leader(
 }
 
 describe('a lease of an earlier term', () => {
-  test('has ended when a later leader is there', () => {
+  test('must have expired when a later leader is elected', () => {
     const judge = new Leadership({ storageStallMs: 100 });
     const winner = leader(2, 5);
     judge.observed(winner, NOTHING, [leader(1, 4, 1000), winner], 1000);
@@ -70,16 +70,16 @@ describe('a disk that is too slow for a leader', () => {
     const judge = new Leadership({ storageStallMs: 100 });
     const node = leader(1, 3, 0, voters);
     node.syncMs = syncMs;
-    // In the turn in which it wins it may write, and then finds out.
+    // A node may write in the turn in which it wins, because only then does it learn that its disk is slow.
     judge.observed(node, slow, [node], 0);
     return () => judge.observed(node, turn, [node], 10);
   }
 
-  test('costs it its place', () => {
+  test('is a violation if the leader does not step down', () => {
     expectViolation('availability', afterTurn(101, slow));
   });
 
-  test('does not when it is fast enough, when nothing was written, or when nobody else can lead', () => {
+  test('is no violation if the disk is fast enough, nothing was written, or no other node can lead', () => {
     afterTurn(100, slow)();
     afterTurn(101, { diskMs: 101, appended: 0 })();
     afterTurn(101, slow, bootstrapConfig([1]).voters)();

@@ -1,4 +1,4 @@
-/** Lists of seeds as people write them. */
+/** Tests parsing lists of seeds, and splitting them into batches. */
 import { describe, expect, it } from 'vitest';
 import { countSeeds, inBatches, parseSeeds } from '../../../src/sim/fuzz/seeds.ts';
 
@@ -14,12 +14,12 @@ describe('parseSeeds()', () => {
         { from: 20, to: 30 },
       ],
     ],
-  ])('reads %s', (text, ranges) => {
+  ])('parses %s', (text, ranges) => {
     expect(parseSeeds(text)).toEqual(ranges);
   });
 
   it.each(['', 'x', '5..1', '1..', '..5', '1,,2', '-3', '1.5', '1...5', '0..99999999', '9'.repeat(16)])(
-    'refuses "%s"',
+    'rejects "%s"',
     (text) => {
       expect(parseSeeds(text)).toBeUndefined();
     },
@@ -27,7 +27,7 @@ describe('parseSeeds()', () => {
 });
 
 describe('inBatches()', () => {
-  it('gives every seed once, in order', () => {
+  it('yields every seed once, in order', () => {
     const ranges = [
       { from: 1, to: 7 },
       { from: 20, to: 20 },

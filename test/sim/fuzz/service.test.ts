@@ -1,9 +1,9 @@
-/** Messages within bounds and writes without gaps (I26, I28). */
+/** Tests the checks for bounded traffic and for gaps between acknowledged writes. */
 import { describe, test } from 'vitest';
 import { Availability, TrafficMeter } from '../../../src/sim/fuzz/service.ts';
 import { expectViolation } from './story.ts';
 
-/** A meter of three nodes that has seen 30 entries, and so many messages. */
+/** Creates a meter for three nodes that has counted the given messages and appended entries. */
 function meterOf(messages: number, copies = 30): TrafficMeter {
   const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
   meter.worked(1, messages, copies);
@@ -11,14 +11,14 @@ function meterOf(messages: number, copies = 30): TrafficMeter {
 }
 
 describe('bounded traffic', () => {
-  test('what is needed passes, a flood does not; a longer time and more work allow more', () => {
+  test('accepts necessary messages, rejects a flood, and allows more for more time or work', () => {
     meterOf(1320).check(100);
     expectViolation('bounded traffic', () => meterOf(1321).check(100));
     meterOf(2000).check(2000);
     meterOf(2000, 50).check(100);
   });
 
-  test('is of what came since the meter began', () => {
+  test('counts only the messages since the meter was reset', () => {
     const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
     meter.worked(1, 5000, 0);
     meter.begin(1000);
@@ -47,7 +47,7 @@ describe('bounded traffic', () => {
 });
 
 describe('availability', () => {
-  test('writes that keep coming pass, a gap does not', () => {
+  test('accepts steady writes, and detects a long gap', () => {
     const watch = new Availability(100, 0);
     for (let t = 50; t <= 500; t += 50) watch.acknowledged(t);
     watch.check(600);

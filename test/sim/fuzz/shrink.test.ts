@@ -1,11 +1,11 @@
-/** Shrinking: the shortest script that still fails in the same way. */
+/** Tests that shrinking finds the shortest list of faults that still causes the same failure. */
 import { describe, expect, it } from 'vitest';
 import type { RunFailure, RunOptions, RunResult } from '../../../src/sim/fuzz/report.ts';
 import { shrink } from '../../../src/sim/fuzz/shrink.ts';
 
 const STEPS = 40;
 
-/** A system that fails with `invariant` when all of these disturbances are carried out. */
+/** Creates a system that violates `invariant` when all of these faults are injected. */
 function system(
   needed: readonly number[],
   other: readonly number[] = [],
@@ -59,15 +59,15 @@ describe('shrink()', () => {
     expect(shrunkScript([0, 20, 39])).toEqual([0, 20, 39]);
   });
 
-  it('ends with nothing when no fault is needed', () => {
+  it('returns an empty script when no fault is needed', () => {
     expect(shrunkScript([])).toEqual([]);
   });
 
-  it('does not slip into another failure', () => {
+  it('does not switch to a different violation', () => {
     expect(shrunkScript([3, 30], [5])).toEqual([3, 30]);
   });
 
-  it('stops at its limit with what it has', () => {
+  it('returns the best result so far at its limit', () => {
     const run = system([3, 30]);
     const { failure } = run({ seed: 1 });
     if (failure === undefined) throw new Error('the whole script fails');

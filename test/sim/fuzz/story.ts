@@ -1,17 +1,16 @@
-/** Hand-made runs of a few fake nodes before the judge. */
+/** Helpers for hand-written runs of a few fake nodes, which the invariant checker observes. */
 import { expect } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Invariants } from '../../../src/sim/fuzz/invariants.ts';
 import { type InvariantName, InvariantViolation } from '../../../src/sim/fuzz/violation.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 
-/** Some nodes and their judge. */
 export class Story {
   readonly judge: Invariants;
   readonly nodes: readonly FakeNode[];
   readonly #lives: Map<number, number> = new Map();
 
-  /** @param count of voters, the first of `all` nodes */
+  /** Creates `all` nodes, of which the first `count` are voters. */
   constructor(count = 3, all: number = count) {
     const ids = Array.from({ length: all }, (_, i) => i + 1);
     const voters = ids.slice(0, count);
@@ -31,7 +30,7 @@ export class Story {
     this.node(id).restarts();
   }
 
-  /** They are looked at, in this order. */
+  /** Lets the checker observe these nodes in order, or all nodes if none are given. */
   look(...ids: number[]): void {
     for (const id of ids.length === 0 ? this.nodes.map((node) => node.id) : ids)
       this.judge.observed(id, { seen: this.node(id).show(), granted: this.node(id).granted.splice(0) });
@@ -41,7 +40,10 @@ export class Story {
     this.judge.wentDown(id, { cause: 'requested', reason: 'crashed', granted: [] }, inTurn);
   }
 
-  /** n1 is elected in term 1 by n2 (and n3 of five), and all have entries up to `what`; nothing is committed. */
+  /**
+   * Elects n1 in term 1 with the vote of n2 (and of n3 with five nodes), and gives all nodes the entries in `what`. Nothing is
+   * committed.
+   */
   elect(what: string): this {
     for (const id of this.nodes.length > 3 ? [2, 3] : [2]) this.node(id).votes(1, 1);
     this.look();
@@ -52,7 +54,7 @@ export class Story {
     return this;
   }
 
-  /** Everything that n1 has is committed everywhere. */
+  /** Commits all entries of n1 on all nodes. */
   commit(): this {
     for (const node of this.nodes) node.commits(this.node(1).entries.length);
     this.look();
@@ -70,7 +72,7 @@ function violationOf(run: () => void): string {
   return 'none';
 }
 
-/** `run` must be found out under this name. */
+/** Expects `run` to violate the invariant with this name. */
 export function expectViolation(name: InvariantName, run: () => void): void {
   expect(violationOf(run)).toBe(name);
 }

@@ -1,4 +1,4 @@
-/** Totals of many runs. */
+/** Tests adding up the totals of many runs. */
 import { describe, expect, it } from 'vitest';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
 import { NO_TOTALS, add, totalsOf } from '../../../src/sim/fuzz/totals.ts';
@@ -21,7 +21,7 @@ function result(seed: number, invariant?: string): RunResult {
 }
 
 describe('add()', () => {
-  it('is the same in any order and grouping', () => {
+  it('gives the same sum in any order and grouping', () => {
     const [a, b, c] = [
       totalsOf(result(1), false),
       totalsOf(result(2, 'election safety'), true),

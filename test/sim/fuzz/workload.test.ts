@@ -1,4 +1,7 @@
-/** The clients of a simulation against a store in memory that answers, refuses, forgets and lies as a test wants. */
+/**
+ * Tests the simulated clients against an in-memory store that responds, rejects, loses data or returns wrong results as each test
+ * chooses.
+ */
 import { decodeCommand } from '../../../src/kv/command-codec.ts';
 import { deleted, found, rowOf, unmet, wrote } from '../../support/requests.ts';
 import { describe, expect, test } from 'vitest';
@@ -20,7 +23,7 @@ interface Ask {
   readonly done: (answer: Answer) => void;
 }
 
-/** A store with sessions, on one thread: what a cluster should look like. */
+/** A single-threaded store with sessions, which behaves as a correct cluster should. */
 class Store {
   readonly rows: Map<string, Uint8Array> = new Map();
   readonly #answers: Map<string, Reply> = new Map();
@@ -70,7 +73,7 @@ class Store {
   }
 }
 
-/** Clients and a store, with a wire between them that a test holds in its hands. */
+/** Connects clients to a store, and lets the test control the delivery of each request. */
 class Bench {
   readonly store: Store = new Store();
   readonly asks: Ask[] = [];
@@ -99,7 +102,7 @@ class Bench {
     this.workload.act([1, 2, 3], mayBegin);
   }
 
-  /** Lets time pass, and gives every request to `answer`; undefined leaves it without one. */
+  /** Advances the time, and passes every request to `answer`. If that returns undefined, the request gets no response. */
   run(ms: number, answer: (ask: Ask) => Reply | 'lost' | undefined, mayBegin = true): void {
     for (let t = 0; t < ms; t += 5) {
       this.nowMs += 5;
@@ -122,19 +125,19 @@ function isWrite(request: Request): boolean {
   return operationIn(request) !== undefined;
 }
 
-/** What a set would write. */
+/** Returns the value that a set request writes. */
 function valueIn(request: Request): string | undefined {
   const operation = operationIn(request)?.operation;
   return operation?.kind === 'put' && operation.onlyIf === undefined ? operation.value : undefined;
 }
 
-/** The kind of an operation or of a query. */
+/** Returns the kind of the request's operation or query. */
 function kindOf(request: Request): string {
   const asked = request.kind === 'query' ? request.query : operationIn(request)?.operation;
   return asked?.kind === 'put' && asked.onlyIf !== undefined ? 'cas' : (asked ?? request).kind;
 }
 
-/** Answers, or does not, in every way that there is. */
+/** Returns a handler that randomly responds, fails or stays silent, in every possible way. */
 function moody(store: Store, random: Random): (ask: Ask) => Reply | 'lost' | undefined {
   return ({ request }) => {
     const refusal = { kind: 'error', message: '' } as const;
@@ -166,7 +169,7 @@ function moody(store: Store, random: Random): (ask: Ask) => Reply | 'lost' | und
   };
 }
 
-/** Runs a bench whose store goes wrong after a while. */
+/** Returns a function that runs the clients against a store that misbehaves after a while. */
 function broken(wrong: (bench: Bench, ask: Ask) => Reply): () => void {
   return () => {
     const bench = new Bench();
@@ -181,7 +184,7 @@ function broken(wrong: (bench: Bench, ask: Ask) => Reply): () => void {
 }
 
 describe('Workload', () => {
-  test('works one operation a client, over all keys, in every kind', () => {
+  test('runs one operation per client at a time, with all keys and all kinds of operations', () => {
     const bench = new Bench();
     let waiting = 0;
     bench.run(5000, (ask) => {
@@ -200,7 +203,7 @@ describe('Workload', () => {
     expect(bench.workload.judge()).toBe(true);
   });
 
-  test('is the same for the same seed', () => {
+  test('is deterministic for a seed', () => {
     const texts = ['x', 'x', 'y'].map((seed) => {
       const bench = new Bench({ seed });
       bench.run(500, ({ request }) => bench.store.answer(request));
@@ -211,7 +214,7 @@ describe('Workload', () => {
   });
 
   test.each(Array.from({ length: 20 }, (_, i) => i))(
-    'a store in every mood leaves a history that can be ordered, and its keys as they may be (seed %i)',
+    'records a linearizable history against an unreliable store (seed %i)',
     (seed) => {
       const bench = new Bench({ seed: `${seed}`, scans: seed % 2 === 0 });
       bench.run(1500, moody(bench.store, new Random(`mood ${seed}`)));
@@ -226,7 +229,7 @@ describe('Workload', () => {
     },
   );
 
-  test('repeats a write in a session with the same tag, and any other only when it certainly failed', () => {
+  test('retries a write in a session with the same tag, and any other write only if it certainly failed', () => {
     const bench = new Bench();
     bench.run(5000, moody(bench.store, new Random('mood')));
     const attempts = new Map<string, Ask[]>();
@@ -243,7 +246,7 @@ describe('Workload', () => {
     }
   });
 
-  test('never repeats a write without a session that may have happened', () => {
+  test('never retries a write without a session if it may have taken effect', () => {
     const bench = new Bench();
     bench.run(2000, ({ request }) => (isWrite(request) ? 'lost' : bench.store.answer(request)));
     const loose = bench.all.filter(
@@ -255,7 +258,7 @@ describe('Workload', () => {
     expect(new Set(sets).size).toBe(sets.length);
   });
 
-  test('follows the hint of a node that does not lead', () => {
+  test('follows the leader hint in an error', () => {
     const bench = new Bench({ clients: 1 });
     let refused = 0;
     bench.run(1000, ({ node, request }) => {
@@ -269,7 +272,7 @@ describe('Workload', () => {
     expect(bench.all[first + 1]?.node).toBe(3);
   });
 
-  test('a client of which an operation is unknown goes on as another process', () => {
+  test('continues as a new process after an operation with an unknown outcome', () => {
     const bench = new Bench({ clients: 1 });
     bench.run(20_000, moody(bench.store, new Random('mood')));
     const open = new Set<number>();
@@ -280,7 +283,7 @@ describe('Workload', () => {
     expect(open.size).toBeGreaterThan(3);
   });
 
-  test('gives up waiting, ignores what comes late, and does not begin when it may not', () => {
+  test('times out, ignores late responses, and begins no operation when told not to', () => {
     const bench = new Bench({ clients: 1, clientTimeoutMs: 100 });
     bench.run(100, () => undefined);
     const [first] = bench.all;
@@ -295,7 +298,7 @@ describe('Workload', () => {
     expect(bench.all.length).toBe(count);
   });
 
-  test('waits while no node is there to be asked', () => {
+  test('waits while no node is available', () => {
     const bench = new Bench();
     bench.nowMs = 1;
     bench.workload.act([], true);
@@ -306,7 +309,7 @@ describe('Workload', () => {
     expect(bench.all.length).toBe(4);
   });
 
-  test('says when it next has something to do', () => {
+  test('reports its next deadline', () => {
     const bench = new Bench({ clients: 1 });
     bench.act();
     expect(bench.workload.deadlineMs).toBe(50);
@@ -314,8 +317,8 @@ describe('Workload', () => {
   });
 });
 
-describe('a store that breaks its word', () => {
-  test('by losing an acknowledged write', () => {
+describe('a faulty store is detected', () => {
+  test('when it loses an acknowledged write', () => {
     expectViolation(
       'linearizable read',
       broken((bench, { request }) => {
@@ -326,7 +329,7 @@ describe('a store that breaks its word', () => {
     );
   });
 
-  test('by reading what is over', () => {
+  test('when it returns a stale read', () => {
     const old = new Map<string, Uint8Array>();
     expectViolation(
       'linearizable read',
@@ -338,7 +341,7 @@ describe('a store that breaks its word', () => {
     );
   });
 
-  test('by doing what it refuses', () => {
+  test('when it applies a write that it rejects', () => {
     expectViolation(
       'linearizable read',
       broken((bench, { request }) => {
@@ -348,7 +351,7 @@ describe('a store that breaks its word', () => {
     );
   });
 
-  test('by refusing a compare-and-set for what it expected', () => {
+  test('when it rejects a compare-and-set although the key has the expected value', () => {
     expectViolation(
       'state machine safety',
       broken((bench, { request }) => {
@@ -363,7 +366,7 @@ describe('a store that breaks its word', () => {
 });
 
 describe('histories', () => {
-  test('hold a write of unknown outcome without an end, and a scan as reads of all keys', () => {
+  test('record a write of unknown outcome without an end, and a scan as reads of all keys', () => {
     const bench = new Bench();
     bench.run(5000, moody(bench.store, new Random('mood')));
     const { history } = bench.workload;

@@ -1,4 +1,4 @@
-/** The judge of histories passes what a correct store could have answered, and nothing else. */
+/** Tests that the linearizability checker accepts exactly the histories that a correct store could produce. */
 import { describe, expect, test } from 'vitest';
 import { at, unreachable } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -11,7 +11,7 @@ import { search } from '../../../src/sim/linearizability/search.ts';
 import { often } from '../../support/often.ts';
 import { MIXED, type Shape, SMALL, correctHistory, script } from './history-script.ts';
 
-describe('judgeHistory passes', () => {
+describe('judgeHistory() accepts', () => {
   test.each([
     ['nothing', ''],
     ['a read of nothing', '1 get k - 0-1'],
@@ -20,41 +20,47 @@ describe('judgeHistory passes', () => {
     ['writes in either order', '1 set k a 0-5 \n 2 set k b 1-6 \n 3 get k a 7-8'],
     ['operations that touch in one instant', '1 set k a 0-5 \n 2 get k - 5-6'],
     ['a failed write that nobody saw', '1 set k a 0-1! \n 2 get k - 2-3'],
-    ['an unknown write that never came', '1 set k a 0-? \n 2 get k - 2-3'],
-    ['an unknown write that came late', '1 set k a 0-? \n 2 get k - 2-3 \n 2 get k a 9-10'],
+    ['an unknown write that never took effect', '1 set k a 0-? \n 2 get k - 2-3'],
+    ['an unknown write that took effect late', '1 set k a 0-? \n 2 get k - 2-3 \n 2 get k a 9-10'],
     [
       'an unknown write between two others',
       '1 set k a 0-? \n 2 set k b 1-2 \n 3 get k b 3-4 \n 3 get k a 5-6',
     ],
     ['an unknown read', '1 set k a 0-1 \n 2 get k x 2-? \n 2 get k a 3-4'],
     ['a cas that swaps', '1 set k a 0-1 \n 2 cas k a b done 2-3 \n 3 get k b 4-5'],
-    ['a cas that is refused', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k a 4-5'],
+    ['a cas whose comparison fails', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k a 4-5'],
     ['a cas on absence', '1 cas k - a done 0-1 \n 2 cas k - b refused 2-3 \n 3 get k a 4-5'],
     ['one of two concurrent swaps', '1 cas k - a done 0-5 \n 2 cas k - b refused 1-4'],
-    ['an unknown cas that came', '1 set k a 0-1 \n 2 cas k a b 2-? \n 3 get k b 4-5'],
+    ['an unknown cas that took effect', '1 set k a 0-1 \n 2 cas k a b 2-? \n 3 get k b 4-5'],
     ['unknown swaps in a row', '1 cas k - a 0-? \n 2 cas k a b 0-? \n 3 cas k b c 0-? \n 4 get k c 4-5'],
     [
-      'a refusal that only an unknown write explains',
+      'a failed cas that only an unknown write explains',
       '1 set k a 0-? \n 2 cas k - b refused 1-2 \n 3 get k a 5-6',
     ],
-    ['a refusal by an unknown write nobody saw', '1 set k a 0-? \n 2 cas k - b refused 1-2'],
-    ['a delete by an unknown write nobody saw', '1 set k a 0-? \n 2 delete k there 1-2 \n 3 get k - 3-4'],
+    ['a failed cas explained by an unread unknown write', '1 set k a 0-? \n 2 cas k - b refused 1-2'],
+    [
+      'a delete explained by an unread unknown write',
+      '1 set k a 0-? \n 2 delete k there 1-2 \n 3 get k - 3-4',
+    ],
     ['deletes', '1 set k a 0-1 \n 1 delete k there 2-3 \n 1 delete k absent 4-5 \n 2 get k - 6-7'],
-    ['a delete that does not tell', '1 set k a 0-1 \n 1 delete k 2-3 \n 2 get k - 6-7'],
+    [
+      'a delete that does not report whether the key existed',
+      '1 set k a 0-1 \n 1 delete k 2-3 \n 2 get k - 6-7',
+    ],
     ['a value that is set again', '1 set k a 0-1 \n 1 set k b 2-3 \n 1 set k a 4-5 \n 2 get k a 6-7'],
     ['a transaction on two keys', '1 set a x & set b x 0-1 \n 2 get a x & get b x 2-3'],
     [
       'a transaction that reads its own writes',
       '1 set a x & get a x & set a y & delete a there 0-1 \n 2 get a - 2-3',
     ],
-    ['a transaction whose swap is refused', '1 cas a z y refused & set b x 0-1 \n 2 get a - & get b x 2-3'],
+    ['a transaction whose cas fails', '1 cas a z y refused & set b x 0-1 \n 2 get a - & get b x 2-3'],
     ['the key __proto__', '1 set __proto__ a 0-1 \n 2 get __proto__ a 2-3 \n 3 get constructor - 0-1'],
   ])('%s', (_, text) => {
     expect(judgeHistory(script(text))).toEqual({ kind: 'linearizable' });
   });
 });
 
-describe('judgeHistory refuses', () => {
+describe('judgeHistory() rejects', () => {
   test.each([
     ['a stale read', '1 set k a 0-1 \n 1 set k b 2-3 \n 2 get k a 4-5', 3],
     ['a lost write', '1 set k a 0-1 \n 2 get k - 2-3', 2],
@@ -65,18 +71,18 @@ describe('judgeHistory refuses', () => {
     ['a failed write that was seen', '1 set k a 0-1! \n 2 get k a 2-3', 2],
     ['a failed unseen delete', '1 set k a 0-1 \n 2 delete k 2-3! \n 3 get k - 4-5', 2],
     [
-      'an unknown write that came twice',
+      'an unknown write that took effect twice',
       '1 set k a 0-? \n 2 get k a 1-2 \n 3 set k b 3-4 \n 4 get k b 5-6 \n 4 get k a 7-8',
       4,
     ],
-    ['an unknown write that came before it was asked', '1 get k a 0-1 \n 2 set k a 2-?', 2],
+    ['an unknown write that took effect before it was sent', '1 get k a 0-1 \n 2 set k a 2-?', 2],
     ['a lost update', '1 set k a 0-1 \n 2 cas k a b done 2-5 \n 3 cas k a c done 2-5', 2],
     ['a swap from the wrong value', '1 set k a 0-1 \n 2 cas k b c done 2-3', 1],
-    ['a refusal without a reason', '1 set k a 0-1 \n 2 cas k a b refused 2-3', 2],
+    ['a failed cas although the value matched', '1 set k a 0-1 \n 2 cas k a b refused 2-3', 2],
     ['a swap without effect', '1 set k a 0-1 \n 2 cas k a b done 2-3 \n 3 get k a 4-5', 2],
-    ['a refused swap with effect', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k c 4-5', 2],
+    ['a failed cas that took effect', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k c 4-5', 2],
     ['a delete of nothing', '1 delete k there 0-1', 1],
-    ['a delete that overlooked something', '1 set k a 0-1 \n 2 delete k absent 2-3', 2],
+    ['a delete that missed an existing key', '1 set k a 0-1 \n 2 delete k absent 2-3', 2],
     ['a delete without effect', '1 set k a 0-1 \n 2 delete k there 2-3 \n 3 get k a 4-5', 2],
     ['one value deleted twice', '1 set k a 0-1 \n 2 delete k there 2-5 \n 3 delete k there 2-5', 2],
     ['a torn transaction', '1 set a x & set b x 0-9 \n 2 get a x 1-2 \n 3 get b - 3-4', 3],
@@ -87,7 +93,7 @@ describe('judgeHistory refuses', () => {
       4,
     ],
     [
-      'an unknown transaction that came in half',
+      'an unknown transaction that took effect in part',
       '1 set a x & set b x 0-? \n 2 get a x 1-2 \n 2 get b - 3-4',
       3,
     ],
@@ -99,7 +105,7 @@ describe('judgeHistory refuses', () => {
       expect(verdict.explanation.lines, verdict.explanation.reason).toHaveLength(lineCount);
   });
 
-  test('one key among many, and names it', () => {
+  test('a violation on one key among many, and names the key', () => {
     const good = Array.from({ length: 50 }, (_, i) => `1 set g${i} a 0-1 \n 2 get g${i} a 2-3`);
     const verdict = judgeHistory(script(`${good.join('\n')} \n 1 set bad a 0-1 \n 2 get bad - 2-3`));
     expect(verdict).toMatchObject({ kind: 'violation', keys: ['bad'] });
@@ -107,7 +113,7 @@ describe('judgeHistory refuses', () => {
 });
 
 describe('the explanation', () => {
-  test('does not wonder at what may have been there before', () => {
+  test('does not blame an unwritten value when the initial state is unknown', () => {
     const history = script('1 set k b 2-3 \n 2 get k a 4-5');
     const verdict = judgeHistory(history, { initialState: 'unknown' });
     if (verdict.kind !== 'violation') throw new Error('No violation');
@@ -154,7 +160,7 @@ describe('the explanation', () => {
   });
 });
 
-/** All orders of all choices of unknown operations, by the definition and by nothing cleverer. */
+/** Checks linearizability by brute force, trying every order of every subset of the operations with unknown outcomes. */
 function hasOrder(left: readonly Operation[], held: ReadonlyMap<string, string>): boolean {
   const due = left.filter(({ outcome }) => outcome === 'ok');
   if (due.length === 0) return true;
@@ -171,7 +177,7 @@ function hasOrder(left: readonly Operation[], held: ReadonlyMap<string, string>)
   });
 }
 
-/** Makes one step; false when its answer is wrong. */
+/** Applies one step. Returns false if its response is wrong. */
 function perform(step: Step, held: Map<string, string>, isTold: boolean): boolean {
   const before = held.get(step.key);
   switch (step.kind) {
@@ -191,7 +197,7 @@ function perform(step: Step, held: Map<string, string>, isTold: boolean): boolea
   }
 }
 
-/** Whether the operations of an explanation have no order, and not for want of an earlier one if it says that none matters. */
+/** Whether the operations of an explanation really are not linearizable, for any initial value if the explanation claims so. */
 function isTrue({ lines, reason }: Explanation): boolean {
   const told = lines.map(({ operation }) => operation);
   if (!reason.startsWith('No order fits')) return lines.length > 0;
@@ -208,7 +214,7 @@ function isTrue({ lines, reason }: Explanation): boolean {
   return !initialStates.some((held) => hasOrder(told, held));
 }
 
-/** What one answer might have been instead. */
+/** Returns the step with a random, possibly wrong response. */
 function lied(random: Random, step: Step): Step {
   switch (step.kind) {
     case 'get':
@@ -224,7 +230,7 @@ function lied(random: Random, step: Step): Step {
   }
 }
 
-/** The history with a few answers, outcomes and times changed. */
+/** Returns the history with a few responses, outcomes and times changed. */
 function spoiled(random: Random, history: readonly Operation[], share: number): readonly Operation[] {
   return history.map((operation) => {
     if (!random.chance(share)) return operation;
@@ -238,7 +244,7 @@ function spoiled(random: Random, history: readonly Operation[], share: number): 
   });
 }
 
-describe('judgeHistory agrees with trying every order', () => {
+describe('judgeHistory() agrees with trying every order', () => {
   test.each<[string, Shape, number]>([
     ['of everything on one key', SMALL, 2000],
     [
@@ -273,7 +279,7 @@ describe('judgeHistory agrees with trying every order', () => {
     expect(bad).toBeLessThan(count * 0.95);
   });
 
-  test('accuses the end of a history only when it fits no beginning', () => {
+  test('rejects the suffix of a history only if no initial state fits it', () => {
     const count = often(1500);
     let [bad, caught] = [0, 0];
     for (let seed = 1; seed <= count; seed++) {
@@ -298,7 +304,7 @@ describe('judgeHistory agrees with trying every order', () => {
     expect(caught).toBeGreaterThan(0.9 * bad);
   });
 
-  test('the quick judge and the search agree on registers', () => {
+  test('the fast check and the search agree on registers', () => {
     const shape: Shape = {
       operations: 40,
       processes: 5,
@@ -321,7 +327,7 @@ describe('judgeHistory agrees with trying every order', () => {
   });
 });
 
-/** Now and then a read saw what another one saw. */
+/** Makes some reads return the value that another read returned. */
 function staleReads(random: Random, history: readonly Operation[]): readonly Operation[] {
   const reads = history.filter(({ action }) => action.kind === 'get');
   return history.map((operation) => {
@@ -330,20 +336,20 @@ function staleReads(random: Random, history: readonly Operation[]): readonly Ope
   });
 }
 
-describe('judgeHistory on runs of a correct store', () => {
+describe('judgeHistory() on runs of a correct store', () => {
   test.each<[string, Shape]>([
     ['of 300 operations on a key', MIXED],
     ['with values that come again', { ...MIXED, values: 3 }],
     ['with many unknown operations', { ...MIXED, share: { ...MIXED.share, unknown: 0.2 } }],
     ['with transactions and scans', { ...MIXED, keys: 4, share: { ...MIXED.share, txn: 0.3 } }],
-  ])('passes all %s', (_, shape) => {
+  ])('accepts all %s', (_, shape) => {
     for (let seed = 1; seed <= often(200); seed++) {
       const verdict = judgeHistory(correctHistory(new Random(`correct ${seed}`), shape));
       expect(verdict.kind, `seed ${seed}: ${JSON.stringify(verdict, bigintText)}`).toBe('linearizable');
     }
   });
 
-  test('catches a read of the value before the last', () => {
+  test('detects a stale read', () => {
     const count = often(60);
     let tried = 0;
     for (let seed = 1; seed <= count; seed++) {
@@ -359,7 +365,7 @@ describe('judgeHistory on runs of a correct store', () => {
     expect(tried).toBeGreaterThan(count / 2);
   });
 
-  test('catches a write whose effect was lost', () => {
+  test('detects a lost write', () => {
     const count = often(200);
     let caught = 0;
     for (let seed = 1; seed <= count; seed++) {
@@ -384,7 +390,7 @@ function bigintText(_: string, value: unknown): unknown {
   return typeof value === 'bigint' ? String(value) : value;
 }
 
-/** The last read whose value was written before another acknowledged write ended, told to have seen the older value. */
+/** Makes the last suitable read return an older value that an acknowledged write had already overwritten. */
 function withStaleRead(history: readonly Operation[]): readonly Operation[] | undefined {
   for (const read of history.toReversed()) {
     if (read.action.kind !== 'get' || read.action.value === undefined) continue;

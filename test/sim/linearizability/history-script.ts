@@ -1,11 +1,11 @@
-/** Histories as short texts, and random ones, for the tests of their judge. */
+/** Parses histories from short texts and generates random ones, for the tests of the linearizability checker. */
 import { at, unreachable } from '../../../src/lib/assert.ts';
 import type { Random } from '../../../src/lib/random.ts';
 import type { Action, Operation, Outcome, Step } from '../../../src/sim/linearizability/history.ts';
 
 /**
- * One operation a line: the process, what it did, from when to when. `?` instead of an end: outcome unknown; `!` behind
- * the end: failed. `-` is absence. Steps of a transaction are joined by `&`.
+ * Each line is one operation: its process, action, start and end. `?` in place of the end means an unknown outcome, and `!` after
+ * the end means failure. `-` is an absent value. Steps of a transaction are joined by `&`.
  *
  *   1 set k a 0-3        2 get k - 1-2       3 cas k a b done 4-6      4 cas k - b refused 4-6
  *   1 delete k there 3-4    2 delete k absent 5-6    3 delete k 7-?    4 set k b 7-9!
@@ -56,14 +56,14 @@ function stepOf(text: string): Step {
   }
 }
 
-/** What random histories are made of. */
+/** The parameters of a random history. */
 export interface Shape {
   readonly operations: number;
   readonly processes: number;
   readonly keys: number;
-  /** Values to choose from; 0: every write has its own. */
+  /** The number of values to choose from. With 0, every write has a unique value. */
   readonly values: number;
-  /** Shares of operations. */
+  /** The fraction of the operations that has each kind or outcome. */
   readonly share: {
     readonly set: number;
     readonly delete: number;
@@ -74,7 +74,7 @@ export interface Shape {
   };
 }
 
-/** Short enough to try every order, with everything that can be in a history of one key. */
+/** These histories are short enough to try every order, and have every kind of operation on one key. */
 export const SMALL: Shape = {
   operations: 6,
   processes: 3,
@@ -83,7 +83,7 @@ export const SMALL: Shape = {
   share: { set: 0.35, delete: 0.1, cas: 0.2, txn: 0, unknown: 0.25, fail: 0.05 },
 };
 
-/** A stretch of a run on one key. */
+/** These histories resemble a part of a real run on one key. */
 export const MIXED: Shape = {
   operations: 300,
   processes: 8,
@@ -93,8 +93,8 @@ export const MIXED: Shape = {
 };
 
 /**
- * A history that a correct store leaves: every operation takes effect at a moment of its own between its beginning and its
- * end. An unknown one may take effect long after its client gave up, or not at all. Times are distinct.
+ * Generates a history of a correct store, in which every operation takes effect at a distinct moment between its start and its
+ * end. An operation with an unknown outcome may take effect long after its client gave up, or not at all. All times are distinct.
  */
 export function correctHistory(random: Random, shape: Shape): readonly Operation[] {
   const held = new Map<string, string>();
@@ -176,13 +176,13 @@ function ask(
     held.delete(key);
     return { kind, key, existed: undefined };
   }
-  // A good guess, so that some succeed.
+  // The expected value is usually the current one, so that some swaps succeed.
   const expected = random.chance(0.7) ? held.get(key) : `v${random.int(1, 3)}`;
   held.set(key, value);
   return kind === 'set' ? { kind, key, value } : { kind, key, expected, value, swapped: undefined };
 }
 
-/** Makes the step, with its answer. */
+/** Applies the step, and returns it with its response. */
 function perform(step: Step, held: Map<string, string>): Step {
   switch (step.kind) {
     case 'get':

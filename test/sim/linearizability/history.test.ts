@@ -1,4 +1,4 @@
-/** Histories as JSON lines: what is written is read again, and nothing but a HistoryError comes of anything else. */
+/** Tests histories as JSON lines. A formatted history parses back unchanged, and invalid input throws only a HistoryError. */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { utf8 } from '../../../src/lib/bytes.ts';
@@ -60,7 +60,7 @@ describe('formatOperation() and parseHistory()', () => {
     expect(read(line)).toEqual([operation]);
   });
 
-  test('agree on random histories, in pieces of any size', () => {
+  test('round-trip random histories, in chunks of any size', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const random = new Random(seed);
       const history = correctHistory(random, SHAPE);
@@ -78,7 +78,7 @@ describe('formatOperation() and parseHistory()', () => {
     }
   });
 
-  test('keep times that no double holds', () => {
+  test('preserve times that do not fit in a double', () => {
     expect(read(readLine('"1732300000000000001"', '"1732300000000000002"'))).toMatchObject([
       { start: 1_732_300_000_000_000_001n, end: 1_732_300_000_000_000_002n },
     ]);
@@ -86,14 +86,14 @@ describe('formatOperation() and parseHistory()', () => {
     expect(() => read(readLine('1732300000000000001', '1732300000000000002'))).toThrow(/start is 173/);
   });
 
-  test('take what others write: needless fields, carriage returns, empty lines, no last line end', () => {
+  test('accept extra fields, carriage returns, empty lines and a missing final newline', () => {
     const text =
       '\n{"outcome":"ok","op":"get","key":"k","value":"v","expected":null,"swapped":false,"existed":false,"ops":[],"node":"n1","start":"1","end":"2","process":0}\r\n\r\n' +
       '{"process":0,"op":"set","key":"k","value":"v","start":"1","end":null,"outcome":"unknown"}';
     expect(read(text)).toEqual(script('0 get k v 1-2 \n 0 set k v 1-?'));
   });
 
-  test('hold any key and value', () => {
+  test('preserve any key and value', () => {
     const names = ['__proto__', 'constructor', '', '\u001b[31m', '\u{1f600}', '"\\\n\t\u2028'];
     for (const name of names) {
       const action = { kind: 'cas', key: name, expected: name, value: name, swapped: true } as const;
@@ -108,7 +108,7 @@ function readLine(start: string, end: string): string {
   return `{"process":0,"op":"get","key":"k","value":null,"start":${start},"end":${end},"outcome":"ok"}`;
 }
 
-describe('parseHistory() refuses', () => {
+describe('parseHistory() rejects', () => {
   const good = '{"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}';
 
   test.each([
@@ -161,7 +161,7 @@ describe('parseHistory() refuses', () => {
     expect(error).toMatchObject({ line: 3, message: `Cannot read history: line 3: ${reason}` });
   });
 
-  test('more steps than it takes', () => {
+  test('more steps than the limit', () => {
     const list = Array.from({ length: 50 }, () => '{"op":"get","key":"k","value":null}').join();
     const line = utf8(`{"process":1,"op":"txn","ops":[${list}],"start":"1","end":"2","outcome":"ok"}\n`);
     const reader = new HistoryReader({ ...HISTORY_LIMITS, stepsMax: 100 });
@@ -180,7 +180,7 @@ function thrownBy(run: () => unknown): unknown {
   return undefined;
 }
 
-test('parseHistory() throws nothing but a HistoryError, whatever it is given', () => {
+test('parseHistory() throws only HistoryError for any input', () => {
   const seeds = utf8(formatHistory(correctHistory(new Random('fuzz'), { ...SHAPE, operations: 6 })));
   const pieces = [
     '"',
@@ -222,7 +222,7 @@ test('parseHistory() throws nothing but a HistoryError, whatever it is given', (
   expect(refused).toBeLessThan(seedCount);
 });
 
-test('HistoryClock keeps the order of events that a clock in milliseconds does not tell apart', () => {
+test('HistoryClock keeps the order of events that have the same time in milliseconds', () => {
   const clock = new HistoryClock();
   const times = [0, 0, 1.5, 1.5, 1.500_000_1, 1.5, 2, 1e9 + 0.1].map((ms) => clock.stamp(ms));
   expect(times).toEqual([

@@ -1,4 +1,7 @@
-/** The search behind the judge of histories: its limits, its speed, its failed, and the shrinking of what it refuses. */
+/**
+ * Tests the search of the linearizability checker: its limits, its speed, its cache of failed configurations, and the shrinking
+ * of violations.
+ */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -12,8 +15,8 @@ import { often } from '../../support/often.ts';
 import { leastWorkMs } from '../../support/work.ts';
 import { MIXED, type Shape, SMALL, correctHistory, script } from './history-script.ts';
 
-describe('judgeHistory within limits', () => {
-  /** Nobody can tell these apart in a hurry: all at once, and the last answer is wrong. */
+describe('judgeHistory() within limits', () => {
+  /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
   const hard = script(
     [
       ...Array.from({ length: 32 }, (_, i) => `${i} cas k v${i % 5} v${(i * 3 + 1) % 5} 0-100`),
@@ -23,7 +26,7 @@ describe('judgeHistory within limits', () => {
     ].join('\n'),
   );
 
-  test('ends undecided after the steps it may take, the same every time', () => {
+  test('returns undecided at the step limit, deterministically', () => {
     const easy = script('1 set e a 0-1');
     const verdict = judgeHistory([...hard, ...easy], { stepsMax: 50_000 });
     expect(verdict).toMatchObject({ kind: 'undecided', keys: ['k'] });
@@ -31,19 +34,19 @@ describe('judgeHistory within limits', () => {
     if (verdict.kind === 'undecided') expect(verdict.after).toBeLessThan(50_100);
   });
 
-  test('ends when it is told that the time is over', () => {
+  test('stops when isOver returns true', () => {
     let asked = 0;
     const verdict = judgeHistory(hard, { isOver: () => ++asked > 40 });
     expect(verdict).toMatchObject({ kind: 'undecided' });
     expect(asked).toBeLessThan(50);
   });
 
-  test('finds the violation behind a hard key', () => {
+  test('finds a violation on another key despite a key that is hard to check', () => {
     const bad = script('1 set bad a 0-1 \n 2 get bad - 2-3');
     expect(judgeHistory([...hard, ...bad], { stepsMax: 50_000 })).toMatchObject({ keys: ['bad'] });
   });
 
-  test('tells how far it is', () => {
+  test('reports its progress', () => {
     const judged: number[] = [];
     judgeHistory(script('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'), {
       onProgress: (count) => judged.push(count),
@@ -51,7 +54,7 @@ describe('judgeHistory within limits', () => {
     expect(judged).toEqual([2, 3]);
   });
 
-  test('with times that are far apart', () => {
+  test('handles times that are far apart', () => {
     const far = script('1 set k a 0-1 \n 1 set k b 9007199254740993-9007199254740995 \n 2 get k a 3-4');
     expect(judgeHistory(far).kind).toBe('linearizable');
     const [first, second, third] = [at(far, 0), at(far, 1), at(far, 2)];
@@ -63,8 +66,8 @@ describe('judgeHistory within limits', () => {
   });
 });
 
-describe('judgeHistory in time', () => {
-  // Five times what it takes on an idle machine: this guards against an explosion, not against a slow day.
+describe('judgeHistory() finishes in time', () => {
+  // The limits are five times what an idle machine takes, so they catch exponential growth but tolerate load.
   test.each<[string, Shape, number, number]>([
     ['100,000 operations on 500 keys', { ...MIXED, operations: 200 }, 500, 5000],
     ['3,000 operations of 8 clients on a key', { ...MIXED, operations: 3000 }, 1, 500],
@@ -90,7 +93,7 @@ function withKey(operation: Operation, key: string): Operation {
 }
 
 describe('shrinking', () => {
-  test('takes no order away', () => {
+  test('keeps a linearizable history linearizable', () => {
     for (const [name, shape] of Object.entries({
       one: { ...SMALL, operations: 12 },
       two: { ...SMALL, keys: 2 },
@@ -122,7 +125,7 @@ describe('shrinking', () => {
     ['1 set k a 0-1 \n 2 get k b 2-3', 'violation'],
     ['1 get k a 0-1 \n 2 cas k a b refused 2-3', 'violation'],
     ['1 get k a & get m b 0-1 \n 2 get m c 2-3', 'violation'],
-  ])('judges %j by what the keys may have held before', (text, verdict) => {
+  ])('checks %j against the values that the keys may have had before', (text, verdict) => {
     const suspects = script(text).map((original) => ({ original, weaker: original }));
     expect(orderOf(suspects, 'unknown')).toBe(verdict);
   });
@@ -141,7 +144,7 @@ test('FailedConfigurations tells configurations apart even if their hashes are e
   expect(failed.has(7, [0, 1])).toBe(true);
   expect(failed.has(7, [0])).toBe(false);
   expect(failed.has(8, [0, 1])).toBe(false);
-  // The search would have told of the change, and so changed the hash.
+  // A real search would report this change, which would also change the hash.
   held[1] = 3;
   expect(failed.has(7, [0, 1])).toBe(false);
   held[1] = 2;
@@ -151,8 +154,8 @@ test('FailedConfigurations tells configurations apart even if their hashes are e
   expect(failed.has(7, [0, 1])).toBe(false);
 });
 
-test('the search gives up early where a value is lost that somebody still needs', () => {
-  // Ten times as many without.
+test('the search prunes a move that overwrites a value that a later operation needs', () => {
+  // Without pruning, the search takes ten times as many steps.
   const history = correctHistory(new Random('3'), { ...MIXED, operations: 3000, processes: 32 });
   const result = search(compile(history), { stepsMax: 1_000_000 });
   expect(result.kind).toBe('linearizable');

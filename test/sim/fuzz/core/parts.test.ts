@@ -1,4 +1,4 @@
-/** The parts of the simulator of the core, each by itself. */
+/** Unit tests for the parts of the Raft core's simulator. */
 import { describe, expect, it } from 'vitest';
 import { makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig, encodeConfig } from '../../../../src/raft/membership.ts';
@@ -26,11 +26,11 @@ function write(seq: number, after: number, ...entries: readonly ReturnType<typeo
   };
 }
 
-/** A core tells of its members. */
+/** Creates the event with which a core reports a configuration. */
 const members = (index: number, phase: 'appended' | 'rolledBack' | 'committed', ...voters: number[]) =>
   ({ kind: 'config', phase, index, config: bootstrapConfig(voters), why: 'told' }) as const;
 
-/** Exactly these nodes agree. */
+/** Returns a predicate that is true for exactly these nodes. */
 const agree =
   (...ids: readonly number[]) =>
   (id: number): boolean =>
@@ -42,7 +42,7 @@ const committed = (id: number | undefined, index: number) =>
   ({ id: id ?? 0, ok: true, kind: 'committed', index }) as const;
 
 describe('ModelLog', () => {
-  it('hashes the whole log: equal logs agree, a difference anywhere before does not', () => {
+  it('gives equal logs the same hash, and logs that differ in any earlier entry different hashes', () => {
     const one = new ModelLog(founders);
     const two = new ModelLog(founders);
     const other = new ModelLog(founders);
@@ -53,7 +53,7 @@ describe('ModelLog', () => {
     expect(one.hashAt(3)).toBeUndefined();
   });
 
-  it('replaces, forgets and copies without losing the hash', () => {
+  it('keeps its hashes through truncation, compaction and copying', () => {
     const log = new ModelLog(founders);
     expect(log.write(write(1, 0, entry(1, 1), entry(2, 1), entry(3, 1)), undefined)).toBe(0);
     expect(log.write(write(2, 1, entry(2, 2)), undefined)).toBe(1);
@@ -64,7 +64,7 @@ describe('ModelLog', () => {
     expect(() => log.push(entry(9, 2))).toThrow('A gap in the log');
   });
 
-  it('knows the configuration in effect, also when its entry is cut', () => {
+  it('tracks the configuration in effect, also when its entry is truncated', () => {
     const log = new ModelLog(founders);
     const config = bootstrapConfig([1, 2]);
     const change = makeEntry({ index: 2, term: 1, kind: 'config', payload: encodeConfig(config) });
@@ -76,7 +76,7 @@ describe('ModelLog', () => {
 });
 
 describe('ModelDisk', () => {
-  it('has what was synced, and loses the rest with the power', () => {
+  it('keeps synced writes, and loses the others in a power cut', () => {
     const disk = new ModelDisk(founders);
     disk.give(write(1, 0, entry(1, 1)), undefined);
     disk.give(write(2, 1, entry(2, 3)), undefined);
@@ -89,7 +89,7 @@ describe('ModelDisk', () => {
 });
 
 describe('isQuorum()', () => {
-  it('wants a majority of the voters, and of the outgoing ones too', () => {
+  it('requires a majority of the voters, and also of the outgoing voters', () => {
     expect(isQuorum(founders, agree(1, 2))).toBe(true);
     expect(isQuorum(founders, agree(1))).toBe(false);
     expect(isQuorum(bootstrapConfig([1, 2]), agree(1))).toBe(false);
@@ -102,17 +102,17 @@ describe('isQuorum()', () => {
 });
 
 describe('whenPromoted()', () => {
-  it('counts a learner with a promise as a voter, once', () => {
+  it('counts a learner that is being promoted as a voter, once', () => {
     const config = { ...founders, learners: [4, 5], promoting: [4] };
     expect(whenPromoted(config).voters).toEqual([1, 2, 3, 4]);
-    // Two of three are no majority of four.
+    // Two nodes are a majority of three, but not of four.
     expect(isQuorum(whenPromoted(config), agree(1, 2))).toBe(false);
     expect(whenPromoted({ ...config, voters: [1, 2, 3, 4] }).voters).toEqual([1, 2, 3, 4]);
   });
 });
 
 describe('Replica', () => {
-  it('goes by the members it was told of last, and by none from before a snapshot that came with them', () => {
+  it('uses the last reported configuration, and ignores those before a snapshot in the same output', () => {
     const node = new Replica(1, founders);
     node.configChanged(members(7, 'appended', 1, 2), undefined);
     expect(node.effective.voters).toEqual([1, 2]);
@@ -122,14 +122,14 @@ describe('Replica', () => {
     expect(node.effective.voters).toEqual([1, 2]);
     node.configChanged(members(10, 'appended', 4), 9);
     expect(node.effective.voters).toEqual([4]);
-    // Back to the founders, who stand before every entry.
+    // The node rolls back to the initial configuration, which precedes every entry.
     node.configChanged(members(0, 'rolledBack', 1, 2, 3), undefined);
     expect(node.effective.voters).toEqual([1, 2, 3]);
   });
 });
 
 describe('Requests', () => {
-  it('sees a read that is behind what was committed before it', () => {
+  it('detects a read that misses entries committed before it began', () => {
     const requests = new Requests();
     const { id } = requests.begin('read', 1, 7);
     expect(() => requests.settle(1, { id, ok: true, kind: 'readable', index: 6 }, at({}))).toThrow(
@@ -137,7 +137,7 @@ describe('Requests', () => {
     );
   });
 
-  it('sees an answer that is given twice, by another node, of another kind, or not true', () => {
+  it('detects a response that is duplicated, from another node, of the wrong kind, or false', () => {
     const requests = new Requests();
     const [one, two, three, four] = [1, 2, 3, 4].map(() => requests.begin('propose', 1, 0).id);
     requests.settle(1, committed(one, 5), at({ 5: 1 }));

@@ -1,4 +1,4 @@
-/** The real log on a simulated disk, and its model: the same writes and restarts leave the same. */
+/** Tests that the real log on a simulated disk and its model have the same state after the same writes and restarts. */
 import { describe, expect, it } from 'vitest';
 import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
 import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
@@ -14,7 +14,7 @@ import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
 import { often } from '../../../support/often.ts';
 
-/** Alone, so that all it has on disk may be committed. */
+/** The node is the only voter, so everything on its disk may be committed. */
 const founders = bootstrapConfig([1]);
 const WRITES = 60;
 
@@ -34,7 +34,7 @@ class Follower {
     this.node.disk.real = this.real;
   }
 
-  /** Gives the disk a write: new entries, and those of a new leader often in place of others. */
+  /** Gives the disk a write with new entries. The entries of a new leader often replace existing ones. */
   write(): void {
     const { disk, memory } = this.node;
     const random = this.#random;
@@ -72,7 +72,7 @@ class Follower {
     this.real.compact(position, index);
   }
 
-  /** Cuts the power with writes under way, and starts again. */
+  /** Cuts the power while writes are pending, and restarts the node. */
   restart(): void {
     const { node } = this;
     this.real.cutPower(node.disk.givenUpTo(Infinity));
@@ -102,18 +102,21 @@ function play(seed: string, duties = DUTIES): void {
 }
 
 describe('the model of the log', () => {
-  it('has what the real log has, after every write and every power cut', () => {
+  it('matches the real log after every write and every power cut', () => {
     for (let seed = 1; seed <= often(100); seed++) play(`real log ${seed}`);
   });
 
-  it.each(['cuts-only-in-memory', 'never-syncs'])('differs from a log that neglects its duty: %s', (name) => {
-    const { duties } = breaker(name);
-    expect(() => {
-      for (let seed = 1; seed <= 20; seed++) play(`real log ${seed}`, duties);
-    }).toThrow();
-  });
+  it.each(['cuts-only-in-memory', 'never-syncs'])(
+    'differs from a log with a broken safety hook: %s',
+    (name) => {
+      const { duties } = breaker(name);
+      expect(() => {
+        for (let seed = 1; seed <= 20; seed++) play(`real log ${seed}`, duties);
+      }).toThrow();
+    },
+  );
 
-  it('notices a missing entry, another one, and an older vote', () => {
+  it('detects a missing entry, a different entry, and an older vote', () => {
     const follower = new Follower('bad');
     while (follower.node.memory.lastIndex < 2) follower.write();
     follower.sync();
@@ -133,9 +136,9 @@ function entry(index: number, term: number): Entry {
   return makeEntry({ index, term, kind: 'command', payload: commandOf(index, new Uint8Array()) });
 }
 
-/** What the profile is for, as a core and a log did it once. */
-describe('a wrong log is noticed', () => {
-  it('that keeps an old tail in front of a snapshot which contradicts it', () => {
+/** The `log` profile exists to find these bugs, which the core and the log once had. */
+describe('the comparison detects a log', () => {
+  it('that keeps old entries before a snapshot that conflicts with them', () => {
     const { node, real } = new Follower('tail');
     const { disk } = node;
     const mark = { accTerm: 2, index: 6 };
@@ -151,7 +154,7 @@ describe('a wrong log is noticed', () => {
     expect(() => compareLogs(node, real.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');
   });
 
-  it('that believes a commit index before its entries', () => {
+  it('that stores a commit index before its entries', () => {
     const { node, real, checker } = new Follower('commit');
     const append = { after: 0, entries: [entry(1, 1)] };
     const write = { seq: 1, mark: { accTerm: 1, index: 1 }, hard: { term: 1, vote: 0, commit: 0 }, append };
@@ -169,19 +172,23 @@ describe('a wrong log is noticed', () => {
 });
 
 describe('runLog()', () => {
-  it('repeats itself, and finds nothing in sound cores with sound logs', { timeout: 180_000 }, () => {
-    for (let seed = 1; seed <= often(30); seed++) {
-      const { report, failure } = runLog({ seed }, breaker);
-      expect(failure, `seed ${seed}`).toBeUndefined();
-      if (seed === 1) expect(runLog({ seed }, breaker).report, `seed ${seed}`).toEqual(report);
-    }
-  });
+  it(
+    'is deterministic, and finds no violation in correct cores with correct logs',
+    { timeout: 180_000 },
+    () => {
+      for (let seed = 1; seed <= often(30); seed++) {
+        const { report, failure } = runLog({ seed }, breaker);
+        expect(failure, `seed ${seed}`).toBeUndefined();
+        if (seed === 1) expect(runLog({ seed }, breaker).report, `seed ${seed}`).toEqual(report);
+      }
+    },
+  );
 
   it.each([
     ['cuts-only-in-memory', 12],
     ['never-syncs', 1],
     ['forgets-the-directory', 1],
-  ])('finds a log that neglects its duty: %s', { timeout: 180_000 }, (broken, first) => {
+  ])('detects a log with a broken safety hook: %s', { timeout: 180_000 }, (broken, first) => {
     const seeds = Array.from({ length: 60 }, (_, i) => first + i);
     expect(seeds.some((seed) => runLog({ seed, broken }, breaker).failure !== undefined)).toBe(true);
   });

@@ -1,4 +1,6 @@
-/** The simulator of the Raft core: it repeats itself, raises no false alarm, reaches rare paths, and finds broken rules. */
+/**
+ * Tests that the simulator of the Raft core is deterministic, raises no false alarms, reaches rare paths, and finds broken rules.
+ */
 import { describe, expect, it } from 'vitest';
 import { breaker } from '../../../../src/sim/mutants/index.ts';
 import { type CorePlan, planCore } from '../../../../src/sim/fuzz/core/plan.ts';
@@ -6,11 +8,11 @@ import { runCore, runPlan } from '../../../../src/sim/fuzz/core/run.ts';
 import type { RunResult } from '../../../../src/sim/fuzz/report.ts';
 
 const FIXED_SEEDS = 5;
-/** One of so many runs twice. */
+/** One in this many seeds runs twice. */
 const REPEATED_EVERY = 5;
-/** They have been in so many places that few runs see: a simulator that never gets there proves nothing. */
+/** The runs must cover this many distinct paths, because a simulator that never reaches the rare ones proves nothing. */
 const PATHS_MIN = 100;
-/** Some seconds of one core; a busy machine takes longer. */
+/** A test takes a few seconds on one core, but longer on a busy machine. */
 const TIMEOUT_MS = 180_000;
 
 function run(seed: number, omit: readonly number[] = []): RunResult {
@@ -19,7 +21,7 @@ function run(seed: number, omit: readonly number[] = []): RunResult {
 
 describe('runCore()', () => {
   it(
-    `repeats itself, and finds nothing in the sound core: seeds 1 to ${FIXED_SEEDS}`,
+    `is deterministic, and finds no violation in the correct core: seeds 1 to ${FIXED_SEEDS}`,
     () => {
       const hashes = new Set<string>();
       const paths = new Set<string>();
@@ -38,7 +40,7 @@ describe('runCore()', () => {
     TIMEOUT_MS,
   );
 
-  it('leaves out the disturbances that it is told to, and no other', () => {
+  it('omits exactly the faults that it is told to omit', () => {
     const whole = runCore({ seed: 1, broken: 'forgets-its-vote' }, breaker);
     const { disturbances } = planCore(1);
     const numbers = disturbances.map(({ number }) => number);
@@ -56,7 +58,7 @@ describe('runCore()', () => {
     expect(nothing.failure).toBeUndefined();
   });
 
-  it('tells what happens, line by line', () => {
+  it('traces each event as a line', () => {
     const lines: string[] = [];
     runCore({ seed: 3, broken: 'commits-one-short', trace: (line) => void lines.push(line) }, breaker);
     expect(lines.some((line) => line.includes('⇒ leader in term 1: won term 1'))).toBe(true);
@@ -89,7 +91,7 @@ describe('broken rules are found', () => {
   );
 });
 
-/** Everybody has leases; clocks run up to 40 % fast or slow; nodes sleep and links break. */
+/** Creates a plan in which all nodes use leases, clocks run up to 40 % fast or slow, nodes pause, and links break. */
 function withLeases(seed: number, leaseDrift: number): CorePlan {
   const plan = planCore(seed);
   const sudden = plan.disturbances.filter(({ atMs }) => atMs > 0).slice(0, 60);
@@ -114,12 +116,12 @@ function failureOf(seed: number, drift: number): string | undefined {
 
 describe('lease reads', () => {
   it(
-    'go wrong where clocks drift further than allowed, and never inside the bound',
+    'are stale when clocks drift further than allowed, and never within the bound',
     () => {
       const seeds = Array.from({ length: 60 }, (_, i) => i + 1);
       const unsafe = seeds.find((seed) => failureOf(seed, 0) === 'linearizable read');
       expect(unsafe).toBeDefined();
-      // The fastest clock is 1.4 / 0.6 times as fast as the slowest: a lease must be shorter by that.
+      // The fastest clock is 1.4 / 0.6 times as fast as the slowest, so a lease must be shorter by that factor.
       const safe = [...seeds.slice(0, 5), unsafe ?? 0];
       expect(safe.map((seed) => failureOf(seed, 1 - 0.6 / 1.4))).toEqual(safe.map(() => undefined));
     },
