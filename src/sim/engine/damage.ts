@@ -12,12 +12,12 @@ import {
 } from '../../storage/wal/segment.ts';
 import type { CrashFileSystem } from './disk.ts';
 
-/** How far from the end of the log a recent record may be. */
+/** The choices for how far from the end of the log a record may be and still count as recent. */
 const RECENT_BYTES: readonly number[] = [100, 400, 1500];
 
 /**
- * Flips one bit below `directory`, but not at the end of the log: where no record proves that the bytes were durable, damage looks like
- * a torn tail.
+ * Flips one bit in a file below `directory`. The end of the log is spared, because damage looks like a torn write unless a later
+ * record proves that the bytes were durable.
  *
  * @param fs must not inject faults during this call
  * @returns a description of what was done
@@ -48,7 +48,11 @@ function flipBitAt(fs: CrashFileSystem, { path, bytes }: Target, offset: number,
   return `flipped bit ${bit} at offset ${offset} of "${path}"`;
 }
 
-/** Removes some of the last records of the log below `directory`, without a trace. @returns as {@link flipBit} */
+/**
+ * Removes some of the last records of the log below `directory`, so that the rest is still a valid log.
+ *
+ * @returns a description of what was done
+ */
 export function cutLog(fs: CrashFileSystem, directory: string, random: Random): string {
   const name = fs.list(`${directory}/wal`).findLast((each) => segmentNumber(each) !== undefined) ?? '';
   const path = `${directory}/wal/${name}`;
@@ -56,7 +60,7 @@ export function cutLog(fs: CrashFileSystem, directory: string, random: Random): 
   const bytes = fs.peek(path);
   const { records } = scanSegment(bytes, number);
   if (records.length < 2) return 'found nothing to cut';
-  // The first record of a segment has the state on which the others depend.
+  // The first record of a segment is kept, because it holds the state on which the other records depend.
   const kept = records.slice(0, random.int(1, records.length - 1));
   const end = kept.reduce(
     (sum, { payload }) => sum + RECORD_HEADER_BYTES + payload.length,
@@ -69,11 +73,11 @@ export function cutLog(fs: CrashFileSystem, directory: string, random: Random): 
 interface Target {
   readonly path: string;
   readonly bytes: Uint8Array;
-  /** Only bytes before this are damaged. */
+  /** Only bytes before this offset may be damaged. */
   readonly end: number;
 }
 
-/** The files in which checksums must detect every flipped bit. */
+/** Lists the files in which checksums must detect every flipped bit. */
 function checkedFiles(fs: CrashFileSystem, directory: string): readonly Target[] {
   const filesIn = (name: string): readonly { readonly name: string; readonly path: string }[] => {
     const path = `${directory}/${name}`;
@@ -89,7 +93,7 @@ function checkedFiles(fs: CrashFileSystem, directory: string): readonly Target[]
   return targets.filter(({ end }) => end > 0);
 }
 
-/** The end of the bytes that records of the last segment prove to have been durable. */
+/** Returns the offset up to which the records of the last segment prove that its bytes were durable. */
 function provenIn(bytes: Uint8Array, number: number): number {
   if (bytes.length < SEGMENT_HEADER_BYTES || 'reason' in decodeSegmentHeader(bytes, number)) return 0;
   return scanSegment(bytes, number).proven;

@@ -1,14 +1,14 @@
-/** A file on the simulated disk: its present bytes, and the changes that a power cut may undo. */
+/** A file on the simulated disk, with its current bytes and the changes that a power cut may undo. */
 
 export type DataChange =
   | { readonly kind: 'write'; readonly offset: number; readonly bytes: Uint8Array }
   | { readonly kind: 'truncate'; readonly size: number };
 
-/** The bytes of a file, in a buffer that grows by doubling. All beyond `size` are zero. */
+/** The bytes of a file, in a buffer that grows by doubling. All bytes beyond `size` are zero. */
 export interface Content {
   bytes: Uint8Array;
   size: number;
-  /** Nothing was written from here on: a hole, which reads as zeros and takes no space. At most `size`. */
+  /** The offset of the hole at the end of the file, which reads as zeros and takes no space. It is at most `size`. */
   holeStart: number;
 }
 
@@ -20,7 +20,7 @@ interface Undo {
   readonly bytes: Uint8Array;
 }
 
-/** A change of a file. `dropped`: reads return it, but a power cut will certainly lose it. */
+/** A change to a file. A `dropped` change is visible to reads, but a power cut will certainly lose it. */
 interface LoggedChange {
   readonly change: DataChange;
   readonly undo: Undo;
@@ -29,18 +29,18 @@ interface LoggedChange {
 
 export interface DiskFile {
   readonly kind: 'file';
-  /** The present bytes. */
+  /** The bytes that reads return. */
   readonly content: Content;
   /** Changes since the whole file was last durable, oldest first. */
   changes: LoggedChange[];
 }
 
-/** A durable file with these bytes, which it owns from now on. */
+/** Creates a durable file, which takes ownership of `bytes`. */
 export function newFile(bytes: Uint8Array = new Uint8Array(0)): DiskFile {
   return fileOf({ bytes, size: bytes.length, holeStart: bytes.length });
 }
 
-/** A durable file with this content, which it owns from now on. */
+/** Creates a durable file, which takes ownership of `content`. */
 export function fileOf(content: Content): DiskFile {
   return { kind: 'file', content, changes: [] };
 }
@@ -55,7 +55,9 @@ export function changeFile(file: DiskFile, change: DataChange): void {
   file.changes.push({ change, undo: apply(file.content, change), state: 'pending' });
 }
 
-/** Pending changes become `durable`, by a sync, or `dropped`, by a failed one. @returns them, oldest first */
+/**
+ * Marks the pending changes as `durable` after a sync, or as `dropped` after a failed sync. Returns these changes, oldest first.
+ */
 export function settle(file: DiskFile, state: 'durable' | 'dropped'): readonly DataChange[] {
   const settled: DataChange[] = [];
   for (const logged of file.changes) {
@@ -67,7 +69,10 @@ export function settle(file: DiskFile, state: 'durable' | 'dropped'): readonly D
   return settled;
 }
 
-/** The content after a power cut; `survive` decides about each pending change, oldest first. By default none is kept. */
+/**
+ * Computes the content of a file after a power cut. `survive` is called for each pending change, oldest first, and applies
+ * whatever part of it survives. By default all pending changes are lost.
+ */
 export function afterCut(
   file: DiskFile,
   survive: (change: DataChange, content: Content) => void = () => undefined,
@@ -81,7 +86,7 @@ export function afterCut(
   return content;
 }
 
-/** Reads into `into` if that is large enough, else into new memory. */
+/** Reads a range of bytes into `into` if that buffer is large enough, and otherwise into a new one. */
 export function read(content: Content, offset: number, length: number, into?: Uint8Array): Uint8Array {
   const end = Math.min(offset + length, content.size);
   if (into === undefined || into.length < end - offset) return content.bytes.slice(offset, end);
@@ -90,17 +95,16 @@ export function read(content: Content, offset: number, length: number, into?: Ui
   return into.subarray(0, bytes.length);
 }
 
-/** A copy of all bytes. */
+/** Returns a copy of all bytes. */
 export function readAll(content: Content): Uint8Array {
   return read(content, 0, content.size);
 }
 
-/** A deep copy. */
 export function copyOf(content: Content): Content {
   return { ...content, bytes: readAll(content) };
 }
 
-/** Applies a change. @returns the data to undo it */
+/** Applies a change and returns the data that is needed to undo it. */
 export function apply(content: Content, change: DataChange): Undo {
   const { size, holeStart } = content;
   const offset = change.kind === 'truncate' ? change.size : change.offset;
@@ -115,7 +119,7 @@ export function apply(content: Content, change: DataChange): Undo {
   return undo;
 }
 
-/** Undoes the latest change that is not undone yet. */
+/** Undoes a change. Changes must be undone from the newest to the oldest. */
 function revert(content: Content, { size, holeStart, offset, bytes }: Undo): void {
   resize(content, size);
   content.holeStart = holeStart;

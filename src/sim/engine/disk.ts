@@ -32,7 +32,6 @@ export class PowerCut extends Error {
   }
 }
 
-/** The kinds of file system calls. */
 export type CallKind =
   | 'create'
   | 'open'
@@ -48,11 +47,11 @@ export type CallKind =
   | 'remove'
   | 'syncDirectory';
 
-/** A call that is about to happen. */
+/** A file system call that is about to happen. */
 export interface Call {
-  /** 1 for the first call on this disk. */
+  /** Counts the calls on this disk, starting at 1. */
   readonly number: number;
-  /** 1 for the first call of this kind. */
+  /** Counts the calls of this kind, starting at 1. */
   readonly numberOfKind: number;
   readonly kind: CallKind;
   readonly path: string;
@@ -62,9 +61,9 @@ export type Errno = keyof typeof ERRNO_TEXT;
 
 /** A fault that is injected into a call. */
 export type Fault =
-  /** A power cut during the call: its change is pending, and all later calls fail. */
+  /** The power is cut during the call. The call's change stays pending, and all later calls fail. */
   | { readonly kind: 'powerCut' }
-  /** It fails without an effect. */
+  /** The call fails and has no effect. */
   | { readonly kind: 'error'; readonly errno: Errno }
   /** A write fails after the first `bytes` bytes. */
   | { readonly kind: 'shortWrite'; readonly errno: Errno; readonly bytes: number }
@@ -73,10 +72,13 @@ export type Fault =
   /** A sync reports success and does nothing. */
   | { readonly kind: 'lie' };
 
-/** Returns the fault of a call; undefined for none. */
+/** Returns the fault to inject into a call, or undefined to let the call succeed. */
 export type Intercept = (call: Call) => Fault | undefined;
 
-/** A planned fault. It hits the `atCall`th call from now; with `kind`, the first call of that kind from then on. */
+/**
+ * A planned fault. It hits call number `atCall`, counted from now. If `kind` is set, it hits the first call of that kind from
+ * then on.
+ */
 export interface DiskFault {
   readonly atCall: number;
   readonly kind?: CallKind;
@@ -102,14 +104,13 @@ const ERRNO_TEXT = {
   ENOTDIR: 'not a directory',
 } as const;
 
-/** Sets or removes (undefined) a name. */
+/** A change to a directory entry. The entry is removed if `node` is undefined. */
 export interface NameChange {
   readonly directory: Directory;
   readonly name: string;
   readonly node: DiskFile | Directory | undefined;
 }
 
-/** A directory, as plain data. */
 export interface Directory {
   readonly kind: 'directory';
   /** The names that programs see. */
@@ -121,25 +122,24 @@ export interface Directory {
 /** The contents of a disk with all pending operations, as plain data. */
 export interface DiskImage {
   readonly root: Directory;
-  /** Pending changes of names, oldest first. The changes of one rename are atomic. */
+  /** The pending changes to directory entries, oldest first. Each inner list, such as the two changes of a rename, is atomic. */
   readonly pendingNames: readonly (readonly NameChange[])[];
 }
 
-/** Is notified when changes become durable. */
+/** A listener that is notified when changes become durable. */
 export interface DurableListener {
-  /** Changes of a file, oldest first. */
+  /** Called with the changes that a sync of `file` has made durable, oldest first. */
   synced(file: DiskFile, changes: readonly DataChange[]): void;
-  /** Directory entries below `root` have become durable. */
+  /** Called when directory entries below `root` have become durable. */
   named(root: Directory): void;
 }
 
 /** The simulated disk. After {@link CrashFileSystem.crash} or a power cut, only the disk that `crash` returned works. */
 export class CrashFileSystem implements FileSystem {
-  /** Called before every call. */
+  /** A hook that runs before every file system call and may inject a fault into it. */
   intercept: Intercept | undefined;
-  /** Space for all files; a write that exceeds it is short and fails with ENOSPC. */
+  /** The total space for all files. A write that exceeds it is cut short and fails with ENOSPC. */
   capacityBytes: number = Infinity;
-  /** Files opened and not closed. */
   openFiles: number = 0;
   listener: DurableListener | undefined;
   readonly #sectorBytes: number;
@@ -150,8 +150,8 @@ export class CrashFileSystem implements FileSystem {
   #isDead = false;
 
   /**
-   * @param options.sectorBytes size of an atomic write; default 512
-   * @param options.image the contents, owned by the disk from now on; default none
+   * @param options.sectorBytes the size of an atomic write; default 512
+   * @param options.image the initial contents, of which the disk takes ownership; by default the disk is empty
    */
   constructor(options: { readonly sectorBytes?: number; readonly image?: DiskImage } = {}) {
     this.#sectorBytes = options.sectorBytes ?? 512;
@@ -159,17 +159,17 @@ export class CrashFileSystem implements FileSystem {
     this.#pendingNames = options.image?.pendingNames ?? [];
   }
 
-  /** The contents, to move them to another disk. Do not use this disk afterwards. */
+  /** The contents of the disk, for moving them to another disk. Do not use this disk afterwards. */
   get image(): DiskImage {
     return { root: this.#root, pendingNames: this.#pendingNames };
   }
 
-  /** Calls so far. */
+  /** The number of file system calls so far. */
   get calls(): number {
     return this.#calls;
   }
 
-  /** Space that all files take. A hole at the end of a file does not count. */
+  /** The space that all files take. A hole at the end of a file does not count. */
   get usedBytes(): number {
     let used = 0;
     for (const inode of this.#inodes()) used += inode.content.holeStart;
@@ -182,10 +182,10 @@ export class CrashFileSystem implements FileSystem {
     return [...this.#inodes()].some(hasPending);
   }
 
-  /** Cuts the power. @returns the disk afterwards; this one no longer works */
+  /** Cuts the power and returns the disk as it is found afterwards. This instance no longer works. */
   crash(random: Random, mode: CrashMode = 'any'): CrashFileSystem {
     this.#isDead = true;
-    // A random ratio, so that some cuts lose nearly everything and some nearly nothing.
+    // The ratio is random, so that some power cuts lose nearly everything and others nearly nothing.
     const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.ratio();
     for (const changes of this.#pendingNames) if (random.chance(keepRatio)) applyNames(changes);
     const survivors = new Map<DiskFile, DiskFile>();
@@ -197,12 +197,11 @@ export class CrashFileSystem implements FileSystem {
     });
   }
 
-  /** A copy of all files as they are read now, like that of `cp`, with everything durable. */
+  /** Copies all files as reads see them now, like `cp`. Everything in the copy is durable. */
   copy(): CrashFileSystem {
     return this.#copyOf('cached', ({ content }) => fileOf(copyOf(content)));
   }
 
-  /** Another disk with copies of the files. */
   #copyOf(names: 'cached' | 'durable', copy: (file: DiskFile) => DiskFile): CrashFileSystem {
     const copyTree = (from: Directory): Directory => {
       const made = newDirectory();
@@ -217,12 +216,12 @@ export class CrashFileSystem implements FileSystem {
     return new CrashFileSystem({ sectorBytes: this.#sectorBytes, image });
   }
 
-  /** The present bytes of a file. */
+  /** Returns the current bytes of a file. This does not count as a call. */
   peek(path: string): Uint8Array {
     return readAll(this.#inode(path, 'read').content);
   }
 
-  /** Durably replaces or creates a file, unnoticed by the program: to inject damage, or to restore an old copy. */
+  /** Durably replaces or creates a file without the program noticing. It is used to inject damage or to restore an old copy. */
   poke(path: string, bytes: Uint8Array): void {
     const { directory, name } = this.#parent(path, 'write');
     const inode = newFile(new Uint8Array(bytes));
@@ -304,12 +303,12 @@ export class CrashFileSystem implements FileSystem {
     this.listener?.named(this.#root);
   }
 
-  /** Never fails, and does not count as a call. */
+  /** This method never fails, and does not count as a call. */
   freeBytes(): number {
     return this.capacityBytes === Infinity ? Infinity : Math.max(0, this.capacityBytes - this.usedBytes);
   }
 
-  /** Makes a call, unless it is to fail. At a power cut its change is pending. */
+  /** Runs `make`, unless an error is injected into the call. If the power is cut, the change is made but stays pending. */
   #call<T>(kind: CallKind, path: string, make: () => T): T {
     const fault = this.#faultOf(kind, path);
     if (fault !== undefined && 'errno' in fault) throw refused(kind, path, fault.errno);
@@ -345,7 +344,7 @@ export class CrashFileSystem implements FileSystem {
         if (fault?.kind === 'error') throw refused('write', path, fault.errno);
         const room = this.#roomFor(inode, offset, bytes.length);
         const taken = fault?.kind === 'shortWrite' ? Math.min(fault.bytes, bytes.length) : bytes.length;
-        // A copy, which slice() of a Buffer is not.
+        // The bytes are copied explicitly, because slice() of a Buffer shares its memory.
         const copy = new Uint8Array(bytes.subarray(0, Math.min(taken, room)));
         changeFile(inode, { kind: 'write', offset, bytes: copy });
         if (fault?.kind === 'powerCut') this.#die();
@@ -357,7 +356,8 @@ export class CrashFileSystem implements FileSystem {
       size: () => this.#call(asked('size'), path, () => inode.content.size),
       truncate: (size) =>
         this.#call(asked('truncate'), path, () => {
-          // The system does nothing when the file has this size already, be it only in memory after a failed sync.
+          // The operating system does nothing if the file already has this size, even if a failed sync left that size only in
+          // memory.
           if (size !== inode.content.size) changeFile(inode, { kind: 'truncate', size });
         }),
       sync: () => {
@@ -376,14 +376,14 @@ export class CrashFileSystem implements FileSystem {
     };
   }
 
-  /** The number of bytes of a write that fit on the disk. */
+  /** Returns how many bytes of a write fit on the disk. */
   #roomFor(inode: DiskFile, offset: number, length: number): number {
     if (this.capacityBytes === Infinity) return length;
     const grownMax = inode.content.holeStart + Math.max(0, this.capacityBytes - this.usedBytes);
     return Math.max(0, Math.min(length, grownMax - offset));
   }
 
-  /** A file after a power cut. */
+  /** Returns what is left of a file after a power cut. */
   #survivor(
     inode: DiskFile,
     random: Random,

@@ -19,12 +19,12 @@ export class EventQueue<T> {
   #sequence = 0;
   #pruneAtLength = PRUNE_LENGTH_MIN;
 
-  /** @param random draws the order of events at the same time; without it, they keep the order in which they were added */
+  /** @param random decides the order of simultaneous events; without it, they run in the order in which they were added */
   constructor(random: Random | undefined) {
     this.#random = random;
   }
 
-  /** The time of the next event; Infinity when there is none. */
+  /** The time of the next event, or Infinity if the queue is empty. */
   get nextMs(): number {
     return this.#heap[0]?.atMs ?? Infinity;
   }
@@ -39,13 +39,14 @@ export class EventQueue<T> {
   }
 
   /**
-   * Adds an event that runs before those that `push` adds for the same time. Such events keep their order. Uses no randomness.
+   * Adds an event that runs before all events that `push` adds for the same time. Events added this way keep their order, and
+   * consume no random numbers.
    */
   pushFirst(atMs: number, event: T): void {
     this.#insert({ atMs, tie: this.#sequence++ - Number.MAX_SAFE_INTEGER, event });
   }
 
-  /** Drops cancelled events whenever the queue has doubled, so that a call takes little time on average. */
+  /** Drops cancelled events, but only when the queue has doubled in length, which keeps the amortized cost low. */
   prune(isCancelled: (event: T) => boolean): void {
     if (this.#heap.length < this.#pruneAtLength) return;
     // A sorted array is a valid heap.
@@ -67,7 +68,6 @@ export class EventQueue<T> {
     heap[i] = queued;
   }
 
-  /** Takes the next event; undefined when there is none. */
   pop(): T | undefined {
     const heap = this.#heap;
     const first = heap[0];

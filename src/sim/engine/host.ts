@@ -1,5 +1,6 @@
 /**
- * The interface between the scheduler and the nodes: one synchronous call for each event, with plain data as its argument and result.
+ * The interface between the scheduler and the nodes. Each event is one synchronous call, whose argument and result are plain
+ * data.
  */
 import type { NodeStatus, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import type { Duties } from '../../node/safety-hooks.ts';
@@ -11,15 +12,18 @@ import type { Rules } from '../../raft/rules.ts';
 import type { StorageChoice } from '../../storage/open-store.ts';
 import type { CrashMode, DiskFault } from './disk.ts';
 
-/** Returns all rules and duties, with the named one broken. With undefined, none is broken. */
+/**
+ * Returns the Raft rules and safety hooks, with the named mutant in place of the correct one. If `name` is undefined, all are
+ * correct.
+ */
 export type Breaker = (name: string | undefined) => { readonly rules: Rules; readonly duties: Duties };
 
 /** The settings of a simulated node, the same at every start. */
 export interface NodePlan {
   readonly id: NodeId;
-  /** The first voters of the cluster; empty for a node that waits to be added. */
+  /** The initial voters of the cluster. The list is empty for a node that waits to be added. */
   readonly voters: readonly NodeId[];
-  /** Seeds the node's randomness, together with its id and the number of its start. */
+  /** Seeds the node's random numbers, together with its id and its boot id. */
   readonly seed: string;
   readonly raft: Partial<RaftConfig>;
   /** Name of the cluster, which nodes compare in their handshake. */
@@ -29,23 +33,23 @@ export interface NodePlan {
   readonly listensAloneMs?: number;
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
-  /** Entries below the index of a snapshot that stay in the log, for slow followers. */
+  /** How many entries below the index of a snapshot stay in the log for slow followers. */
   readonly trailingEntries: number;
   readonly segmentBytesMax: number;
   /** Minimum number of revisions that stay readable. */
   readonly historyRevisions: number;
   /** See `NodeOptions`. */
   readonly historyBytesMax?: number;
-  /** With less free space than this, a node refuses clients' writes. */
+  /** With less free space than this, a node rejects clients' writes. */
   readonly reserveBytes: number;
   readonly storage: StorageChoice;
-  /** Name of the rule or duty that is broken in this run; undefined for a correct node. */
+  /** The name of the mutant that this run uses, or undefined for a correct node. */
   readonly broken: string | undefined;
 }
 
 /** One event for one node. Times are on the node's own clock. */
 export type HostCall =
-  /** Starts the node from its disk; `life` counts its starts. */
+  /** Starts the node from its disk. `life` is the boot id, which counts the node's starts. */
   | {
       readonly kind: 'start';
       readonly plan: NodePlan;
@@ -53,12 +57,12 @@ export type HostCall =
       readonly nowMs: number;
       readonly clockRate: number;
     }
-  /** One turn, with all input since the last one. */
+  /** Runs one turn of the node, with all input that has arrived since the last turn. */
   | {
       readonly kind: 'turn';
       /** The time at the beginning of the turn. */
       readonly nowMs: number;
-      /** How fast the clock runs, for time that passes within the turn. */
+      /** The rate of the node's clock, which applies to the time that passes within the turn. */
       readonly clockRate: number;
       /**
        * How long the thread was paused after it had read the time. Requests may have arrived during the pause; all frames arrived
@@ -73,23 +77,23 @@ export type HostCall =
       readonly connected: readonly NodeId[];
       readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
       readonly requests: readonly {
-        /** Chosen by the caller; the reply carries it. */
+        /** The caller chooses the id, and the reply repeats it. */
         readonly id: number;
         readonly request: Request;
         readonly options: SubmitOptions;
       }[];
     }
-  /** The process ends. Its disk keeps everything. */
+  /** Ends the process. The disk keeps everything, including unsynced writes. */
   | { readonly kind: 'crash' }
-  /** A power cut: unsynced writes are kept, lost or torn. */
+  /** Cuts the power, so that unsynced writes are kept, lost or torn. */
   | { readonly kind: 'cutPower'; readonly mode: CrashMode }
-  /** The process ends, and its directory is deleted. */
+  /** Ends the process and deletes its data directory. */
   | { readonly kind: 'wipe' }
   /** Replaces the faults of the disk. */
   | { readonly kind: 'disk'; readonly state: DiskState }
   /**
-   * Damages the disk of a stopped node. `flip`: inverts one bit of durable data that a checksum covers; `cut`: truncates the log,
-   * which no checksum can detect.
+   * Damages the disk of a stopped node. `flip` inverts one bit of durable data that a checksum covers, and `flipRecent` does so
+   * in the newest log records. `cut` truncates the log, which no checksum can detect.
    */
   | { readonly kind: 'damage'; readonly how: 'flip' | 'flipRecent' | 'cut' }
   /** Makes a copy of the disk. */
@@ -101,19 +105,18 @@ export type HostCall =
 
 /** The faults of a disk. */
 export interface DiskState {
-  /** Each happens once, at a numbered call of the file system. */
+  /** Each of these faults happens once, at a numbered file system call. */
   readonly faults: readonly DiskFault[];
   /** Additional duration of each sync. */
   readonly syncMs: number;
-  /** Free space; Infinity for a disk that is never full. */
+  /** The free space, or Infinity for a disk that is never full. */
   readonly freeBytes: number;
   /** Syncs report success and do nothing. */
   readonly lies: boolean;
-  /** No file can be opened: the process is out of file descriptors. */
+  /** No file can be opened, because the process is out of file descriptors. */
   readonly noDescriptors: boolean;
 }
 
-/** A disk without faults. */
 export const HEALTHY_DISK: DiskState = {
   faults: [],
   syncMs: 0,
@@ -122,30 +125,32 @@ export const HEALTHY_DISK: DiskState = {
   noDescriptors: false,
 };
 
-/** Why a node is down. `bug`: it threw an unexpected error, which fails the simulation. */
+/** Why a node is down. `bug` means that the node threw an unexpected error, which fails the simulation. */
 export type DownCause = 'requested' | 'powerCut' | 'storage' | 'corruption' | 'bug';
 
-/** Messages and replies of a call. Each is sent once the syncs before it are done: `afterMs` after the beginning of the call. */
+/**
+ * The messages and replies that a call produces. Each is sent when the syncs before it are done, which is `afterMs` after the
+ * call began.
+ */
 export interface NodeOutput {
   readonly sent: readonly { readonly to: NodeId; readonly bytes: Uint8Array; readonly afterMs: number }[];
   readonly replies: readonly { readonly id: number; readonly reply: Reply; readonly afterMs: number }[];
 }
 
-/** The result of a call. */
 export type HostResult =
   | (NodeOutput & {
       readonly kind: 'up';
-      /** When the node needs its next turn, on its clock; Infinity for never. */
+      /** When the node needs its next turn, on its own clock. It is Infinity if the node has no timer. */
       readonly deadlineMs: number;
       /** How long the disk has blocked this turn. */
       readonly diskMs: number;
       readonly events: readonly NodeEvent[];
       readonly seen: Observation;
       readonly granted: readonly Grant[];
-      /** Number of messages of the Raft core. */
+      /** The number of messages that the Raft core produced. */
       readonly messages: number;
     })
-  /** `sent`, `replies`: output before it went down. */
+  /** `sent` and `replies` hold what the node sent before it went down. */
   | (NodeOutput & {
       readonly kind: 'down';
       /** A human-readable reason. */
@@ -169,7 +174,7 @@ export interface Grant {
 
 /** The state of a node after a turn. It includes only the changes of the log since the last turn. */
 export interface Observation extends ReturnType<Node['observe']> {
-  /** The log was first truncated after this index; undefined if it was not. */
+  /** The index after which the log was truncated, or undefined if it was not truncated. */
   readonly cutAfter: LogIndex | undefined;
   /** Entries appended since the last turn, after any truncation, each with its checksum. */
   readonly appended: readonly { readonly index: LogIndex; readonly term: Term; readonly crc: number }[];
@@ -177,8 +182,8 @@ export interface Observation extends ReturnType<Node['observe']> {
   readonly stateHash: string;
 }
 
-/** Runs nodes. A node gets its calls in order. */
+/** Runs the nodes of a simulation. Each node receives its calls in order. */
 export interface NodeHost {
-  /** The first call creates the node, with an empty disk. */
+  /** The first call for a node creates that node, with an empty disk. */
   call(node: NodeId, call: HostCall): HostResult;
 }

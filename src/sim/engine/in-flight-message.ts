@@ -4,18 +4,17 @@ import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { type Choice, only, type Which } from './message-control.ts';
 
-/** A message between two nodes. */
 export interface InFlightMessage {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly envelope: Envelope;
-  /** Undefined before it is sent. */
+  /** When the message was sent, or undefined if it has not been sent yet. */
   readonly sentMs?: number | undefined;
-  /** When it arrives; undefined before it is sent. */
+  /** When the message arrives, or undefined if it has not been sent yet. */
   readonly atMs?: number | undefined;
 }
 
-/** Messages that one node sends to another at once, encoded. */
+/** An encoded batch of messages from one node to another. */
 export interface Frame {
   readonly from: NodeId;
   readonly to: NodeId;
@@ -25,10 +24,12 @@ export interface Frame {
   readonly atMs?: number;
 }
 
-/** The envelopes of the frames that were looked into. So an envelope stays the same object on its whole way, and can be followed. */
+/**
+ * Caches the envelopes of decoded frames. An envelope therefore stays the same object from sender to receiver, and can be tracked
+ * by identity.
+ */
 const decoded: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
 
-/** The messages of a frame. */
 export function messagesOf({ from, to, bytes, sentMs, atMs }: Readonly<Frame>): readonly InFlightMessage[] {
   if (bytes.length === 0) return [];
   const envelopes = decoded.get(bytes) ?? ENVELOPES.decode(bytes);
@@ -36,7 +37,7 @@ export function messagesOf({ from, to, bytes, sentMs, atMs }: Readonly<Frame>): 
   return envelopes.map((envelope) => ({ from, to, envelope, sentMs, atMs }));
 }
 
-/** Removes messages from their frames. */
+/** Removes the selected messages from their frames and returns them. */
 export function takeOut(
   frames: readonly Frame[],
   choice: Choice<InFlightMessage>,
@@ -52,7 +53,7 @@ export function takeOut(
   return [...taken].map(({ message }) => message);
 }
 
-/** Encodes messages as a frame; an empty one for none. */
+/** Encodes messages as a frame. The frame is empty if there are no messages. */
 export function frameOf(messages: readonly InFlightMessage[]): Uint8Array {
   if (messages.length === 0) return new Uint8Array(0);
   const envelopes = messages.map(({ envelope }) => envelope);

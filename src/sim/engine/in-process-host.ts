@@ -1,4 +1,4 @@
-/** The host of simulated nodes: all of them run on this thread, and are called directly. */
+/** A host that runs all simulated nodes on the current thread and calls them directly. */
 import { assert } from '../../lib/assert.ts';
 import { DUTIES } from '../../node/safety-hooks.ts';
 import type { NodeId } from '../../raft/entry.ts';
@@ -9,9 +9,9 @@ import { SimNode } from './sim-node.ts';
 
 export interface InProcessOptions {
   readonly seed: string;
-  /** By default no rule can be broken. */
+  /** Looks up mutants by name. Without it, only correct nodes can run. */
   readonly breaker?: Breaker | undefined;
-  /** A real directory that mirrors the disk of a node; undefined, and by default: the disk is in memory only. */
+  /** Returns the real directory that mirrors a node's disk. Without one, the disk exists only in memory. */
   readonly homeOf?: (id: NodeId) => DiskHome | undefined;
 }
 
@@ -20,7 +20,6 @@ const soundOnly: Breaker = (name) => {
   return { rules: RULES, duties: DUTIES };
 };
 
-/** Nodes as plain objects. */
 export class InProcessHost implements NodeHost {
   readonly #nodes: Map<NodeId, SimNode> = new Map();
   readonly #options: InProcessOptions;

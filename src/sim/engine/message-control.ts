@@ -1,17 +1,16 @@
 /**
- * Control over single messages of a simulated cluster: scripts, tests and the demo drop, hold, duplicate and reorder them, and
- * deliver each when they like. A held message (`inHand`) is taken out of the network, and has no arrival time.
+ * Control over individual messages of a simulated cluster. Scripts, tests and the demo use it to drop, hold, duplicate, reorder
+ * and deliver messages. A held message is taken out of the network and has no arrival time.
  */
 
-/** Selects messages. */
 export type Choice<M> = (message: M) => boolean;
 
-/** Which of the selected messages: all, the next to arrive, the last, or the nth, from 1. */
+/** Which of the matching messages to take: all, the next to arrive, the last, or the nth (counted from 1). */
 export type Which = 'all' | 'next' | 'last' | number;
 
 /** The underlying network. */
 export interface Wire<M> {
-  /** Removes messages in flight, the next to arrive first. */
+  /** Removes matching messages from the network and returns them in order of arrival. */
   readonly seize: (choice: Choice<M>, which: Which) => readonly M[];
   /** Delivers messages now. */
   readonly deliver: (messages: readonly M[]) => void;
@@ -75,17 +74,17 @@ export class MessageControl<M> {
     this.deliver(isReversed ? this.inHand.toReversed() : this.inHand);
   }
 
-  /** Whether a message that is sent now would be dropped. */
+  /** Returns whether the message would be dropped if it were sent now. */
   isLost(message: M): boolean {
     return this.#losses.some((choice) => choice(message));
   }
 
-  /** Appends a message to the held ones. */
+  /** Adds a message to the end of the held messages. */
   take(message: M): void {
     this.inHand = [...this.inHand, message];
   }
 
-  /** To be called for each message that is sent. @returns whether it passes: it is neither dropped nor held */
+  /** Must be called for each message that is sent. Returns false if the message is dropped or held. */
   passes(message: M): boolean {
     for (const see of this.#watches) see(message);
     if (this.isLost(message)) return false;
@@ -116,7 +115,7 @@ export class MessageControl<M> {
     this.#wire.deliver(messages);
   }
 
-  /** Appends copies of messages to the held ones. */
+  /** Adds copies of these messages to the end of the held messages. */
   repeat(messages: readonly M[]): void {
     this.inHand = [...this.inHand, ...messages.map((message) => ({ ...message }))];
   }
@@ -128,7 +127,7 @@ export class MessageControl<M> {
   }
 }
 
-/** The items that `which` selects from a list that is sorted by arrival. */
+/** Returns the items that `which` selects from a list that is sorted by arrival. */
 export function only<T>(which: Which, list: readonly T[]): readonly T[] {
   if (typeof which === 'number') return list.slice(which - 1, which);
   return which === 'all' ? list : which === 'next' ? list.slice(0, 1) : list.slice(-1);

@@ -1,7 +1,7 @@
 /**
- * The network between simulated nodes: decides whether, when and how often each frame arrives. A directed link has a latency with a
- * heavy tail, and may lose, duplicate, replay, reorder and delay frames, or be cut. Like every transport, it never duplicates
- * forwarded requests and handshakes (net/protocol.ts).
+ * The network between simulated nodes, which decides whether, when and how often each frame arrives. A directed link has a
+ * latency with a heavy tail. It may be cut, and may lose, duplicate, replay, reorder and delay frames. Like every transport, it
+ * never duplicates forwarded requests and handshakes (net/protocol.ts).
  */
 import { assert, defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -10,9 +10,8 @@ import type { NodeId } from '../../raft/entry.ts';
 
 /** How a directed link behaves. */
 export interface LinkQuality {
-  /** The lowest latency. */
   readonly latencyMsMin: number;
-  /** Most frames take up to this much longer. */
+  /** Most frames take up to this much longer than `latencyMsMin`. */
   readonly jitterMs: number;
   /** Probability that a frame takes `tailFactor` times as long. */
   readonly tail: number;
@@ -24,7 +23,7 @@ export interface LinkQuality {
   readonly replay: number;
   /** Probability that a frame may overtake earlier ones. */
   readonly reorder: number;
-  /** Limit of the frames in flight; further frames are lost. */
+  /** The maximum number of frames in flight. Further frames are lost. */
   readonly framesMax: number;
 }
 
@@ -45,33 +44,33 @@ export interface Arrival {
   readonly bytes: Uint8Array;
 }
 
-/** Frames that a link keeps to replay them. */
+/** How many old frames a link keeps for replaying. */
 const REMEMBERED = 16;
-/** Between the arrivals of two frames in order. A link without latency has no gap: see `Pace.isInstant`. */
+/** The minimum time between the arrivals of two ordered frames. A link without latency has no gap (see `Pace.isInstant`). */
 const GAP_MS = 0.001;
 
 interface SimulatedLink {
   readonly random: Random;
   quality: LinkQuality;
-  /** Faults that cut it now: it works again when all have ended. */
+  /** The number of faults that currently cut the link. The link works again when all of them have ended. */
   cuts: number;
-  /** No frame arrives before this. */
+  /** No frame arrives before this time. */
   cloggedUntilMs: number;
   lastArrivalMs: number;
   framesInFlight: number;
-  /** Earlier frames belong to a broken connection. */
+  /** Frames with a lower number belong to a broken connection, and are not delivered. */
   firstFrame: number;
   nextFrame: number;
   readonly remembered: Uint8Array[];
 }
 
-/** All links. */
+/** The directed links between all pairs of nodes. */
 export class Network {
   readonly #links: Map<NodeId, Map<NodeId, SimulatedLink>> = new Map();
   readonly #seed: string;
   readonly #quality: LinkQuality;
 
-  /** @param options.seed of the run; every link draws from a stream of its own */
+  /** @param options.seed the seed of the run, from which every link derives its own random numbers */
   constructor(options: {
     readonly nodes: readonly NodeId[];
     readonly seed: string;
@@ -93,12 +92,10 @@ export class Network {
     this.#links.set(id, own);
   }
 
-  /** Whether a node was added. */
   has(id: NodeId): boolean {
     return this.#links.has(id);
   }
 
-  /** Changes how a link behaves. */
   setQuality(from: NodeId, to: NodeId, quality: LinkQuality): void {
     this.#link(from, to).quality = quality;
   }
@@ -113,13 +110,13 @@ export class Network {
     link.cuts = Math.max(0, link.cuts - 1);
   }
 
-  /** Holds back all frames of a link until a time. Then they arrive together, in order. */
+  /** Holds back all frames of a link until `untilMs`. They then arrive together, in order. */
   clog(from: NodeId, to: NodeId, untilMs: number): void {
     const link = this.#link(from, to);
     link.cloggedUntilMs = Math.max(link.cloggedUntilMs, untilMs);
   }
 
-  /** A new connection: frames in flight are lost. */
+  /** Replaces the link's connection with a new one, so that the frames in flight are lost. */
   reset(from: NodeId, to: NodeId): void {
     const link = this.#link(from, to);
     link.firstFrame = link.nextFrame;
@@ -141,7 +138,7 @@ export class Network {
     return this.#link(from, to).cuts > 0;
   }
 
-  /** Sends a frame. @returns its arrivals, with duplicates and replays; `frame`: its number for {@link arrive} */
+  /** Sends a frame. Returns its arrivals, including duplicates and replays, and the frame number to pass to {@link arrive}. */
   send(
     from: NodeId,
     to: NodeId,
@@ -168,7 +165,10 @@ export class Network {
     return { frame, arrivals };
   }
 
-  /** To be called when a frame arrives. @returns whether it is delivered: its link may have been cut meanwhile */
+  /**
+   * Must be called when a frame arrives. Returns false if the frame is lost because its link has been cut or reset in the
+   * meantime.
+   */
   arrive(from: NodeId, to: NodeId, frame: number): boolean {
     const link = this.#link(from, to);
     link.framesInFlight -= 1;
@@ -212,7 +212,10 @@ function remember(link: SimulatedLink, bytes: Uint8Array): void {
   else link.remembered[link.random.int(0, REMEMBERED - 1)] = again;
 }
 
-/** The messages of a frame that a transport may duplicate, since they carry their own term; undefined for none. */
+/**
+ * Returns a frame with only the messages that a transport may duplicate, which are those that carry their own term. Returns
+ * undefined if there are none.
+ */
 function repeatable(bytes: Uint8Array): Uint8Array | undefined {
   const envelopes = ENVELOPES.decode(bytes);
   const again = envelopes.filter(
@@ -225,17 +228,20 @@ function repeatable(bytes: Uint8Array): Uint8Array | undefined {
 /** A directed pair of nodes. */
 export type Pair = readonly [from: NodeId, to: NodeId];
 
-/** Every directed pair of different nodes. */
+/** Lists every directed pair of different nodes. */
 export function pairsOf(nodes: readonly NodeId[]): readonly Pair[] {
   return nodes.flatMap((from) => nodes.filter((to) => to !== from).map((to): Pair => [from, to]));
 }
 
-/** The kinds of partitions. */
 export const PARTITIONS = ['halves', 'isolate', 'oneWay', 'bridge', 'ring', 'link'] as const;
 
 export type PartitionKind = (typeof PARTITIONS)[number];
 
-/** The pairs that a partition cuts. @param center the node that is isolated, cut in one direction, or the bridge */
+/**
+ * Returns the directed pairs that a partition cuts.
+ *
+ * @param center the node that is isolated, is cut off in one direction, or acts as the bridge
+ */
 export function partition(
   kind: PartitionKind,
   nodes: readonly NodeId[],
@@ -258,12 +264,12 @@ export function partition(
       return all.filter(([from, to]) => (isDeaf ? to : from) === center);
     }
     case 'bridge': {
-      // Two halves, connected only through the center.
+      // The two halves are connected only through the center.
       const half = new Set(others.slice(0, Math.floor(others.length / 2)));
       return all.filter(([from, to]) => from !== center && to !== center && half.has(from) !== half.has(to));
     }
     case 'ring': {
-      // Each node reaches a majority, and no two the same one. Needs more than three nodes.
+      // Each node reaches a majority, but no two nodes reach the same one. This needs more than three nodes.
       const reach = Math.ceil(Math.floor(nodes.length / 2) / 2);
       return all.filter(([from, to]) => {
         const apart = Math.abs(order.indexOf(from) - order.indexOf(to));

@@ -7,7 +7,7 @@ import type { Observation } from './host.ts';
 
 const UNCHANGED = { cutAfter: undefined, appended: [] };
 
-/** Observes one run of a node's process. */
+/** Observes one node from the start of its process until the process ends. */
 export class NodeObserver {
   readonly #node: Node;
   /** The log as last seen: the entry at `#first + i` is `#entries[i]`. */
@@ -20,7 +20,7 @@ export class NodeObserver {
     this.#node = node;
   }
 
-  /** The state of the node, with the changes of its log since the last call; at first the whole log. */
+  /** Returns the state of the node, with the changes to its log since the last call. The first call returns the whole log. */
   look(): Observation {
     const { raft, storage, isAbstaining, snapshotIndex, base } = this.#node.observe();
     const { cutAfter, appended } = this.#follow(raft.first, raft.last.index);
@@ -62,8 +62,8 @@ export class NodeObserver {
   }
 
   /**
-   * The last index up to which the log is unchanged. Entries that the core has not replaced have the same address in memory, and it
-   * always replaces all entries up to the end.
+   * Finds the last index up to which the log is unchanged. An entry that the Raft core has not replaced keeps its address in
+   * memory, and the core only ever replaces a suffix of the log.
    */
   #keptUpTo(first: LogIndex, last: LogIndex, shared: LogIndex): LogIndex {
     let kept = shared;

@@ -1,6 +1,5 @@
 /** How much virtual time the work of simulated nodes takes. */
 
-/** The timing of nodes. */
 export interface Pace {
   /** A turn keeps a node busy for this long, and up to `turnJitterMs` more. */
   readonly turnMs: number;
@@ -11,9 +10,12 @@ export interface Pace {
   readonly timersFirst: boolean;
   /** Frames of a connection are lost when one of its ends restarts. */
   readonly dropsOldFrames: boolean;
-  /** Any number of requests may be served at one moment: its events keep their order, and cancelled timers do not pile up. */
+  /**
+   * Lets any number of requests be served at the same instant. Simultaneous events then keep their order, and cancelled timers
+   * are pruned.
+   */
   readonly isInstant?: boolean;
 }
 
-/** The least time between a turn and the timer that it sets, so that time advances even if turns take none. */
+/** The minimum time between a turn and the timer that it sets, so that time advances even if turns take no time. */
 export const TIMER_MS_MIN = 0.001;

@@ -1,15 +1,15 @@
-/** A running hash over all events of a run: equal runs have equal hashes. */
+/** A running hash over all events of a run. Identical runs have the same hash. */
 import { crc32 } from '../../lib/crc32.ts';
 import type { HostResult } from './host.ts';
 
 const scratch = new DataView(new ArrayBuffer(8));
 
-/** Two 32-bit lanes, which both depend on every word. */
+/** The state consists of two 32-bit lanes, which both depend on every input word. */
 export class RunHash {
   #a = 0x2545f491;
   #b = 0x6c078965;
 
-  /** Any number, by its bits. */
+  /** Adds the bit pattern of a number to the hash. */
   number(value: number): void {
     if (value === (value | 0)) return this.#word(value);
     scratch.setFloat64(0, value);
@@ -27,7 +27,7 @@ export class RunHash {
     this.#word(crc32(value));
   }
 
-  /** Sixteen hexadecimal digits. */
+  /** Returns the hash as sixteen hexadecimal digits. */
   hex(): string {
     return hex32(this.#a) + hex32(this.#b);
   }
@@ -45,7 +45,7 @@ function hex32(lane: number): string {
   return (lane >>> 0).toString(16).padStart(8, '0');
 }
 
-/** Adds the result of a call to a node. */
+/** Adds the result of a host call to the hash. */
 export function hashResult(hash: RunHash, result: HostResult): void {
   if (result.kind === 'done') return hash.text(result.what);
   if (result.kind === 'status') return;

@@ -8,16 +8,15 @@ import type { RaftStatus } from '../../raft/messages.ts';
 import { NodeClock } from '../../lib/node-clock.ts';
 import type { NodeOutput, Observation } from './host.ts';
 
-/** A request for a node. */
 export interface QueuedRequest {
   readonly id: number;
   readonly request: Request;
   readonly options: SubmitOptions;
 }
 
-/** The input that a node reads when it begins a turn: the time, and messages of its peers. */
+/** The input that a node reads when it begins a turn, which is the time and the messages from its peers. */
 export interface TurnInput {
-  /** On the node's clock. */
+  /** The time on the node's own clock. */
   readonly nowMs: number;
   readonly connected: readonly NodeId[];
   readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
@@ -32,7 +31,7 @@ export interface OutputBatch {
   readonly replies: NodeOutput['replies'];
 }
 
-/** The batches of one call, earliest first. */
+/** Groups the output of one call into batches, earliest first. */
 export function outputBatches({ sent, replies }: NodeOutput): readonly OutputBatch[] {
   const lastMs = Math.max(sent.at(-1)?.afterMs ?? 0, replies.at(-1)?.afterMs ?? 0);
   if (lastMs === 0) return [{ afterMs: 0, sent, replies }];
@@ -46,29 +45,28 @@ export function outputBatches({ sent, replies }: NodeOutput): readonly OutputBat
     }));
 }
 
-/** The state of one node. All times are true times, unless they say otherwise. */
+/** The scheduler's state of one node. Times are on the scheduler's clock, not on the node's, unless stated otherwise. */
 export class ScheduledNode {
   readonly id: NodeId;
   readonly random: Random;
-  /** It joined later, with an empty data directory: it is not a founder. */
+  /** Whether the node joined later with an empty data directory, instead of being an initial member. */
   isNewcomer = false;
   readonly clock: NodeClock = new NodeClock();
-  /** Number of starts. */
+  /** The boot id, which counts the node's starts. */
   life = 0;
   isUp = false;
-  /** End of the current turn. */
   busyUntilMs = 0;
-  /** End of a pause. The node does not know of it. */
+  /** When the current pause ends. The node is not aware of being paused. */
   pausedUntilMs = 0;
-  /** Whether its next turn is the first after a pause. */
+  /** Whether the node's next turn is the first after a pause. */
   wasPaused = false;
   /** The input of a turn that was paused in the middle. */
   turnInput: TurnInput | undefined;
-  /** Whether its election timer fires in its next turn, before the deadline. */
+  /** Whether the election timer fires in the next turn, ahead of its deadline. */
   timesOut = false;
-  /** Its next timer. */
+  /** When the node's next timer fires. */
   timerMs: number = Infinity;
-  /** The time of its next turn in the queue. `stamp`: the number of that turn; turns with older numbers are void. */
+  /** The time of the node's queued turn. `stamp` is the number of that turn, and queued turns with older numbers are ignored. */
   turnMs: number = Infinity;
   stamp = 0;
   frames: { readonly from: NodeId; readonly bytes: Uint8Array }[] = [];
@@ -80,9 +78,9 @@ export class ScheduledNode {
   readonly delayed: Set<OutputBatch> = new Set();
   /** Additional duration of each sync. */
   syncMs = 0;
-  /** Its state after its last turn; undefined while it is down. */
+  /** The node's state after its last turn, or undefined while the node is down. */
   seen: Observation | undefined;
-  /** The last configuration that it knew. */
+  /** The last configuration that the node knew. */
   config: Config | undefined;
 
   constructor(id: NodeId, random: Random) {
@@ -90,7 +88,7 @@ export class ScheduledNode {
     this.random = random;
   }
 
-  /** Changes the rate of its clock, and with it the time of its next timer. */
+  /** Changes the rate of the node's clock, and moves the next timer accordingly. */
   setClockRate(rate: number, nowMs: number): void {
     const ownTimerMs = this.clock.read(this.timerMs);
     this.clock.setRate(rate, nowMs);
@@ -101,7 +99,7 @@ export class ScheduledNode {
     return this.frames.length > 0 || this.requests.length > 0 || this.connected.size > 0 || this.timesOut;
   }
 
-  /** Begins a turn: reads the clock, and takes the messages of its peers. */
+  /** Begins a turn by reading the clock and taking the queued messages from peers. */
   takeInput(atMs: number): TurnInput {
     const turnInput = { nowMs: this.clock.read(atMs), connected: [...this.connected], frames: this.frames };
     this.connected.clear();
@@ -109,14 +107,14 @@ export class ScheduledNode {
     return turnInput;
   }
 
-  /** When its next turn is due, at `nowMs` or later. */
+  /** Returns when the node's next turn is due, which is never before `nowMs`. */
   nextTurnMs(nowMs: number): number {
     if (!this.isUp) return Infinity;
     const dueMs = this.hasInput || this.turnInput !== undefined ? nowMs : this.timerMs;
     return Math.max(nowMs, dueMs, this.busyUntilMs, this.pausedUntilMs);
   }
 
-  /** The process has ended: its input and timers are gone. */
+  /** Discards the input and the timers after the process has ended. */
   clear(): void {
     this.isUp = false;
     this.wasPaused = false;
@@ -138,17 +136,17 @@ export class ScheduledNode {
 export class ScheduledNodes {
   readonly #seed: string;
   readonly #livesBefore: number;
-  /** With the removed ones, so that a node that is added again goes on counting its starts. */
+  /** Removed nodes stay in this map, so that the boot id of a node keeps growing if the node is added again. */
   readonly #all: Map<NodeId, ScheduledNode> = new Map();
   present: readonly ScheduledNode[] = [];
 
-  /** @param livesBefore an upper bound of the number of earlier starts on the same disks */
+  /** @param livesBefore an upper bound on the number of earlier starts on the same disks */
   constructor(seed: string, livesBefore: number) {
     this.#seed = seed;
     this.#livesBefore = livesBefore;
   }
 
-  /** A node, even if it was removed. */
+  /** Returns a node, even if it was removed. */
   get(id: NodeId): ScheduledNode {
     return defined(this.#all.get(id), `node ${id}`);
   }
@@ -159,7 +157,7 @@ export class ScheduledNodes {
 
   add(id: NodeId): void {
     assert(!this.present.some((node) => node.id === id), `n${id} is there already`);
-    // The word "seat" is part of the seed: with another one, all known seeds would be different runs.
+    // The word "seat" is part of the seed. Changing it would turn every known seed into a different run.
     const node = this.#all.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
     node.life = Math.max(node.life, this.#livesBefore);
     this.#all.set(id, node);
@@ -171,7 +169,7 @@ export class ScheduledNodes {
     this.present = this.present.filter((node) => node.id !== id);
   }
 
-  /** The running leader of the highest term; 0 for none. */
+  /** The running leader with the highest term, or 0 if there is none. */
   get leader(): NodeId {
     let leader = 0;
     let term = -1;
@@ -183,7 +181,10 @@ export class ScheduledNodes {
     return leader;
   }
 
-  /** The leader's configuration. Without a leader, the newest configuration of any running node; undefined for none. */
+  /**
+   * The leader's configuration. Without a leader, it is the newest configuration of any running node, or undefined if no node has
+   * one.
+   */
   get config(): Config | undefined {
     const { leader } = this;
     let found: RaftStatus | undefined;

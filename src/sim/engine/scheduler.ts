@@ -37,19 +37,19 @@ import { frameText, inWords, resultTexts, traceLine } from './trace.ts';
 /** Observes everything that happens to nodes. */
 export interface SchedulerObserver {
   started(node: NodeId, life: number): void;
-  /** After a turn or a start that left the node running. */
+  /** Called after a turn or a start that left the node running. */
   observed(node: NodeId, result: Extract<HostResult, { readonly kind: 'up' }>): void;
-  /** `inTurn`: in the middle of a turn or a start. */
+  /** `inTurn` is true if the node went down in the middle of a turn or a start. */
   wentDown(node: NodeId, result: Extract<HostResult, { readonly kind: 'down' }>, inTurn: boolean): void;
   submitted(id: number, node: NodeId, request: Request): void;
   replied(id: number, reply: Reply): void;
-  /** The node crashed before it answered the request. */
+  /** Called when a node crashed before it responded to the request. */
   lost(id: number): void;
-  /** After each event of the run. */
+  /** Called after each event of the run. */
   stepped?(): void;
 }
 
-/** The answer to a client: a reply, or `lost` when the node crashed first. */
+/** What a client receives, which is a reply, or `lost` if the node crashed first. */
 export type Answer = Reply | 'lost';
 
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
@@ -69,16 +69,15 @@ interface FrameInFlight extends Frame {
   readonly frame: number;
 }
 
-/** A request, with the callback for its answer. */
 interface PendingRequest extends QueuedRequest {
   readonly done: (answer: Answer) => void;
 }
 
-/** More turns at one moment, without a new request, mean an endless loop. */
+/** More turns than this at one instant, without a new request, indicate an endless loop. */
 const TURNS_AT_ONE_TIME_MAX = 10_000;
-/** Added to deadlines, so that rounding never starts a turn too early. */
+/** This margin is added to deadlines, so that rounding never starts a turn too early. */
 const ROUNDING_MS = 1e-6;
-/** How long, and how many, lost frames are kept for the screen: about as long as they would have travelled. */
+/** Lost frames are kept for display, for about as long as they would have travelled. `LOST_MAX` limits their number. */
 const LOST_MS = 5;
 const LOST_MAX = 40;
 const REFUSED: Reply = {
@@ -87,16 +86,15 @@ const REFUSED: Reply = {
   message: 'Connection refused: the node is down',
 };
 
-/** Runs nodes in virtual time. */
 export class Scheduler {
   readonly network: Network;
   readonly hash: RunHash = new RunHash();
   nowMs = 0;
-  /** Events with an effect so far. */
+  /** The number of events so far that had an effect. */
   events = 0;
   /**
-   * Events taken from the queue so far, including those without an effect. Alarms do not count, since equal runs may differ in
-   * them.
+   * The number of events taken from the queue so far, including those without an effect. Alarms do not count, because otherwise
+   * identical runs may have different alarms.
    */
   steps = 0;
   /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
@@ -124,13 +122,13 @@ export class Scheduler {
   #turnsNow = 0;
   #lost: readonly Frame[] = [];
 
-  /** Starts no node. The caller closes the host. */
+  /** The constructor does not start any node. The caller is responsible for closing the host. */
   constructor(options: {
     readonly nodes: readonly NodeId[];
     readonly plan: Omit<NodePlan, 'id'>;
     /** Seeds the nodes' own randomness. Default: derived from the seed of the plan. */
     readonly nodeSeed?: string;
-    /** The settings in which a node differs from the plan. Default: none. */
+    /** Returns the Raft settings in which a node differs from the plan. By default all nodes are alike. */
     readonly tuneNode?: (id: NodeId) => NodePlan['raft'];
     readonly pace: Pace;
     readonly quality: LinkQuality;
@@ -177,7 +175,7 @@ export class Scheduler {
     return this.#nodes.config;
   }
 
-  /** Adds a node with an empty disk, without starting it. It is not a founder: the others must add it as a member. */
+  /** Adds a node with an empty disk, without starting it. The node is not an initial member, so the cluster must add it. */
   add(id: NodeId): void {
     if (this.#nodes.has(id)) this.#host.call(id, { kind: 'wipe' });
     else this.network.add(id);
@@ -192,7 +190,7 @@ export class Scheduler {
     this.hash.text(`remove ${id}`);
   }
 
-  /** The time of the next event; Infinity when there is none. */
+  /** The time of the next event, or Infinity if there is none. */
   get nextMs(): number {
     return this.#queue.nextMs;
   }
@@ -202,13 +200,16 @@ export class Scheduler {
     this.#queue.push(this.nowMs + delayMs, { kind: 'call', run });
   }
 
-  /** Schedules code that is not part of the run, such as a client's timer, before all events at that time. The run stays the same. */
+  /**
+   * Schedules code that is not part of the run, such as a client's timer. An alarm fires before all other events at the same
+   * time, and does not change the run.
+   */
   alarm(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
     if (this.#pace.isInstant === true) this.#queue.prune(isCancelled);
     this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'alarm', run, isCancelled: isStopped });
   }
 
-  /** Runs events up to `untilMs`, or until `isDone` holds after one. @returns whether it holds */
+  /** Runs events up to `untilMs`, or until `isDone` returns true after an event. Returns the last result of `isDone`. */
   run(untilMs: number, isDone: () => boolean = () => false): boolean {
     while (this.#queue.nextMs <= untilMs) {
       this.#step();
@@ -219,8 +220,9 @@ export class Scheduler {
   }
 
   /**
-   * Replays up to a position of an earlier run: after `step` steps, at `atMs`. Stops early once `isDone` holds after a step.
-   * @returns whether it got there. The caller compares the hashes, since the run may have diverged
+   * Replays up to a point of an earlier run, given by its step count and time. Stops early if `isDone` returns true after a step.
+   *
+   * @returns whether the point was reached. The caller must compare the hashes, because the run may have diverged.
    */
   runTo({ step, atMs }: { readonly step: number; readonly atMs: number }, isDone: () => boolean): boolean {
     while (this.steps < step && this.#queue.nextMs <= atMs) {
@@ -231,12 +233,12 @@ export class Scheduler {
     return true;
   }
 
-  /** Messages in flight, the next to arrive first. */
+  /** The messages in flight, in order of arrival. */
   get inFlight(): readonly InFlightMessage[] {
     return this.#frames.flatMap(messagesOf);
   }
 
-  /** Messages that the network lost a moment ago. `atMs`: about when they would have arrived. */
+  /** The messages that the network lost a moment ago. Their `atMs` is roughly when they would have arrived. */
   get lost(): readonly InFlightMessage[] {
     return this.#lost.filter(({ atMs = 0 }) => atMs > this.nowMs).flatMap(messagesOf);
   }
@@ -245,7 +247,7 @@ export class Scheduler {
     return this.#queue.inOrder.flatMap((event) => (event.kind === 'frame' ? [event] : []));
   }
 
-  /** Sends a request to a node, and calls `done` with the answer. @returns its id for the observer */
+  /** Sends a request to a node, and calls `done` with the response. Returns the id under which the observer sees the request. */
   submit(
     node: NodeId,
     request: Request,
@@ -260,7 +262,7 @@ export class Scheduler {
     return pending.id;
   }
 
-  /** Starts a node from its disk. @returns whether it runs */
+  /** Starts a node from its disk, and returns whether the node is running afterwards. */
   start(id: NodeId): boolean {
     const node = this.node(id);
     assert(!node.isUp, `n${id} runs already`);
@@ -291,26 +293,26 @@ export class Scheduler {
     return { ...this.#plan, id, voters: isFounder ? voters : [], raft: { ...raft, ...this.#tuneNode?.(id) } };
   }
 
-  /** Ends the process of a node: its memory is lost, its disk stays as it is. */
+  /** Ends the process of a node. Its memory is lost, and its disk stays as it is. */
   crash(id: NodeId): void {
     this.#end(id, { kind: 'crash' });
   }
 
-  /** Cuts the power of a node: its memory and unsynced writes are lost. */
+  /** Cuts the power of a node. Its memory is lost, and `mode` decides what happens to unsynced writes. */
   cutPower(id: NodeId, mode: CrashMode): void {
     this.#end(id, { kind: 'cutPower', mode });
   }
 
   /**
-   * Ends the process of a node and deletes its directory. `isReplaced`: after its next start the node waits to be added as a
-   * member.
+   * Ends the process of a node and deletes its data directory. If `isReplaced` is true, the node waits to be added as a member
+   * after its next start.
    */
   wipe(id: NodeId, isReplaced: boolean): void {
     this.node(id).isNewcomer ||= isReplaced;
     this.#end(id, { kind: 'wipe' });
   }
 
-  /** Copies, swaps or damages a node's disk. @returns a description of what was done */
+  /** Copies, swaps or damages a node's disk, and returns a description of what was done. */
   tamper(id: NodeId, call: Extract<HostCall, { readonly kind: 'damage' | 'copy' | 'swap' }>): string {
     const result = this.#host.call(id, call);
     assert(result.kind === 'done', 'A call on the disk returns what it did');
@@ -318,7 +320,6 @@ export class Scheduler {
     return result.what;
   }
 
-  /** Sets the faults of a node's disk. */
   setDisk(id: NodeId, state: DiskState): void {
     this.node(id).syncMs = state.syncMs;
     this.#host.call(id, { kind: 'disk', state });
@@ -341,8 +342,8 @@ export class Scheduler {
   }
 
   /**
-   * Pauses a node in the middle of a turn, like a garbage collection: it has read its clock already, and continues with a stale time.
-   * Requests that arrive meanwhile are still part of that turn, as `Node.turn` allows.
+   * Pauses a node in the middle of a turn, like a garbage collection. The node has already read its clock, so it continues with a
+   * stale time. Requests that arrive meanwhile are still part of that turn, as `Node.turn` allows.
    */
   stall(id: NodeId, durationMs: number): void {
     const node = this.node(id);
@@ -360,7 +361,7 @@ export class Scheduler {
     this.#schedule(node);
   }
 
-  /** Fires the election timer of a running node: at once, or as soon as the node has finished its present turn. */
+  /** Fires the election timer of a running node at once, or as soon as the node has finished its current turn. */
   fireElectionTimer(id: NodeId): void {
     const node = this.node(id);
     node.timesOut = true;
@@ -398,7 +399,7 @@ export class Scheduler {
     this.#schedule(other);
   }
 
-  /** Messages in flight between them are lost, also those that wait for a slow sync. */
+  /** Drops the messages in flight between two nodes, including those that wait for a slow sync. */
   #disconnect(one: ScheduledNode, other: ScheduledNode): void {
     this.network.reset(one.id, other.id);
     this.network.reset(other.id, one.id);
@@ -461,7 +462,7 @@ export class Scheduler {
 
   #schedule(node: ScheduledNode): void {
     const turnMs = node.nextTurnMs(this.nowMs);
-    // The queued turn stays when the next one is due later: most timers are reset before they fire.
+    // The queued turn is kept if the next one is due later, because most timers are reset before they fire.
     if (turnMs >= node.turnMs) return;
     node.turnMs = turnMs;
     this.#queue.push(turnMs, { kind: 'turn', node, stamp: (node.stamp += 1) });
@@ -509,7 +510,7 @@ export class Scheduler {
       else this.after(batch.afterMs, () => this.#release(node, batch));
     }
     if (result.kind === 'down') {
-      // It crashed after it had sent these.
+      // The node sent these replies before it crashed.
       for (const { id } of result.replies) node.unanswered.delete(id);
       return this.#wentDown(node, result, true);
     }
@@ -552,7 +553,7 @@ export class Scheduler {
     this.#lost = [...this.#lost.slice(1 - LOST_MAX), lost];
   }
 
-  /** The messages of a frame that are neither held nor dropped. */
+  /** Returns the frame without the messages that are held or dropped. */
   #passing(from: NodeId, to: NodeId, bytes: Uint8Array): Uint8Array {
     const all = messagesOf({ from, to, bytes });
     const passing = all.filter((message) => this.messages.passes(message));

@@ -10,9 +10,9 @@ import type { InFlightMessage } from './in-flight-message.ts';
 /** Groups of nodes that cannot reach each other. */
 export type Groups = readonly (readonly NodeId[])[];
 
-/** Selects messages on one of these links and of one of these kinds. An empty list selects all. */
+/** Selects the messages that are on one of these links and of one of these kinds. An empty list matches everything. */
 export interface Selector {
-  /** 0: any node. */
+  /** The id 0 matches any node. */
   readonly links: readonly { readonly from: NodeId; readonly to: NodeId }[];
   readonly kinds: readonly string[];
   readonly which: Which;
@@ -53,12 +53,12 @@ const KINDS: Readonly<Record<Kind, true>> = {
   audit: true,
 };
 
-/** An `expect` that did not hold, or a `run until` that timed out. */
+/** Thrown when an `expect` does not hold, or when a `run until` times out. */
 export class ExpectationFailure extends Error {
   override readonly name = 'ExpectationFailure';
 }
 
-/** The word that selectors use for the kind of a Raft message. */
+/** Returns the name that selectors use for the kind of a Raft message. */
 export function wordOf(message: Message): string {
   if (message.kind === 'vote') return message.pre ? 'preVote' : 'vote';
   if (message.kind === 'voteReply') return message.pre ? 'preVoteReply' : 'voteReply';
@@ -95,13 +95,13 @@ export function selectorOf(text: string): Selector | undefined {
   return { links, kinds, which };
 }
 
-/** `2nd`. */
+/** Formats a number as an ordinal, such as `2nd`. */
 export function ordinal(n: number): string {
   const isTeen = n % 100 > 10 && n % 100 < 20;
   return `${n}${isTeen ? 'th' : (['th', 'st', 'nd', 'rd'][n % 10] ?? 'th')}`;
 }
 
-/** The selector as it can be typed. */
+/** Formats a selector in the syntax that {@link selectorOf} parses. */
 export function selectorText({ links, kinds, which }: Selector): string {
   const linkTexts = links.map(({ from, to }) => {
     if (to === 0) return `from n${from}`;
@@ -126,21 +126,21 @@ export function selects({ links, kinds }: Selector, from: NodeId, to: NodeId, ki
   return (links.length === 0 || isOnLink) && (kinds.length === 0 || isOfKind);
 }
 
-/** A selector as a predicate on messages in flight. */
+/** Converts a selector to a predicate on messages in flight. */
 export function choiceOf(selector: Selector): Choice<InFlightMessage> {
   return ({ from, to, envelope }) => selects(selector, from, to, envelopeWord(envelope));
 }
 
-/** Stands for the leader at the moment when a command is carried out. */
+/** A placeholder for the node that is the leader when a command is executed. */
 export const LEADER: NodeId = 0;
 
-/** Parses `n3` or `3`. @returns undefined for anything else */
+/** Parses `n3` or `3`, and returns undefined for anything else. */
 export function nodeOf(text: string): NodeId | undefined {
   const [, number] = /^n?([1-9]\d{0,3})$/.exec(text) ?? [];
   return number === undefined ? undefined : Number(number);
 }
 
-/** Parses `n1 n2 | n3`. @returns undefined for anything but disjoint groups */
+/** Parses `n1 n2 | n3`, and returns undefined unless the text is a list of disjoint groups. */
 export function groupsOf(text: string): Groups | undefined {
   const groups = text.split('|').map((group) => group.trim().split(/\s+/).map(nodeOf));
   const ids = groups.flat();

@@ -13,7 +13,6 @@ import {
 } from './disk.ts';
 import { type DiskState, HEALTHY_DISK, type HostCall } from './host.ts';
 
-/** The data directory of a node on its disk. */
 export const DATA_DIRECTORY = 'data';
 
 /** Calls that need a file descriptor. */
@@ -21,35 +20,34 @@ const OPENING: ReadonlySet<CallKind> = new Set<CallKind>(['create', 'open', 'lis
 
 /** A real directory that mirrors the durable contents of a simulated disk. */
 export interface DiskHome extends DurableListener {
-  /** The contents of the directory. */
+  /** Reads the contents of the real directory. */
   load(): DiskImage;
-  /** Starts to mirror a disk that has the same contents. */
+  /** Starts to mirror a disk whose contents are already the same as those of the directory. */
   adopt(root: Directory): void;
 }
 
-/** The calls that concern a disk. */
 type DiskCall = Extract<
   HostCall,
   { readonly kind: 'cutPower' | 'wipe' | 'disk' | 'damage' | 'copy' | 'swap' }
 >;
 
 export class SimDisk {
-  /** Replaced after a power cut, and by a swap with the copy. */
+  /** The file system is replaced after a power cut, and when it is swapped with the copy. */
   fs: CrashFileSystem;
-  /** Additional time that its calls took, in true time. The caller resets it to 0. */
+  /** The time that slow syncs have taken, on the scheduler's clock. The caller resets it to 0. */
   busyMs = 0;
   readonly #home: DiskHome | undefined;
   /** Decides what survives a power cut. */
   readonly #random: Random;
-  /** An earlier copy. */
+  /** The copy that a `copy` call has set aside for a later `swap`. */
   #copy: CrashFileSystem | undefined;
   #state: DiskState = HEALTHY_DISK;
   #capacityBytes = Infinity;
   #calls = 0;
 
   /**
-   * @param options.seed used for this disk only
-   * @param options.home a real directory for it. Default: an empty disk in memory
+   * @param options.seed a seed that is used for this disk only
+   * @param options.home the real directory that mirrors the disk; by default the disk is empty and exists only in memory
    */
   constructor(options: { readonly seed: string; readonly home?: DiskHome | undefined }) {
     const { seed, home } = options;
@@ -61,7 +59,7 @@ export class SimDisk {
     this.#attach();
   }
 
-  /** @returns a description of what was done */
+  /** Executes a call and returns a description of what was done. */
   obey(call: DiskCall): string {
     switch (call.kind) {
       case 'cutPower':
@@ -104,14 +102,14 @@ export class SimDisk {
     this.#replace(this.fs.crash(this.#random, mode));
   }
 
-  /** Something else is on the disk now. */
+  /** Switches to another file system, and updates the mirror to match it. */
   #replace(fs: CrashFileSystem): void {
     this.fs = fs;
     this.#home?.named(fs.image.root);
     this.#attach();
   }
 
-  /** Applies capacity and faults to the present disk. */
+  /** Applies the capacity and the faults to the current file system. */
   #attach(): void {
     const { faults, syncMs, lies, noDescriptors } = this.#state;
     this.fs.listener = this.#home;
@@ -120,7 +118,7 @@ export class SimDisk {
       this.fs.intercept = undefined;
       return;
     }
-    // A file may be opened once another was closed.
+    // Without free descriptors, a file can be opened only after another one was closed.
     const filesMax = this.fs.openFiles;
     this.fs.intercept = ({ kind }): Fault | undefined => {
       this.#calls += 1;

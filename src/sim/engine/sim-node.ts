@@ -1,6 +1,6 @@
 /**
- * A simulated node: the real `Node` on a simulated disk, which survives its crashes. Executes the calls of the scheduler, and returns
- * all output of the node.
+ * A simulated node, which is the real `Node` on a simulated disk that survives its crashes. It executes the calls of the
+ * scheduler, and returns all output of the node.
  */
 import { AssertionError, assert, defined, unreachable } from '../../lib/assert.ts';
 import { ContradictionError, CorruptionError, StorageError, messageOf } from '../../lib/errors.ts';
@@ -39,16 +39,16 @@ export class SimNode {
   #lastStart: Start | undefined;
   #life = 0;
   #isAwake = false;
-  /** Time and rate of the node's clock at the beginning of this call, and how long the thread was paused since. */
+  /** The time and rate of the node's clock at the beginning of this call, and how long the thread has been paused since. */
   #clock: Pick<Turn, 'nowMs' | 'clockRate' | 'stalledMs'> = { nowMs: 0, clockRate: 1, stalledMs: 0 };
   #output = noOutput();
-  /** Requests without a reply. */
+  /** The ids of the requests that have no reply yet. */
   readonly #open: Set<number> = new Set();
 
   /** How much unsynced data survives a power cut during a call. */
   crashMode: CrashMode = 'any';
 
-  /** @param disk used by the node alone while it runs */
+  /** @param disk must not be used by anything else while the node runs */
   constructor(disk: SimDisk, breaker: Breaker) {
     this.disk = disk;
     this.#breaker = breaker;
@@ -58,19 +58,22 @@ export class SimNode {
     return this.disk.fs;
   }
 
-  /** Undefined while it is down. */
+  /** The running node, or undefined while it is down. */
   get node(): Node | undefined {
     return this.#node;
   }
 
-  /** All keys and values of the running node as one string, to compare stores. */
+  /** All keys and values of the running node as one string, for comparing stores. */
   get rows(): string {
     const { engine } = defined(this.#store, 'store');
     const versions = [...engine.scan(EVERYTHING, Number.MAX_SAFE_INTEGER)];
     return versions.map(({ key, value }) => `${key}=${value}`).join(' ');
   }
 
-  /** Recovers a node from a copy of the disk, to show what a restart would find. Undefined if it never ran or cannot start. */
+  /**
+   * Recovers a node from a copy of the disk, to show what a restart would find. Returns undefined if the node never ran or cannot
+   * start.
+   */
   recoverCopy(): Node | undefined {
     if (this.#lastStart === undefined) return undefined;
     const copy = new SimNode(new SimDisk({ seed: 'copy' }), this.#breaker);
@@ -79,7 +82,7 @@ export class SimNode {
     return copy.node;
   }
 
-  /** Executes one call. A node that fails is `down`; an invalid call throws. */
+  /** Executes one call. If the node fails, the result is `down`. An invalid call throws. */
   call(call: HostCall): HostResult {
     switch (call.kind) {
       case 'start':
@@ -206,8 +209,8 @@ export class SimNode {
   #down(cause: DownCause, reason: string): HostResult {
     this.#node = undefined;
     this.#observer = undefined;
-    this.#life += 1; // ignores what the old node still sends
-    this.fs.openFiles = 0; // as the operating system closes the files of a process
+    this.#life += 1; // Whatever the old node still sends is now ignored.
+    this.fs.openFiles = 0; // The operating system closes the files of a process that ends.
     this.#open.clear();
     return { kind: 'down', reason, cause, ...this.#takeOutput() };
   }

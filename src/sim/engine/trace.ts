@@ -6,12 +6,11 @@ import type { ActResult } from './host.ts';
 /** Longer values are shown by their length only. */
 const SHOWN_MAX = 40;
 
-/** One line: when, who, what. */
 export function traceLine(atMs: number, who: string, what: string): string {
   return `${atMs.toFixed(3).padStart(10)}  ${who.padEnd(6)} ${what}`;
 }
 
-/** The events, the new state of the log, and the replies of a turn or a start. */
+/** Describes the events, the new state of the log, and the replies of a turn or a start. */
 export function resultTexts(result: ActResult): readonly string[] {
   const answers = result.replies.map(({ id, reply }) => `answers #${id}: ${inWords(reply)}`);
   if (result.kind === 'down') return [...answers, `is down: ${result.reason}`];
@@ -22,7 +21,7 @@ export function resultTexts(result: ActResult): readonly string[] {
   return [...events.map(({ text }) => text), ...(isChanged ? [log] : []), ...answers];
 }
 
-/** All messages of a frame. */
+/** Formats all messages of a frame on one line. */
 export function frameText(bytes: Uint8Array): string {
   const texts = ENVELOPES.decode(bytes).map((envelope) => {
     if (envelope.kind !== 'raft') return inWords(envelope);
@@ -32,7 +31,7 @@ export function frameText(bytes: Uint8Array): string {
   return texts.join('; ');
 }
 
-/** A message as text: its kind, and its fields with their names. */
+/** Formats a message as its kind, followed by the names and values of its fields. */
 export function inWords(message: { readonly kind: string }): string {
   const words: string[] = [];
   for (const [name, value] of Object.entries(message))

@@ -1,4 +1,7 @@
-/** The user's acts on a cluster: a table with the command text and the code of each. Keys, commands and scripts all use it. */
+/**
+ * The actions that a user can perform on a cluster. One table holds the command text and the code of each action, and is shared
+ * by key bindings, the prompt and scripts.
+ */
 import type { MessageAct, TimeAct, ShownCluster, TimeControl } from '../time-travel/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -9,7 +12,7 @@ import type { WatchFault } from '../../net/watch-faults.ts';
 import type { RequestFault, RequestFaults } from './request-faults.ts';
 import type { DemoLoad } from './workload.ts';
 
-/** A change of members or of the leader, or a snapshot. `node`: its target. */
+/** A membership change, a leadership transfer or a snapshot. `node` is its target. */
 export type Change =
   | { readonly kind: 'add' | 'addLearner' }
   | { readonly kind: 'promote' | 'remove' | 'replace' | 'transfer' | 'snapshot'; readonly node: number };
@@ -17,15 +20,15 @@ export type Change =
 /** The timeout of a `run until` without `within`. */
 export const RUN_MS_MAX = 10_000;
 
-/** Why a real cluster refuses the acts that control time, timers, single messages or power. */
+/** The error message with which a real cluster rejects actions that control time, timers, single messages or power. */
 export const NEEDS_SIMULATION = 'This needs a simulated cluster: run "oxide-kv demo --simulated"';
 
-/** `node`: {@link LEADER} stands for the present leader. */
+/** `node` may be {@link LEADER}, which stands for the current leader. */
 interface OnNode {
   readonly node: number;
 }
 
-/** The fields of each kind of act. */
+/** The fields of each kind of action. */
 interface ActFields {
   readonly crash: OnNode;
   readonly restart: OnNode;
@@ -47,15 +50,15 @@ interface ActFields {
   readonly heal: object;
   /** Replaces the faults of one direction between two nodes. */
   readonly link: { readonly from: number; readonly to: number; readonly faults: LinkFaults };
-  /** `via`: the node that gets the request; 0 for the present leader. */
+  /** `via` is the node that receives the request, or 0 for the current leader. */
   readonly request: { readonly request: ClientRequest; readonly via: number };
   readonly change: { readonly change: Change };
-  /** `rate`: writes per second. Without it, the load is that of the lessons. */
+  /** `rate` is in writes per second. Without it, the workload of the lessons is used. */
   readonly workload: { readonly isOn: boolean; readonly rate?: number };
   readonly time: { readonly act: TimeAct };
   /** Runs time at full speed for `ms`, or until the condition holds. */
   readonly runFor: { readonly ms: number; readonly until?: Condition };
-  /** Ends a lease at once. `word`: its id, or one of its keys. */
+  /** Ends a lease at once. `word` is the id of the lease, or one of its keys. */
   readonly expire: { readonly word: string };
   /** Heals all faults and deletes all keys. Members and revisions stay. */
   readonly reset: object;
@@ -67,7 +70,7 @@ interface ActFields {
   readonly compact: { readonly revision?: number };
   /** Lists the commands of the test server. */
   readonly help: object;
-  /** Rewinds the run to just before the last act. */
+  /** Rewinds the run to just before the last action. */
   readonly undo: object;
   /** Opens the tour of the dashboard. */
   readonly tour: object;
@@ -77,20 +80,20 @@ interface ActFields {
 
 type ActKind = keyof ActFields;
 
-/** An act. `K` narrows it to certain kinds. */
+/** An action of the user. `K` narrows the union to certain kinds. */
 export type Act<K extends ActKind = ActKind> = { [P in K]: { readonly kind: P } & ActFields[P] }[K];
 
-/** An act on a node as a whole. */
+/** An action on a node as a whole. */
 export type NodeAct = Act<
   'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'timeout' | 'isolate' | 'rejoin'
 >;
 
-/** The result of an act in a few words, or empty. It may contain data of clients: sanitize it before showing it. */
+/** The result of an action in a few words, which may be empty. It may contain client data, so sanitize it before showing it. */
 export interface StageAnswer {
   readonly text: string;
 }
 
-/** What only the test server can do (test-executor.ts). */
+/** The operations that only the test server supports (test-executor.ts). */
 export interface TestServerContext {
   readonly requestFaults: Pick<RequestFaults, 'add'>;
   injectWatchFault(fault: WatchFault): void;
@@ -100,7 +103,7 @@ export interface TestServerContext {
   reset(): Promise<void>;
 }
 
-/** What acts need of the `Stage` that carries them out (executor.ts). */
+/** What actions need from the executor that runs them (executor.ts). */
 export interface ActContext {
   readonly cluster: ShownCluster;
   /** @throws OxideError if time is real */
@@ -117,11 +120,11 @@ export interface ActContext {
 }
 
 interface ActRow<K extends ActKind> {
-  /** The command that can be typed. */
+  /** Formats the action as a command that can be typed. */
   readonly text: (act: Act<K>) => string;
-  /** Starts at once. Throws or rejects with the reason if the act is impossible. */
+  /** Starts the action at once. Throws or rejects with the reason if the action is impossible. */
   readonly perform: (act: Act<K>, stage: ActContext) => Promise<StageAnswer | void> | StageAnswer | void;
-  /** It does not change the run, so there is nothing to undo. */
+  /** Set for an action that does not change the run, so that there is nothing to undo. */
   readonly isReadOnly?: true;
 }
 
@@ -273,23 +276,27 @@ export function applyLoad({ isOn, rate }: Act<'workload'>, workload: ActContext[
   else workload.setRate(rate);
 }
 
-/** Whether an act does not change the run. All others can be undone. */
+/** Returns whether an action leaves the run unchanged. All other actions can be undone. */
 export function isReadOnly({ kind }: Act): boolean {
   return ACTS[kind].isReadOnly === true;
 }
 
-/** The act as a command that can be typed. */
+/** Formats an action as a command that can be typed. */
 export function actText<K extends ActKind>(act: Act<K>): string {
   return ACTS[act.kind].text(act);
 }
 
-/** The node that an act is about; undefined if it is about links, messages or the whole cluster. */
+/** Returns the node that an action targets, or undefined if it concerns links, messages or the whole cluster. */
 export function nodeIn(act: Act): number | undefined {
   if (act.kind === 'change') return 'node' in act.change ? act.change.node : undefined;
   return 'node' in act ? act.node : undefined;
 }
 
-/** Replaces {@link LEADER} in an act by the present leader. @throws OxideError `unavailable` if it needs one and no node leads */
+/**
+ * Replaces {@link LEADER} in an action with the current leader.
+ *
+ * @throws OxideError `unavailable` if the action needs a leader and there is none
+ */
 export function atNode(act: Act, leader: number): Act {
   const found = (): number => {
     if (leader === 0) throw new OxideError('unavailable', 'no node leads now');
@@ -305,7 +312,7 @@ function nodeText(node: number): string {
   return node === LEADER ? 'leader' : `n${node}`;
 }
 
-/** Carries out an act. See `Stage.perform`. */
+/** Executes an action. See `Stage.perform`. */
 export async function performAct<K extends ActKind>(act: Act<K>, stage: ActContext): Promise<StageAnswer> {
   return (await ACTS[act.kind].perform(act, stage)) ?? { text: '' };
 }
@@ -319,7 +326,7 @@ function formatRequestFault(fault: RequestFault): string {
   return fault.effect === 'fail' ? `fail ${fault.count}` : 'lose response';
 }
 
-/** `slow n1>n2 40ms`. */
+/** Formats a link action, such as `slow n1>n2 40ms`. */
 function linkText({ from, to, faults }: Act<'link'>): string {
   const { blocked = false, loss = 0, delayMs = 0 } = faults;
   const link = `n${from}>n${to}`;
@@ -328,18 +335,17 @@ function linkText({ from, to, faults }: Act<'link'>): string {
   return delayMs > 0 ? `slow ${link} ${delayMs}ms` : `heal ${link}`;
 }
 
-/** `n1 n2 | n3 n4 n5`. */
+/** Formats groups as `n1 n2 | n3 n4 n5`. */
 function groupsText(groups: Groups): string {
   return groups.map((group) => group.map((id) => `n${id}`).join(' ')).join(' | ');
 }
 
-/** `transfer n4`. */
 function changeText(change: Change): string {
   if ('node' in change) return `${change.kind} ${nodeText(change.node)}`;
   return change.kind === 'add' ? 'add' : 'add learner';
 }
 
-/** The commands for time. */
+/** The command that stands for each time control. */
 export const TIME_WORDS: Readonly<Record<TimeAct, string>> = {
   run: 'run',
   stop: 'stop',

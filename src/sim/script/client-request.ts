@@ -1,14 +1,13 @@
 /** The requests that a user can send to the store from a script or the prompt. */
 import { unreachable } from '../../lib/assert.ts';
 
-/** A request of a client to the store. */
 export type ClientRequest =
   | { readonly kind: 'set'; readonly key: string; readonly value: string }
   | { readonly kind: 'delete'; readonly key: string }
   | { readonly kind: 'cas'; readonly key: string; readonly expected: string; readonly value: string }
   | { readonly kind: 'get'; readonly key: string };
 
-/** `set x 1`. */
+/** Formats a request as a command, such as `set x 1`. */
 export function requestText(request: ClientRequest): string {
   switch (request.kind) {
     case 'set':

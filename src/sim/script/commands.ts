@@ -1,4 +1,7 @@
-/** The commands for a cluster: one table for the `:` prompt, scripts, levels and the help. A line is parsed into an act. */
+/**
+ * The commands that control a cluster. One table serves the `:` prompt, scripts, levels and the help. Each line is parsed into an
+ * action.
+ */
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { MessageAct, TimeAct } from '../time-travel/api.ts';
 import { durationOf } from '../../lib/duration.ts';
@@ -10,16 +13,16 @@ import { CONDITIONS, parseCondition } from './conditions.ts';
 import { RATE_MAX } from './workload.ts';
 
 export interface StageCommand {
-  /** An example to type; the first word is the name. */
+  /** An example of the command. Its first word is the command's name. */
   readonly form: string;
   readonly does: string;
   /** The command needs virtual time. */
   readonly isSimulatedOnly?: true;
-  /** Parses the arguments; undefined when they are wrong. */
+  /** Parses the arguments, and returns undefined if they are invalid. */
   readonly parse: (rest: string) => Act | undefined;
 }
 
-/** The parsed act, or an error that shows the right syntax. */
+/** The parsed action, or an error that shows the right syntax. */
 export type Parsed =
   | { readonly kind: 'ok'; readonly act: Act }
   | { readonly kind: 'error'; readonly why: string };
@@ -131,10 +134,10 @@ export const TEST_SERVER_COMMANDS: readonly StageCommand[] = [
   ...COMMANDS.filter(({ form }) => form !== 'reset' && !DEMO_ONLY.has(form)),
 ];
 
-/** Error messages cut longer words: the file might not be a script at all. */
+/** Error messages truncate longer words, because the file might not be a script at all. */
 const WORD_CHARACTERS_MAX = 40;
 
-/** Longer forms are left out if many are suggested. */
+/** When many forms are suggested, those longer than this are left out. */
 const SUGGESTED_CHARACTERS_MAX = 12;
 
 /** Finds the first command whose form begins with these words, such as `restart` or `restart all`. */
@@ -171,7 +174,7 @@ export function isUseOf({ form, parse }: StageCommand, text: string): boolean {
   return name === split(form)[0] && parse(rest) !== undefined;
 }
 
-/** Suggests the right form; of many, the one nearest to the text. */
+/** Suggests the right syntax. If the command has many forms, it picks the one closest to the typed text. */
 function howToType(name: string, rest: string, forms: readonly string[]): string {
   const [, condition = ''] =
     (name === 'expect' ? /^(.+)$/ : /^until\s+(.+?)(?:\s+within\s.*)?$/).exec(rest) ?? [];
@@ -197,7 +200,7 @@ function splitCommand(text: string): readonly [name: string, rest: string] {
   return [word === 'cut' && nodeOrLeader(rest) !== undefined ? 'isolate' : word, rest];
 }
 
-/** The first word, and the rest unchanged. */
+/** Splits a text into its first word and the rest. */
 function split(text: string): readonly [word: string, rest: string] {
   const end = text.search(/\s/);
   return end === -1 ? [text, ''] : [text.slice(0, end), text.slice(end).trim()];
@@ -232,7 +235,7 @@ function onHardware(
   return { form, does, parse };
 }
 
-/** @param faultsOf parses the amount; undefined when it is wrong */
+/** @param faultsOf parses the amount, and returns undefined if it is invalid */
 function onLink(
   form: string,
   does: string,
@@ -263,7 +266,7 @@ function onMember(kind: Extract<Change, { readonly node: number }>['kind'], does
   return { form: `${kind} n1`, does, parse: parseWithNode((node) => change({ kind, node })) };
 }
 
-/** A command without arguments. */
+/** Defines a command without arguments. */
 function plain(form: string, does: string, act: Act): StageCommand {
   const [, expected] = split(form);
   const parse = (rest: string): Act | undefined => (rest === expected ? act : undefined);
@@ -328,7 +331,7 @@ function runFor(rest: string): Act | undefined {
   return ms === undefined ? undefined : { kind: 'runFor', ms };
 }
 
-/** `until leader within 5s`. */
+/** Parses arguments such as `until leader within 5s`. */
 function runUntil(rest: string): Act | undefined {
   const [, condition = '', within = ''] = /^until\s+(.*?)(?:\s+within\s+(\S+))?$/.exec(rest) ?? [];
   const until = parseCondition(condition);
@@ -341,7 +344,7 @@ function expectation(rest: string): Act | undefined {
   return condition && { kind: 'expect', condition };
 }
 
-/** A request, with an optional `via n1` for the node that gets it. */
+/** Defines a command that sends a request. An optional `via n1` names the node that receives it. */
 function onStore(
   form: string,
   does: string,
@@ -356,7 +359,7 @@ function onStore(
   return { form, does, parse };
 }
 
-/** The value may have blanks, the key may not. */
+/** The value may contain spaces, but the key may not. */
 function write(text: string): ClientRequest | undefined {
   const [key, value] = split(text);
   return value === '' ? undefined : { kind: 'set', key, value };

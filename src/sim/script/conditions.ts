@@ -1,4 +1,6 @@
-/** The conditions that scripts, the prompt and lessons can expect or wait for. Pure functions of the view of a cluster. */
+/**
+ * The conditions that scripts, the prompt and lessons can expect or wait for. They are pure functions of the view of a cluster.
+ */
 import type { NodeView } from '../../cluster/view.ts';
 import type { TimeControl } from '../time-travel/api.ts';
 import { findEntry, isSameEntry } from '../time-travel/safety.ts';
@@ -8,35 +10,34 @@ import type { HistoryVerdict } from '../linearizability/client-history.ts';
 import { nodeOf } from '../engine/selectors.ts';
 import { type FollowedWrite, holdersOf } from './write-fate.ts';
 
-/** The state of a client's request. `unknown`: it may or may not have taken effect. */
+/** The state of a client's request. `unknown` means that it may or may not have taken effect. */
 export type ConditionResult = 'waiting' | 'ok' | 'refused' | 'unknown';
 
-/** A condition on a cluster. */
 export interface Condition {
-  /** The text that can be typed. */
+  /** The condition as it is typed. */
   readonly text: string;
-  /** The condition in plain words: `n1 is the leader`. */
+  /** The condition in plain words, such as `n1 is the leader`. */
   readonly says: string;
-  /** @returns the actual state in a few words; undefined when the condition holds */
+  /** Describes the actual state in a few words, or returns undefined if the condition holds. */
   readonly mismatch: (situation: Situation) => string | undefined;
-  /** The facts that prove the condition, or else its own text. Undefined while it does not hold. */
+  /** Returns the facts that prove the condition, or else its own text. Returns undefined if the condition does not hold. */
   readonly evidence: (situation: Situation) => string | undefined;
 }
 
 /** The state that conditions are checked against. */
 export interface Situation {
   readonly view: ShownView;
-  /** The result of the last request; undefined before the first. */
+  /** The result of the last request, or undefined before the first one. */
   readonly verdict?: ConditionResult | undefined;
-  /** The last write, with its fate in the logs. */
+  /** The last write, and what has become of it in the logs. */
   readonly write?: FollowedWrite | undefined;
   /** The trace of the run, which only lessons record. */
   readonly time?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
-  /** Checks all replies so far. */
+  /** Checks all replies so far for linearizability. */
   readonly history: () => HistoryVerdict;
 }
 
-/** It gets the numbers of the typed condition, in their order. */
+/** Returns the mismatch, if there is one. `a`, `b` and `c` are the numbers in the typed condition, in order. */
 type Check = (situation: Situation, a: number, b: number, c: number) => string | undefined;
 
 type RaftState = NonNullable<NodeView['status']>['raft'];
@@ -54,11 +55,11 @@ interface Form {
   readonly form: string;
   readonly says: string;
   readonly check: Check;
-  /** See {@link Condition.evidence}. Default: the condition itself. */
+  /** See {@link Condition.evidence}. By default the evidence is the text of the condition. */
   readonly fact?: (situation: Situation) => string | undefined;
 }
 
-/** The numbers in a form are examples. They differ from each other, so that each can be replaced in its meaning too. */
+/** The numbers in a form are examples. They must differ from each other, so that each can also be replaced in `says`. */
 const NUMBER = /[1-9]\d{0,14}/g;
 
 const FORMS: readonly Form[] = [
@@ -227,12 +228,12 @@ const FORMS: readonly Form[] = [
   answered('waiting', 'the last request has no answer yet'),
 ];
 
-/** A condition that holds while there is such a fact. @param otherwise the mismatch without one */
+/** Defines a condition that holds while `fact` returns a text. `otherwise` is the mismatch when it does not. */
 function proven(form: string, says: string, otherwise: string, fact: NonNullable<Form['fact']>): Form {
   return { form, says, fact, check: (situation) => (fact(situation) === undefined ? otherwise : undefined) };
 }
 
-/** A condition that holds from the first violation of a property on, or of any property. */
+/** Defines a condition that holds once the given property, or any property, has been violated. */
 function violated(form: string, says: string, property: SafetyProperty | undefined): Form {
   const fact: Form['fact'] = ({ time, view }) => {
     const violation = time?.violation(property);
@@ -246,7 +247,7 @@ function violated(form: string, says: string, property: SafetyProperty | undefin
   return { form, says, fact, check };
 }
 
-/** A condition on the node whose id is the first number. It never holds while that node is down. */
+/** Defines a condition on the node whose id is the first number. It never holds while that node is down. */
 function onNode(form: string, says: string, holds: (raft: RaftState, number: number) => boolean): Form {
   const check: Check = ({ view }, id, number) => {
     const { state, status } = view.nodes.find((node) => node.id === id) ?? {};
@@ -268,7 +269,7 @@ function onLeader(form: string, says: string, holds: (raft: RaftState, number: n
   };
 }
 
-/** A condition that holds once such a message has arrived. */
+/** Defines a condition that holds once a matching message has arrived. */
 function onMessage(form: string, says: string, matches: (message: Message, id: number) => boolean): Form {
   const check: Check = ({ time, view }, id) =>
     time
@@ -283,7 +284,7 @@ function findHighestTerm({ nodes }: ShownView): number {
   return Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0));
 }
 
-/** Describes the latest election if all running nodes have voted in it, for several candidates of which none can win. */
+/** Describes the latest election if all running nodes have voted in it and none of the several candidates has a majority. */
 function findSplitVote({ view }: Situation): string | undefined {
   const term = findHighestTerm(view);
   const counts = new Map<number, number>();
@@ -296,7 +297,7 @@ function findSplitVote({ view }: Situation): string | undefined {
   return `the votes of term ${term} are split ${[...counts.values()].join('–')}`;
 }
 
-/** The term of an entry in the log of a node. For a crashed node, it is that of the log before the crash. */
+/** Returns the term of an entry in a node's log. For a crashed node, it uses the log from before the crash. */
 function findTermAt({ nodes }: ShownView, id: number, index: number): number | undefined {
   const status = nodes.find((node) => node.id === id)?.status;
   if (status === undefined || index > status.raft.last.index) return undefined;
@@ -340,7 +341,7 @@ export const CONDITIONS: readonly { readonly form: string; readonly says: string
   { form: 'x = 1', says: 'the leader has this value; add "on n1" to check n1' },
 ];
 
-/** Parses a condition. @returns undefined for anything else */
+/** Parses a condition, and returns undefined if the text is not one. */
 export function parseCondition(text: string): Condition | undefined {
   const [, key, value, on = ''] = /^(\S+)\s+=\s+(.+?)(?:\s+on\s+(n?\d+))?$/.exec(text) ?? [];
   if (key !== undefined && value !== undefined) return valueAt(key, value, nodeOf(on) ?? 0);
@@ -366,23 +367,22 @@ function conditionOf(
   return { ...words, mismatch, evidence };
 }
 
-/** The nodes that believe that they lead. A frozen leader still does. */
+/** Lists the nodes that believe they are the leader, including frozen ones. */
 function leadersOf({ nodes }: ShownView): readonly number[] {
   return nodes
     .filter(({ state, status }) => ['running', 'frozen'].includes(state) && status?.raft.role === 'leader')
     .map(({ id }) => id);
 }
 
-/** The running nodes that ask for votes. */
 function listCandidates({ nodes }: ShownView): readonly { readonly id: number; readonly term: number }[] {
   return nodes.flatMap(({ id, state, status }) =>
     state === 'running' && status?.raft.role === 'candidate' ? [{ id, term: status.raft.term }] : [],
   );
 }
 
-/** @param node 0 for the leader */
+/** @param node the node to check, or 0 for the leader */
 function valueAt(key: string, value: string, node: number): Condition {
-  // A node's status has only the latest keys, and cuts long values.
+  // A node's status includes only the latest keys, and truncates long values.
   const mismatch: Condition['mismatch'] = ({ view: { nodes, leader } }) => {
     const id = node === 0 ? leader : node;
     if (id === 0) return 'no leader';
@@ -399,7 +399,10 @@ function valueAt(key: string, value: string, node: number): Condition {
   );
 }
 
-/** How the logs differ; undefined if they are equal. Equal last entries mean equal logs (Log Matching, Raft §5.3). */
+/**
+ * Describes how the logs differ, or returns undefined if they are equal and fully applied. Equal last entries imply equal logs
+ * (Log Matching, Raft §5.3).
+ */
 function difference(nodes: readonly NodeView[]): string | undefined {
   const ends = nodes.map(({ id, status }) => {
     const { last = { index: 0, term: 0 }, applied = 0 } = status?.raft ?? {};

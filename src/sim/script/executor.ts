@@ -1,4 +1,4 @@
-/** Carries out the user's acts on a cluster, and reports the result of each. */
+/** Executes the user's actions on a cluster, and reports the result of each. */
 import { type Clock, WORLD_CLOCK } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
 import { StoreClient } from '../../client/store-client.ts';
@@ -33,18 +33,18 @@ import { DemoLoad } from './workload.ts';
 
 /** How long a client waits for the response to a request. */
 export const REQUEST_TIMEOUT_MS = 5000;
-/** The timeout of a change. To remove a half-added node again may take a little longer. */
+/** The timeout of a cluster change. Removing a half-added node afterwards may take a little longer. */
 const CHANGE_TIMEOUT_MS = 15_000;
-/** In a cluster that was slowed down, a request must outlast an election or two, and both timeouts are this many times as long. */
+/** In a slowed-down cluster, both timeouts are multiplied by this factor, so that a request outlasts an election or two. */
 const SLOW_TIMEOUT_FACTOR = 4;
 
-/** What a header says about the requests of a stage. */
+/** The summary of an executor's requests that the header of the screen shows. */
 export interface HistorySummary {
-  /** The puts of the load and of the user that were acknowledged, up to the moment that the view shows. */
+  /** The number of acknowledged puts by the workload and the user, up to the moment that the view shows. */
   readonly acknowledgedCount: number;
   /**
-   * `unchecked`: no violation was found, but a reply cannot be judged, for example because another program may have
-   * deleted a key. On a real cluster this lasts until the stage writes that key again. In a replay it lasts for good.
+   * `unchecked` means that no violation was found, but that a reply cannot be checked, for example because another program may
+   * have deleted a key. On a real cluster this lasts until the executor writes that key again. In a replay it is permanent.
    */
   readonly verdict: 'linearizable' | 'violated' | 'unchecked';
 }
@@ -52,26 +52,27 @@ export interface HistorySummary {
 interface LastRequest {
   readonly atMs: number;
   verdict: ConditionResult;
-  /** Undefined for a read. */
+  /** This is undefined if the request is a read. */
   write: FollowedWrite | undefined;
 }
 
-/** Carries out acts on one cluster. The caller stops the cluster. */
+/** Executes actions on one cluster. The caller is responsible for stopping the cluster. */
 export class Stage implements ActContext {
   readonly cluster: ShownCluster;
-  /** The clock of the cluster. */
   readonly clock: Clock;
   readonly workload: DemoLoad;
-  /** The requests of this stage, and those of other programs if the cluster reports them. */
+  /** The requests of this executor, and those of other programs if the cluster reports them. */
   readonly history: History;
-  /** {@link history}, if the cluster reports all requests, as a simulated one does. */
+  /** The same object as {@link history} if the cluster reports all requests, as a simulated one does. */
   readonly #fullHistory: ClientHistory | undefined;
   readonly #acknowledged: WriteTally = new WriteTally();
   readonly #loadClient: LogClient;
-  /** By the node that gets their requests (0 for the leader), and whether they write only once. */
+  /** The clients, keyed by their target node (0 for the leader) and by whether they send a write only once. */
   readonly #clients: Map<string, LogClient> = new Map();
   readonly #stopListening: readonly ((() => void) | undefined)[];
-  /** Whether the run had commands before this stage, as a replay has. Their replies were not seen. */
+  /**
+   * Whether the run had commands before this executor was created, as in a replay. The replies to those commands were not seen.
+   */
   readonly #hasJoinedLate: boolean;
   readonly #testServer: TestServerContext | undefined;
   #lastRequest: LastRequest | undefined;
@@ -120,19 +121,19 @@ export class Stage implements ActContext {
     return this.#answerCount < this.#requestCount;
   }
 
-  /** The result of the user's last request; undefined before the first. */
+  /** The result of the user's last request, or undefined before the first one. */
   get lastVerdict(): ConditionResult | undefined {
     return this.#lastRequest?.verdict;
   }
 
-  /** Carries out an act, in a bounded time of the cluster's clock. Rejects if it fails. */
+  /** Executes an action, which takes a bounded time on the cluster's clock. Rejects if the action fails. */
   async perform(act: Act): Promise<StageAnswer> {
     return await (
       await this.begin(act)
     ).answered;
   }
 
-  /** Resolves when the act has begun: at once, or after the run was replayed up to the past moment that the view shows. */
+  /** Resolves when the action has begun. If the view shows the past, the run is first replayed up to that moment. */
   async begin(wanted: Act): Promise<{ readonly answered: Promise<StageAnswer> }> {
     const act = atNode(wanted, this.cluster.view().leader);
     const replayed = isReadOnly(act) ? undefined : this.cluster.time?.begin(actText(act));
@@ -143,7 +144,7 @@ export class Stage implements ActContext {
     return { answered: performAct(act, this) };
   }
 
-  /** Ends the load and all pending requests. Idempotent. */
+  /** Ends the workload and all pending requests. It is safe to call this more than once. */
   async close(): Promise<void> {
     this.workload.stop();
     for (const stop of this.#stopListening) stop?.();
@@ -159,12 +160,12 @@ export class Stage implements ActContext {
     return time;
   }
 
-  /** Only the test server parses the commands that need it. */
+  /** Only the test server parses the commands that use this context, so it is always set when it is needed. */
   get testServer(): TestServerContext {
     return defined(this.#testServer, 'test server');
   }
 
-  /** Call it after the run has jumped to another moment: rewinds the load and the history to it. */
+  /** Rewinds the workload and the history to the current time. Call this after the run has jumped to another moment. */
   resume(): void {
     const atMs = this.clock.nowMs();
     if ((this.#lastRequest?.atMs ?? 0) >= atMs) this.#lastRequest = undefined;
@@ -200,7 +201,7 @@ export class Stage implements ActContext {
     return { text: await makeChange(change, this.cluster) };
   }
 
-  /** @param via the node that gets the request; 0 for the leader */
+  /** @param via the node that receives the request, or 0 for the leader */
   async request(request: ClientRequest, via: number): Promise<StageAnswer> {
     const write = request.kind === 'get' ? undefined : followWrite(request, this.cluster.view());
     const own: LastRequest = { atMs: this.clock.nowMs(), verdict: 'waiting', write };
@@ -219,7 +220,7 @@ export class Stage implements ActContext {
     }
   }
 
-  /** @throws ExpectationFailure that names the present state */
+  /** @throws ExpectationFailure with the actual state, if the condition does not hold */
   expect(condition: Condition): StageAnswer {
     const found = this.mismatch(condition);
     const { text } = condition;
@@ -231,12 +232,12 @@ export class Stage implements ActContext {
     return this.mismatch(condition) === undefined;
   }
 
-  /** @returns the actual state in a few words; undefined when the condition holds */
+  /** Describes the actual state in a few words, or returns undefined if the condition holds. */
   mismatch(condition: Condition): string | undefined {
     return condition.mismatch(this.#situation());
   }
 
-  /** @returns the proof of each condition; undefined while one does not hold */
+  /** Returns the evidence for each condition, or undefined if any of them does not hold. */
   evidence(conditions: readonly Condition[]): readonly string[] | undefined {
     const situation = this.#situation();
     const facts = conditions.flatMap((condition) => condition.evidence(situation) ?? []);
@@ -255,7 +256,7 @@ export class Stage implements ActContext {
     };
   }
 
-  /** Follows the last write in a new view. Views of the past are ignored. */
+  /** Updates the state of the last write from a new view. Views of the past are ignored. */
   #see(view: ShownView): void {
     if (view.time?.isPast === true) return;
     const last = this.#lastRequest;
@@ -263,9 +264,9 @@ export class Stage implements ActContext {
   }
 
   /**
-   * A request to a certain node is tried once, to show what becomes of it. One to the leader (0) is retried until it is answered.
-   * To retry a write takes a session, whose entry the paper's logs do not have. So a traced run opens none for a `set`, which is
-   * then retried only while it certainly had no effect.
+   * A request to a specific node is tried once, to show what becomes of it. A request to the leader (0) is retried until it gets
+   * a response. Retrying a write needs a session, but the logs in the paper have no session entries. A traced run therefore opens
+   * no session for a `set`, and retries it only if it certainly had no effect.
    */
   #clientOf(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
     const atMostOnce = node !== 0 || (kind === 'set' && isTraced(this.cluster));
@@ -290,7 +291,7 @@ function scaleTimeout(timeoutMs: number, { baseDelayMs = 0 }: ShownCluster): num
   return baseDelayMs > 0 ? SLOW_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
 }
 
-/** `refused` if a failed request certainly had no effect, otherwise `unknown`. */
+/** Returns `refused` if a failed request certainly had no effect, and `unknown` otherwise. */
 export function verdictOf(error: unknown): 'refused' | 'unknown' {
   return hadNoEffect(error) ? 'refused' : 'unknown';
 }

@@ -4,7 +4,10 @@ import { latin1OfText } from '../../lib/bytes.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { refusal } from '../../net/rejection.ts';
 
-/** Shorter numbers are only read as decimal, or a repeated `expire 10` would end lease 16. Generated ids have this many hex digits. */
+/**
+ * Generated lease ids have at least this many hex digits. Shorter numbers are read only as decimal, because otherwise a repeated
+ * `expire 10` would end lease 16.
+ */
 const HEX_DIGITS_MIN = 14;
 
 /**
@@ -24,7 +27,10 @@ export async function expireLease(word: string, client: StoreClient): Promise<vo
   throw new OxideError('bad_request', `there is no key or lease "${word}": ${remedy}`);
 }
 
-/** Returns the ids that a word may mean, the decimal one first. With `0x`, a letter or a leading zero, as from etcdctl, it is hexadecimal. */
+/**
+ * Returns the ids that a word may mean, the decimal one first. A word with `0x`, a letter or a leading zero, as etcdctl prints
+ * it, is hexadecimal.
+ */
 function parseLeaseIds(word: string): readonly bigint[] {
   const [, minus, prefix, digits] = /^(-)?(0x)?([\da-f]{1,19})$/i.exec(word) ?? [];
   if (digits === undefined) return [];

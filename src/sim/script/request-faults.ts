@@ -7,13 +7,13 @@ import { type KeyRange, keyOnly, keysWith, overlaps } from '../../lib/key-range.
 import { type NodeService, type Reply, type Request, failed } from '../../net/protocol.ts';
 import { operationIn } from '../../net/request-kinds.ts';
 
-/** The most requests that the waiting faults may affect together. It also bounds the memory of delayed requests. */
+/** The maximum number of requests that all pending faults together may affect. It also bounds the memory of delayed requests. */
 const REQUESTS_MAX = 100_000;
 const FAILED = failed('unavailable', 'the test has failed this request, which had no effect');
 const LOST = failed('unknown', 'The test has dropped the response: the write may or may not have happened');
 const NO_SPACE = failed('storage_full', 'The alarm NOSPACE is raised: run "etcdctl alarm disarm"');
 
-/** A fault for the next `count` requests. With a `prefix`, only requests count that may touch a key with it. */
+/** A fault for the next `count` requests. If `prefix` is not empty, only requests that may touch a key with that prefix count. */
 export type RequestFault = { readonly count: number; readonly prefix: string } & (
   | { readonly effect: 'fail' | 'loseResponse' }
   | { readonly effect: 'delay'; readonly delayMs: number }
@@ -23,7 +23,7 @@ export class RequestFaults {
   /** See `TestControls.noSpaceAlarms`. */
   readonly noSpaceAlarms: Set<bigint> = new Set();
   readonly #clock: Clock;
-  /** The faults that wait, oldest first, with the number of requests that each has left. */
+  /** The pending faults, oldest first, each with the number of requests that it will still affect. */
   readonly #waiting: Map<RequestFault, number> = new Map();
   /** For each delayed request, the function that fails it. */
   readonly #delayed: Set<() => void> = new Set();
@@ -68,7 +68,7 @@ export class RequestFaults {
       if (fault === undefined) return service.submit(request, options, done);
       if (fault.effect === 'loseResponse')
         return service.submit(request, options, (reply) => {
-          // A write that was not applied leaves the fault for the next one.
+          // If the write was not applied, the fault is kept for the next write.
           const isApplied = reply.kind === 'done' && reply.result.kind !== 'refused';
           done(isApplied && this.#take(fault) ? LOST : reply);
         });
@@ -79,12 +79,12 @@ export class RequestFaults {
     };
   }
 
-  /** Requests that clients send in the background have no fault: renewals of leases, sessions, status and health. */
+  /** Finds the oldest matching fault. Background requests (lease renewals, sessions, status and health) are never affected. */
   #find(request: Request): RequestFault | undefined {
     const call = request.kind === 'query' ? request.query : operationIn(request)?.operation;
     if (call === undefined || call.kind === 'leaseKeepAlive') return undefined;
     const ranges = listRanges(call);
-    // Only writes of keys lose their response: etcd's Go client silently repeats the calls for leases.
+    // Only writes to keys lose their response, because etcd's Go client silently retries lease calls.
     const writesKeys = request.kind === 'write' && ranges.length > 0;
     return [...this.#waiting.keys()].find(({ effect, prefix }) => {
       if (effect === 'loseResponse' && !writesKeys) return false;

@@ -1,7 +1,8 @@
 /**
- * Checks the replies of a real cluster, whose other clients are invisible. Values prove nothing there: another program may have
- * written any of them. Revisions do. They order all writes of all clients, so a linearizable store never answers a request with
- * a revision older than one that it showed before the request was sent. (Jepsen's tests of etcd check the same.)
+ * Checks the replies of a real cluster, whose other clients are invisible. Values prove nothing there, because another program
+ * may have written any of them. Revisions, however, order all writes of all clients. A linearizable store therefore never
+ * responds with a revision older than one that it showed before the request was sent. Jepsen's tests of etcd check the same
+ * property.
  *
  * Each reply is checked once, in bounded time and memory.
  */
@@ -21,7 +22,7 @@ import {
   shortened,
 } from '../linearizability/client-history.ts';
 
-/** The revisions of this many of the latest puts are kept. */
+/** How many of the latest puts are remembered with their revisions. */
 const PUTS_MAX = 1000;
 
 /** A reply, and the revision that it proves. */
@@ -33,12 +34,12 @@ interface Proof {
 interface KeyState {
   /** No later read may find a value that is older than this revision. */
   oldest: Proof | undefined;
-  /** The key has this value at the revision `oldest`. Undefined if it may be absent, or after a compare-and-set. */
+  /** The value of the key at the revision `oldest`. It is undefined if the key may be absent, and after a compare-and-set. */
   value: string | undefined;
-  /** The numbers of deletions and compare-and-sets that were sent, and that certainly ended. Their replies have no revision. */
+  /** How many deletions and compare-and-sets were sent, and how many have certainly ended. Their replies carry no revision. */
   blindSent: number;
   blindEnded: number;
-  /** A reply that only another program's write could explain came after the last acknowledged put. */
+  /** Whether a reply since the last acknowledged put can only be explained by another program's write. */
   isUnsure: boolean;
 }
 
@@ -47,11 +48,11 @@ interface Before extends Readonly<KeyState> {
   readonly newest: Proof | undefined;
 }
 
-/** The history of some of the clients of a cluster. */
+/** A history that sees only some of the clients of a cluster. */
 export class RevisionHistory implements History {
   readonly #clock: Clock;
   readonly #stamps = new HistoryClock();
-  /** In the order of the last use. */
+  /** The keys are ordered from least to most recently used. */
   readonly #keys = new Map<string, KeyState>();
   /** The latest acknowledged puts, by revision. */
   readonly #puts = new Map<number, Proof>();
@@ -203,12 +204,16 @@ function learn(state: KeyState, proof: Proof, value: string | undefined): void {
   state.value = value;
 }
 
-/** Whether a request must find a value, unless another program interferes. @param ownCount 1 if it is a deletion or a compare-and-set */
+/**
+ * Returns whether a request must find the known value, unless another program interferes.
+ *
+ * @param ownCount 1 if the request itself is a deletion or a compare-and-set, otherwise 0
+ */
 function isValueKnown(before: Before, state: KeyState, ownCount: number): boolean {
   return before.value !== undefined && state.blindSent === before.blindEnded + ownCount;
 }
 
-/** Compares texts as the store holds them: UTF-8 has no lone surrogates. */
+/** Compares texts by their UTF-8 bytes, as the store holds them, because UTF-8 cannot represent lone surrogates. */
 function isSameText(a: string, b: string): boolean {
   return equalBytes(utf8(a), utf8(b));
 }

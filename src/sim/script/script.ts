@@ -1,6 +1,6 @@
 /**
- * Scripts for a cluster in virtual time: one command of the prompt on each line. The output is a script again: `#` begins a comment, and
- * indented lines are the events of an earlier run.
+ * Scripts for a cluster in virtual time, with one prompt command on each line. `#` begins a comment. Indented lines are the
+ * events of an earlier run and are ignored, so the output of a script is a valid script too.
  */
 import type { ShownCluster } from '../time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
@@ -10,16 +10,15 @@ import { type StageAnswer, type Act, actText } from './action.ts';
 import { type StageCommand, parseCommand } from './commands.ts';
 import { Stage, verdictOf } from './executor.ts';
 
-/** A line of a script. */
 export interface ScriptLine {
-  /** From 1. */
+  /** Line numbers start at 1. */
   readonly number: number;
   readonly text: string;
-  /** Undefined for a comment or an empty line. */
+  /** This is undefined for a comment or an empty line. */
   readonly act: Act | undefined;
 }
 
-/** A line that cannot be parsed or carried out, or an expectation that does not hold. */
+/** Thrown for a line that cannot be parsed or executed, or for an expectation that does not hold. */
 export class ScriptFailure extends Error {
   override readonly name = 'ScriptFailure';
 
@@ -44,9 +43,9 @@ export function readScript(source: string, commands?: readonly StageCommand[]): 
 }
 
 /**
- * Carries out a script. Writes and restarts need time: they end while later lines let time run.
+ * Executes a script. Writes and restarts take time, so they complete only while later lines let time run.
  *
- * @param report gets each line before it is carried out, and each event
+ * @param report called with each line before it is executed, and with each event
  * @throws ScriptFailure for the first line that fails
  */
 export async function runScript(
@@ -56,7 +55,7 @@ export async function runScript(
 ): Promise<void> {
   const stage = new Stage(cluster);
   let isOn = false;
-  // Earlier events are delivered at once, and skipped.
+  // `onEvent` first delivers all earlier events synchronously, and these are skipped.
   const stopListening = cluster.onEvent((event) => isOn && report(event));
   isOn = true;
   try {
@@ -86,9 +85,9 @@ async function perform(
   }
 }
 
-/** Settles when the next line can follow: for acts that take time, at once. Rejects if the script has to stop. */
+/** Resolves when the next line can run, without waiting for actions that take virtual time. Rejects if the script has to stop. */
 export async function nextLineAfter(act: Act, answered: Promise<unknown>): Promise<void> {
-  // The next line needs their result.
+  // The next line depends on the result of these actions.
   const isMomentary = act.kind === 'runFor' || act.kind === 'expect' || act.kind === 'undo';
   try {
     await (isMomentary ? answered : Promise.race([answered, immediate()]));
@@ -101,7 +100,7 @@ function hasAnswer({ kind }: Act): boolean {
   return kind === 'request' || kind === 'change' || kind === 'expire';
 }
 
-/** Reports the answer of a request as an event. */
+/** Reports the response to a request as an event. */
 async function reportAnswer(
   act: Act,
   answered: Promise<StageAnswer>,
@@ -112,7 +111,7 @@ async function reportAnswer(
   report({ atMs: clock.nowMs(), node: 0, level: 0, kind: 'answer', text, detail: { kind: 'notice' } });
 }
 
-/** The end of a request, in words. Never rejects. */
+/** Describes the outcome of a request. Never rejects. */
 export async function endOf(answered: Promise<StageAnswer>): Promise<string> {
   try {
     const { text } = await answered;
@@ -122,7 +121,7 @@ export async function endOf(answered: Promise<StageAnswer>): Promise<string> {
   }
 }
 
-/** Resolves after all acts that fail at once have failed. */
+/** Resolves after the microtask queue has drained, by which time an action that fails at once has failed. */
 function immediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,4 +1,4 @@
-/** Carries out the commands of the test server, and undoes all of them in `reset`. */
+/** Executes the commands of the test server, and undoes all of them in `reset`. */
 import { pause } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import { compactHistory } from '../../cluster/calls.ts';
@@ -12,10 +12,10 @@ import { TEST_SERVER_COMMANDS } from './commands.ts';
 import { Stage } from './executor.ts';
 import { RequestFaults } from './request-faults.ts';
 
-/** How long `reset` waits for requests that a fault has kept from their end. */
+/** How long `reset` waits for requests that a fault has held up. */
 const SETTLE_MS = 2000;
 const POLL_MS = 20;
-/** The writes that are sent together to raise the revision of new nodes. */
+/** How many writes are sent together to raise the revision of new nodes. */
 const BATCH_WRITES = 2000;
 
 /** The steps of `reset`, in their order. */
@@ -23,8 +23,8 @@ const RESET_STEPS = ['requests', 'watches', 'executor', 'messages', 'cluster', '
 type ResetStep = (typeof RESET_STEPS)[number];
 
 /**
- * The step of `reset` that undoes each kind of act. A new kind does not compile until it is listed here. Revisions and the clock
- * only advance, so `reset` undoes neither a compaction nor the time that has passed.
+ * The step of `reset` that undoes each kind of action. A new kind does not compile until it is listed here. Revisions and the
+ * clock only advance, so `reset` undoes neither a compaction nor the time that has passed.
  */
 const UNDONE_BY: Readonly<Record<Act['kind'], ResetStep | 'nothing to undo'>> = {
   requestFault: 'requests',
@@ -74,7 +74,7 @@ export class TestExecutor implements TestServerContext {
   readonly #initial: InitialState;
   readonly #client: StoreClient;
   #stage: Stage;
-  /** The highest revision before any command. It outlasts a `wipe` of all nodes. */
+  /** The highest revision seen before any command. It survives a `wipe` of all nodes. */
   #revision = 0;
   #rebuildCount = 0;
 
@@ -95,7 +95,7 @@ export class TestExecutor implements TestServerContext {
     this.requestFaults = new RequestFaults(cluster.time);
   }
 
-  /** Returns the service for clients, which is subject to the faults. The requests of commands are not. */
+  /** Returns the service for clients, which is subject to the injected faults. Requests that commands send bypass them. */
   wrap(service: NodeService): NodeService {
     return this.#watchFaults.wrap(service, this.requestFaults.wrap(service));
   }
@@ -157,11 +157,11 @@ export class TestExecutor implements TestServerContext {
       unlessExpected(error);
       return false;
     }
-    // A change of members may have waited for a majority.
+    // A pending membership change may have been committed once a majority was back.
     return this.#hasInitialMembers();
   }
 
-  /** Whether the first nodes are the only members, all vote, and none has lost its data. */
+  /** Whether the initial nodes are the only members, all of them are voters, and none has lost its data. */
   #hasInitialMembers(): boolean {
     const { nodes } = this.#initial;
     const isInitial = (id: number, role: string): boolean => id <= nodes && role === 'voter';
@@ -178,8 +178,8 @@ export class TestExecutor implements TestServerContext {
   }
 
   /**
-   * Starts the first nodes again on empty disks. Clients remember revisions, and a watch that resumed at a future one would miss
-   * changes in silence. So the revision is raised beyond the old one, and all open watches get the compaction error.
+   * Restarts the initial nodes on empty disks. Clients remember revisions, and a watch that resumed at a future revision would
+   * silently miss changes. The revision is therefore raised beyond the old one, and all open watches get the compaction error.
    */
   async #rebuildCluster(): Promise<void> {
     const { nodes, seed } = this.#initial;

@@ -1,6 +1,6 @@
 /**
- * A store for the tests of programs in any language: a cluster in memory, whose clock keeps pace with real time. Scripts
- * (commands.ts) control its time and inject faults.
+ * A store for testing programs in any language. It is an in-memory cluster whose clock follows real time. Scripts (commands.ts)
+ * control its time and inject faults.
  */
 import { messageOf } from '../../lib/errors.ts';
 import { addressText } from '../../net/address.ts';
@@ -15,7 +15,7 @@ export interface TestStoreOptions {
   readonly nodes: number;
   /** The same seed and the same requests give the same run. */
   readonly seed: number;
-  /** Whether time is stopped at the start, and after each `reset`. Default: it runs. */
+  /** Whether time is stopped at the start and after each `reset`. By default it runs. */
   readonly isStopped?: boolean | undefined;
   /** Each address serves the whole cluster. Port 0 takes any free port. */
   readonly listen: readonly Pick<
@@ -30,20 +30,24 @@ export interface TestStoreOptions {
   readonly progressMs?: number | undefined;
 }
 
-/** The store stops without a long wait for the responses to its last requests. */
+/** How long `stop` waits for the responses to the last requests. */
 const LINGER_MS = 100;
 
-/** Keeps its ports open until {@link stop}. */
+/** A running test store, which keeps its ports open until {@link stop} is called. */
 export class TestStore {
   readonly cluster: VirtualCluster;
   /** The `host:port` of each address in {@link TestStoreOptions.listen}. */
   readonly addresses: string[] = [];
   readonly #servers: NodeServer[] = [];
   readonly #executor: TestExecutor;
-  /** The last script: those of several clients run one after the other. */
+  /** Settles when the last script is done. Scripts from several clients run one after the other. */
   #last: Promise<unknown> = Promise.resolve();
 
-  /** Resolves once a node leads and all ports are open. @throws ListenError if a port is in use: then nothing keeps running */
+  /**
+   * Resolves once a leader is elected and all ports are open.
+   *
+   * @throws ListenError if a port is in use, in which case nothing is left running
+   */
   static async start(options: TestStoreOptions): Promise<TestStore> {
     const { nodes, seed } = options;
     const cluster = await VirtualCluster.start({
@@ -70,7 +74,7 @@ export class TestStore {
     this.#executor = new TestExecutor(cluster, { ...options, isStopped: options.isStopped === true });
   }
 
-  /** Carries out a script, if all its lines are valid. Never rejects. */
+  /** Executes a script if all its lines are valid. Never rejects. */
   run(script: string): Promise<ScriptOutcome> {
     let lines: readonly ScriptLine[];
     try {

@@ -8,18 +8,18 @@ import { WriteTally } from '../linearizability/tally.ts';
 
 /** The highest rate of the load, in writes per second. */
 export const RATE_MAX = 500;
-/** Above one write in this time, the writes are sent in batches. */
+/** The shortest interval between two ticks. At higher rates, each tick sends several writes. */
 const INTERVAL_MS_MIN = 50;
 /** With this many pending writes, the next one is skipped. */
 const IN_FLIGHT_MAX = 32;
 /** The prefix keeps the load away from the keys of other programs, and from the data of an existing directory. */
 const KEYS = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/g'];
-/** The load of the lessons, whose pictures have room for short keys only. */
+/** The workload of the lessons, whose diagrams only fit short keys. */
 const LESSON_LOAD = { rate: 20, keys: ['x', 'y', 'z'] };
 /** The number of writes for each read. It has no factor in common with the number of keys, so that every key is read. */
 const WRITES_PER_READ = 8;
 
-/** The load. It can be started and stopped any number of times. */
+/** A workload that can be started and stopped any number of times. */
 export class DemoLoad {
   readonly #getClient: () => LogClient;
   readonly #clock: Clock;
@@ -29,7 +29,7 @@ export class DemoLoad {
   #rate = 0;
   #keys: readonly string[] = KEYS;
   #inFlight = 0;
-  /** Gives each write its key and value, so that the same run has the same writes. */
+  /** The count of sent writes determines the key and value of the next one, so that a replay sends the same writes. */
   readonly #sent = new WriteTally();
 
   /**
@@ -48,7 +48,7 @@ export class DemoLoad {
     this.#onOk = options.onOk;
   }
 
-  /** The writes per second that the load tries to send; 0 while it is off. */
+  /** The number of writes per second that the load tries to send, or 0 while it is off. */
   get rate(): number {
     return this.#rate;
   }
@@ -95,7 +95,7 @@ export class DemoLoad {
     this.#sent.rewind(atMs);
   }
 
-  /** Never rejects: the history records every failure. */
+  /** Never rejects, because the history records every failure. */
   async #write(): Promise<void> {
     if (this.#inFlight >= IN_FLIGHT_MAX) return;
     this.#inFlight += 1;
@@ -115,7 +115,7 @@ export class DemoLoad {
     }
   }
 
-  /** Reads a key, only for the history. */
+  /** Reads a key only so that the history can check the result. */
   async #read(key: string): Promise<void> {
     const read = { kind: 'get', key } as const;
     await this.#history

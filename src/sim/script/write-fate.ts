@@ -1,13 +1,13 @@
 /**
- * Finds out what becomes of an unanswered write, from the logs of the nodes. Pure: each view of the cluster adds its entries. Nodes show
- * only the ends of their logs, so entries that come and go between two views are missed.
+ * Finds out from the logs of the nodes what becomes of a write that has no response. The functions are pure, and are fed one view
+ * of the cluster at a time. Nodes show only the ends of their logs, so entries that come and go between two views are missed.
  */
 import type { LogEntrySummary, NodeView } from '../../cluster/view.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import type { ClientRequest } from './client-request.ts';
 
-/** `logged`: a node has it, but it is not committed. `dropped`: no node has it, and it can never be committed. */
+/** A `logged` write is in some node's log but is not committed. A `dropped` write is in no log, and can never be committed. */
 type Fate = 'logged' | 'committed' | 'dropped';
 
 /** Index and term identify an entry (Log Matching, Raft §5.3). */
@@ -16,11 +16,11 @@ type EntryId = Pick<LogEntrySummary, 'index' | 'term'>;
 /** A write that is tracked through the logs. */
 export interface FollowedWrite {
   readonly request: ClientRequest;
-  /** The last index of each node when the write was sent: its entry comes later. */
+  /** The last index of each node when the write was sent. The write's entry has a higher index. */
   readonly ends: ReadonlyMap<number, number>;
-  /** Its entries: several if the client has retried it. */
+  /** The log entries of the write. There are several if the client has retried it. */
   readonly entries: readonly EntryId[];
-  /** Undefined: no view has shown it in a log. */
+  /** This is undefined until a view shows the write in a log. */
   readonly fate: Fate | undefined;
 }
 
@@ -59,7 +59,7 @@ function findFate(entries: readonly EntryId[], nodes: readonly NodeView[]): Fate
   return entries.length > 0 && entries.every(isRuledOut) ? 'dropped' : undefined;
 }
 
-/** The nodes with an entry of the write in their logs. */
+/** Lists the nodes that have an entry of the write in their logs. */
 export function holdersOf(
   { entries }: Pick<FollowedWrite, 'entries'>,
   nodes: readonly NodeView[],
@@ -87,7 +87,7 @@ function isOf(request: ClientRequest, summary: string): boolean {
   return true;
 }
 
-/** The summary that nodes report for the entry of a request. */
+/** Returns the summary that nodes report for the entry of a request. */
 function summaryOf(request: ClientRequest): string {
   switch (request.kind) {
     case 'set':

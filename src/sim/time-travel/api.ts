@@ -9,15 +9,17 @@ import type { ShownView } from './view.ts';
 import type { ClusterHandle } from '../../cluster/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 
-/** External input: an act of the user or a program. */
+/** An external input to a run, which is an action of the user or of a program. */
 export type VirtualAct =
-  /** `add`: a node with an empty disk, not started, and not a member yet. `remove`: the node must be down. */
+  /**
+   * `add` creates a node with an empty disk, which is not started and not a member yet. `remove` requires the node to be down.
+   */
   | { readonly kind: 'add' | 'remove' | 'crash' | 'wipe' | 'freeze' | 'thaw'; readonly node: number }
   /** The node crashes, and its disk loses all unsynced writes. */
   | { readonly kind: 'cutPower'; readonly node: number }
   /** The election timer of a running node fires now. */
   | { readonly kind: 'timeout'; readonly node: number }
-  /** Starts the node after `bootMs`, unless another act cancels that. */
+  /** Starts the node after `bootMs`, unless another action cancels the start. */
   | { readonly kind: 'start'; readonly node: number; readonly bootMs: number }
   | { readonly kind: 'partition'; readonly groups: readonly (readonly number[])[] }
   | { readonly kind: 'isolate' | 'rejoin'; readonly node: number }
@@ -26,7 +28,7 @@ export type VirtualAct =
   | { readonly kind: 'message'; readonly act: MessageAct; readonly which: Selector }
   | { readonly kind: 'disk'; readonly node: number; readonly disk: Hardware['disk'] }
   | { readonly kind: 'clock'; readonly node: number; readonly clock: Hardware['clock'] }
-  /** The text of the user's next command, for the recording. Has no effect. */
+  /** Records the text of the user's next command. It has no effect on the cluster. */
   | { readonly kind: 'command'; readonly text: string }
   /** `id` is unique in a run. */
   | {
@@ -45,18 +47,17 @@ export type VirtualAct =
 export type TimeAct = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
 
 /**
- * Acts on single messages. `hold`: matching messages, also later ones, wait until `release`. `duplicate`: one copy arrives now,
- * the other at its usual time.
+ * Actions on single messages. `hold` keeps matching messages, including later ones, until `release`. `duplicate` delivers one
+ * copy now and the other at its usual time.
  */
 export type MessageAct = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
 
-/** What the store adds to the elections of the paper. See `RaftConfig`. */
+/** The extensions that the store adds to the leader election of the paper. See `RaftConfig`. */
 export const EXTENSIONS = ['pre-vote', 'check-quorum', 'stickiness'] as const;
 
-/** One of {@link EXTENSIONS}. */
 export type Extension = (typeof EXTENSIONS)[number];
 
-/** The start of a run: its nodes, from n1 on, have empty disks. */
+/** The setup of a new run. Its nodes are numbered from n1, and have empty disks. */
 export interface Beginning {
   /** The number of nodes. */
   readonly nodes: number;
@@ -67,7 +68,7 @@ export interface Beginning {
   readonly eager: readonly number[];
   /** The extensions that are switched on; with none, the nodes follow the paper. Default: all, as in the real store. */
   readonly extensions?: readonly Extension[];
-  /** The rule or duty that the nodes break. Default: none. */
+  /** The name of the mutant that the nodes run. Default: none. */
   readonly broken?: string;
   /** A leader sends one entry per message, so that users can deliver them one by one. */
   readonly singleEntries?: true;
@@ -75,7 +76,6 @@ export interface Beginning {
   readonly omitsNoop?: true;
 }
 
-/** A command of the user, with its time. */
 export interface TimedCommand {
   readonly atMs: number;
   readonly text: string;
@@ -83,7 +83,11 @@ export interface TimedCommand {
 
 /** The clock of a cluster in virtual time, with its controls. */
 export interface TimeControl extends Clock {
-  /** Carries out an act that only virtual time allows, such as a power cut. @throws OxideError if there is no such node */
+  /**
+   * Executes an action that only virtual time allows, such as a power cut.
+   *
+   * @throws OxideError if there is no such node
+   */
   act(act: VirtualAct): void;
   steer(act: TimeAct): void;
   /** Resolves when a step that `steer` has begun is complete or interrupted. */
@@ -95,15 +99,20 @@ export interface TimeControl extends Clock {
    */
   runFor(ms: number, isDone: () => boolean): Promise<boolean>;
   /**
-   * To be called with the text of each command, before it is carried out. If the view shows the past, the run is replayed up to there and
-   * branches off; the promise settles when that is done. Otherwise there is nothing to await.
+   * Must be called with the text of each command before it is executed. If the view shows the past, the run is replayed up to
+   * that moment and branches off there, and the promise settles when that is done. Otherwise the result is undefined.
    */
   begin(command: string): Promise<void> | undefined;
-  /** Undoes the last command. Rejects when there is none. @returns its text */
+  /** Undoes the last command and resolves with its text. Rejects if there is none. */
   undo(): Promise<string>;
-  /** Ends this run and starts another. Resolves when its nodes run. Rejects when this one started with existing data. */
+  /**
+   * Ends this run and starts another. Resolves when the new nodes are running. Rejects if this run started with existing data.
+   */
   restart(beginning: Beginning): Promise<void>;
-  /** The run up to the moment shown, as a text to replay. Rejects when it is too long, or started with existing data. */
+  /**
+   * Encodes the run up to the moment shown as a text that can be replayed. Rejects if the run is too long, or started with
+   * existing data.
+   */
   share(): Promise<string>;
   /**
    * The frames of this run up to the present, also while the view shows the past. It is the same array until a frame is added, and
@@ -116,10 +125,13 @@ export interface TimeControl extends Clock {
   commands(): readonly TimedCommand[];
 }
 
-/** Called with each request of another program. The function that it returns gets the reply, or `lost` when the node crashed first. */
+/**
+ * Called with each request from an external client. The returned function receives the reply, or `lost` if the node crashed
+ * first.
+ */
 export type VisitListener = (request: Request) => (answer: Reply | 'lost') => void;
 
-/** The part of a cluster that screens use. `time`: only in virtual time. */
+/** The part of a cluster that screens use. `time` is set only for a cluster in virtual time. */
 export interface ShownCluster extends Omit<
   ClusterHandle,
   'client' | 'dataDir' | 'leader' | 'view' | 'onView' | typeof Symbol.asyncDispose
@@ -136,8 +148,11 @@ export interface ShownCluster extends Omit<
   readonly time?: TimeControl;
   /** The delay of a healthy link, if the cluster was slowed down for an audience. */
   readonly baseDelayMs?: number;
-  /** Reports every request at the client ports. Only in virtual time. @returns a function that stops it */
+  /**
+   * Reports every request that arrives at the client ports, until the returned function is called. It exists only in virtual
+   * time.
+   */
   onVisit?(listener: VisitListener): () => void;
-  /** Acts on single messages between nodes. Only in virtual time. */
+  /** Applies an action to single messages between nodes. It exists only in virtual time. */
   handle?(act: MessageAct, which: Selector): void;
 }

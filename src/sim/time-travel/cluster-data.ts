@@ -1,4 +1,4 @@
-/** Where a simulated cluster keeps its data. The place does not influence the run. */
+/** Where a simulated cluster keeps its data. The location does not influence the run. */
 import { ClusterIdentity } from '../../cluster/identity.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { CrashFileSystem } from '../engine/disk.ts';
@@ -10,18 +10,17 @@ export interface DataOptions {
   readonly name: string;
 }
 
-/** The data of a cluster. */
 export interface ClusterData {
   readonly identity: ClusterIdentity;
   /** Counts the runs on this data, from 1. */
   readonly run: number;
-  /** The real directory that mirrors a node's disk; undefined: it is in memory only. */
+  /** Returns the real directory that mirrors a node's disk, or undefined if the disk exists only in memory. */
   diskOf(id: number): DiskHome | undefined;
   /** Locks the directory of a node. */
   lockNode(id: number): Promise<void>;
   /** Removes the data of a node that is down. */
   forget(id: number, keepData: boolean): void;
-  /** Restores the data of the beginning of the run. No node may be running. */
+  /** Restores the data as it was at the beginning of the run. No node may be running. */
   restore(): void;
   /** Keeps only these nodes, and locks their directories. */
   match(ids: readonly number[]): Promise<void>;

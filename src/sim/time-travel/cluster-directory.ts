@@ -16,7 +16,7 @@ export class ClusterDirectory implements ClusterData {
   readonly run: number;
   readonly #lock: DirectoryLock;
   readonly #nodeLocks: Map<number, DirectoryLock> = new Map();
-  /** A copy of the data at the beginning of the run; undefined for an empty directory. */
+  /** The path of a copy of the data from the beginning of the run. It is undefined if the directory was empty. */
   readonly #beginning: string | undefined;
   readonly #firstIds: readonly number[];
 
@@ -31,7 +31,10 @@ export class ClusterDirectory implements ClusterData {
     for (const id of kept) copyData(identity.directoryOf(id), join(this.#beginning, String(id)));
   }
 
-  /** @throws StorageError when it is in use, or contains other files; CorruptionError when it cannot be read */
+  /**
+   * @throws StorageError if the directory is in use, or contains other files
+   * @throws CorruptionError if it cannot be read
+   */
   static async open(dataDir: string, options: DataOptions): Promise<ClusterDirectory> {
     const { nodes, engine, name } = options;
     void sweepLeftovers();

@@ -33,7 +33,7 @@ import type { VisitListener } from './api.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** The longest wait of a request, as at a node. */
+/** The longest time that a request may wait, which is the same as at a node. */
 const TIMEOUT_MS = 10_000;
 /** A majority elects a leader within this time, also after split votes. Until then, clients are not told that there is none. */
 const ELECTION_GRACE_MS = 1500;
@@ -46,7 +46,7 @@ const ALL_DOWN = failed('unavailable', 'No node is running');
 interface ProxyOptions {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
-  /** Lists the nodes that can answer: they are not down or frozen, and their disk has not failed. */
+  /** Lists the nodes that can respond, which are those that are not down or frozen and whose disk has not failed. */
   readonly listWorking: () => readonly NodeFacts[];
   /** Whether all nodes have lost their data, so that the revisions will start over. */
   readonly isWiped: () => boolean;
@@ -68,7 +68,7 @@ interface PendingRequest {
 interface OpenWatch {
   readonly request: WatchRequest;
   readonly onEvent: (event: WatchEvent) => void;
-  /** The node that serves it; 0 while it waits for a leader. */
+  /** The node that serves the watch, or 0 while the watch waits for a leader. */
   node: number;
   source: Watch;
   /** The listener has all changes up to here. It is undefined until the watch has begun. */
@@ -83,9 +83,12 @@ export class ClusterProxy implements NodeService {
   // store for another, and the run stays repeatable.
   readonly #cluster: string = crypto.randomUUID();
   readonly #sessionShift: number = drawSessionId(new Random(crypto.randomUUID()), 'client');
-  /** It numbers the writes that have no session, so that they can be repeated at the next leader and take effect once. */
+  /**
+   * This session numbers the writes that have none, so that they can be retried at the next leader and still take effect only
+   * once.
+   */
   readonly #session: OwnSession = new OwnSession((...write) => this.#enqueue(...write), OPEN_SESSION);
-  /** The server's memory budget bounds their number. */
+  /** The server's memory budget bounds the number of pending requests. */
   readonly #pending: Set<PendingRequest> = new Set();
   readonly #watches: Set<OpenWatch> = new Set();
   #stopTimer: (() => void) | undefined;
@@ -93,7 +96,7 @@ export class ClusterProxy implements NodeService {
   #last: Omit<NodeFacts, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
   /** The highest revision so far. A node that takes over may be behind it for a moment. */
   #revision = 0;
-  /** The leader that serves; 0 for none. */
+  /** The current leader, or 0 if there is none. */
   #leader = 0;
   #graceUntilMs = 0;
 
@@ -155,7 +158,7 @@ export class ClusterProxy implements NodeService {
     return backup ?? { next: () => ALL_DOWN, close: () => undefined };
   }
 
-  /** Moves requests and watches to the leader. To be called after each event of the cluster. */
+  /** Moves requests and watches to the leader. It must be called after each event of the cluster. */
   followLeader(): void {
     const { clock, isWiped } = this.#options;
     if (isWiped()) this.#revision = 0;
@@ -176,7 +179,7 @@ export class ClusterProxy implements NodeService {
     return this.#options.clock.nowMs() < this.#graceUntilMs;
   }
 
-  /** Returns the leader of the highest term, or else the node with the newest data; 0 if no node works. */
+  /** Returns the leader of the highest term, or else the node with the newest data. Returns 0 if no node works. */
   #selectNode(): number {
     const { clock, listWorking } = this.#options;
     const [best] = listWorking().toSorted((a, b) => ledTerm(b) - ledTerm(a) || b.revision - a.revision);
@@ -242,7 +245,10 @@ export class ClusterProxy implements NodeService {
     done(reply.kind === 'error' ? finalRefusal(reply, request, mayHaveHappened) : reply);
   }
 
-  /** Continues a watch at a node, from its position. A listener that is not ready gets its next node when it asks for more. */
+  /**
+   * Continues a watch at a node from the position it has reached. If the listener is not ready, the watch is attached only when
+   * it asks for more.
+   */
   #attach(watch: OpenWatch, node: number): void {
     detach(watch);
     if (node === 0 || !watch.isReady) return;
@@ -286,7 +292,7 @@ export class ClusterProxy implements NodeService {
   }
 }
 
-/** The term in which a node believes that it leads; 0 if it does not. */
+/** Returns the term in which a node believes it is the leader, or 0 if it does not. */
 function ledTerm({ id, leader, term }: NodeFacts): number {
   return leader === id ? term : 0;
 }
@@ -297,7 +303,10 @@ function isLocal(request: Request): boolean {
   return request.kind === 'status' || request.kind === 'ready';
 }
 
-/** Takes a watch from its node. An idle watch has advanced without an event, and its last event may be compacted by now. */
+/**
+ * Detaches a watch from its node. The position is updated first, because an idle watch advances without events, and the revision
+ * of its last event may be compacted by now.
+ */
 function detach(watch: OpenWatch): void {
   const { source, position } = watch;
   if (position !== undefined && source.revision > position.after)

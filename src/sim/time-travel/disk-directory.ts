@@ -1,4 +1,6 @@
-/** The real directory of a node in virtual time. Mirrors the durable content of its simulated disk, and never syncs. */
+/**
+ * The real directory of a node in virtual time. It mirrors the durable content of the node's simulated disk, and is never synced.
+ */
 import {
   closeSync,
   existsSync,
@@ -25,12 +27,12 @@ type Entries = Directory['durable'];
 
 export class DiskDirectory implements DiskHome {
   readonly #path: string;
-  /** The files in it, by path. */
+  /** The mirrored files, by path. */
   #files: ReadonlyMap<string, DiskFile> = new Map();
-  /** Stays open, since most writes go to the same file as the last one. */
+  /** The last written file stays open, because the next write usually goes to the same file. */
   #open: { readonly file: DiskFile; readonly descriptors: readonly number[] } | undefined;
 
-  /** @param path of the directory, which need not exist */
+  /** @param path the directory, which need not exist yet */
   constructor(path: string) {
     this.#path = path;
   }
@@ -61,7 +63,7 @@ export class DiskDirectory implements DiskHome {
       for (const [path, file] of files) {
         if (this.#files.get(path) === file) continue;
         mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-        // A reader sees the old file or the new one.
+        // The rename ensures that a reader sees either the old file or the new one.
         writeFileSync(`${path}${TEMPORARY_SUFFIX}`, readAll(afterCut(file)), { mode: 0o600 });
         renameSync(`${path}${TEMPORARY_SUFFIX}`, path);
       }
@@ -70,7 +72,7 @@ export class DiskDirectory implements DiskHome {
     });
   }
 
-  /** Descriptors for all names of a file, which may have two after a power cut. */
+  /** Opens a descriptor for each name of a file. A file may have two names after a power cut. */
   #descriptorsOf(file: DiskFile): readonly number[] {
     if (this.#open?.file === file) return this.#open.descriptors;
     this.#close();

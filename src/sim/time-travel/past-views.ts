@@ -15,10 +15,13 @@ interface StoredView {
 
 export class PastViews {
   #views: StoredView[] = [];
-  /** The index of the view that is shown, and the position that it stands for, which may be a little later. Undefined: the present. */
+  /**
+   * The index of the view that is shown, and the position that it stands for, which may be a little later. It is undefined while
+   * the present is shown.
+   */
   #shown: { readonly index: number; readonly position: Position } | undefined;
 
-  /** The view that is shown; undefined for the present. */
+  /** The past view that is shown, or undefined while the present is shown. */
   get shown(): ShownView | undefined {
     if (this.#shown === undefined) return undefined;
     const { view } = at(this.#views, this.#shown.index);
@@ -28,12 +31,12 @@ export class PastViews {
       : { ...view, atMs, time: { ...view.time, isRunning: false, isPast: true } };
   }
 
-  /** The position in the run that is shown; undefined for the present. */
+  /** The past position that is shown, or undefined while the present is shown. */
   get position(): Position | undefined {
     return this.#shown?.position;
   }
 
-  /** Adds the newest view. A second one of the same moment replaces the first. */
+  /** Adds the newest view. A second view of the same moment replaces the first. */
   add(view: ShownView, { position, isEvent }: Pick<StoredView, 'position' | 'isEvent'>): void {
     const last = this.#views.at(-1);
     const isAgain = last !== undefined && last.view.atMs === view.atMs;
@@ -72,13 +75,13 @@ export class PastViews {
     this.#shown = { index: Math.max(0, index), position };
   }
 
-  /** Drops all views after the one that is shown: the run continues from there. */
+  /** Drops all views after the one that is shown, because the run continues from there. */
   forget(): void {
     if (this.#shown !== undefined) this.#views = this.#views.slice(0, this.#shown.index + 1);
     this.#shown = undefined;
   }
 
-  /** Drops all views: another run begins. */
+  /** Drops all views, for the start of another run. */
   clear(): void {
     this.#views = [];
     this.#shown = undefined;

@@ -1,4 +1,7 @@
-/** Records all external input of a run in virtual time, with its position. With the seed, that is enough to replay the run. */
+/**
+ * Records every external input of a run in virtual time, with its position. Together with the seed, this is enough to replay the
+ * run.
+ */
 import { OxideError } from '../../lib/errors.ts';
 import {
   type Codec,
@@ -23,20 +26,20 @@ import { selectorOf, selectorText } from '../engine/selectors.ts';
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { VirtualAct } from './api.ts';
 
-/** One hour of the demo's load. */
+/** This is enough for one hour of the demo's load. */
 const ACTS_MAX = 100_000;
-/** Bytes in recorded requests. */
+/** The maximum total size of the recorded requests. */
 const BYTES_MAX = 32 * 1024 * 1024;
 const ACTS_PER_FRAME = 1000;
 
 /** A position in a run, between two steps. */
 export interface Position {
-  /** Steps of the scheduler before it. */
+  /** The number of scheduler steps before this position. */
   readonly step: number;
   readonly atMs: number;
-  /** Acts before it. */
+  /** The number of actions before this position. */
   readonly actCount: number;
-  /** The hash of the run up to here; empty if not recorded. */
+  /** The hash of the run up to here, or an empty string if it was not recorded. */
   readonly hash: string;
 }
 
@@ -92,7 +95,10 @@ const anyAct: Layout<VirtualAct> = variants({
   timeout: [19, { node }],
 });
 
-/** Most acts come whole milliseconds after the one before: `passedMs` takes a byte or two, `atMs` eight. */
+/**
+ * Most actions follow the previous one after a whole number of milliseconds. They use `passedMs`, which takes a byte or two,
+ * instead of the eight bytes of `atMs`.
+ */
 const step = objectOf({
   steps: natural(0, STEPS_MAX),
   passedMs: optional(natural()),
@@ -102,7 +108,9 @@ const step = objectOf({
 });
 type Step = typeof step extends Layout<infer T> ? T : never;
 
-/** Acts in order. `actCount` counts from the first one in this list, which need not be the first of the run. */
+/**
+ * The schema of a list of actions. `actCount` counts from the first action in the list, which need not be the first of the run.
+ */
 export const acts: Layout<readonly RecordedAct[]> = via(listOf(step, ACTS_MAX), stepsOf, actsOf);
 
 function stepsOf(recorded: readonly RecordedAct[]): readonly Step[] {
@@ -126,14 +134,14 @@ function actsOf(steps: readonly Step[]): readonly RecordedAct[] {
 const ACTS: Codec<readonly RecordedAct[]> = codecOf('acts', acts);
 
 export class Recording {
-  /** Older acts, encoded, {@link ACTS_PER_FRAME} in each: as objects they would take ten times the memory. */
+  /** Older actions are encoded in frames of {@link ACTS_PER_FRAME}, because they would take ten times the memory as objects. */
   readonly #frames: Uint8Array[] = [];
   #newest: RecordedAct[] = [];
   readonly #commands: RecordedCommand[] = [];
   #count = 0;
   #bytes = 0;
 
-  /** All acts so far, recorded or not. */
+  /** The number of actions so far, whether or not they were recorded. */
   get count(): number {
     return this.#count;
   }
@@ -142,7 +150,7 @@ export class Recording {
     return this.#commands;
   }
 
-  /** Records an act. Once the recording is full, it records nothing more: acts after a gap are useless. */
+  /** Records an action. Once the recording is full, nothing more is recorded, because actions after a gap cannot be replayed. */
   add(recorded: RecordedAct): void {
     const bytes = bytesOf(recorded.act);
     const { act, position } = recorded;
@@ -157,7 +165,11 @@ export class Recording {
     this.#newest = [];
   }
 
-  /** The acts before a position, in order. @throws OxideError when not all were recorded */
+  /**
+   * Returns the actions before a position, in order.
+   *
+   * @throws OxideError if not all of them were recorded
+   */
   before(position: Position): readonly RecordedAct[] {
     if (position.actCount > this.#keptCount)
       throw new OxideError(

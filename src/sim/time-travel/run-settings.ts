@@ -18,7 +18,7 @@ export interface RunSettings extends Pick<Beginning, 'seed' | 'eager' | 'isTrace
   readonly omitsNoop?: true | undefined;
   readonly extensions?: Beginning['extensions'];
   readonly nodes: readonly number[];
-  /** The first voters. */
+  /** The initial voters. */
   readonly founders: readonly number[];
   readonly cluster: string;
   readonly engine: EngineKind;
@@ -33,7 +33,7 @@ export interface RunSettings extends Pick<Beginning, 'seed' | 'eager' | 'isTrace
 /** The minimum election timeout. */
 export const ELECTION_MS = 250;
 
-/** Slower than real messages between threads. */
+/** Simulated links are slower than real messages between threads. */
 const QUALITY: LinkQuality = {
   latencyMsMin: 2,
   jitterMs: 3,
@@ -54,7 +54,6 @@ const PACE: Pace = {
 };
 const INSTANT_PACE: Pace = { ...PACE, turnMs: 0, turnJitterMs: 0, clientMs: 0, isInstant: true };
 
-/** The quality of a link with loss or delay. */
 export function linkQuality(
   { loss, delayMs }: Pick<LinkView, 'loss' | 'delayMs'>,
   isInstant = false,
@@ -63,7 +62,7 @@ export function linkQuality(
   return { ...QUALITY, loss, latencyMsMin: QUALITY.latencyMsMin + delayMs };
 }
 
-/** The simulated disk for each state. */
+/** The simulated faults for each disk state that the user can choose. */
 export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
   healthy: HEALTHY_DISK,
   slow: { ...HEALTHY_DISK, syncMs: SLOW_SYNC_MS },
@@ -74,14 +73,14 @@ export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
   },
 };
 
-/** Some minutes of load: all nodes keep them in the memory of one process. */
+/** This covers a few minutes of load. It is small because all nodes keep these writes in the memory of one process. */
 const KEPT_WRITES = 5000;
 /**
  * By default etcd never compacts by itself, and tests rely on that. So the test server compacts only to bound its memory. The limit
  * is far below etcd's quota, because one process holds each byte many times: in the store, the log and the snapshot of every node.
  */
 const TEST_SERVER_HISTORY = { historyRevisions: Number.MAX_SAFE_INTEGER, historyBytesMax: 64 * 2 ** 20 };
-/** A node starts less often in one run. */
+/** An upper bound on how often a node starts in one run. */
 const LIVES_MAX = 1_000_000;
 /**
  * The distance between the election timeouts of eager nodes, and the width of the range of each, as fractions of the shortest
@@ -98,12 +97,12 @@ function orderTimeouts(eager: readonly number[], id: number): Partial<RaftConfig
   return { timeoutOffset: rank * EAGER_STEP, timeoutSpread: EAGER_SPREAD };
 }
 
-/** The seed of all randomness in a run, also on the disks of its nodes. */
+/** Derives the seed of all randomness in a run, including that of its disks. */
 export function runSeed(seed: number): string {
   return `demo/${seed}`;
 }
 
-/** Equal settings give equal runs. */
+/** Builds the options of the scheduler. The same settings always give the same run. */
 export function schedulerOptions(choice: RunSettings): SchedulerOptions {
   const {
     seed,
@@ -126,7 +125,8 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
       seed: runSeed(seed),
       raft: {
         electionMs: ELECTION_MS,
-        // As in etcd. While a node is down the others never quiesce, and heartbeats are all that an idle server or a leap costs.
+        // 100 ms is etcd's default. While a node is down the others never quiesce, so heartbeats are the whole cost of an idle
+        // server or of a jump in time.
         heartbeatMs: isInstant ? 100 : 50,
         quiesceAfterMs,
         noop: choice.omitsNoop !== true,
@@ -155,7 +155,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
 
 type Choices = Pick<RunSettings, 'seed' | 'eager' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'>;
 
-/** Copies the settings that a level or a shared run chooses, and nothing else of it. */
+/** Copies only those settings that a level or a shared run may choose. */
 export function pickChoices(from: Pick<Choices, 'seed'> & Partial<Choices>): Choices {
   const { seed, eager = [], broken, singleEntries, omitsNoop, extensions } = from;
   return { seed, eager, broken, singleEntries, omitsNoop, extensions };

@@ -1,8 +1,8 @@
 /**
- * A run in virtual time as a short text that others can replay: its seed, its nodes, and all external input. Texts are untrusted: reading
- * one checks everything.
+ * Encodes a run in virtual time as a short text that others can replay. The text holds the seed, the nodes and all external
+ * input. It is untrusted, so decoding validates everything. The format is:
  *
- *   okv1.<the run (lib/codec/schema.ts), deflated, in base64url>.<CRC-32 of these characters>
+ * okv1.<the run (lib/codec/schema.ts), deflated, in base64url>.<CRC-32 of these characters>
  */
 import { utf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
@@ -24,7 +24,7 @@ import { type Beginning, EXTENSIONS } from './api.ts';
 import { type Position, type RecordedAct, acts } from './recording.ts';
 
 export interface SharedRun extends Beginning {
-  /** The version of the program. Another one may behave differently. */
+  /** The version of the program that recorded the run. Another version may behave differently. */
   readonly version: string;
   readonly engine: EngineKind;
   /** See `ClusterOptions`. */
@@ -37,7 +37,7 @@ export interface SharedRun extends Beginning {
 const FORMAT = '1';
 const TEXT_CHARS_MAX = 8 * 1024 * 1024;
 const FRAME_BYTES_MAX = 64 * 1024 * 1024;
-/** Hashes detect a replay that diverges. Each takes as much space as two acts, so not every act has one. */
+/** Hashes detect a replay that diverges. A hash takes as much space as two actions, so not every action has one. */
 const ACTS_PER_HASH = 50;
 /** A longer run would take hours to replay. */
 const DAY_MS = 86_400_000;
@@ -64,7 +64,11 @@ const RUN: Codec<SharedRun> = codecOf(
   }),
 );
 
-/** The text of a run. @throws OxideError when it would be too long */
+/**
+ * Encodes a run as text.
+ *
+ * @throws OxideError if the text would be too long
+ */
 export async function textOfRun(run: SharedRun): Promise<string> {
   const thinned = run.acts.map(({ position, act }, i) => {
     const hash = i % ACTS_PER_HASH === ACTS_PER_HASH - 1 ? position.hash : '';
@@ -77,7 +81,11 @@ export async function textOfRun(run: SharedRun): Promise<string> {
   throw new OxideError('too_large', `its text would have more than ${TEXT_CHARS_MAX} characters`);
 }
 
-/** Reads a run from a text, which may contain spaces, a screen's frame or the whole command. @throws OxideError */
+/**
+ * Decodes a run from a text, which may also contain whitespace, the borders of a terminal screen, or the surrounding command.
+ *
+ * @throws OxideError if the text is not a valid run
+ */
 export async function runOfText(text: string): Promise<SharedRun> {
   if (text.length > TEXT_CHARS_MAX) throw refusal(`it has more than ${TEXT_CHARS_MAX} characters`);
   const [, format, body = '', checksum] =
@@ -99,10 +107,10 @@ async function inflated(body: string): Promise<Uint8Array> {
   }
 }
 
-/** Bytes as a short text that fits in a URL: deflated, in base64url. */
+/** Deflates bytes and encodes them in base64url, so that they fit in a URL. */
 export async function packed(bytes: Uint8Array): Promise<string> {
   const deflated = await passed(bytes, new CompressionStream('deflate-raw'));
-  // Browsers' buffers know no base64url, and read it as base64.
+  // The `Buffer` of the browser build has no base64url encoding, but its base64 decoder accepts that alphabet.
   return Buffer.from(deflated)
     .toString('base64')
     .replaceAll('+', '-')
@@ -110,12 +118,14 @@ export async function packed(bytes: Uint8Array): Promise<string> {
     .replace(/=+$/, '');
 }
 
-/** Reverses {@link packed}. Rejects other texts, and those with more than `bytesMax`. */
+/** Reverses {@link packed}. Rejects if the text is invalid, or if it inflates to more than `bytesMax`. */
 export async function unpacked(text: string, bytesMax: number = FRAME_BYTES_MAX): Promise<Uint8Array> {
   return await passed(Buffer.from(text, 'base64'), new DecompressionStream('deflate-raw'), bytesMax);
 }
 
-/** Pipes `bytes` through a stream, which Node.js and browsers have alike. @throws when its output is larger than `bytesMax` */
+/**
+ * Pipes `bytes` through a web stream, which works in both Node.js and browsers. Rejects if the output is larger than `bytesMax`.
+ */
 async function passed(
   bytes: Uint8Array,
   stream: CompressionStream | DecompressionStream,

@@ -23,12 +23,12 @@ export function findViolation(trace: Trace): Violation | undefined {
   return undefined;
 }
 
-/** Checks a run frame by frame. A server that is the same object as in the frame before costs nothing. */
+/** Checks a run frame by frame. A server whose state is the same object as in the previous frame is skipped. */
 export class SafetyChecker {
   readonly #previous: Map<number, ServerState> = new Map();
   /** The leader of each term. */
   readonly #leaders: Map<number, number> = new Map();
-  /** These two are keyed by the index of the entry. */
+  /** The maps of committed and applied entries are keyed by log index. */
   readonly #committed: Map<number, Witness> = new Map();
   readonly #applied: Map<number, Witness> = new Map();
 

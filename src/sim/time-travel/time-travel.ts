@@ -29,7 +29,7 @@ interface Parts {
   readonly nodes: VirtualNodes;
   readonly identity: ClusterIdentity;
   readonly breaker: Breaker | undefined;
-  /** Replaces all nodes by new ones, for the start of the run. */
+  /** Replaces all nodes with new ones, in their state at the start of the run. */
   readonly startOver: (why: string) => NodeHost;
   /** Called with an event when the run has reached its new position. */
   readonly arrived: (kind: 'fork' | 'undo' | 'begin', text: string) => void;
@@ -41,7 +41,7 @@ interface Rewind {
   readonly why: string;
   /** The command that is undone. */
   readonly undone?: string | undefined;
-  /** The settings of a new run; undefined: the present one branches off. */
+  /** The settings of a new run. Without them, the current run branches off. */
   readonly settings?: RunSettings;
 }
 
@@ -104,7 +104,7 @@ export class TimeTravel implements TimeControl {
     return this.#parts.run.commands.map(({ position, text }) => ({ atMs: position.atMs, text }));
   }
 
-  /** Steps through the past first, then advances the present. */
+  /** Steps through the past views first, and advances the run only when the present is shown. */
   steer(act: TimeAct): void {
     const { past, clock, changed } = this.#parts;
     if (this.#isRewinding || this.#isPlaying) return;
@@ -228,7 +228,7 @@ export class TimeTravel implements TimeControl {
     return rewinding;
   }
 
-  /** During the replay the view shows the target, or the end of the run that is replaced. */
+  /** During the replay, the view shows the target position, or the end of the run that is being replaced. */
   async #rewind({ to, why, undone, settings }: Rewind): Promise<void> {
     const { run, past, clock, clients, nodes, startOver, arrived, changed } = this.#parts;
     if (this.#isRewinding) throw new OxideError('paused', 'the run is being replayed: wait a moment');

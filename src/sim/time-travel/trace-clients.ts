@@ -8,7 +8,7 @@ import type { Step } from '../linearizability/history.ts';
 import type { LogEntry, Occurrence, Violation } from './trace.ts';
 import { type Attempt, RequestRecorder } from './visits.ts';
 
-/** Only this many unanswered attempts are remembered: responses come soon, or never. */
+/** Only this many unanswered attempts are remembered, because a response comes either soon or never. */
 const OPEN_MAX = 1000;
 
 export class TraceClients {
@@ -31,7 +31,11 @@ export class TraceClients {
     return { kind: 'request', id, server, text };
   }
 
-  /** Records the response to an attempt. @param findEntry looks an index up in the log of a server */
+  /**
+   * Records the response to an attempt.
+   *
+   * @param findEntry looks up an index in the log of a server
+   */
   end(
     id: number,
     answer: Answer,
@@ -51,7 +55,7 @@ export class TraceClients {
     return { ...response, outcome: 'ok', text: describeResponse(shortened(result)), entry };
   }
 
-  /** Returns the responses so far that no order of the operations explains, if there are any. */
+  /** Returns a violation if no order of the operations explains the responses so far. */
   findViolation(): Pick<Violation, 'requests' | 'text'> | undefined {
     const lines = this.#history.verdict.contradiction?.lines;
     if (lines === undefined) return undefined;

@@ -50,7 +50,7 @@ export function describeEntry(entry: Entry): LogEntry {
 /**
  * Describes a message, or returns undefined for handshakes and other housekeeping.
  *
- * @param sender its term stands in for that of a message without one
+ * @param sender the sending node, whose term is used for a message that has none
  */
 export function describeEnvelope(
   envelope: Envelope,

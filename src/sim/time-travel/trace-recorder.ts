@@ -9,7 +9,7 @@ import { TraceServers } from './trace-servers.ts';
 import { TraceTraffic } from './trace-traffic.ts';
 import type { Frame, Occurrence, SafetyProperty, Trace, Violation } from './trace.ts';
 
-/** About a minute of heartbeats between five servers. */
+/** This is enough for about a minute of heartbeats between five servers. */
 export const FRAMES_MAX = 10_000;
 /** Each change of a log copies its list of entries, so a run with long logs keeps fewer frames. */
 const FRAMES_TIMES_ENTRIES_MAX = 10_000_000;
@@ -50,7 +50,7 @@ export class TraceRecorder {
     return this.#violations.find((violation) => property === undefined || violation.property === property);
   }
 
-  /** Records the effects of an act that has just been carried out. */
+  /** Records the effects of an action that has just been executed. */
   recordAct(act: VirtualAct): void {
     const links = this.#listFaultyLinks().map(({ from, to, blocked, loss }) => {
       return { from, to, fault: blocked ? 'cut' : loss > 0 ? 'lossy' : 'slow' } as const;
@@ -82,7 +82,11 @@ export class TraceRecorder {
     });
   }
 
-  /** Records a step of the scheduler, if it has changed anything. @param actor the server that has taken a turn, if any */
+  /**
+   * Records a step of the scheduler if it has changed anything.
+   *
+   * @param actor the server that has taken a turn, if any
+   */
   recordStep(actor?: number): void {
     this.#record(actor ?? 'step', undefined);
     this.#recordedStep = this.#scheduler.steps;

@@ -12,9 +12,9 @@ import type { LogEntry, Message, ServerState } from './trace.ts';
 
 interface Reading {
   readonly state: ServerState;
-  /** The state is read again only if one of these is no longer the same. */
+  /** The state is read again only if one of these values has changed. */
   readonly sources: readonly unknown[];
-  /** The node's last observation, and its deadline on its own clock. */
+  /** The node's last observation, which includes its deadline on its own clock. */
   readonly seen: ScheduledNode['seen'];
 }
 
@@ -130,7 +130,7 @@ function updateLog(
   return [...log.filter(({ index }) => index > baseIndex && index <= lastIndex - changed.length), ...changed];
 }
 
-/** Keeps the earlier state, or at least its log, if the new one is equal to it. */
+/** Reuses the earlier state, or at least its log, if the new one is equal to it. */
 function share(before: ServerState | undefined, state: ServerState): ServerState {
   if (before === undefined) return state;
   const isSameLog =

@@ -24,7 +24,11 @@ export class TraceTraffic {
     this.#scheduler = scheduler;
   }
 
-  /** Returns the traffic since the last call. @param actor the server that has just taken a turn, or 0 */
+  /**
+   * Returns the traffic since the last call.
+   *
+   * @param actor the server that has just taken a turn, or 0
+   */
   follow(actor: number): Pick<Frame, 'pending' | 'received' | 'sent'> {
     const { inFlight, lost, messages, nodes, nowMs } = this.#scheduler;
     const before = new Map(this.#pending.map((pending) => [pending.message.id, pending]));
@@ -96,7 +100,11 @@ export class TraceTraffic {
   }
 }
 
-/** Selectors count the messages of one kind on one link, those in flight first. @param counts is updated */
+/**
+ * Builds the selector of a message. Selectors number the messages of one kind on one link, starting with those in flight.
+ *
+ * @param counts the number of messages seen so far for each kind and link, which this call updates
+ */
 function createSelector({ from, to, envelope }: InFlightMessage, counts: Map<string, number>): string {
   const name = `${envelopeWord(envelope)} n${from}>n${to}`;
   const count = (counts.get(name) ?? 0) + 1;

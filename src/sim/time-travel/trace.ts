@@ -33,15 +33,18 @@ export interface ServerState {
   /** What a leader knows about each other server. It is empty on all other servers. */
   readonly progress: readonly {
     readonly id: number;
-    /** It is undefined for a learner's node, from which the lab does not read it. */
+    /** This is undefined for a node that a student has written, because the lab does not read its nextIndex. */
     readonly nextIndex: number | undefined;
     readonly matchIndex: number;
   }[];
   /** The running election timer. Leaders and crashed servers have none. */
   readonly electionTimer: { readonly startMs: number; readonly deadlineMs: number } | undefined;
-  /** Until when a follower takes its leader to be alive: the minimum election timeout on its own clock after it last heard from it (§6). */
+  /**
+   * Until when a follower assumes that its leader is alive. This is the minimum election timeout, on the follower's clock, after
+   * it last heard from the leader (§6).
+   */
   readonly trustsLeaderUntilMs?: number | undefined;
-  /** Whether it refuses to vote because its disk may have lost entries, which the paper does not consider. */
+  /** Whether the server refuses to vote because its disk may have lost entries. The paper does not consider this case. */
   readonly isAbstaining?: boolean;
   /** Faults of its disk or clock, such as `slow clock`. */
   readonly faults: readonly string[];
@@ -49,7 +52,7 @@ export interface ServerState {
 
 /** A request or a reply between two servers. */
 export interface Message {
-  /** Unique in its trace. */
+  /** The id is unique within a trace. */
   readonly id: number;
   readonly from: number;
   readonly to: number;
@@ -60,19 +63,19 @@ export interface Message {
   /** A reply says whether the request was granted or succeeded. */
   readonly kind: 'request' | 'accepted' | 'rejected';
   readonly term: number;
-  /** Its arguments or results in the order of Figure 2, without the entries. */
+  /** The arguments or results in the order of Figure 2, without the entries. */
   readonly fields: readonly { readonly name: string; readonly value: string }[];
   readonly entries: readonly LogEntry[];
   /** Where the message differs from Figure 2, in a sentence. */
   readonly note: string | undefined;
   readonly sentMs: number;
-  /** When it arrives, or would have arrived. It is undefined while the message is held back. */
+  /** When the message arrives, or would have arrived. It is undefined while the message is held back. */
   readonly dueMs: number | undefined;
 }
 
 /** Whether the receiver accepts a message, and the checks of Figure 2 that decide it. */
 export interface Reception {
-  /** Such as `On delivery, n3 will append the entry`. */
+  /** A sentence such as `On delivery, n3 will append the entry`. */
   readonly summary: string;
   readonly checks: readonly { readonly holds: boolean; readonly text: string }[];
 }
@@ -82,13 +85,13 @@ export interface PendingMessage {
   readonly message: Message;
   /** A lost message is still drawn for a moment, but never arrives. */
   readonly status: 'inFlight' | 'held' | 'lost';
-  /** Selects the message in commands such as `deliver` and `drop`. It is undefined if the learner cannot act on it. */
+  /** Selects the message in commands such as `deliver` and `drop`. It is undefined if the user cannot act on the message. */
   readonly selector: string | undefined;
   /** Whether the receiver would drop it now, because the two servers have not completed their handshake. */
   readonly lacksHandshake?: boolean;
 }
 
-/** Something that a client or the learner did or saw. */
+/** Something that a client or the user did or saw. */
 export type Occurrence =
   | { readonly kind: 'command'; readonly text: string }
   | { readonly kind: 'request'; readonly id: number; readonly server: number; readonly text: string }

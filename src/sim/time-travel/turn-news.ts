@@ -3,16 +3,19 @@ import type { HostResult, Observation } from '../engine/host.ts';
 
 /** Every turn is kept as a view for this long after an event, which is enough for a message and its reply. */
 const WATCH_MS = 12;
-/** Requests that are closer together are a load, and only the first of them is watched. */
+/** Requests that are closer together than this count as a workload, and only the first of them gets views. */
 const LOAD_MS = 100;
 
-/** `event`: a new role, a new term, a truncated log or a crash. `request`: a commit or a reply. `turn`: any other change. */
+/**
+ * An `event` is a new role, a new term, a truncated log or a crash. A `request` is a commit or a reply. A `turn` is any other
+ * change.
+ */
 export type TurnKind = 'event' | 'request' | 'turn';
 
 /** Classifies the turns of nodes. Most change nothing, such as those with heartbeats only. */
 export class TurnNews {
   readonly #seen: Map<number, Observation> = new Map();
-  /** The highest values of any node. */
+  /** The highest term and commit index of any node. */
   #term = 0;
   #commit = 0;
   #watchUntilMs = 0;
@@ -44,7 +47,7 @@ export class TurnNews {
     return events.length > 0 || before === undefined || hasChanged(before, seen) ? 'turn' : undefined;
   }
 
-  /** To be called when a node is down. */
+  /** Must be called when a node goes down. */
   forget(id: number): void {
     this.#seen.delete(id);
   }

@@ -23,18 +23,20 @@ import type { VirtualRun } from './virtual-run.ts';
 import { type VirtualTime, betweenSlices } from './virtual-time.ts';
 import { operationIn } from '../../net/request-kinds.ts';
 
-/** See `Node.watchesApart`; undefined when the node is down. */
+/** See `Node.watchesApart`. Returns undefined if the node is down. */
 type WatchesAt = (node: number, wake: () => void) => Watches | undefined;
 
 /** The program that a client belongs to. */
 export interface Program {
-  /** Whether messages between it and the nodes arrive. */
+  /** Whether messages between the program and the nodes arrive. */
   readonly isConnected: boolean;
-  /** Runs code of its clients, as soon as the program can run. `request` and `reply` are given if `run` delivers a reply. */
+  /**
+   * Runs code of the program's clients as soon as the program can run. `request` and `reply` are given if `run` delivers a reply.
+   */
   deliver(run: () => void, request?: Request, reply?: Reply): void;
 }
 
-/** Nodes time out every request earlier. */
+/** Nodes time out every request sooner than this. */
 const ANSWER_MS_MAX = 15_000;
 
 /** A program without faults. */
@@ -45,12 +47,12 @@ export class VirtualClients {
   readonly #time: VirtualTime;
   readonly #open: Map<StoreClient, PortLink> = new Map();
   readonly #programs: Map<PortLink, Program> = new Map();
-  /** Clients for membership changes: they close when another run begins. */
+  /** The clients for membership changes, which are closed when another run begins. */
   readonly #bound: Set<StoreClient> = new Set();
   /** Unanswered requests with their callbacks and the times at which they were sent. */
   readonly #waiting: Map<number, { readonly onAnswer: (answer: Answer) => void; readonly sentMs: number }> =
     new Map();
-  /** By running node. */
+  /** The watches of each running node. */
   readonly #watches: Map<number, Watches> = new Map();
   readonly #watchesAt: WatchesAt;
   readonly #onRequest: (isAnswered: boolean) => void;
@@ -69,7 +71,7 @@ export class VirtualClients {
     this.#onRequest = onRequest;
   }
 
-  /** Opens a client, which the caller may close. `isBound`: it closes when another run begins */
+  /** Opens a client, which the caller may close. If `isBound` is true, the client is closed when another run begins. */
   open(options: ClientOptions, isBound = false): StoreClient {
     const link = new PortLink(options.node);
     const client: StoreClient = new StoreClient(link, {
@@ -87,7 +89,7 @@ export class VirtualClients {
     return client;
   }
 
-  /** Connects the link of a client to the nodes, until {@link disconnect}. */
+  /** Connects the transport of a client to the nodes, until {@link disconnect} is called. */
   connect(link: PortLink, program: Program): void {
     this.#programs.set(link, program);
     for (const { id } of this.#run.scheduler.up) link.attach(id, this.#newPort(id, program));
@@ -104,21 +106,21 @@ export class VirtualClients {
     this.#inform((link, program) => link.attach(id, this.#newPort(id, program)));
   }
 
-  /** @param isRemoved it never comes back */
+  /** @param isRemoved whether the node is gone for good */
   nodeIsDown(id: number, isRemoved = false): void {
     this.#watches.get(id)?.close(failed('unavailable', `Node ${id} is down`));
     this.#watches.delete(id);
     this.#inform((link) => (isRemoved ? link.remove(id) : link.detach(id)));
   }
 
-  /** Sets the leader; 0 for none. */
+  /** Tells all clients who the leader is. The id 0 means that there is none. */
   setLeader(leader: number): void {
     if (leader === this.#leader) return;
     this.#leader = leader;
     this.#inform((link) => link.leaderChanged(leader));
   }
 
-  /** Replaces the connections of a program: requests in flight are lost. */
+  /** Replaces the connections of a program, so that its requests in flight are lost. */
   reconnect(program: Program): void {
     for (const { id } of this.#run.scheduler.up)
       this.#inform((link, of) => {
@@ -134,7 +136,7 @@ export class VirtualClients {
     await Promise.all([...this.#open.keys()].map((client) => client.close()));
   }
 
-  /** Ends all requests as unknown, with `why`: the run is about to be replayed. */
+  /** Fails all requests with an unknown outcome and the message `why`, before the run is replayed. */
   async endRequests(why: string): Promise<void> {
     // A membership change that fails opens another client to undo itself, which must not reach the next run either.
     while (this.#bound.size > 0) {
@@ -151,11 +153,14 @@ export class VirtualClients {
     const waiting = [...this.#waiting.values()];
     this.#waiting.clear();
     for (const { onAnswer } of waiting) onAnswer({ kind: 'error', code: 'unknown', message: why });
-    // Their callbacks run before the clock changes to that of the new run.
+    // The callbacks of these requests must run before the clock changes to that of the new run.
     await betweenSlices();
   }
 
-  /** Sends a request to a node. @returns a function that abandons it: `done` is not called then, and time does not run for it */
+  /**
+   * Sends a request to a node. Returns a function that abandons the request, after which `done` is not called and time no longer
+   * advances for it.
+   */
   submit(
     node: number,
     request: Request,
@@ -168,7 +173,7 @@ export class VirtualClients {
       done(refusal);
       return () => undefined;
     }
-    // Clients send status requests by themselves, and open sessions: the user does not follow these.
+    // The user does not follow the status requests and session openings that clients send by themselves.
     const isOpening = request.kind === 'write' && operationIn(request) === undefined;
     const isAwaited = request.kind !== 'status' && !isOpening;
     if (isAwaited) this.#onRequest(false);
@@ -199,7 +204,7 @@ export class VirtualClients {
     return ENDED_WATCH;
   }
 
-  /** To be called after each turn of a node: its watches send their new events. */
+  /** Must be called after each turn of a node, so that its watches send their new events. */
   afterTurn(node: number): void {
     this.#watches.get(node)?.advance(this.#time.nowMs());
   }
@@ -209,21 +214,24 @@ export class VirtualClients {
     this.#waiting.set(id, { onAnswer, sentMs: this.#time.nowMs() });
   }
 
-  /** Whether a request may still get an answer. Timed-out ones do not count: a frozen node would keep time running for ever. */
+  /**
+   * Whether a request may still get a response. Timed-out requests do not count, because a frozen node would otherwise keep time
+   * running forever.
+   */
   get hasPending(): boolean {
     const sinceMs = this.#time.nowMs() - ANSWER_MS_MAX;
     for (const { sentMs } of this.#waiting.values()) if (sentMs > sinceMs) return true;
     return false;
   }
 
-  /** Takes an answer. In a replay there may be no callback. */
+  /** Passes a response to the callback of its request. In a replay there may be no callback. */
   answered(id: number, answer: Answer): void {
     const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
     waiting?.onAnswer(answer);
   }
 
-  /** The client's end of a simulated connection to a node. */
+  /** Creates the client's end of a simulated connection to a node. */
   #newPort(node: number, program: Program): FramePort {
     const listeners: ((frame: unknown) => void)[] = [];
     const deliver: Program['deliver'] = (run, ...exchange) => {
@@ -231,14 +239,14 @@ export class VirtualClients {
     };
     const ask: NodeService['submit'] = (request, options, done) =>
       this.submit(node, request, options, (answer) => {
-        // The client learns that from the end of the connection.
+        // The client learns of a lost request when its connection closes.
         if (answer !== 'lost') done(answer);
       });
     const submit: NodeService['submit'] = (request, options, done) =>
       ask(request, options, (reply) => deliver(() => done(reply), request, reply));
     const watch: NodeService['watch'] = (request, options, onEvent) => {
       const forward = (event: WatchEvent): void => deliver(() => onEvent(event));
-      // Not while the run is being repeated.
+      // `soon` defers the read until any replay has ended.
       return this.watch(node, request, forward, (read, done) =>
         this.#time.soon(() => ask(read, options, done)),
       );

@@ -47,7 +47,7 @@ const COMPACT_TIMEOUT_MS = 30_000;
 const USER = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
 const QUIET = { kind: 'time', text: 'nothing happened for a second' } as const;
 
-/** The events for acts on a message. The subject is its sender, and the receiver follows. */
+/** The event text for each action on a message. The sender is the subject of the sentence, and the receiver is appended. */
 const MESSAGE_NEWS: Readonly<Record<MessageAct, string>> = {
   hold: 'does not get its message through to',
   release: 'gets its message through to',
@@ -64,24 +64,30 @@ export interface VirtualClusterOptions
   readonly quiesceAfterMs?: number | undefined;
   /** See {@link Beginning}. Default: none. */
   readonly eager?: readonly number[];
-  /** See {@link Beginning}. It also holds for the replay of a shared run. */
+  /** See {@link Beginning}. This option also applies to the replay of a shared run. */
   readonly isTraced?: boolean | undefined;
-  /** Required when nodes break a rule or a duty. */
+  /** Looks up mutants by name. It is required if `broken` is set. */
   readonly breaker?: Breaker;
   /** Leaves the start of the nodes to {@link VirtualCluster.play}. Default false. */
   readonly isToPlay?: boolean;
-  /** Stopped time advances by itself while a client waits for an answer, and does not keep the process alive. Default false. */
+  /**
+   * Makes stopped time advance by itself while a client waits for a response. The clock then does not keep the process alive.
+   * Default false.
+   */
   readonly answersAtOnce?: boolean;
   /**
-   * For the test server, with `answersAtOnce`. Healthy links, disks and nodes take no time, so running time keeps pace with real time
-   * however many requests are served. The run is not recorded, so it cannot be rewound. Default false.
+   * The mode of the test server, which requires `answersAtOnce`. Healthy links, disks and nodes take no time, so a running clock
+   * keeps up with real time however many requests are served. The run is not recorded, so it cannot be rewound. Default false.
    */
   readonly isInstant?: boolean;
   /** Time advances only in `runFor`, and the cluster owns no real timer, so that it uses no CPU in between. Default false. */
   readonly isManual?: boolean;
 }
 
-/** Keeps the data in memory, unless a directory is given. The code for directories and ports is loaded on demand: a web page has neither. */
+/**
+ * Keeps the data in memory unless a directory is given. The code for directories and ports is loaded on demand, because a web
+ * page has neither.
+ */
 async function openData({ dataDir, nodes, engine }: VirtualClusterOptions): Promise<ClusterData> {
   const options = { nodes, engine, name: 'demo' };
   if (dataDir === undefined) return createMemoryData(options);
@@ -109,7 +115,9 @@ export class VirtualCluster implements ShownCluster {
   /** Whether an event has happened since the last view. */
   #hasEvent = false;
 
-  /** Starts the nodes, with time stopped at 0. Rejects when a directory is in use or damaged: then nothing keeps running. */
+  /**
+   * Starts the nodes, with time stopped at 0. Rejects if a directory is in use or damaged, in which case nothing is left running.
+   */
   static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
     const { broken, breaker } = options;
     // A shared run may name a rule that this version does not know.
@@ -219,10 +227,10 @@ export class VirtualCluster implements ShownCluster {
   }
 
   /**
-   * Replays a shared run to its end, with all events. To be called once, on a cluster that was started with `isToPlay` and the run's seed,
-   * nodes and engine.
+   * Replays a shared run to its end, with all events. Call it once, on a cluster that was started with `isToPlay` and with the
+   * run's seed, nodes and engine.
    *
-   * @throws OxideError when the run diverges, or an act is impossible
+   * @throws OxideError if the run diverges, or an action is impossible
    */
   async play(run: SharedRun): Promise<void> {
     await this.#travel.play(run, this.#host);
@@ -234,7 +242,7 @@ export class VirtualCluster implements ShownCluster {
     return this.#clients.hasPending;
   }
 
-  /** The hash of all events so far: equal in equal runs. */
+  /** The hash of all events so far, which is the same in identical runs. */
   get hash(): string {
     return this.#run.scheduler.hash.hex();
   }
@@ -315,7 +323,7 @@ export class VirtualCluster implements ShownCluster {
     return this.#clients.open(options);
   }
 
-  /** Creates a service that stands for the whole cluster, and works whichever minority of the nodes fails. */
+  /** Creates a service that represents the whole cluster, and keeps working when any minority of the nodes fails. */
   createProxy(): NodeService {
     const proxy = new ClusterProxy({
       clock: this.#clock,
@@ -418,7 +426,7 @@ export class VirtualCluster implements ShownCluster {
     if (note !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: note });
   }
 
-  /** Reports a request of another program. @returns a function for the reply */
+  /** Reports the request of an external client to the listeners, and returns a function that reports its reply. */
   #visited(request: Request): ReturnType<VisitListener> {
     const listeners = [...this.#visitListeners].map((listener) => listener(request));
     return (answer) => {
@@ -426,7 +434,7 @@ export class VirtualCluster implements ShownCluster {
     };
   }
 
-  /** Called before each act, also in a replay. */
+  /** Called before each action, including those of a replay. */
   #beforeAct(act: VirtualAct): void {
     if (this.#travel.isPlaying) this.#tellPlayed(act);
     this.#nodes.beforeAct(act);
@@ -439,7 +447,6 @@ export class VirtualCluster implements ShownCluster {
     if (act.kind === 'request') this.#clients.onReply(act.id, this.#visited(act.request));
   }
 
-  /** Makes new nodes for a replay. */
   #startOver(why: string): InProcessHost {
     this.#nodes.startOver(why);
     this.#news = new TurnNews();
@@ -453,13 +460,13 @@ export class VirtualCluster implements ShownCluster {
     for (const event of result.events) this.#log({ ...event, node: id, atMs: clock.whenItShows(event.atMs) });
     const node = this.#nodes.find(id);
     if (node?.state === 'starting') {
-      // Callers that await its start continue at this moment of virtual time.
+      // Callers that await the node's start continue at this moment of virtual time.
       this.#clock.runClientCode(() => node.started());
       this.#clients.nodeIsUp(id);
     }
     const news = this.#news.classify(id, result);
     const isWatched = news !== undefined && this.#notice(news);
-    // Keeps a view of this moment.
+    // Showing the view also stores it, so that the user can step back to this moment.
     if (isWatched || (this.#travel.isPlaying && news === 'request')) this.#show();
     this.#clients.setLeader(scheduler.leader);
     this.#clients.afterTurn(id);
@@ -485,7 +492,7 @@ export class VirtualCluster implements ShownCluster {
     this.#show();
   }
 
-  /** Reports a change to the clock, and returns whether it deserves a view. */
+  /** Reports a change to the clock, and returns whether a view of it should be stored. */
   #notice(kind: TurnKind): boolean {
     this.#hasEvent ||= kind !== 'turn';
     this.#clock.notice(kind !== 'turn');
@@ -507,7 +514,7 @@ export class VirtualCluster implements ShownCluster {
   #log(event: Omit<News, 'epochMs'> & Pick<ClusterEvent, 'atMs' | 'node'>): void {
     if (this.#travel.isAlreadyShown) return;
     this.#events.add(event.node, { ...event, epochMs: event.atMs });
-    // The events come in order here.
+    // Simulated events are already in order, so the stream can be flushed at once.
     this.#events.end();
   }
 

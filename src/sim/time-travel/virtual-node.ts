@@ -13,9 +13,9 @@ const BOOT_MS = 50;
 
 export interface NodeContext {
   readonly run: VirtualRun;
-  /** The status of a running node. */
+  /** Reads the status of a running node. */
   statusOf(node: number): Required<NodeStatus>;
-  /** The address for its clients; empty without a client port. */
+  /** Returns the node's client address, or an empty string if it has no client port. */
   clientPortOf(node: number): string;
   /** Logs an event, and refreshes the view. */
   readonly logAct: LogAct;
@@ -35,12 +35,12 @@ export class VirtualNode implements ClusterNode {
   #reason = '';
   #isWiped = false;
   #sinceMs: number;
-  /** The last status: stale while it is frozen or crashed. */
+  /** The last status, which is stale while the node is frozen or crashed. */
   #status: NodeView['status'];
   #hardware: Hardware = { disk: 'healthy', clock: 'normal' };
-  /** When it was read: it cannot change before the next event. */
+  /** When the status was read. It cannot change before the next event. */
   #readAt: { readonly ms: number; readonly eventCount: number } | undefined;
-  /** Callers that wait for its start. */
+  /** The callers that wait for the node to start. */
   #waiting: Waiting[] = [];
 
   constructor(id: number, context: NodeContext) {
@@ -121,9 +121,9 @@ export class VirtualNode implements ClusterNode {
     return this.#context.compact(this.id);
   }
 
-  /** Called before each act on this node, also in a replay. */
+  /** Called before each action on this node, including those of a replay. */
   beforeAct(act: VirtualAct): void {
-    // Its last status is kept now: nothing refreshes views during a replay.
+    // The last status is saved now, because nothing refreshes views during a replay.
     if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(act.kind)) this.#refresh();
     if (act.kind === 'start') this.#enter('starting', '');
     if (act.kind === 'freeze') this.#enter('frozen', 'frozen on purpose');
@@ -152,10 +152,10 @@ export class VirtualNode implements ClusterNode {
     for (const { reject } of this.#waiting.splice(0)) reject(error);
   }
 
-  /** The node's view. The cluster adds `cut`, `group` and `standing`. */
+  /** Returns the node's view, to which the cluster adds `isIsolated`, `group` and `memberRole`. */
   view(): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     if (this.#state === 'running') this.#refresh();
-    // A failing disk fails one write, and that has happened.
+    // A failing disk fails only one write, so it is healthy again after that failure.
     if (this.#hardware.disk === 'failing' && this.#status?.storage === 'failed')
       this.#hardware = { ...this.#hardware, disk: 'healthy' };
     return {
@@ -183,7 +183,7 @@ export class VirtualNode implements ClusterNode {
 
   #whenRunning(): Promise<void> {
     const runs = new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }));
-    // Not every caller awaits it.
+    // Not every caller awaits the promise, so its rejection must not count as unhandled.
     runs.catch(() => undefined);
     return runs;
   }

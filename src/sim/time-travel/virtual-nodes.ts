@@ -57,12 +57,12 @@ export class VirtualNodes {
     return node;
   }
 
-  /** Starts the nodes of a new run. They need no time for it, so that the first view has them. */
+  /** Starts the nodes of a new run. They start in zero time, so that the first view already shows them running. */
   async startAll(): Promise<void> {
     await Promise.all(this.#nodes.map((node) => node.start(0)));
   }
 
-  /** Makes new nodes for a replay, with the data of the beginning. */
+  /** Creates new nodes for a replay, with the data from the beginning of the run. */
   startOver(why: string): void {
     for (const node of this.#nodes) node.wentDown(why);
     this.#members = this.#createMembers();
@@ -70,14 +70,14 @@ export class VirtualNodes {
     this.#parts.data.restore();
   }
 
-  /** Called before each act, also in a replay. */
+  /** Called before each action, including those of a replay. */
   beforeAct(act: VirtualAct): void {
     if (act.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(act.node, this.#parts)];
     if (act.kind === 'remove') this.#nodes = this.#nodes.filter(({ id }) => id !== act.node);
     if ('node' in act) this.find(act.node)?.beforeAct(act);
   }
 
-  /** Adapts directories and ports to the nodes that a replay has left. */
+  /** Updates directories and ports to match the nodes that exist after a replay. */
   async match(): Promise<void> {
     const ids = this.#nodes.map(({ id }) => id);
     await this.#parts.data.match(ids);
@@ -111,7 +111,7 @@ export class VirtualNodes {
     const node = this.get(id);
     const runs = node.start();
     const prepared = this.#prepareDirectory(id);
-    // Virtual time waits for it, or a replay could diverge.
+    // Virtual time waits for the preparation, because a replay could otherwise diverge.
     clock.waitAt(clock.nowMs() + PREPARE_MS, prepared);
     try {
       await runs;
@@ -124,7 +124,7 @@ export class VirtualNodes {
     return node;
   }
 
-  /** Prepares the directory and the client port of a new node. @returns the error when the directory is unavailable */
+  /** Prepares the directory and the client port of a new node. Resolves with the error if the directory is unavailable. */
   async #prepareDirectory(id: number): Promise<unknown> {
     const { data, logPorts } = this.#parts;
     try {
@@ -145,7 +145,7 @@ export class VirtualNodes {
   async #forgetNode(id: number, keepData: boolean): Promise<void> {
     const { run, clients, data, logAct } = this.#parts;
     if (this.find(id) === undefined) return;
-    // Before the crash, which is no event then.
+    // The node leaves the list first, so that its crash is not reported as an event.
     this.#nodes = this.#nodes.filter((node) => node.id !== id);
     run.act({ kind: 'crash', node: id });
     run.act({ kind: 'remove', node: id });

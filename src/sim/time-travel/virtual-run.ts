@@ -19,23 +19,23 @@ import { TraceRecorder } from './trace-recorder.ts';
 import { betweenSlices } from './virtual-time.ts';
 import { DISKS, type RunSettings, linkQuality, schedulerOptions } from './run-settings.ts';
 
-/** A node that lags for longer is not waited for. */
+/** How long to wait for a node that lags behind the leader. */
 const CATCH_UP_MS = 1000;
-/** Wakes a node: the query reads nothing. */
+/** A query that reads nothing, and only serves to wake a quiesced node. */
 const WAKING_READ: Request = { kind: 'query', query: { kind: 'row', key: '' } };
-/** Longest slice of work before the event loop continues. */
+/** The longest slice of work before the event loop gets control again. */
 const SLICE_MS = 10;
 
 interface RunOptions {
   readonly settings: RunSettings;
   readonly observer: SchedulerObserver;
-  /** Takes the answer to a `request`, at most once. */
+  /** Receives the response to a `request`, at most once. */
   readonly answered: (id: number, answer: Answer) => void;
   /** Logs an event about the network, or the hardware of a node. */
   readonly logAct: LogAct;
-  /** Called before each act, also in a replay. */
+  /** Called before each action, including those of a replay. */
   readonly beforeAct: (act: VirtualAct) => void;
-  /** Called when an act of a traced run is in the trace, except in a replay. */
+  /** Called after an action of a traced run has been added to the trace, except in a replay. */
   readonly afterTracedAct?: () => void;
 }
 
@@ -43,7 +43,7 @@ export class VirtualRun {
   readonly #options: RunOptions;
   #settings: RunSettings;
   #scheduler: Scheduler;
-  /** When the last act was carried out. */
+  /** When the last action was executed. */
   #actedAtMs = 0;
   /** The user's faults, which {@link #applyFaults} copies to the scheduler's network. */
   #network: NetworkFaults;
@@ -67,17 +67,16 @@ export class VirtualRun {
     this.#network = this.#newNetwork();
   }
 
-  /** Use it only to read state and to advance time. {@link replay} replaces it. */
+  /** Use the scheduler only to read state and to advance time. {@link replay} replaces it. */
   get scheduler(): Scheduler {
     return this.#scheduler;
   }
 
-  /** The network faults, read-only. */
   get network(): Pick<NetworkFaults, 'isIsolated' | 'groupOf' | 'harmed'> {
     return this.#network;
   }
 
-  /** It is undefined unless the run is traced. */
+  /** The trace recorder, or undefined if the run is not traced. */
   get recorder(): Pick<TraceRecorder, 'trace' | 'findViolation'> | undefined {
     return this.#replacedRecorder ?? this.#recorder;
   }
@@ -86,17 +85,17 @@ export class VirtualRun {
     return this.#settings;
   }
 
-  /** For the next {@link replay}. */
+  /** New settings take effect at the next {@link replay}. */
   set settings(settings: RunSettings) {
     this.#settings = settings;
   }
 
-  /** Whether {@link replay} is in progress: no other input is allowed. */
+  /** Whether {@link replay} is in progress. No other input is allowed meanwhile. */
   get isReplaying(): boolean {
     return this.#isReplaying;
   }
 
-  /** Whether a node that the leader can reach has committed writes left to apply. Only true shortly after an act. */
+  /** Whether a node that the leader can reach has committed writes left to apply. It is true only shortly after an action. */
   get isCatchingUp(): boolean {
     const { leader, nowMs, up } = this.#scheduler;
     if (leader === 0 || nowMs - this.#actedAtMs > CATCH_UP_MS) return false;
@@ -116,7 +115,6 @@ export class VirtualRun {
     );
   }
 
-  /** The id for the next request. */
   get nextRequestId(): number {
     return this.#lastRequestId + 1;
   }
@@ -125,7 +123,7 @@ export class VirtualRun {
     return this.#recording.commands;
   }
 
-  /** @throws OxideError when not all acts before the position were recorded */
+  /** @throws OxideError if not all actions before the position were recorded */
   actsBefore(position: Position): readonly RecordedAct[] {
     return this.#recording.before(position);
   }
@@ -135,7 +133,11 @@ export class VirtualRun {
     return { step: steps, atMs: nowMs, actCount: this.#recording.count, hash: hash.hex() };
   }
 
-  /** Carries out an act now. @throws OxideError during a replay */
+  /**
+   * Executes an action now.
+   *
+   * @throws OxideError during a replay
+   */
   act(act: VirtualAct): void {
     if (this.#isReplaying) throw new OxideError('paused', 'The run is being replayed: wait a moment');
     this.#do(act);
@@ -143,11 +145,11 @@ export class VirtualRun {
   }
 
   /**
-   * Replays the run with new nodes from its beginning to `position`, and drops all later acts.
+   * Replays the run with new nodes from its beginning to `position`, and drops all later actions.
    *
-   * @param acts all acts before the position, untrusted. Default: the recorded ones
-   * @throws OxideError if the recording lacks acts (nothing has changed then), or if the replay diverges from the recorded run
-   *   (it stops at that point)
+   * @param acts all actions before the position, which are untrusted; by default the recorded ones
+   * @throws OxideError if the recording lacks actions, in which case nothing has changed, or if the replay diverges from the
+   * recorded run, in which case it stops at that point
    */
   async replay(
     host: NodeHost,
@@ -183,19 +185,19 @@ export class VirtualRun {
   }
 
   #do(act: VirtualAct): void {
-    // First, since clients may react with further acts.
+    // The action is recorded first, because clients may react to it with further actions.
     if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, act });
     this.#actedAtMs = this.#scheduler.nowMs;
     this.#options.beforeAct(act);
     this.#perform(act);
     this.#recorder?.recordAct(act);
     const { quiesceAfterMs = 0 } = this.#options.settings;
-    // No node sleeps before its first turn.
+    // No node quiesces before its first turn.
     const canSleep = quiesceAfterMs > 0 && this.#scheduler.steps > 0;
     if (canSleep && act.kind !== 'request' && act.kind !== 'command') this.#wakeNodes();
   }
 
-  /** Nodes that sleep send no heartbeats, and would notice a fault too late. */
+  /** Quiesced nodes send no heartbeats, so they would notice a fault too late. */
   #wakeNodes(): void {
     for (const { id } of this.#scheduler.up) this.#scheduler.submit(id, WAKING_READ);
   }
@@ -215,7 +217,6 @@ export class VirtualRun {
       );
   }
 
-  /** Whether an act is possible now. */
   #isPossible(act: VirtualAct): boolean {
     const { nodes } = this.#scheduler;
     const isThere = (node: number): boolean => nodes.some(({ id }) => id === node);
@@ -329,7 +330,7 @@ export class VirtualRun {
     const scheduler = this.#scheduler;
     const node = scheduler.node(id);
     node.setClockRate(CLOCK_RATES[clock], scheduler.nowMs);
-    // With a faster clock its next turn is due earlier.
+    // With a faster clock, the node's next turn is due earlier.
     if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(id);
     this.#options.logAct(id, { kind: 'clock', clock }, HARDWARE_NEWS.clock[clock]);
   }
@@ -351,7 +352,7 @@ export class VirtualRun {
     network.setQuality(from, to, linkQuality(faults, this.#settings.isInstant));
   }
 
-  /** Selected messages, in flight or held back. */
+  /** Finds the selected messages among those that are in flight or held. */
   find(which: Selector): readonly InFlightMessage[] {
     const { inFlight, messages } = this.scheduler;
     return only(which.which, [...inFlight, ...messages.inHand].filter(choiceOf(which)));
@@ -363,7 +364,7 @@ export class VirtualRun {
     switch (act) {
       case 'hold':
         messages.pick(choice, which.which);
-        // Also later ones, unless a single message was selected.
+        // Later messages are held too, unless a single message was selected.
         return which.which === 'all' ? messages.hold(choice) : undefined;
       case 'release':
         return messages.release();
@@ -371,7 +372,7 @@ export class VirtualRun {
       case 'deliver':
         return messages[act](messages.pick(choice, which.which));
       case 'duplicate':
-        // Copies, so that the original stays where it is.
+        // Copies are delivered, so that the originals stay where they are.
         return messages.deliver(
           this.find(which).map((message) => ({ ...message, envelope: { ...message.envelope } })),
         );

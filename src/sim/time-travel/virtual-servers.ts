@@ -8,7 +8,7 @@ import { ClientPorts } from '../../cluster/ports.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** Short: with time stopped, the last requests get no reply. */
+/** The linger time is short, because the last requests get no reply while time is stopped. */
 const LIMITS = { lingerMs: 100 };
 const PAUSED = 'Time is stopped in the demo: press Space there, and try again';
 const LOST = 'The node crashed before it answered: the request may still take effect';
@@ -18,7 +18,7 @@ interface VirtualServersOptions {
   readonly clients: VirtualClients;
   /** The name of the cluster, which clients compare. */
   readonly cluster: string;
-  /** Undefined while the node is down. */
+  /** Returns undefined while the node is down. */
   readonly factsOf: (id: number) => NodeFacts | undefined;
   readonly onVisit: VisitListener;
 }
@@ -60,7 +60,7 @@ export class VirtualServers {
     return this.#ports.note;
   }
 
-  /** Opens the port of an added node. @returns see `ClientPorts.add` */
+  /** Opens the port of an added node, and resolves with the note from `ClientPorts.add`. */
   async add(id: number): Promise<string | undefined> {
     const note = await this.#ports.add(id);
     await this.#listen(id);
@@ -82,7 +82,7 @@ export class VirtualServers {
     for (const id of fresh) await this.add(id);
   }
 
-  /** The address for the clients of a node; empty without a port. */
+  /** Returns the client address of a node, or an empty string if it has no port. */
   of(id: number): string {
     return this.#addresses.get(id) ?? '';
   }
@@ -102,7 +102,7 @@ export class VirtualServers {
   }
 }
 
-/** The service behind a client port. It refuses requests while time is stopped, since there would be no reply. */
+/** Creates the service behind a client port. It rejects requests while time is stopped, because they would get no reply. */
 function serviceOf(
   id: number,
   { time, clients, cluster, factsOf, onVisit }: VirtualServersOptions,
@@ -133,7 +133,7 @@ function serviceOf(
   };
 }
 
-/** Adds the client addresses to a status: nodes in virtual time do not know them. */
+/** Adds the client addresses to a status, because nodes in virtual time do not know them. */
 function withAddresses(status: NodeStatus, id: number, addresses: ReadonlyMap<number, string>): NodeStatus {
   const clientOf = (node: number): string => addresses.get(node) ?? '';
   return {

@@ -8,46 +8,46 @@ import type { Clock } from '../../client/clock.ts';
 import type { TimeAct } from './api.ts';
 
 const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
-/** Stands for full speed: faster than any machine. */
+/** The finite factor that stands for full speed. No machine can reach it. */
 const FULL_SPEED = 1000;
 const TICK_MS = 20;
 /** An instant run draws no screen, and each tick costs CPU while it is idle. Requests do not wait for a tick. */
 const INSTANT_TICK_MS = 100;
-/** The longest slice of work before the event loop handles keys. */
+/** The longest slice of work before the event loop can handle key presses again. */
 const SLICE_MS = 10;
-/** After the process was suspended, virtual time catches up on no more than this. An instant run catches up on all of it. */
+/** After the process was suspended, virtual time catches up by at most this much. An instant run catches up completely. */
 const LAG_MS_MAX = 100;
-/** A step ends after this long when nothing happens. */
+/** A step ends after this much virtual time if nothing happens. */
 const STEP_MS_MAX = 1000;
 /** Smaller remainders are rounding errors. */
 const REST_MS = 0.001;
 
-/** A shorter timer means that a client waits for an answer. */
+/** A timer with a shorter interval than this means that a client is waiting for a response. */
 const WAITING_MS = 100;
 
-/** Less than the time between any two events. */
+/** This margin is smaller than the time between any two events. */
 const JUST_MS = 1e-6;
 
-/** Events that are this close count as due now: a node that has more work asks for a turn with the shortest timer. */
+/** Events that are this close count as due now, because a node with more work asks for its next turn with the shortest timer. */
 const DUE_MS = 2 * TIMER_MS_MIN;
-/** A node that always has more work lets the event loop continue after so many turns. */
+/** If a node always has more work, the event loop gets control again after this many turns. */
 const DUE_ROUNDS_MAX = 100;
 
 interface Call {
   readonly run: () => void;
   readonly everyMs: number;
-  /** Whether a client waits for it, so that stopped time advances by itself. */
+  /** Whether a client waits for this timer, in which case stopped time advances by itself. */
   readonly isAwaited: boolean;
 }
 
 type Motion = 'stopped' | 'running' | 'toTurn' | 'toEvent' | 'toGoal';
 
-/** Lets the event loop run between two slices: for keys, clients and the screen. */
+/** Lets the event loop handle keys, clients and the screen between two slices of work. */
 export async function betweenSlices(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Drives the scheduler of a run. Starts stopped; owns a timer until {@link close}. */
+/** Drives the scheduler of a run. Time is stopped at first. The instance owns a real timer until {@link close} is called. */
 export class VirtualTime implements Clock {
   readonly #source: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
   readonly #onChange: (isQuiet: boolean) => void;
@@ -65,16 +65,17 @@ export class VirtualTime implements Clock {
   #stepUntilMs = 0;
   #isStepDone = false;
   #hasRunClientCode = false;
-  /** Work outside the run, with the virtual time that must not begin before it is done. */
+  /** Work outside the run, each with the virtual time that must not be reached before that work is done. */
   readonly #holds: Map<Promise<unknown>, number> = new Map();
-  /** Oldest first. */
+  /** The periodic timers, oldest first. */
   readonly #calls: Set<Call> = new Set();
-  /** Calls of {@link soon} during a replay. */
+  /** The callbacks of {@link soon} that wait for the end of a replay. */
   readonly #late: (() => void)[] = [];
 
   /**
-   * @param options.onChange called when time starts, stops or changes its speed; `isQuiet`: a step found no event
-   * @param options.isAwaited if given, stopped time advances by itself while a client waits for an answer, or this returns true
+   * @param options.onChange called when time starts, stops or changes its speed; `isQuiet` is true if a step found no event
+   * @param options.isAwaited if given, stopped time advances by itself while a client waits for a response or this function
+   * returns true
    * @param options.isInstant see `VirtualClusterOptions`; requires `isAwaited`
    */
   constructor(options: {
@@ -95,7 +96,7 @@ export class VirtualTime implements Clock {
     return this.#motion !== 'stopped';
   }
 
-  /** Whether a request that is sent now gets an answer. */
+  /** Whether a request that is sent now can get a response. */
   get mayAnswer(): boolean {
     return this.isRunning || this.#isAwaited !== undefined;
   }
@@ -109,7 +110,7 @@ export class VirtualTime implements Clock {
     return this.#scheduler.nowMs;
   }
 
-  /** Also while time is stopped, so that a request is recorded before the next command. */
+  /** The callback runs even while time is stopped, so that a request is recorded before the next command. */
   soon(run: () => void): void {
     queueMicrotask(() => {
       if (this.#source.isReplaying) this.#late.push(run);
@@ -120,20 +121,23 @@ export class VirtualTime implements Clock {
   every(ms: number, run: () => void, holds = true): () => void {
     const call = { run, everyMs: ms, isAwaited: ms < WAITING_MS && (holds || !this.#isInstant) };
     this.#calls.add(call);
-    // During a replay, {@link adopt} does it at the end.
+    // During a replay, {@link adopt} schedules the timer when the replay ends.
     if (!this.#source.isReplaying) this.#alarm(call, this.#lagMs);
     this.runWhileAwaited();
     return () => void this.#calls.delete(call);
   }
 
-  /** Sends a request of another program: never during {@link runFor}, and in an instant run only when the clock is up to date. */
+  /**
+   * Sends the request of an external client. The request waits during {@link runFor}, and in an instant run until the clock is up
+   * to date.
+   */
   admit(send: () => void): void {
     if (!this.#isInstant && this.#motion !== 'toGoal') return send();
     this.#requests.push(send);
     this.runWhileAwaited();
   }
 
-  /** To be called after a replay: stops time, and registers all timers with the new scheduler. */
+  /** Stops time and registers all timers with the new scheduler. It must be called after a replay. */
   adopt(): void {
     this.#motion = 'stopped';
     this.#holds.clear();
@@ -141,7 +145,7 @@ export class VirtualTime implements Clock {
     for (const run of this.#late.splice(0)) run();
   }
 
-  /** Runs code of clients, then pauses time so that its promises can continue. */
+  /** Runs client code, and then interrupts the advance of time so that the client's promises can continue. */
   runClientCode(run: () => void): void {
     this.#hasRunClientCode = true;
     run();
@@ -159,7 +163,10 @@ export class VirtualTime implements Clock {
     void goOn();
   }
 
-  /** To be called when something has changed, which may end a step. `isEvent`: it is more than an ordinary turn. */
+  /**
+   * Must be called when something has changed, which may end a step. `isEvent` is true if the change is more than an ordinary
+   * turn.
+   */
   notice(isEvent: boolean): void {
     this.#isStepDone ||= this.#motion === 'toTurn' || (this.#motion === 'toEvent' && isEvent);
     // Time waits while the caller of `runFor` checks its goal.
@@ -258,7 +265,10 @@ export class VirtualTime implements Clock {
     if (this.#motion !== 'toGoal') for (const send of this.#requests.splice(0)) send();
   }
 
-  /** How far an instant run is behind real time between two ticks. A wait that begins now must not be shorter by that. */
+  /**
+   * How far an instant run is behind real time between two ticks. A wait that begins now is extended by this lag, so that it is
+   * not too short.
+   */
   get #lagMs(): number {
     return this.#isInstant && this.#motion === 'running' ? performance.now() - this.#paidMs : 0;
   }
@@ -286,7 +296,7 @@ export class VirtualTime implements Clock {
     this.#advance();
   }
 
-  /** At most once in a round of the event loop, to leave time for everything else. */
+  /** Advances time at most once per iteration of the event loop, which leaves room for other work. */
   #advanceSoon(): void {
     if (this.#isDue) return;
     this.#isDue = true;
@@ -327,9 +337,9 @@ export class VirtualTime implements Clock {
     this.#onChange(isQuiet);
   }
 
-  /** Time must not advance beyond this. */
+  /** The virtual time beyond which the clock must not advance. */
   get #holdMs(): number {
-    // Just before the awaited moment, whose events have to wait.
+    // Time stops just before the held moment, because the events of that moment have to wait.
     return this.#holds.size === 0 ? Infinity : Math.min(...this.#holds.values()) - JUST_MS;
   }
 

@@ -1,4 +1,7 @@
-/** Records requests in a history as the nodes receive them: those of other programs at the client ports, and those of a trace. */
+/**
+ * Records requests in a history as the nodes receive them. They come from external clients at the client ports, or from a traced
+ * run.
+ */
 import type { Outcome, Step } from '../linearizability/history.ts';
 import type { VisitListener } from './api.ts';
 import type { Operation } from '../../kv/operation.ts';
@@ -11,7 +14,7 @@ import type { ClientHistory, RecordedRequest } from '../linearizability/client-h
 type Request = Parameters<VisitListener>[0];
 type Answer = Parameters<ReturnType<VisitListener>>[0];
 
-/** The number of session requests that are remembered: clients retry soon, or never. */
+/** The number of session requests that are remembered. A client retries either soon or never. */
 const TAGS_MAX = 1000;
 
 /** One operation of a client. Within a session, it may take several attempts. */
@@ -26,7 +29,7 @@ interface ClientOperation {
 export interface Attempt {
   readonly step: Step;
   readonly isRetry: boolean;
-  /** Records the answer. Returns the step, with its reply if the attempt has succeeded. */
+  /** Records the response. Returns the step, with its reply if the attempt has succeeded. */
   end(answer: Answer): Step;
 }
 
@@ -101,7 +104,10 @@ export function visitRecorder(history: ClientHistory): VisitListener {
   };
 }
 
-/** A request as a step of the history; undefined for requests on several keys or on keys that expire, and for stale reads. */
+/**
+ * Converts a request to a step of the history. Returns undefined for stale reads, and for requests on several keys or on keys
+ * that expire.
+ */
 function stepOf(request: Request): Step | undefined {
   if (request.kind === 'query') {
     const { query, serializable } = request;
@@ -128,7 +134,7 @@ function shown(bytes: string): string {
   return displayText(fromLatin1(bytes));
 }
 
-/** The step with its reply. */
+/** Returns the step with the result of its reply filled in. */
 function answered(step: Step, answer: Exclude<Answer, 'lost'>): Step {
   const result = answer.kind === 'read' || answer.kind === 'done' ? answer.result : undefined;
   switch (step.kind) {

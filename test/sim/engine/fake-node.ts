@@ -31,9 +31,9 @@ export class FakeNode {
   leaseUntilMs = 0;
   isQuiesced = false;
   granted: Grant[] = [];
-  /** Of what its snapshot ends with, where that is not the entry in its log. */
+  /** The term at which the snapshot ends, if it differs from that of the entry in the log. */
   baseTerm: Term | undefined;
-  /** The whole log from the beginning, what is behind a base included. */
+  /** The whole log, including the entries that a snapshot has replaced. */
   entries: FakeEntry[] = [];
   #shown: FakeEntry[] = [];
   #isNew = true;
@@ -43,20 +43,20 @@ export class FakeNode {
     this.config = bootstrapConfig(voters);
   }
 
-  /** Gives it entries; each letter is one. */
+  /** Appends one entry for each letter. */
   append(term: Term, what: string): this {
     for (const c of what) this.entries.push({ term, what: c });
     return this;
   }
 
-  /** Everything up to `index` is committed and applied. */
+  /** Commits and applies everything up to `index`. */
   commits(index: LogIndex): this {
     this.commit = index;
     this.applied = index;
     return this;
   }
 
-  /** It is elected, and its no-op is in its log. */
+  /** Makes the node the leader, and appends its no-op entry. */
   leads(term: Term): this {
     this.term = term;
     this.vote = this.id;
@@ -72,7 +72,7 @@ export class FakeNode {
     return this;
   }
 
-  /** It takes over another's log. */
+  /** Copies the log of another node. */
   copies(other: FakeNode, upTo: LogIndex = other.entries.length): this {
     this.entries = other.entries.slice(0, upTo);
     this.term = Math.max(this.term, other.term);
@@ -81,7 +81,7 @@ export class FakeNode {
     return this;
   }
 
-  /** The next observation is the first of a new life. */
+  /** Makes the next observation the first one after a restart. */
   restarts(): this {
     this.#isNew = true;
     this.role = 'follower';
@@ -89,7 +89,7 @@ export class FakeNode {
     return this;
   }
 
-  /** What it shows, with the changes since it last did. */
+  /** Returns the node's state, with the changes since the last call. */
   show(): Observation {
     const base = this.first - 1;
     const kept = this.#isNew ? base : Math.max(base, this.#shared());

@@ -1,4 +1,4 @@
-/** The parts of the scheduler by themselves: the queue, clocks, partitions, damage, the running hash. */
+/** Tests the parts of the scheduler in isolation: the queue, clocks, the network, disk damage and the run hash. */
 import { getOf } from '../../support/requests.ts';
 import { latin1 } from '../../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
@@ -35,7 +35,7 @@ function network(quality: Partial<LinkQuality>): Network {
 }
 
 describe('EventQueue', () => {
-  test('gives back everything, earliest first', () => {
+  test('returns all events, earliest first', () => {
     const random = new Random(1);
     const queue = new EventQueue<number>(new Random(2));
     const times = Array.from({ length: 500 }, () => random.int(0, 100));
@@ -46,7 +46,7 @@ describe('EventQueue', () => {
     expect(queue.nextMs).toBe(Infinity);
   });
 
-  test('orders events of one time by the seed', () => {
+  test('orders simultaneous events by the seed', () => {
     const orders = new Set<string>();
     for (let seed = 0; seed < 30; seed++) {
       const queue = new EventQueue<string>(new Random(seed));
@@ -67,7 +67,7 @@ describe('NodeClock', () => {
     expect(clock.read(210)).toBeCloseTo(122);
   });
 
-  test('has certainly passed a deadline when it says so', () => {
+  test('has passed a deadline at the time that it computes for it', () => {
     const random = new Random(3);
     const clock = new NodeClock();
     for (let i = 0; i < 1000; i++) {
@@ -90,16 +90,16 @@ describe('Network', () => {
     }
   });
 
-  test('repeats what nodes say on their own account, and never a request', () => {
+  test('duplicates and replays Raft messages, but never a forwarded request', () => {
     const net = network({ duplicate: 1, replay: 1 });
     const arrivalsOf = (bytes: Uint8Array): number =>
       Array.from({ length: 300 }, (_, i) => net.send(1, 2, bytes, i).arrivals.length).reduce((a, b) => a + b);
     expect(arrivalsOf(FORWARD)).toBe(300);
-    // Each twice, and old ones besides.
+    // Each frame arrives twice, and old frames are replayed as well.
     expect(arrivalsOf(HEARTBEAT)).toBeGreaterThan(700);
   });
 
-  test('repeats of a mixed frame only the part that may be', () => {
+  test('duplicates only the repeatable messages of a mixed frame', () => {
     const net = network({ duplicate: 1 });
     const mixed = ENVELOPES.encode([
       { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
@@ -109,7 +109,7 @@ describe('Network', () => {
     expect(arrivals.map(({ bytes }) => bytes)).toEqual([mixed, HEARTBEAT]);
   });
 
-  test('is cut until every cause is gone, also for what is under way', () => {
+  test('keeps a link cut until every cut has ended, and drops its frames in flight', () => {
     const net = network({});
     const { frame } = net.send(1, 2, HEARTBEAT, 0);
     net.cut(1, 2);
@@ -122,7 +122,7 @@ describe('Network', () => {
     expect(net.isCut(2, 1)).toBe(false);
   });
 
-  test('loses what was under way on a connection that is made anew, and nothing later', () => {
+  test('loses the frames in flight when a connection is reset, but no later ones', () => {
     const net = network({});
     const before = net.send(1, 2, HEARTBEAT, 0).frame;
     net.reset(1, 2);
@@ -131,7 +131,7 @@ describe('Network', () => {
     expect(net.arrive(1, 2, after)).toBe(true);
   });
 
-  test('holds frames back while it is clogged, and takes no more than fit', () => {
+  test('holds frames back while a link is clogged, and drops those beyond its capacity', () => {
     const net = network({ framesMax: 3 });
     net.clog(1, 2, 500);
     const sent = Array.from({ length: 5 }, () => net.send(1, 2, HEARTBEAT, 0).arrivals);
@@ -141,7 +141,7 @@ describe('Network', () => {
 });
 
 describe('partition()', () => {
-  test.each(PARTITIONS)('%s cuts something, and not everything', (kind) => {
+  test.each(PARTITIONS)('%s cuts some links, but not all', (kind) => {
     for (let seed = 0; seed < 50; seed++) {
       const pairs = partition(kind, NODES, 3, new Random(seed));
       expect(pairs.length).toBeGreaterThan(0);
@@ -150,7 +150,7 @@ describe('partition()', () => {
     }
   });
 
-  test('a bridge reaches everybody, and the halves only it', () => {
+  test('a bridge connects two halves only through the center node', () => {
     const cut = new Set(partition('bridge', NODES, 3, new Random(1)).map(String));
     for (const id of [1, 2, 4, 5]) {
       expect(cut.has(`3,${id}`)).toBe(false);
@@ -159,7 +159,7 @@ describe('partition()', () => {
     expect(cut.size).toBe(8);
   });
 
-  test('a ring leaves everybody a majority, and no two the same one', () => {
+  test('a ring gives every node a different majority', () => {
     const cut = new Set(partition('ring', NODES, 3, new Random(1)).map(String));
     const seen = NODES.map((from) => NODES.filter((to) => to === from || !cut.has(`${from},${to}`)));
     for (const group of seen) expect(group.length).toBe(3);
@@ -168,7 +168,7 @@ describe('partition()', () => {
 });
 
 describe('flipBit()', () => {
-  test('is always noticed by the log', () => {
+  test('causes damage that the log always detects', () => {
     for (let seed = 0; seed < 200; seed++) {
       const fs = new CrashFileSystem();
       fs.makeDirectory('data/wal');
@@ -185,7 +185,7 @@ describe('flipBit()', () => {
     }
   });
 
-  test('finds nothing on an empty disk', () => {
+  test('finds nothing to damage on an empty disk', () => {
     expect(flipBit(new CrashFileSystem(), 'data', new Random(1))).toBe('found nothing to damage');
   });
 });
@@ -220,7 +220,7 @@ describe('RunHash', () => {
 });
 
 describe('a sync that lies', () => {
-  test.each([true, false])('keeps nothing through a power cut: lies %s', (lies) => {
+  test.each([true, false])('loses its data in a power cut (lies: %s)', (lies) => {
     const fs = new CrashFileSystem();
     if (lies) fs.intercept = ({ kind }) => (kind.startsWith('sync') ? { kind: 'lie' } : undefined);
     const file = fs.open('a', 'create');

@@ -1,4 +1,4 @@
-/** One simulated node by itself: what a call to it says, and what its disk does to it. */
+/** Tests a single simulated node, with the results of its calls and the effects of disk faults. */
 import { getOf, valueIn } from '../../support/requests.ts';
 import { putOf } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -35,7 +35,7 @@ const PLAN: NodePlan = {
 
 type Up = Extract<HostResult, { readonly kind: 'up' }>;
 
-/** A node with its time. */
+/** A node together with its clock. */
 class Rig {
   readonly #node = new SimNode(new SimDisk({ seed: 'test' }), breaker);
   readonly #plan: NodePlan;
@@ -72,7 +72,7 @@ class Rig {
     });
   }
 
-  /** Starts it, which must succeed, and lets it win the election that nobody else is in. */
+  /** Starts the node, which must succeed, and lets it win an uncontested election. */
   lead(): void {
     up(this.start());
     up(this.turn());
@@ -103,7 +103,7 @@ function answerIn({ replies }: Up): string {
 }
 
 describe('SimNode', () => {
-  test('answers requests in its turns and shows what came to its log', () => {
+  test('responds to requests in its turns, and reports the appended entries', () => {
     const rig = new Rig();
     rig.lead();
     const wrote = up(rig.turn([set('a', '1')]));
@@ -115,7 +115,7 @@ describe('SimNode', () => {
     expect(answerIn(up(rig.turn([getOf('a')])))).toBe('1');
   });
 
-  test('keeps what it has acknowledged through the worst of power cuts', () => {
+  test('keeps acknowledged writes through a power cut that loses all unsynced data', () => {
     const rig = new Rig();
     rig.lead();
     up(rig.turn([set('a', '1')]));
@@ -124,7 +124,7 @@ describe('SimNode', () => {
     expect(answerIn(up(rig.turn([getOf('a')])))).toBe('1');
   });
 
-  test('shows its whole log at the first look of a life', () => {
+  test('reports its whole log in the first observation after a start', () => {
     const rig = new Rig();
     rig.lead();
     const before = up(rig.turn([set('a', '1'), set('b', '2')])).seen.raft.last.index;
@@ -133,14 +133,14 @@ describe('SimNode', () => {
     expect(seen.appended.map(({ index }) => index)).toEqual(Array.from({ length: before }, (_, i) => i + 1));
   });
 
-  test('is empty once it was wiped', () => {
+  test('is empty after a wipe', () => {
     const rig = new Rig();
     rig.lead();
     rig.call({ kind: 'wipe' });
     expect(up(rig.start()).seen.raft).toMatchObject({ term: 0, last: { index: 0 } });
   });
 
-  test('dies in the call at which the power is cut', () => {
+  test('goes down in the call during which the power is cut', () => {
     const rig = new Rig();
     rig.lead();
     rig.disk({ faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] });
@@ -148,7 +148,7 @@ describe('SimNode', () => {
     up(rig.start());
   });
 
-  test('has a failed disk after an error, once, and a new life heals it', () => {
+  test('reports a failed disk after one I/O error, and recovers after a restart', () => {
     const rig = new Rig();
     rig.lead();
     rig.disk({ faults: [{ atCall: 1, kind: 'write', fault: { kind: 'error', errno: 'EIO' } }] });
@@ -160,7 +160,7 @@ describe('SimNode', () => {
     expect(up(rig.turn([set('a', '2')])).replies).toMatchObject([{ reply: { kind: 'done' } }]);
   });
 
-  test('says that the disk is full, and leads again when there is room', () => {
+  test('reports a full disk, and leads again when there is free space', () => {
     const rig = new Rig();
     rig.lead();
     rig.disk({ freeBytes: 20 });
@@ -170,7 +170,7 @@ describe('SimNode', () => {
     rig.lead();
   });
 
-  test('says how long a slow disk held it up', () => {
+  test('reports how long a slow disk blocked it', () => {
     const rig = new Rig();
     rig.lead();
     expect(up(rig.turn([set('a', '1')])).diskMs).toBe(0);
@@ -180,7 +180,7 @@ describe('SimNode', () => {
     expect(up(rig.turn([set('a', '3')])).diskMs).toBe(0);
   });
 
-  test('refuses a disk with a flipped bit', () => {
+  test('refuses to start from a disk with a flipped bit', () => {
     const rig = new Rig();
     rig.lead();
     for (let i = 0; i < 20; i++) up(rig.turn([set(`key ${i}`, 'value')]));
@@ -190,7 +190,7 @@ describe('SimNode', () => {
     expect(rig.start()).toMatchObject({ kind: 'down', cause: 'corruption' });
   });
 
-  test('calls a bug what is no fault of a disk', () => {
+  test('reports an error that is not a disk fault as a bug', () => {
     const rig = new Rig();
     rig.lead();
     const bad = { from: 2, bytes: new Uint8Array([1, 2, 3]) };
@@ -206,7 +206,7 @@ describe('SimNode', () => {
     expect(rig.call({ ...turn, frames: [bad] })).toMatchObject({ kind: 'down', cause: 'bug' });
   });
 
-  test('follows the broken rule that it is given, and tells which votes left it before it fell', () => {
+  test('runs the given mutant, and reports the votes that it sent before going down', () => {
     const fell = { kind: 'down', cause: 'powerCut' };
     expect(votesAtTheEnd(undefined)).toMatchObject({ ...fell, granted: [] });
     expect(votesAtTheEnd('promises-before-the-disk')).toMatchObject({
@@ -231,7 +231,7 @@ const HELLO = {
   yours: 0,
 } as const;
 
-/** A turn in which n2 asks for a vote. */
+/** Creates a turn in which n2 asks for a vote. */
 function voteIn(term: number, before: readonly Envelope[]): HostCall {
   const last = { index: 0, term: 0 };
   const vote: Envelope = { kind: 'raft', message: { kind: 'vote', pre: false, from: 2, to: 1, term, last } };
@@ -248,7 +248,7 @@ function voteIn(term: number, before: readonly Envelope[]): HostCall {
   };
 }
 
-/** What comes of a vote that the node gives while it loses its power. */
+/** Returns the result of a turn in which the node votes while its power is cut. */
 function votesAtTheEnd(broken: string | undefined): HostResult {
   const node = new SimNode(new SimDisk({ seed: 'test' }), breaker);
   node.call({ kind: 'start', plan: { ...PLAN, voters: [1, 2, 3], broken }, life: 1, nowMs: 0, clockRate: 1 });

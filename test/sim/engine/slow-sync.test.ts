@@ -1,4 +1,4 @@
-/** The output of a node whose sync is slow: it leaves when the sync is done, or never. */
+/** Tests that a node with a slow disk sends its output only when the sync is done, if at all. */
 import { describe, expect, test } from 'vitest';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { outputBatches } from '../../../src/sim/engine/scheduled-node.ts';
@@ -24,9 +24,9 @@ const OBSERVER: SchedulerObserver = {
   lost: IGNORED,
 };
 
-/** Node 1 answers a request and sends a frame to node 2 after `afterMs` with its disk. */
+/** Node 1 responds to a request and sends a frame to node 2 after its disk has blocked it for `afterMs`. */
 class SlowHost implements NodeHost {
-  /** When frames came to node 2, on the clock of that node. */
+  /** When frames arrived at node 2, on that node's clock. */
   readonly arrived: number[] = [];
   readonly #afterMs: number;
 
@@ -97,7 +97,7 @@ describe('a node on a slow disk', () => {
     expect([host.arrived.length, answers]).toEqual([1, ['ok']]);
   });
 
-  test('sends nothing when it crashes in its sync, or loses the connection', () => {
+  test('sends nothing if it crashes or loses the connection during the sync', () => {
     const crashed = cluster(500);
     crashed.scheduler.run(300);
     crashed.scheduler.crash(1);
@@ -119,7 +119,7 @@ describe('a node on a slow disk', () => {
   });
 });
 
-test('outputBatches() keeps the order, and puts together what leaves together', () => {
+test('outputBatches() groups output by the time it is sent, and keeps its order', () => {
   const sent = [0, 0, 5, 9].map((afterMs) => ({ to: 2, bytes: FRAME, afterMs }));
   const replies = [5, 7].map((afterMs, id) => ({ id, reply: { kind: 'ok', index: 1 } as const, afterMs }));
   const batches = outputBatches({ sent, replies });

@@ -1,4 +1,7 @@
-/** What clients were told is judged while it comes in, with bounded memory, and nobody is accused for what others did. */
+/**
+ * Tests that responses are checked as they arrive, in bounded memory, and that writes of other programs cause no false
+ * violations.
+ */
 import { wrote } from '../../support/requests.ts';
 import { putOf } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -20,7 +23,7 @@ function newHistory(): ClientHistory {
   return new ClientHistory(CLOCK);
 }
 
-/** Tells a history of operations, in the order in which they began and ended. */
+/** Records operations in a history, in the order in which they began and ended. */
 function play(history: ClientHistory, operations: readonly Operation[]): void {
   const moments = operations.flatMap((operation) => {
     const step = at(stepsOf(operation.action), 0);
@@ -36,7 +39,7 @@ function play(history: ClientHistory, operations: readonly Operation[]): void {
 }
 
 describe('the verdict', () => {
-  test('finds the answers that contradict each other, and tells no others', () => {
+  test('lists exactly the responses that contradict each other', () => {
     const history = newHistory();
     play(history, script('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'));
     expect(history.verdict).toEqual({ answerCount: 4, contradiction: undefined, unsure: [] });
@@ -45,7 +48,7 @@ describe('the verdict', () => {
     expect(story.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
   });
 
-  test('takes a write under way as one that may have happened', () => {
+  test('allows for a pending write to have taken effect', () => {
     const history = newHistory();
     play(history, script('1 set k red 0-1'));
     const write = history.begin('screen', { kind: 'set', key: 'k', value: 'blue' });
@@ -56,7 +59,7 @@ describe('the verdict', () => {
     expect(history.verdict.contradiction).toBeDefined();
   });
 
-  test('accuses nobody where others may write unseen', () => {
+  test('reports no violation if other programs may write unseen', () => {
     const history = newHistory();
     history.missedWrite();
     play(history, script('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'));
@@ -65,7 +68,7 @@ describe('the verdict', () => {
 });
 
 describe('a long history', () => {
-  test('of a correct store is never accused, and a late contradiction is found', () => {
+  test('has no violation for a correct store, and still reveals a late contradiction', () => {
     for (let seed = 1; seed <= often(40); seed++) {
       const random = new Random(`long ${seed}`);
       const operations = correctHistory(random, { ...MIXED, processes: 3, values: seed % 2 === 0 ? 3 : 0 });
@@ -78,7 +81,7 @@ describe('a long history', () => {
     }
   });
 
-  test('is judged quickly after much load, also without a majority', () => {
+  test('is checked quickly after heavy load, even without a majority', () => {
     const ms = leastWorkMs(50, () => {
       const history = newHistory();
       for (let i = 0; i < 20_000; i++) {
@@ -94,12 +97,12 @@ describe('a long history', () => {
   });
 });
 
-describe('visits', () => {
+describe('requests of external clients', () => {
   const tag = { id: 7, seq: 1, ackedBelow: 1 };
   const set = (value: string, session = tag): Parameters<VisitListener>[0] =>
     writeOf(putOf('k', value), session);
 
-  test('explain what the screen reads', () => {
+  test('explain the values that the user reads', () => {
     const history = newHistory();
     play(history, script('1 set k red 0-1'));
     visitRecorder(history)(set('blue'))(wrote(2));
@@ -107,7 +110,7 @@ describe('visits', () => {
     expect(history.verdict).toEqual({ answerCount: 3, contradiction: undefined, unsure: [] });
   });
 
-  test('are one write, however often they are repeated', () => {
+  test('count as one write, however often they are retried', () => {
     const history = newHistory();
     const visit = visitRecorder(history);
     visit(set('red'))('lost');
@@ -117,7 +120,7 @@ describe('visits', () => {
     expect(history.verdict.contradiction).toBeUndefined();
   });
 
-  test('that were refused and asked again may happen', () => {
+  test('may take effect if they were rejected and then retried', () => {
     const history = newHistory();
     const visit = visitRecorder(history);
     visit(set('red'))({ kind: 'error', code: 'not_leader', message: '' });
@@ -127,7 +130,7 @@ describe('visits', () => {
     expect(history.verdict.contradiction).toBeUndefined();
   });
 
-  test('that cannot be read leave the judge unsure', () => {
+  test('leave the result unchecked if the history cannot express them', () => {
     const history = newHistory();
     play(history, script('1 set k red 0-1'));
     visitRecorder(history)(writeOf({ kind: 'leaseRevoke', id: 1n }));

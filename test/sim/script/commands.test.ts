@@ -1,4 +1,4 @@
-/** The language of keys, prompts and scripts. */
+/** Tests the command language of key bindings, prompts and scripts. */
 import { describe, expect, test } from 'vitest';
 import { type Act, actText } from '../../../src/sim/script/action.ts';
 import { COMMANDS, parseCommand } from '../../../src/sim/script/commands.ts';
@@ -11,7 +11,7 @@ function actOf(text: string): Act {
 
 describe('parseCommand()', () => {
   test.each(COMMANDS.map(({ form }) => form))(
-    'reads "%s" as the help writes it, and as events tell it',
+    'parses "%s" both as the help and as events write it',
     (form) => {
       const act = actOf(form);
       expect(actText(act)).toBe(form);
@@ -19,7 +19,7 @@ describe('parseCommand()', () => {
     },
   );
 
-  test('takes nodes as plain numbers, and "cut" for "isolate"', () => {
+  test('accepts plain numbers for nodes, and "cut" for "isolate"', () => {
     expect(actOf('cut leader')).toEqual(actOf('isolate leader'));
     expect(actOf('crash 3')).toEqual({ kind: 'crash', node: 3 });
     expect(actOf('  partition 1 2|3 4 5 ')).toEqual({
@@ -31,7 +31,7 @@ describe('parseCommand()', () => {
     });
   });
 
-  test('asks a certain node, and keeps a value as it was typed', () => {
+  test('sends a request to the named node, and keeps a value as it was typed', () => {
     expect(actOf('set color dark  red via n2')).toEqual({
       kind: 'request',
       request: { kind: 'set', key: 'color', value: 'dark  red' },
@@ -56,7 +56,7 @@ describe('parseCommand()', () => {
     ['load 501', /or load 500/],
     ['load 1.5', /or load 500/],
     ['constructor', /lists the commands/],
-  ])('says of "%s" how it should be typed', (text, why) => {
+  ])('suggests the right syntax for "%s"', (text, why) => {
     expect(parseCommand(text)).toMatchObject({ kind: 'error', why: expect.stringMatching(why) as unknown });
   });
 });

@@ -1,4 +1,4 @@
-/** What scripts and lessons expect of a cluster. */
+/** Tests the conditions that scripts and lessons can expect of a cluster. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
@@ -15,11 +15,11 @@ function found(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): strin
 }
 
 describe('parseCondition()', () => {
-  test.each(CONDITIONS.map(({ form }) => form))('reads "%s" as the help writes it', (form) => {
+  test.each(CONDITIONS.map(({ form }) => form))('parses "%s" as the help writes it', (form) => {
     expect(parseCondition(form)?.text).toBe(form);
   });
 
-  test('reads values with blanks, and the node that holds them', () => {
+  test('parses values with spaces, and the node that holds them', () => {
     expect(parseCondition('color = dark  red on 2')?.text).toBe('color = dark  red on n2');
     expect(parseCondition('leader = x')?.text).toBe('leader = x');
     expect(parseCondition('leader 2')?.text).toBe('leader n2');
@@ -34,7 +34,7 @@ describe('parseCondition()', () => {
     'three leaders',
     'color =',
     'equals',
-  ])('refuses "%s"', (text) => expect(parseCondition(text)).toBeUndefined());
+  ])('rejects "%s"', (text) => expect(parseCondition(text)).toBeUndefined());
 });
 
 describe('a condition', () => {
@@ -57,7 +57,7 @@ describe('a condition', () => {
     await cluster.stop();
   });
 
-  test('tells what is there instead', async () => {
+  test('describes the actual state if it does not hold', async () => {
     expect(found('leader', cluster.view())).toBe('no leader');
     expect(found('no leader', cluster.view())).toBeUndefined();
     expect(found('ok', cluster.view())).toBe('no request');
@@ -81,7 +81,7 @@ describe('a condition', () => {
     await expect(act('run until committed 99 within 100ms')).rejects.toThrow(/found committed \d/);
   });
 
-  test('a frozen leader believes that it leads until it learns better', async () => {
+  test('counts a frozen leader as a leader until it learns of a newer term', async () => {
     const { leader } = cluster.view();
     await act(`freeze n${leader}`);
     await act('run until two leaders');
@@ -90,7 +90,7 @@ describe('a condition', () => {
     await expect(act('expect two leaders')).rejects.toThrow(/found only n\d/);
   });
 
-  test('a write is lost once no node has it any more', async () => {
+  test('counts a write as lost once no node has it any more', async () => {
     const { leader } = cluster.view();
     await act(`isolate n${leader}`);
     const written = expect(act(`set color pink via n${leader}`)).rejects.toThrow(/may or may not/);

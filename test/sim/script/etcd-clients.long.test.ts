@@ -49,20 +49,24 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-test('the sessions of the guide print what it says', requirePrograms('etcdctl', 'curl'), async () => {
-  const steps = blocks('etcd').join('').split(/^\$ /m).slice(1);
-  expect(steps.length).toBeGreaterThan(15);
-  for (const step of steps) {
-    const [command = '', ...lines] = step.split('\n');
-    const words = ['-ec', command.replace('localhost:2379', address)];
-    const printed = await run(words, folder, { binary: 'sh', env: { ETCDCTL_ENDPOINTS: address } });
-    expect(printed, command).toBe(lines.join('\n'));
-  }
-});
+test(
+  'the shell sessions in the guide print the documented output',
+  requirePrograms('etcdctl', 'curl'),
+  async () => {
+    const steps = blocks('etcd').join('').split(/^\$ /m).slice(1);
+    expect(steps.length).toBeGreaterThan(15);
+    for (const step of steps) {
+      const [command = '', ...lines] = step.split('\n');
+      const words = ['-ec', command.replace('localhost:2379', address)];
+      const printed = await run(words, folder, { binary: 'sh', env: { ETCDCTL_ENDPOINTS: address } });
+      expect(printed, command).toBe(lines.join('\n'));
+    }
+  },
+);
 
 const unindent = (code: string): string => code.replaceAll(/^\t+/gm, '');
 
-test('the Go excerpts of the guide are from the programs', () => {
+test('the Go excerpts in the guide match the test programs', () => {
   expect(blocks('excerpt')).not.toEqual([]);
   for (const excerpt of blocks('excerpt')) expect(unindent(pageAt(SOURCE))).toContain(unindent(excerpt));
 });

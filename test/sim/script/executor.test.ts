@@ -1,4 +1,4 @@
-/** Acts on a cluster, mostly in real time. */
+/** Tests actions on a cluster, mostly in real time. */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
@@ -20,7 +20,7 @@ function openStage(cluster: ShownCluster): { stage: Stage; run: (line: string) =
   return { stage, run };
 }
 
-test('acts that need virtual time name the simulated demo', async () => {
+test('actions that need virtual time fail with a pointer to the simulated demo', async () => {
   const { run } = openStage(await healthy());
   const time = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
   const messages = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
@@ -28,7 +28,7 @@ test('acts that need virtual time name the simulated demo', async () => {
     await expect(run(line), line).rejects.toThrow('demo --simulated');
 });
 
-test('all other acts work on a real cluster, under load', async () => {
+test('all other actions work on a real cluster under load', async () => {
   const cluster = await started();
   const { stage, run } = openStage(cluster);
   await run('load 100');
@@ -55,7 +55,7 @@ test('all other acts work on a real cluster, under load', async () => {
   expect(stage.workload.rate).toBe(0);
 });
 
-test('another program that writes and deletes the same keys causes no alarm', async () => {
+test('another program that writes and deletes the same keys causes no false violation', async () => {
   const cluster = await healthy();
   const { stage, run } = openStage(cluster);
   const other = await connect(cluster.node(1).client);
@@ -86,7 +86,7 @@ test('a cluster that loses an acknowledged write is caught', async () => {
   expect(stage.summary.verdict).toBe('violated');
 });
 
-test('a reset of a simulated cluster ends its disk and clock faults, and is no contradiction', async () => {
+test('a reset of a simulated cluster ends its disk and clock faults, and causes no violation', async () => {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, answersAtOnce: true });
   onTestFinished(() => cluster.stop());
   const { stage, run } = openStage(cluster);
@@ -102,7 +102,7 @@ test('a reset of a simulated cluster ends its disk and clock faults, and is no c
   expect(stage.summary.verdict).not.toBe('violated');
 });
 
-test('the load keeps its rate, and undoing a change restores the one before', async () => {
+test('the load keeps its rate, and undoing a change restores the previous rate', async () => {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   onTestFinished(() => cluster.stop());
   const { stage, run } = openStage(cluster);

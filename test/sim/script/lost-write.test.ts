@@ -1,4 +1,4 @@
-/** A store with a broken rule breaks its promise to clients, and the history of their answers shows it. */
+/** Tests that the client history reveals a write that a mutant has lost. */
 import { afterEach, expect, test } from 'vitest';
 import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -35,14 +35,14 @@ function type(stage: Stage, text: string): Promise<StageAnswer> {
   return stage.perform(parsed.act);
 }
 
-/** The leader, once it is another than `old`. */
+/** Waits for a leader other than `old`, and returns it. */
 async function leaderAfter({ cluster }: Stage, old: number): Promise<number> {
   const isNews = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== old;
   while (!isNews()) await new Promise((resolve) => setImmediate(resolve));
   return cluster.view().leader;
 }
 
-/** Writes to a leader with one follower, and reads from whom the others elect. */
+/** Writes to a leader that reaches only one follower, and then reads from the leader that the other nodes elect. */
 async function writeToFew(stage: Stage): Promise<void> {
   const leader = await leaderAfter(stage, 0);
   const others = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `n${id}`);
@@ -52,7 +52,7 @@ async function writeToFew(stage: Stage): Promise<void> {
   await type(stage, `get color via n${next}`);
 }
 
-test('a write that two of five nodes have is lost where that is taken for a majority', async () => {
+test('a write is lost if two of five nodes count as a majority', async () => {
   const stage = await start('commits-one-short');
   await writeToFew(stage);
   const { contradiction } = stage.history.verdict;
@@ -62,7 +62,7 @@ test('a write that two of five nodes have is lost where that is taken for a majo
   ]);
 });
 
-test('expect history fails with the answers that contradict each other', async () => {
+test('"expect history" fails with the responses that contradict each other', async () => {
   const stage = await start('commits-one-short');
   expect(await type(stage, 'expect history')).toEqual({ text: 'Yes: history' });
   await writeToFew(stage);
@@ -70,7 +70,7 @@ test('expect history fails with the answers that contradict each other', async (
   await expect(type(stage, 'expect history')).rejects.toThrow(`Expected history, found ${found}`);
 });
 
-test('the same acts break no promise of the sound store', async () => {
+test('the same actions cause no violation in the correct store', async () => {
   const stage = await start();
   await writeToFew(stage);
   expect(stage.history.verdict).toEqual({ answerCount: 1, contradiction: undefined, unsure: [] });

@@ -1,4 +1,4 @@
-/** Replies are judged by their revisions, while other programs write unseen. */
+/** Tests that replies are checked by their revisions while other programs write unseen. */
 import { describe, expect, test } from 'vitest';
 import type { Clock } from '../../../src/client/clock.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
@@ -80,7 +80,7 @@ class Store {
   }
 }
 
-test('a correct store is never accused, whatever overlaps, times out or is written by others', async () => {
+test('a correct store has no violation, despite overlapping requests, timeouts and writes of other programs', async () => {
   for (let seed = 1; seed <= 100; seed++) {
     const random = new Random(`revisions ${seed}`);
     const [store, history] = [new Store(), new RevisionHistory(CLOCK)];

@@ -1,10 +1,10 @@
-/** Scripts for a cluster that people steer: stories that hold, and what is said of a line that does not. */
+/** Tests scripts that succeed, and the error messages for lines that fail. */
 import { readFileSync, readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { readScript, runScript } from '../../../src/sim/script/script.ts';
 
-/** Three nodes, of which n1 is elected first. @returns what was told, a line each */
+/** Runs a script on three nodes, of which n1 is elected first, and returns the lines of its output. */
 async function play(source: string): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   const told: string[] = [];
@@ -20,19 +20,19 @@ async function play(source: string): Promise<readonly string[]> {
 
 const stories = new URL('scripts/', import.meta.url);
 
-describe('a story', () => {
-  test.each(readdirSync(stories))('%s ends as it says', async (name) => {
+describe('a script', () => {
+  test.each(readdirSync(stories))('%s meets its expectations', async (name) => {
     const source = readFileSync(new URL(name, stories), 'utf8');
     const told = await play(source);
     expect(told.filter((line) => !line.startsWith(' '))).toEqual(source.trimEnd().split('\n'));
   });
 
-  test('that ends before an answer says that the outcome is unknown', async () => {
+  test('reports an unknown outcome if it ends before a response', async () => {
     const told = await play('run until leader\nset color red via n1\nrun 1ms');
     expect(told.at(-1)).toMatch(/^ {2}set color red via n1: unknown: /);
   });
 
-  test('that was told is a script again', async () => {
+  test('produces output that is a valid script too', async () => {
     const told = await play('run until leader\n\n# a comment\nset color red\nrun until ok');
     expect(told.at(-1)).toBe('  set color red: ok, at index 3');
     expect(readScript(told.join('\n')).map(({ text }) => text)).toEqual([

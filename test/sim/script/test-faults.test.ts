@@ -199,7 +199,7 @@ describe('requests', () => {
     expect(await call(method, request)).toMatchObject({ code: isMatch ? UNAVAILABLE : 0 });
   });
 
-  test('in the background and those of commands do not use up the count', async () => {
+  test('do not use up a fault if they are background requests or come from commands', async () => {
     await call('Lease/LeaseGrant', { TTL: '60', ID: '7' });
     await run('fail 2\nset b 1\nget b');
     expect(await call('Lease/LeaseKeepAlive', { ID: '7' })).toMatchObject({ code: 0 });
@@ -233,7 +233,7 @@ describe('requests', () => {
   });
 });
 
-test('help lists the commands, and an error points to it or says what is possible', async () => {
+test('"help" lists the commands, and an error points to it or suggests a valid command', async () => {
   expect((await store.run('help')).text.split('\n')).toHaveLength(TEST_SERVER_COMMANDS.length);
   for (const command of ['xyzzy', 'crahs n1', 'undo', 'tour', 'step back'])
     expect((await store.run(command)).text).toMatch(/"help" lists/);
@@ -297,7 +297,7 @@ describe('reset', () => {
     });
   });
 
-  test('keeps watches open, unless the history is lost: then they get the compaction error', async () => {
+  test('keeps watches open, or ends them with the compaction error if the history is lost', async () => {
     const watch = await openWatch();
     await run('crash leader\nreset\nset a 1');
     await until('the watch has an event', () => watch.answers.some((answer) => 'events' in Object(answer)));
@@ -306,7 +306,7 @@ describe('reset', () => {
   });
 });
 
-test('the alarm NOSPACE rejects all that adds data, until the last one is cleared or the store is reset', async () => {
+test('the NOSPACE alarm rejects every request that adds data, until the last alarm is cleared or the store is reset', async () => {
   const alarm = async (action: string, memberID = '0'): Promise<unknown> =>
     Object(at((await call('Maintenance/Alarm', { action, memberID, alarm: 'NOSPACE' })).answers, 0)).alarms;
   const key = encode('a');

@@ -50,7 +50,7 @@ test('time runs by default and after a reset, so a lease expires by itself', asy
   await expect.poll(() => has('session'), { timeout: 10_000 }).toBe(false);
 });
 
-test.each(['run', 'stop'])('a leap leaves the clock as "%s" has set it', async (command) => {
+test.each(['run', 'stop'])('a jump in time leaves the clock as "%s" has set it', async (command) => {
   await run(`${command}\nrun 62m\nrun until leader`);
   expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
 });
@@ -76,7 +76,7 @@ test('a request that needs an election moves a stopped clock until it is answere
   expect(store.cluster.view().time?.isRunning).toBe(false);
 });
 
-test('a lease expires after exactly its time, although its stream is open', async () => {
+test('a lease expires after exactly its TTL, although its stream is open', async () => {
   await register('session', '7', 60);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   stream.send({ ID: '7' });
@@ -87,10 +87,10 @@ test('a lease expires after exactly its time, although its stream is open', asyn
   expect(await has('session')).toBe(false);
 });
 
-test('a renewal that arrives during a leap is answered after it', async () => {
+test('a renewal that arrives during a jump in time gets its response afterwards', async () => {
   await register('session', '7', 3600);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
-  // With a node down, the leap takes long enough for the renewal to arrive.
+  // With a node down, the jump takes long enough for the renewal to arrive.
   await run('transfer n1\ncrash n3');
   const stop = store.cluster.time.every(1000, () => {
     stop();

@@ -1,4 +1,7 @@
-/** A suite as other programs have it: the `etcd3` of npm, which knows nothing of this package, and no sleep. */
+/**
+ * Runs a test suite as a user would write it, without sleeping and with the npm package `etcd3`, which knows nothing of this
+ * project.
+ */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
@@ -6,7 +9,7 @@ import { TestStore } from '../../../src/sim/script/test-server.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 import { packageOf } from '../../support/npm-packages.ts';
 
-/** As much of `etcd3` as is used here. */
+/** The part of the `etcd3` API that these tests use. */
 interface Etcd3 {
   put(key: string): { value(value: string): Promise<unknown> };
   get(key: string): {
@@ -32,7 +35,7 @@ const { Etcd3: Client } = createRequire(join(folder, 'package.json'))(folder) as
   readonly Etcd3: new (options: { readonly hosts: readonly string[] }) => Etcd3;
 };
 
-/** The store's ports, and nothing else of it. */
+/** The suite can reach the store only through these ports. */
 interface Ports {
   readonly run: (script: string) => Promise<void>;
 }
@@ -75,7 +78,7 @@ const SUITE: Suite = {
   },
 };
 
-/** @returns the revision after each test */
+/** Runs the suite and returns the revision after each test. */
 async function runSuite(): Promise<readonly string[]> {
   const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const hosts = store.addresses;
@@ -95,7 +98,7 @@ async function runSuite(): Promise<readonly string[]> {
   return revisions;
 }
 
-test('leases, leaders and partitions of a suite for etcd need no sleep, and two runs give the same revisions', async () => {
+test('an etcd test suite with leases, elections and partitions needs no sleep, and gives the same revisions in two runs', async () => {
   const first = await runSuite();
   expect(first).toHaveLength(Object.keys(SUITE).length);
   expect(await runSuite()).toEqual(first);

@@ -1,4 +1,4 @@
-/** A store for tests of other programs: clients of etcd work with it, and its time and its faults are commands. */
+/** Tests that etcd clients work with the test server, and that commands control its time and faults. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { TestStore } from '../../../src/sim/script/test-server.ts';
@@ -36,7 +36,7 @@ async function run(script: string): Promise<string> {
   return `${response.status} ${(await response.text()).trimEnd()}`;
 }
 
-/** A key or a value, as the gateway writes it. */
+/** Encodes a key or value as the JSON gateway does. */
 function coded(text: string): string {
   return Buffer.from(text).toString('base64');
 }
@@ -61,7 +61,7 @@ test('reset gives the next test an empty store without faults', async () => {
   expect(view.nodes.map(({ state }) => state)).toEqual(['running', 'running', 'running']);
 });
 
-test('time stands while a watch waits, and the same requests give the same revisions', async () => {
+test('time stays stopped while a watch waits, and the same requests give the same revisions', async () => {
   const watch = connectTo().open('/etcdserverpb.Watch/Watch');
   watch.send({ create_request: { key: coded('a') } });
   await until('it has begun', () => watch.answers.length === 1);
@@ -87,7 +87,7 @@ test('another node leads after two seconds without the leader, and no client los
   expect(await countOf(client, 'b')).toBe('1');
 });
 
-test('says which line is no command, which failed, and obeys no web page', async () => {
+test('names the line that is invalid or has failed, and rejects commands from web pages', async () => {
   expect(await run('crash n1\ncrahs n2')).toMatch(/^400 line 2: There is no command "crahs"/);
   expect(store.cluster.node(1).state).toBe('running');
   expect(await run('expect leader\nexpect no leader\ncrash n1')).toMatch(
@@ -105,7 +105,7 @@ test('says which line is no command, which failed, and obeys no web page', async
   expect(store.cluster.node(1).state).toBe('running');
 });
 
-test('the commands that the README shows can be carried out', async () => {
+test('the commands in the README can be executed', async () => {
   const scripts = blocks('tests')
     .join('')
     .matchAll(/curl -d '([^']+)' localhost:2379\/do/g);

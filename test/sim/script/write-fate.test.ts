@@ -1,4 +1,4 @@
-/** A write without an answer has two endings, and the logs tell which it was. */
+/** Tests that the logs reveal whether a write without a response was committed or dropped. */
 import { afterEach, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClientRequest } from '../../../src/sim/script/client-request.ts';
@@ -12,7 +12,7 @@ afterEach(async () => {
   for (const each of undo.splice(0)) await each();
 });
 
-/** A write to a leader that is cut off, with what is known of it after each command. */
+/** Writes to an isolated leader, and returns the state of that write after each command. */
 async function fates(request: ClientRequest, ...commands: readonly string[]): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });
   const stage = new Stage(cluster);
@@ -50,7 +50,7 @@ test.each<ClientRequest>([
   LONG,
   { kind: 'delete', key: 'color' },
   { kind: 'cas', key: 'color', expected: 'red', value: 'a long value' },
-])('$kind $key: committed when the cable is mended before anybody else leads', async (request) => {
+])('$kind $key is committed if the partition heals before another leader is elected', async (request) => {
   expect(await fates(request, 'run 20ms', 'rejoin LEADER', 'run 500ms')).toEqual([
     'logged LEADER',
     'logged LEADER',
@@ -58,7 +58,7 @@ test.each<ClientRequest>([
   ]);
 });
 
-test('dropped when another leader was elected', async () => {
+test('a write is dropped if another leader was elected', async () => {
   expect(await fates(LONG, 'run 20ms', 'run 2s', 'rejoin LEADER', 'run 1s')).toEqual([
     'logged LEADER',
     'logged LEADER',

@@ -34,18 +34,21 @@ async function hashOf(options: Partial<VirtualClusterOptions>): Promise<string> 
     const parsed = parseCommand(line);
     if (parsed.kind !== 'ok') throw new Error(`${line}: ${parsed.why}`);
     const isDone = stage.perform(parsed.act);
-    // All others are done while later lines let time run.
+    // All other commands complete while later lines let time run.
     if (/^(run|undo)/.test(line)) await isDone;
     else isDone.catch(() => undefined);
-    // Two commands are two events.
+    // Real commands arrive in separate iterations of the event loop.
     await new Promise((resolve) => setImmediate(resolve));
   }
   expect(cluster.view().nodes.map(({ id }) => id)).toContain(5);
   return cluster.hash;
 }
 
-test.each(['memory', 'lsm'] as const)('the same run to the last bit: engine %s', async (engine) => {
-  const dataDir = mkdtempSync(join(tmpdir(), 'oxide-kv-home-'));
-  onTestFinished(() => rmSync(dataDir, { recursive: true }));
-  expect(await hashOf({ engine, dataDir })).toBe(await hashOf({ engine }));
-});
+test.each(['memory', 'lsm'] as const)(
+  'a run has the same hash in memory and in a directory, with the %s engine',
+  async (engine) => {
+    const dataDir = mkdtempSync(join(tmpdir(), 'oxide-kv-home-'));
+    onTestFinished(() => rmSync(dataDir, { recursive: true }));
+    expect(await hashOf({ engine, dataDir })).toBe(await hashOf({ engine }));
+  },
+);

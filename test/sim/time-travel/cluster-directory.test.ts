@@ -1,4 +1,6 @@
-/** The data of a cluster in virtual time: beside it for others to read, and for later clusters in either kind of time. */
+/**
+ * Tests that the data directory of a simulated cluster can be read while it runs, and reused by later simulated or real clusters.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -19,7 +21,7 @@ function newFolder(): string {
   return folder;
 }
 
-/** Time runs at full speed. */
+/** Starts a cluster whose time runs at full speed. */
 async function started(options: Partial<VirtualClusterOptions>): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ seed: 3, ...options });
   onTestFinished(() => cluster.stop());
@@ -35,7 +37,7 @@ async function inspect(path: string): Promise<string> {
 
 describe('the data directory of a VirtualCluster', () => {
   test.each(['memory', 'lsm'] as const)(
-    'is read beside it, and others go on from it: engine %s',
+    'can be read while in use, and reused by later clusters, with the %s engine',
     async (engine) => {
       const dataDir = newFolder();
       const first = await started({ dataDir, engine, nodes: 3 });
@@ -72,7 +74,7 @@ describe('the data directory of a VirtualCluster', () => {
     },
   );
 
-  test('is not trusted where a node has lost its own between two runs', async () => {
+  test('is not trusted for a node that has lost its data between two runs', async () => {
     const dataDir = newFolder();
     const first = await started({ dataDir, nodes: 3 });
     await first.client().set('color', 'red');

@@ -1,4 +1,4 @@
-/** The one address of the test server works whichever minority of the nodes fails. */
+/** Tests that the single address of the test server keeps working when any minority of the nodes fails. */
 import { createServer, connect as dial } from 'node:net';
 import { once } from 'node:events';
 import { expect, onTestFinished, test } from 'vitest';
@@ -43,7 +43,7 @@ function countTo(last: number): readonly number[] {
 
 const FAULTS = ['crash', 'freeze', 'isolate', 'wipe', 'restart', 'remove'].map((verb) => `${verb} leader`);
 
-test.each([...FAULTS, 'disk leader failing'])('no call notices "%s"', async (fault) => {
+test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', async (fault) => {
   const { address, client, run, put, watch } = await start();
   const versions = watch(NEEDS_LEADER);
   await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '60' });
@@ -61,7 +61,7 @@ test.each([...FAULTS, 'disk leader failing'])('no call notices "%s"', async (fau
 });
 
 test.each(['crash', 'freeze', 'isolate'] as const)(
-  'writes in flight take effect once, and a watch sees each once, at whatever moment the leader meets a %s',
+  'writes in flight take effect once and a watch sees each once, whenever the leader suffers a %s',
   async (fault) => {
     const { store, run, put, watch } = await start();
     const { cluster } = store;
@@ -167,7 +167,7 @@ test('stores with one seed differ in their cluster and session ids, and in nothi
   expect(at(twins, 0).store.cluster.hash).toBe(at(twins, 1).store.cluster.hash);
 });
 
-test('a port that is taken is an error', async () => {
+test('starting fails if a port is in use', async () => {
   const { port } = await start({ nodes: 1 });
   await expect(start({ listen: [{ host: '127.0.0.1', port }] })).rejects.toThrow('the port is taken');
 });

@@ -1,4 +1,4 @@
-/** The real directory behind a simulated disk holds what is durable there, at every moment. */
+/** Tests that the real directory of a simulated disk always holds exactly the durable content of that disk. */
 import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -59,7 +59,7 @@ function durableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
 
 const NAMES = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
 
-/** Does one thing that a program may do to files. What makes no sense is refused, as on any disk. */
+/** Performs one random file operation. The disk rejects an invalid one, as any disk would. */
 function act(fs: CrashFileSystem, open: Map<string, File>, random: Random): void {
   const name = at(NAMES, random.int(0, NAMES.length - 1));
   const other = at(NAMES, random.int(0, NAMES.length - 1));
@@ -84,7 +84,7 @@ function act(fs: CrashFileSystem, open: Map<string, File>, random: Random): void
   }
 }
 
-test.each([1, 2, 3, 4])('DiskDirectory follows whatever is done to the disk: seed %i', (seed) => {
+test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, with seed %i', (seed) => {
   const random = new Random(seed);
   const path = join(newFolder(), 'node-1');
   const disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
@@ -104,7 +104,7 @@ test.each([1, 2, 3, 4])('DiskDirectory follows whatever is done to the disk: see
   expect(durableFiles(again.fs)).toEqual(realFiles(path));
 });
 
-test('DiskDirectory leaves a wiped directory as if it were new, but for its lock', () => {
+test('DiskDirectory empties a wiped directory, except for its lock', () => {
   const path = newFolder();
   const disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
   writeFileSync(join(path, 'LOCK.1'), '');

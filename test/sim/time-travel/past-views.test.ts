@@ -6,7 +6,7 @@ import { FakeCluster } from '../../support/fake-cluster.ts';
 
 const TIME = { isRunning: true, isPast: false, speed: 1 };
 
-/** A view of its own, as from another thread. */
+/** Returns a separate copy of the view, as if it came from another thread. */
 function viewAt(cluster: FakeCluster, atMs: number): ShownView {
   return { ...structuredClone(cluster.view()), atMs, time: TIME };
 }
@@ -15,7 +15,7 @@ function positionAt(atMs: number): Position {
   return { step: atMs, atMs, actCount: Math.floor(atMs / 2), hash: '' };
 }
 
-/** Pictures at 0, 1, … ms, with an event at each of `events`. */
+/** Creates views at 0, 1, … ms, with an event at each of `events`. */
 function filled(count: number, events: readonly number[]): PastViews {
   const cluster = new FakeCluster(3);
   const past = new PastViews();
@@ -25,7 +25,7 @@ function filled(count: number, events: readonly number[]): PastViews {
 }
 
 describe('PastViews', () => {
-  test('leads back and forth by pictures and by events, and ends in the present', () => {
+  test('steps back and forward by views and by events, and ends in the present', () => {
     const past = filled(10, [2, 5]);
     const positions = (['turn', 'event', 'event', 'event', 'turn'] as const).map((to) => {
       past.back(to);
@@ -40,7 +40,7 @@ describe('PastViews', () => {
     expect(forth).toEqual([1, 2, 5, undefined]);
   });
 
-  test('goes on from a position, and forgets what came behind it', () => {
+  test('continues from a position, and forgets all later views', () => {
     const past = filled(10, [2, 5]);
     past.lookAt(positionAt(6));
     expect(past.position).toEqual(positionAt(6));
@@ -50,7 +50,7 @@ describe('PastViews', () => {
     expect(past.shown?.atMs).toBe(5);
   });
 
-  test('shows a position between two views with the earlier one', () => {
+  test('shows the earlier view for a position between two views', () => {
     const past = filled(10, []);
     const position = { step: 9, atMs: 6.5, actCount: 3, hash: '' };
     past.lookAt(position);
@@ -59,7 +59,7 @@ describe('PastViews', () => {
     expect(past.shown?.atMs).toBe(5);
   });
 
-  test('keeps what did not change once', () => {
+  test('stores unchanged parts only once', () => {
     const cluster = new FakeCluster(3);
     const past = new PastViews();
     for (const atMs of [0, 1, 2])
@@ -72,7 +72,7 @@ describe('PastViews', () => {
     expect(later?.local.recentKeys).toBe(earlier?.local.recentKeys);
   });
 
-  test('lets the oldest go', () => {
+  test('discards the oldest views when it is full', () => {
     const past = filled(5000, []);
     past.back('event');
     expect(past.shown?.atMs).toBeGreaterThan(2900);

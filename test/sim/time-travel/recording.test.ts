@@ -1,4 +1,4 @@
-/** What was done in a run is kept in little room, and comes back as it was. */
+/** Tests that the actions of a run are stored compactly and read back unchanged. */
 import { putOf } from '../../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import { Recording, type RecordedAct } from '../../../src/sim/time-travel/recording.ts';
@@ -13,7 +13,7 @@ function actOf(i: number): VirtualAct {
   return { kind: 'request', node: 1 + (i % 3), id: i + 1, request, forward: true };
 }
 
-test('Recording.before() gives the acts before a position, however many there are', () => {
+test('a recording returns the actions before a position, however many there are', () => {
   const recording = new Recording();
   const acts = Array.from({ length: 2500 }, (_, i): RecordedAct => {
     const position = { step: i * 3, atMs: i * 1.1 + (i % 2), actCount: i, hash: `hash ${i}` };

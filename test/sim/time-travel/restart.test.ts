@@ -5,7 +5,7 @@ import { nextLineAfter } from '../../../src/sim/script/script.ts';
 import { newStage } from '../../demo/lessons/new-stage.ts';
 
 test.each(['add', 'replace n3'])(
-  'a run that is left during "%s" does not change the next one',
+  'a run that is abandoned during "%s" does not change the next one',
   async (change) => {
     const stage = await newStage();
     onTestFinished(async () => {

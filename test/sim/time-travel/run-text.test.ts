@@ -1,4 +1,4 @@
-/** A run travels as a text: it is the same run elsewhere, and a text that is no run is refused with a reason. */
+/** Tests that a run encoded as text replays identically elsewhere, and that an invalid text is rejected with a reason. */
 import { casOf } from '../../../src/kv/operation.ts';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,7 +16,7 @@ import { textOf, utf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { writeOf } from '../../../src/net/request-kinds.ts';
 
-/** Somebody who types commands. */
+/** Executes commands as a user would type them. */
 async function perform(cluster: VirtualCluster, commands: readonly string[]): Promise<Stage> {
   const stage = new Stage(cluster);
   onTestFinished(async () => {
@@ -27,14 +27,14 @@ async function perform(cluster: VirtualCluster, commands: readonly string[]): Pr
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') throw new Error(parsed.why);
     const done = stage.perform(parsed.act);
-    // Who waits for an answer lets time run.
+    // Only the commands that let time run are awaited.
     if (parsed.act.kind === 'runFor') await done;
     else done.catch(() => undefined);
   }
   return stage;
 }
 
-/** The cluster and those who watch it while it plays. */
+/** Replays a run on a new cluster, with an executor that observes it. */
 async function replay(run: SharedRun): Promise<{ readonly cluster: VirtualCluster; readonly stage: Stage }> {
   const cluster = await VirtualCluster.start({ ...run, breaker, isToPlay: true });
   const stage = await perform(cluster, []);
@@ -59,7 +59,7 @@ function running({ nodes }: ShownView): unknown {
   return nodes.filter(({ state }) => state === 'running');
 }
 
-/** Why a text is no run. */
+/** Returns the reason why a text is rejected. */
 async function refused(text: string): Promise<string> {
   try {
     await runOfText(text);
@@ -69,7 +69,7 @@ async function refused(text: string): Promise<string> {
   return 'it was taken';
 }
 
-/** A text whose checksum is right. */
+/** Creates a text with a valid checksum for any body. */
 function forged(body: string): string {
   return `okv1.${body}.${crc32(utf8(body)).toString(16).padStart(8, '0')}`;
 }
@@ -91,7 +91,7 @@ const STORY = [
 ];
 
 describe('a run as text', () => {
-  test('is the same run elsewhere, told from its beginning, and goes on', async () => {
+  test('replays identically on another cluster, with all its events, and can be continued', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm' });
     const { history } = await perform(first, STORY);
     const text = await first.time.share();
@@ -112,7 +112,7 @@ describe('a run as text', () => {
     expect(cluster.node(1).state).toBe('running');
   });
 
-  test('keeps the rule that its nodes break, single entries and power cuts', async () => {
+  test('preserves the mutant, the single-entry option and power cuts', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker });
     const beginning = {
       nodes: 3,
@@ -135,12 +135,12 @@ describe('a run as text', () => {
     const { cluster } = await replay(run);
     expect(cluster.hash).toBe(first.hash);
     expect(cluster.view().nodes.flatMap(({ status }) => status?.local.recentKeys ?? [])).toEqual([]);
-    // The next run is sound again.
+    // The next run has correct nodes again.
     await cluster.time.restart({ nodes: 3, seed: 1, eager: [1] });
     expect(await runOfText(await cluster.time.share())).not.toHaveProperty('broken');
   });
 
-  test('is refused where it breaks a rule that is not known here', async () => {
+  test('is rejected if it names an unknown mutant', async () => {
     const run = await runOfText(await textOfRun({ ...runOf(), broken: 'no-such-rule' }));
     const options = { ...run, breaker, isToPlay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
@@ -169,7 +169,7 @@ describe('a run as text', () => {
     await reading;
   });
 
-  test('can be taken from what people look at in the past', async () => {
+  test('can end at a past moment that the user is viewing', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker });
     await perform(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
     const { atMs } = first.view();
@@ -179,7 +179,7 @@ describe('a run as text', () => {
     expect(cluster.time.commands().map(({ text }) => text)).toEqual(['crash n1']);
   });
 
-  test('is refused where the run began with data of this machine', async () => {
+  test('cannot be created if the run began with existing data', async () => {
     const dataDir = mkdtempSync(join(tmpdir(), 'shared-run-'));
     onTestFinished(() => rmSync(dataDir, { recursive: true }));
     const options = { nodes: 3, seed: 5, dataDir } as const;
@@ -191,7 +191,7 @@ describe('a run as text', () => {
     await expect(second.time.share()).rejects.toThrow('existing data, which only this machine has');
   });
 
-  test('every act comes back as it was', async () => {
+  test('preserves every kind of action', async () => {
     const request = writeOf(casOf('a', undefined, 'b'));
     const run = runOf(
       { kind: 'start', node: 1, bootMs: 50 },
@@ -213,14 +213,14 @@ describe('a run as text', () => {
     expect(await runOfText(await textOfRun(run))).toEqual(run);
   });
 
-  test('is read as people copy it: over several lines, in a frame, with the command', async () => {
+  test('can be pasted with line breaks, screen borders and the surrounding command', async () => {
     const run = runOf({ kind: 'command', text: 'crash n1' });
     const text = await textOfRun(run);
     const lines = [text.slice(0, 20), text.slice(20, 40), text.slice(40)].map((line) => `│${line}│  `);
     expect(await runOfText(`$ oxide-kv replay “\n${lines.join('\r\n')}”\n`)).toEqual(run);
   });
 
-  test('what is damaged, cut off, too new or no run is refused with the reason', async () => {
+  test('is rejected with a reason if it is damaged, truncated, too new or not a run', async () => {
     const text = await textOfRun(runOf({ kind: 'heal' }));
     expect(await refused('hello')).toContain('does not look like');
     expect(await refused(text.slice(0, -1))).toContain('does not look like');
@@ -237,7 +237,7 @@ describe('a run as text', () => {
     );
   });
 
-  test('what cannot be done in it is refused, and the nodes end', async () => {
+  test('is rejected if it contains an impossible action, and the nodes stop', async () => {
     const start = { kind: 'start', node: 1, bootMs: 0 } as const;
     const faults = { blocked: true };
     for (const acts of [

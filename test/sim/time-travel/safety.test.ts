@@ -145,7 +145,7 @@ describe('a rule that is switched off', () => {
   );
 });
 
-test('conditions speak of logs and terms', () =>
+test('conditions can refer to logs and terms', () =>
   withStage({ eager: [1, 2], extensions: [] }, async (stage) => {
     await play(stage, `${ELECTED}; isolate n1; set x 1 via n1; run 20ms`);
     const before = [

@@ -1,4 +1,4 @@
-/** People act in the past, and undo what they did: the run is replayed up to there, and branches off. */
+/** Tests undo and actions in the past, for which the run is replayed up to that moment and branches off. */
 import { connect } from 'node:net';
 import { once } from 'node:events';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -18,7 +18,7 @@ afterEach(async () => {
   }
 });
 
-/** Somebody who types commands. */
+/** A user who types commands. */
 class Teacher {
   readonly stage: Stage;
   readonly cluster: VirtualCluster;
@@ -31,7 +31,7 @@ class Teacher {
     cluster.onEvent((event) => this.events.push(event));
   }
 
-  /** The first leader is there. */
+  /** Starts a cluster and waits for its first leader. */
   static async enter(options: Partial<VirtualClusterOptions> = {}): Promise<Teacher> {
     const teacher = new Teacher(await VirtualCluster.start({ nodes: 3, seed: 5, ...options }));
     await teacher.say('run until leader');
@@ -50,7 +50,7 @@ class Teacher {
 }
 
 describe('TimeTravel', () => {
-  test('another run begins, and is the same as in a cluster that begins with it', async () => {
+  test('a restarted run is the same as that of a new cluster with the same setup', async () => {
     const teacher = await Teacher.enter({ clientPorts: true });
     const written = teacher.say('set color red').catch((error: unknown) => error);
     await teacher.sayAll('run 2ms', 'crash n1');
@@ -68,18 +68,18 @@ describe('TimeTravel', () => {
     await teacher.say('run until leader n2');
     const { cluster } = await Teacher.enter({ ...beginning });
     expect(cluster.hash).toBe(teacher.cluster.hash);
-    // So is what is shared.
+    // The shared text is the same, too.
     const { text } = await teacher.say('share');
     expect(await runOfText(text)).toMatchObject(beginning);
-    // Looking back, nobody sees the run before.
+    // Stepping back never shows the previous run.
     for (let i = 0; i < 9; i++) teacher.cluster.time.steer('eventBack');
     expect(teacher.cluster.view()).toMatchObject({ atMs: 0, nodes: { length: 4 } });
   });
 
-  test('a write that waits is part of the run at once: of one that is shared, and of one that goes back', async () => {
+  test('a pending write is recorded at once, so that sharing and rewinding include it', async () => {
     const teacher = await Teacher.enter();
     const written = teacher.say('set color red via n1').catch((error: unknown) => error);
-    // Two commands are two events.
+    // Real commands arrive in separate iterations of the event loop.
     await new Promise((resolve) => setImmediate(resolve));
     const { text } = await teacher.say('share');
     expect((await runOfText(text)).acts.map(({ act }) => act.kind)).toContain('request');
@@ -88,7 +88,7 @@ describe('TimeTravel', () => {
     await teacher.say('run until color = red within 3s');
   });
 
-  test('undo goes back to just before the last act', async () => {
+  test('undo goes back to just before the last action', async () => {
     const teacher = await Teacher.enter();
     const { cluster } = teacher;
     const { atMs, leader } = cluster.view();
@@ -102,7 +102,7 @@ describe('TimeTravel', () => {
     await expect(teacher.say('undo')).rejects.toThrow('there is no earlier command');
   });
 
-  test('undo shows again what was known of nodes that are down or frozen', async () => {
+  test('undo restores the last known status of nodes that are down or frozen', async () => {
     const teacher = await Teacher.enter();
     const { cluster } = teacher;
     const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== cluster.view().leader);
@@ -118,7 +118,7 @@ describe('TimeTravel', () => {
     expect(cluster.view().nodes).toEqual(starting);
   });
 
-  test('an act in the past goes on from there, and what came later never was', async () => {
+  test('an action in the past continues the run from there, and discards what came later', async () => {
     const teacher = await Teacher.enter();
     const { cluster } = teacher;
     const first = cluster.view().leader;
@@ -141,7 +141,7 @@ describe('TimeTravel', () => {
     expect(cluster.view().atMs).toBe(atMs);
   });
 
-  test('going back by events stops exactly where they happened, and an act there goes on from what is shown', async () => {
+  test('stepping back stops exactly at each event, and an action there continues from the state shown', async () => {
     const teacher = await Teacher.enter();
     const { cluster } = teacher;
     await teacher.sayAll(`crash n${cluster.view().leader}`, 'run 1s');
@@ -158,7 +158,7 @@ describe('TimeTravel', () => {
     expect(cluster.view().nodes).toEqual(nodes);
   });
 
-  test('a step has ended when it is answered, also where the machine is so slow that it takes many slices', async () => {
+  test('a step command resolves only when the step is complete, even if it takes many slices on a slow machine', async () => {
     const teacher = await Teacher.enter();
     let nowMs = performance.now();
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 100));
@@ -172,7 +172,7 @@ describe('TimeTravel', () => {
     }
   });
 
-  test('clients that wait are told why, and their ports stay open', async () => {
+  test('waiting clients get an error with the reason for the rewind, and their ports stay open', async () => {
     const teacher = await Teacher.enter({ clientPorts: true });
     const { cluster } = teacher;
     const address = cluster.node(1).client;
@@ -193,7 +193,7 @@ describe('TimeTravel', () => {
     expect(await teacher.say('get color')).toEqual({ text: 'blue' });
   });
 
-  test('the load, new nodes and what clients were told are as they were', async () => {
+  test('a rewind restores the load, added nodes and the client history', async () => {
     const teacher = await Teacher.enter();
     const { cluster, stage } = teacher;
     await teacher.sayAll('load on', 'run 500ms');

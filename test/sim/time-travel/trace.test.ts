@@ -1,4 +1,4 @@
-/** The trace of a simulated cluster tells the truth about its run, and does not change it. */
+/** Tests that the trace of a simulated cluster matches its run, and does not change it. */
 import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
@@ -114,7 +114,7 @@ describe('a trace', () => {
       }),
   );
 
-  test('follows undo, an act in the past, a shared run and a restart', () =>
+  test('follows undo, an action in the past, a shared run and a restart', () =>
     withStage(PAPER, async (stage) => {
       const { time } = stage;
       await play(stage, `${ELECTED}; set x 1; run 170ms`);

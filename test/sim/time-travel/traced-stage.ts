@@ -23,7 +23,7 @@ export async function withStage<T>(
   }
 }
 
-/** Carries out commands that are separated by semicolons. */
+/** Executes commands that are separated by semicolons. */
 export async function play(stage: Stage, script: string): Promise<void> {
   for (const line of script.split(';')) {
     const parsed = parseCommand(line);
@@ -38,7 +38,7 @@ const ACTS =
   hold append from A; hold votes from A; release; duplicate next; deliver last; drop next; disk A slow; disk A full; disk A healthy;
   clock A fast; clock A normal; wipe n2`.split(';');
 
-/** Plays random requests and faults on five servers. Acts that are impossible at their moment are left out. */
+/** Plays random requests and faults on five servers. Actions that are impossible at that moment are skipped. */
 export async function playRandomly(
   stage: Stage,
   seed: number,

@@ -1,4 +1,4 @@
-/** A cluster in virtual time, steered by commands. */
+/** Tests a cluster in virtual time that is controlled by commands. */
 import { execFileSync } from 'node:child_process';
 import { afterEach, describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -14,7 +14,7 @@ afterEach(async () => {
   for (const student of open.splice(0)) await student.leave();
 });
 
-/** Somebody who types commands, who waits for each step to end before the next one. */
+/** A user who types commands, and waits for each step to end before the next one. */
 class Student {
   readonly events: ClusterEvent[] = [];
   readonly cluster: VirtualCluster;
@@ -35,7 +35,7 @@ class Student {
     return student;
   }
 
-  /** Begins each command. Those that need time end while it runs. */
+  /** Begins each command. A command that needs time completes later, while time runs. */
   async type(...commands: readonly string[]): Promise<void> {
     for (const command of commands) {
       const { answered } = await this.#stage.begin(actIn(command));
@@ -48,7 +48,7 @@ class Student {
     }
   }
 
-  /** Steps from event to event until it is so. */
+  /** Steps from event to event until the condition holds. */
   async goOnUntil(isSo: () => boolean): Promise<void> {
     for (let steps = 0; !isSo(); steps++) {
       expect(steps, `${this.events.at(-1)?.text}`).toBeLessThan(200);
@@ -77,7 +77,7 @@ function immediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** An election, a write, the crash of the leader, another write, the old leader's return, and one more node. */
+/** Plays an election, a write, a crash of the leader, another write, the old leader's return, and the addition of a node. */
 async function lesson(student: Student): Promise<void> {
   const { cluster } = student;
   await student.goOnUntil(() => cluster.view().leader !== 0);
@@ -99,7 +99,7 @@ async function lesson(student: Student): Promise<void> {
   await student.goOnUntil(() => student.isDone('add'));
 }
 
-/** Members come, go and take the place of others, and the leader is crashed and started again meanwhile. */
+/** Adds, removes and replaces members, while the leader crashes and restarts. */
 async function changes(student: Student): Promise<void> {
   const { cluster } = student;
   const memberRoles = (): string =>
@@ -140,7 +140,7 @@ describe('VirtualCluster', () => {
     await changes(await Student.sitDown());
   });
 
-  test('refuses a wiped node that comes back as if nothing had happened', async () => {
+  test('rejects a wiped node that tries to rejoin under its old identity', async () => {
     const student = await Student.sitDown();
     const { cluster, events } = student;
     await student.goOnUntil(() => cluster.view().leader !== 0);
@@ -154,7 +154,7 @@ describe('VirtualCluster', () => {
     expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
   });
 
-  test('is the same run for the same seed and commands', async () => {
+  test('produces the same run for the same seed and commands', async () => {
     const first = await Student.sitDown();
     const second = await Student.sitDown();
     const other = await Student.sitDown(8);
@@ -228,7 +228,7 @@ test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and heal
   const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[word] ?? '';
   await student.type(`${word} n${leader}>n${deaf}${amount}`);
   expect(cluster.view().links).toMatchObject([{ from: leader, to: deaf, blocked: word === 'cut' }]);
-  // It hears nothing from its leader, and can ask all others.
+  // The node hears nothing from its leader, but can reach all other nodes.
   await student.goOnUntil(() => roleOf(deaf) === 'preCandidate');
   expect(cluster.view().leader).toBe(leader);
   await student.type(`heal n${leader}>n${deaf}`);
@@ -242,8 +242,8 @@ async function sitDownWithLeader(): Promise<{ student: Student; leader: number }
   return { student, leader: student.cluster.view().leader };
 }
 
-describe('by commands,', () => {
-  test('a leader with a slow clock is followed by another', async () => {
+describe('hardware fault commands', () => {
+  test('a leader with a slow clock is replaced', async () => {
     const { student, leader } = await sitDownWithLeader();
     await student.type(`clock n${leader} slow`);
     await student.goOnUntil(() => student.cluster.view().leader !== leader);
@@ -251,7 +251,7 @@ describe('by commands,', () => {
     expect(student.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'normal' });
   });
 
-  test('a node with a fast clock misses heartbeats that come in time', async () => {
+  test('a node with a fast clock times out although heartbeats arrive on time', async () => {
     const { student, leader } = await sitDownWithLeader();
     const hasty = (leader % NODES.length) + 1;
     await student.goOnUntil(() => student.cluster.view().nodes[hasty - 1]?.status?.raft.leader === leader);
@@ -262,7 +262,7 @@ describe('by commands,', () => {
     expect(student.cluster.view().leader).toBe(leader);
   });
 
-  test('a disk fails in the next write, once, and the node stops', async () => {
+  test('a failing disk fails the next write only, and the node stops', async () => {
     const { student, leader } = await sitDownWithLeader();
     await student.type(`disk n${leader} failing`, `set color red via n${leader}`);
     await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
@@ -271,7 +271,7 @@ describe('by commands,', () => {
     expect(student.cluster.view().nodes[leader - 1]?.hardware.disk).toBe('healthy');
   });
 
-  test('a disk is full, the node waits, and goes on when there is room again', async () => {
+  test('a node with a full disk waits, and continues when there is free space again', async () => {
     const { student, leader } = await sitDownWithLeader();
     const crowded = (leader % NODES.length) + 1;
     const status = () => student.cluster.view().nodes[crowded - 1]?.status;
@@ -285,7 +285,7 @@ describe('by commands,', () => {
     await student.goOnUntil(() => status()?.local.recentKeys[0]?.value === 'red');
   });
 
-  test('a slow disk holds a write up', async () => {
+  test('a slow disk delays a write', async () => {
     const { student, leader } = await sitDownWithLeader();
     const { cluster } = student;
     await student.type(`disk n${leader} slow`);

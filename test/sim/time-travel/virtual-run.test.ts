@@ -1,4 +1,4 @@
-/** A run in virtual time is replayed from its seed and its acts. */
+/** Tests that a run in virtual time can be replayed from its seed and its actions. */
 import { putOf } from '../../../src/kv/operation.ts';
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
@@ -52,10 +52,10 @@ function write(run: VirtualRun, id: number): void {
 }
 
 /**
- * A crash, a cut and writes, by the clock of the run, and alarms of clients, which a replay does not have.
+ * Plays a crash, a partition and writes at fixed virtual times. It also sets client alarms, which a replay does not have.
  *
- * @param from the step to begin with: a run that stands where another stood then goes on as that did
- * @returns the position before each step, and the last
+ * @param from the step to begin with, so that a replayed run can continue as the original did
+ * @returns the position before each step, and the final position
  */
 function play(run: VirtualRun, from = 0): readonly Position[] {
   const { scheduler } = run;
@@ -72,7 +72,7 @@ function play(run: VirtualRun, from = 0): readonly Position[] {
 }
 
 describe('VirtualRun', () => {
-  test('replay() makes the same run again', async () => {
+  test('replay() reproduces the run', async () => {
     const run = begin();
     const positions = play(run);
     const last = run.position;
@@ -86,7 +86,7 @@ describe('VirtualRun', () => {
     expect(NODES.filter((id) => run.network.isIsolated(id))).toHaveLength(1);
   });
 
-  test('repeat() ends in the same state after a hundred times back and forward again', async () => {
+  test('replay() ends in the same state after going back and forward a hundred times', async () => {
     const run = begin();
     const positions = play(run);
     for (let i = 0; i < 100; i++) {
@@ -96,14 +96,14 @@ describe('VirtualRun', () => {
     }
   });
 
-  test('repeat() lets keys and the screen act now and then, however close to each other the acts are', async () => {
+  test('replay() yields to the event loop regularly, however close together the actions are', async () => {
     const run = begin();
     for (let i = 1; i <= 200; i++) {
       run.act({ kind: 'command', text: `${i}` });
       run.scheduler.run(i * 2);
     }
     let nowMs = 0;
-    // Each look at the clock takes a millisecond.
+    // Each reading of the clock takes a millisecond.
     vi.spyOn(performance, 'now').mockImplementation(() => nowMs++);
     const immediate = vi.spyOn(timers, 'setImmediate');
     syncBuiltinESMExports();
@@ -115,7 +115,7 @@ describe('VirtualRun', () => {
     expect(immediate.mock.calls.length).toBeGreaterThan(run.scheduler.steps / 20);
   });
 
-  test('replay() refuses a position behind the recording, and says where a run has diverged', async () => {
+  test('replay() rejects a position beyond the recording, and reports where a run has diverged', async () => {
     const run = begin();
     play(run);
     const position = run.position;

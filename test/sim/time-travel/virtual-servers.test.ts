@@ -1,4 +1,4 @@
-/** Programs that ask at the ports of a cluster in virtual time. */
+/** Tests external clients at the ports of a cluster in virtual time. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
@@ -15,7 +15,7 @@ async function started(): Promise<VirtualCluster> {
 }
 
 describe('the servers of a VirtualCluster', () => {
-  test('serve while time runs, at every node, and name each other', async () => {
+  test("serve requests at every node while time runs, and report each other's addresses", async () => {
     const cluster = await started();
     cluster.time.steer('run');
     const client = await connect(cluster.nodes.map((node) => node.client));
@@ -32,7 +32,7 @@ describe('the servers of a VirtualCluster', () => {
     expect(await client.getText('color')).toBe('red');
   });
 
-  test('refuse what is over a limit, and the run can still be told', async () => {
+  test('reject an oversized request, and the run can still be shared', async () => {
     const cluster = await started();
     cluster.time.steer('run');
     const large = 'x'.repeat(LIMITS.requestBytesMax);
@@ -44,7 +44,7 @@ describe('the servers of a VirtualCluster', () => {
     expect((await runOfText(await cluster.time.share())).nodes).toBe(3);
   });
 
-  test('go on after a client has added a member that does not run', async () => {
+  test('keep working after a client has added a member that is not running', async () => {
     const cluster = await started();
     cluster.time.steer('run');
     const server = at(cluster.nodes, 0).client;
@@ -54,7 +54,7 @@ describe('the servers of a VirtualCluster', () => {
     expect(await say(server, { RemoveNode: { node_id: 4 } })).toMatchObject({ status: 'ok' });
   });
 
-  test('say at once that time is stopped, and no client tries again', async () => {
+  test('report at once that time is stopped, and clients do not retry', async () => {
     const cluster = await started();
     cluster.time.steer('run');
     await until('somebody leads', () => cluster.view().leader !== 0);
