@@ -86,7 +86,7 @@ export class Paths {
 
 /** The violation that ended a run. */
 export interface RunFailure {
-  /** The name of the violated invariant, such as `I1 election safety`. */
+  /** The name of the violated invariant, such as `election safety`. */
   readonly invariant: string;
   /** What was observed, in one sentence. */
   readonly message: string;
