@@ -3,55 +3,60 @@ import type { KeyMetadata } from '../kv/operation.ts';
 
 export interface ClientOptions {
   /**
-   * Timeout of a request, counted from when it is sent: a busy client queues requests first. A request that times out fails with
-   * `unknown` if it may have written, otherwise with `unavailable`. Default 10 s.
+   * The timeout of a request in milliseconds, counted from when it is sent (a busy client queues requests first). A request that
+   * times out fails with `unknown` if it may have written, and otherwise with `unavailable`. The default is 10,000.
    */
   readonly timeoutMs?: number;
-  /** Always send requests to this node instead of the leader. */
+  /** The id of a node that gets all requests. By default, requests go to the leader. */
   readonly node?: number;
-  /** Never retry a write that may have happened: it fails with `unknown`. Default false. */
+  /** If true, a write that may have taken effect fails with `unknown` instead of being retried. The default is false. */
   readonly atMostOnce?: boolean;
 }
 
 /**
- * Keys and values are text (UTF-8) or bytes. Reads return `Buffer`s that share no memory; the `…Text` methods return text.
+ * A key or a value, given as text (stored as UTF-8) or as bytes. A key may have up to 64 KiB, and a whole request up to 1.5 MiB.
+ * Reads return `Buffer`s that share no memory, except for the `…Text` methods, which return strings.
  */
 export type Data = string | Uint8Array;
 
+/** A key with its value and its metadata (`revision`, `created`, `version` and `lease`). */
 export interface KeyValue extends KeyMetadata {
   readonly key: Buffer;
   readonly value: Buffer;
 }
 
-/** Rows at one revision. `await` returns all of them; `for await` yields them one by one, and fetches them in pages. */
+/** The keys of a scan, all from one revision. `await` returns them as an array, and `for await` fetches them page by page. */
 export interface Scan extends Promise<readonly KeyValue[]>, AsyncIterable<KeyValue> {}
 
 export interface SetOptions {
   /**
-   * Time to live: the key expires after this time, unless it is set again. Without this option, `set` writes a key that never
-   * expires, and `cas` keeps the key's remaining time to live.
+   * The time to live in milliseconds, at least 1. The key expires after this time unless it is set again. Without this option,
+   * `set` writes a key that never expires, and `cas` keeps the key's remaining time to live.
    */
   readonly ttlMs?: number;
 }
 
-/** A transaction reads one revision of the store, and sees its own writes. It may read up to 128 keys and write up to 128. */
+/**
+ * A transaction reads one revision of the store, and sees its own writes. `set` and `delete` are buffered until it commits. It
+ * may read up to 128 keys and write up to 128.
+ */
 export interface Transaction {
   get(key: Data): Promise<Buffer | undefined>;
   getText(key: Data): Promise<string | undefined>;
-  /** All keys with a prefix, in byte order. */
+  /** Returns all keys with a prefix, in byte order. */
   scan(prefix: Data): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]>;
   set(key: Data, value: Data, options?: SetOptions): void;
   delete(key: Data): void;
 }
 
 export interface ScanOptions {
-  /** Maximum number of rows. Default: all. */
+  /** The maximum number of keys to return. By default there is no limit. */
   readonly limit?: number;
-  /** Start after this key, such as the last key of the previous page. The key need not exist. */
+  /** The scan starts after this key, such as the last key of the previous page. The key need not exist. */
   readonly after?: Data;
 }
 
-/** A change of a key, as its new row. For a deletion `value` is undefined, and `created` and `version` are 0. */
+/** The new state of a key after a change. After a deletion, `value` is undefined, and `created` and `version` are 0. */
 export interface KeyChange extends Omit<KeyValue, 'value'> {
   readonly value: Buffer | undefined;
   /**
@@ -59,92 +64,193 @@ export interface KeyChange extends Omit<KeyValue, 'value'> {
    * may have seen only some of them, pass `revision - 1`.
    */
   readonly revision: number;
-  /** With the option `previous`: the previous value; undefined if the key was absent, or if that value was compacted. */
+  /**
+   * The value before the change, if the option `previous` is set. It is undefined if the key was absent, or if that value was
+   * compacted.
+   */
   readonly previous?: Buffer | undefined;
 }
 
 export interface WatchOptions {
-  /** Report the changes after this revision. 0: first report all existing keys, oldest first. Default: the current revision. */
+  /**
+   * The watch reports the changes after this revision, by default after the current one. With 0, it first reports all existing
+   * keys, oldest first.
+   */
   readonly after?: number;
-  /** Whether each change includes the previous value. Default false. */
+  /** Whether each change includes the previous value. The default is false. */
   readonly previous?: boolean;
-  /** Aborts the watch: the iteration throws the signal's reason. */
+  /** Aborts the watch. The iteration then throws the signal's reason. */
   readonly signal?: AbortSignal;
 }
 
 export interface LockOptions {
-  /** Time to live of the lock. The client renews it; if the holder dies, the lock expires. Default 10,000; at least 1,000. */
+  /**
+   * The lock's time to live in milliseconds. The client keeps renewing the lock, so it expires only if the holder dies or loses
+   * the store. The default is 10,000, and the minimum is 1,000.
+   */
   readonly ttlMs?: number;
-  /** Aborts the wait: `lock()` rejects with the signal's reason. The signal has no effect once the lock is held. */
+  /** Aborts the wait, so that `lock()` rejects with the signal's reason. The signal has no effect once the lock is held. */
   readonly signal?: AbortSignal;
 }
 
-/** A client of the store. Writes happen exactly once, reads are linearizable. Failures are {@link OxideError}s with a code. */
+/**
+ * A client of the store, from `connect()` or `cluster.client()`. Writes are applied exactly once, and reads are linearizable. The
+ * client finds the leader and retries by itself.
+ *
+ * Every method may fail with an {@link OxideError} that has one of these codes. Only `unknown` leaves the outcome open; after all
+ * others, the call certainly had no effect.
+ *
+ * - `bad_request`: an argument or option is invalid.
+ * - `too_large`: a key, request or response exceeds its limit.
+ * - `unavailable`: no leader responded within the client's `timeoutMs`.
+ * - `overloaded`: too many requests are pending, or too many keys have a time to live.
+ * - `storage_full`: the cluster has no space for writes.
+ * - `closed`: the client or its cluster was closed.
+ * - `unknown`: the write may or may not have been applied.
+ */
 export interface ClusterClient {
-  /** @returns the revision of this write, which {@link watch} accepts as `after` */
+  /**
+   * Sets a key. Without `ttlMs`, the key never expires, even if it had a time to live before.
+   *
+   * @returns the revision of this write, which {@link watch} accepts as `after`
+   * @throws OxideError `too_large` for a key over 64 KiB or a request over 1.5 MiB, `bad_request` if the key or value is neither
+   * text nor bytes, `unavailable` if the write was not applied in time, `unknown` if it may have been applied
+   * @example
+   * await client.set('color', 'green');
+   * await client.set('session/42', JSON.stringify({ user: 'ada' }), { ttlMs: 60_000 });
+   */
   set(key: Data, value: Data, options?: SetOptions): Promise<number>;
+  /**
+   * Reads a key. The result reflects every write that completed before the call.
+   *
+   * @returns the value, or undefined if the key is absent
+   * @throws OxideError `unavailable` if no leader responds in time, `bad_request` if the key is neither text nor bytes
+   * @example
+   * const avatar = await client.get('avatar/42');
+   * if (avatar !== undefined) console.log(`${avatar.length} bytes`);
+   */
   get(key: Data): Promise<Buffer | undefined>;
+  /**
+   * Reads a key like {@link get}, and decodes the value as UTF-8.
+   *
+   * @throws OxideError `bad_request` if the value is not valid UTF-8
+   * @example
+   * const color = (await client.getText('color')) ?? 'black';
+   */
   getText(key: Data): Promise<string | undefined>;
-  /** @returns whether the key existed */
+  /**
+   * Deletes a key. Deleting an absent key is not an error.
+   *
+   * @returns whether the key existed
+   * @throws OxideError `unavailable` if the deletion was not applied in time, `unknown` if it may have been applied
+   * @example
+   * if (await client.delete('session/42')) console.log('Logged out');
+   */
   delete(key: Data): Promise<boolean>;
   /**
-   * Deletes all keys with this prefix; '' deletes every key. The deletion is atomic up to the limits of one request (200,000 keys,
-   * 64 MiB of keys, 1 GiB with their values). More than that is deleted in batches, in key order.
+   * Deletes all keys with this prefix; '' deletes every key. The deletion is atomic up to the limits of one request (200,000
+   * keys, 64 MiB of keys, 1 GiB with their values). More than that is deleted in batches, in key order.
    *
    * @returns the number of deleted keys
+   * @throws OxideError `unknown` if a batch fails after some keys were deleted
+   * @example
+   * const count = await client.clear('session/');
    */
   clear(prefix: Data): Promise<number>;
-  /** Keys with this prefix in byte order: all of them, or a page. */
+  /**
+   * Lists the keys with this prefix in byte order, all at one revision. Nothing is read until the result is awaited or iterated.
+   *
+   * @throws OxideError `unavailable` if that revision is compacted before the scan ends
+   * @example
+   * const firstTen = await client.scan('user/', { limit: 10 });
+   * for await (const { key, value } of client.scan('user/')) console.log(`${key}=${value}`);
+   */
   scan(prefix: Data, options?: ScanOptions): Scan;
-  /** Compare-and-set: sets `key` if its value is `expected` (null or undefined: if it is absent). @returns whether it did */
+  /**
+   * Compare-and-set: atomically sets `key` to `value` if its current value is `expected`. An `expected` of null or undefined
+   * means that the key must be absent. Without `ttlMs`, the key keeps its remaining time to live.
+   *
+   * @returns whether the key was set. A different current value is not an error
+   * @throws OxideError the same codes as {@link set}
+   * @example
+   * const isFirst = await client.cas('owner', null, 'ada');
+   * const isHandedOver = await client.cas('owner', 'ada', 'bob');
+   */
   cas(key: Data, expected: Data | null | undefined, value: Data, options?: SetOptions): Promise<boolean>;
   /**
-   * All changes of keys with this prefix, from now on or after a revision, in order and exactly once, across failures of nodes
-   * and connections. The watch sees every write that this client makes after the call. It ends when the client is closed.
+   * Yields all changes to keys with this prefix, from now on or after a revision. Changes arrive in order and exactly once, even
+   * when nodes and connections fail. The watch sees every write that this client makes after the call, and ends when the client
+   * is closed.
    *
    * @throws OxideError `unavailable` when the next changes were compacted, or `after` is a revision of another store. If `after`
    * is 0 or absent, also when the store is unreachable at the start
+   * @example
+   * for await (const { key, value } of client.watch('config/', { after: 0 })) {
+   *   console.log(value === undefined ? `${key} was deleted` : `${key}=${value}`);
+   * }
    */
   watch(prefix: Data, options?: WatchOptions): AsyncIterable<KeyChange>;
   /**
-   * Runs `run`, which reads one revision of the store, and commits its writes atomically. If a key that it read has changed
+   * Calls `run`, which reads one revision of the store, and commits its writes atomically. If a key that it read has changed
    * meanwhile, `run` is called again, so it should have no side effects. After a conflict, this client retries its transactions
-   * on the same keys one at a time. @returns the result of `run`
+   * on the same keys one at a time.
    *
-   * @throws OxideError `bad_request` when `run` returns without awaiting one of its reads, or when it reads a key in the
-   * transaction and writes that key directly through the client. The transaction then writes nothing
+   * @returns the result of `run`
+   * @throws OxideError `overloaded` after 100 conflicts in a row, `too_large` for more than 128 keys read or written,
+   * `bad_request` when `run` returns without awaiting one of its reads, or when it reads a key in the transaction and writes that
+   * key directly through the client. In all these cases the transaction writes nothing
+   * @example
+   * await client.transaction(async (tx) => {
+   *   const job = await tx.get('todo/1');
+   *   if (job === undefined) return;
+   *   tx.delete('todo/1');
+   *   tx.set('running/1', job);
+   * });
    */
   transaction<T>(run: (transaction: Transaction) => T | Promise<T>): Promise<T>;
   /**
-   * Adds `by`, by default 1, to the integer that a key holds as text; an absent key counts as 0. The key keeps its time to
-   * live. @returns the sum
+   * Atomically adds `by` (1 by default) to the integer that a key holds as text. An absent key counts as 0, and an existing key
+   * keeps its time to live.
    *
+   * @returns the sum
    * @throws OxideError `bad_request` when the value or the sum is not a safe integer (at most 2^53 - 1)
+   * @example
+   * const visits = await client.increment('visits');
    */
   increment(key: Data, by?: number): Promise<number>;
   /**
-   * Runs `run` while holding the lock `name`, which is a key of the store. Waits while the lock is taken, and while the store is
+   * Calls `run` while holding the lock `name`, which is a key of the store. Waits while the lock is taken, and while the store is
    * unreachable. The lock is released when `run` ends. If the process dies, the lock expires `ttlMs` after its last renewal.
    * `run` must await all its work: if code that it started uses a client after the release, the process gets a warning.
    *
-   * @throws OxideError `bad_request` when `run` requests the same lock again: locks are not reentrant
+   * @returns the result of `run`
+   * @throws OxideError `bad_request` when `run` requests the same lock again (locks are not reentrant), or when `name` is an
+   * ordinary key
+   * @example
+   * await client.lock('locks/report', async (signal, token, store) => {
+   *   const response = await fetch('https://example.com/report', { signal });
+   *   await store.set('report', await response.text()); // fails if the lock was lost
+   * });
    */
   lock<T>(name: Data, run: LockCallback<T>, options?: LockOptions): Promise<T>;
   /**
-   * Releases the client's locks and aborts their signals. Pending requests fail: writes that were already sent with `unknown`,
-   * all others with `closed`. Idempotent.
+   * Closes the client, releases its locks and aborts their signals. Writes that were already sent fail with `unknown`, and all
+   * other pending requests with `closed`. Calling it again has no effect.
+   *
+   * @example
+   * await client.close();
    */
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** A committed write: its `revision` in the store, and the `index` of its entry in the Raft log. */
+/** A committed write, with its `revision` in the store and the `index` of its entry in the Raft log. */
 export interface WriteResult {
   readonly revision: number;
   readonly index: number;
 }
 
-/** The result of a read: the `revision` of the store, and the `modRevision` that set the value, which is 0 for an absent key. */
+/** A value, with the `revision` of the store and the `modRevision` at which the key was last set (0 for an absent key). */
 export interface ReadResult {
   readonly value: string | undefined;
   readonly revision: number;
@@ -153,9 +259,9 @@ export interface ReadResult {
 
 /** A client that also reports the position of a write in the Raft log, and the revision of a read. */
 export interface LogClient extends ClusterClient {
-  /** {@link ClusterClient.set}, which also returns the index of the write in the log. */
+  /** Sets a key like {@link ClusterClient.set}, and also returns the index of the write in the log. */
   write(key: Data, value: Data): Promise<WriteResult>;
-  /** {@link ClusterClient.getText}, which also returns revisions. */
+  /** Reads a key like {@link ClusterClient.getText}, and also returns revisions. */
   read(key: Data): Promise<ReadResult>;
 }
 
@@ -163,10 +269,10 @@ export interface LogClient extends ClusterClient {
  * The function that runs while a lock is held.
  *
  * @param signal is aborted when the lock may soon be lost. If renewals fail, a third of `ttlMs` is then left to stop the work
- * @param token a fencing token, higher than those of all earlier holders
- * @param store the same client, but once the lock is lost, the store refuses its writes with `compare_failed`
+ * @param token a fencing token, which is higher than those of all earlier holders
+ * @param store a client whose writes fail with `compare_failed` once the lock is lost
  */
 export type LockCallback<T> = (signal: AbortSignal, token: number, store: FencedClient) => T | Promise<T>;
 
-/** The client that a lock's function gets. Its writes also check the lock, so its transactions may use one key fewer. */
+/** The client that a lock's callback gets. Its writes also check the lock, so its transactions may use one key fewer. */
 export type FencedClient = Omit<ClusterClient, 'lock' | 'close' | typeof Symbol.asyncDispose>;

@@ -61,6 +61,20 @@ const COMPACT_TIMEOUT_MS = 30_000;
 const NOT_ON_DENO =
   'Cluster.start() needs Node.js: messages do not wake the threads of Deno. Run `npx oxide-kv serve`, and connect() to it';
 
+/**
+ * A real cluster inside this process, with one worker thread and one data directory per node. Create it with {@link
+ * Cluster.start}.
+ *
+ * @example
+ * import { Cluster } from 'oxide-kv';
+ *
+ * const cluster = await Cluster.start();
+ * const client = cluster.client();
+ * await client.set('color', 'green');
+ * await (await cluster.leader()).crash();
+ * console.log(await client.getText('color')); // green
+ * await cluster.stop();
+ */
 export class Cluster implements ClusterHandle {
   readonly dataDir: string;
   readonly #startedMs: number = performance.now();
@@ -111,8 +125,16 @@ export class Cluster implements ClusterHandle {
   }
 
   /**
-   * Starts a cluster. Resolves when all threads run and all ports are open; for the first leader see {@link leader}. When a node
-   * cannot start (its directory is in use, its port is taken, its data are damaged), the call stops all nodes and rejects.
+   * Starts a cluster, by default with three nodes in a temporary folder. Resolves when all threads are running and all ports are
+   * open. There may be no leader yet, but requests wait for one, and so does {@link leader}.
+   *
+   * @throws OxideError `bad_request` for an invalid option
+   * @throws StartError if a node cannot start, because its directory is in use, its port is taken, or its data are damaged. All
+   * nodes are then stopped again
+   * @example
+   * import { Cluster } from 'oxide-kv';
+   *
+   * const cluster = await Cluster.start({ nodes: 5, dataDir: './data', clientPorts: { basePort: 9001 } });
    */
   static async start(given: ClusterOptions = {}): Promise<Cluster> {
     if ('Deno' in globalThis) throw new OxideError('unavailable', NOT_ON_DENO);

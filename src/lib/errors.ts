@@ -34,7 +34,20 @@ export function isErrorCode(value: unknown): value is ErrorCode {
   return ERROR_CODES.some((code) => code === value);
 }
 
-/** An expected failure. Programs should check `code`, which is stable, and not the message, which may change. */
+/**
+ * An expected failure. Programs should check `code`, which is stable, and not the message, which may change. The codes are
+ * explained in {@link ERROR_CODES}.
+ *
+ * @example
+ * import { OxideError } from 'oxide-kv/client';
+ *
+ * try {
+ *   await client.set('color', 'green');
+ * } catch (error) {
+ *   if (error instanceof OxideError && error.code === 'unknown') console.log('The write may have been applied');
+ *   else throw error;
+ * }
+ */
 export class OxideError extends Error {
   override readonly name = 'OxideError';
   readonly code: ErrorCode;

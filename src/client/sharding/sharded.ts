@@ -43,9 +43,16 @@ const TAG = /^[^{]*\{([^}]+)\}/;
 
 /**
  * Combines the clients of several clusters into one sharded client. Closing it closes them too. While some clusters are down, the
- * keys on the others stay available.
+ * keys on the others stay available. Keys that contain the same `{tag}` are on the same shard.
  *
  * @param clients one for each cluster, in any order, from `cluster.client()` or `connect()`
+ * @throws OxideError `bad_request` for fewer than two clients. The first request also fails with `bad_request` if the clusters
+ * are neither empty nor the shards of one store
+ * @example
+ * import { connect, sharded } from 'oxide-kv/client';
+ *
+ * const client = sharded([await connect('10.0.0.1:9001'), await connect('10.0.0.2:9001')]);
+ * await client.set('user/{42}/name', 'Ada');
  */
 export function sharded(clients: readonly ClusterClient[]): ClusterClient {
   const stores = storesOf(clients);

@@ -108,7 +108,7 @@ function describeFailure({ world, violation, calm }: FailedRun): Failure {
 /**
  * Checks a program stage by stage, until one fails. The same program and seed give the same result.
  * @example
- * const { outcome } = checkProgram(loadProgram('raft.ts'), { seed: 1 });
+ * const { outcome } = checkProgram(program, { seed: 1 });
  * if (outcome.kind === 'failed') console.log(outcome.failure.text);
  */
 export function checkProgram(program: Program, { seed, onProgress }: CheckOptions): LabResult {

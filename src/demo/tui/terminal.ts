@@ -27,7 +27,7 @@ const INK_VARIABLES = ['CI', 'CONTINUOUS_INTEGRATION', 'DEV'];
  * An uncaught exception is printed on the restored terminal, and ends the process with exit code 70.
  *
  * @example
- * await withAlternateScreen('Starting…', async () => (await import('./app.tsx')).runApp());
+ * await withAlternateScreen('Starting…', async () => console.log('This is erased afterwards'));
  */
 export async function withAlternateScreen<T>(placeholder: string, run: () => Promise<T>): Promise<T> {
   for (const name of INK_VARIABLES) Reflect.deleteProperty(process.env, name);

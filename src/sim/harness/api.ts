@@ -3,21 +3,23 @@ import type { RemoteClient } from '../../client/connect.ts';
 
 export interface SimulateOptions {
   /**
-   * Number of runs, however long they take. The first runs have no faults. Then each run has one: a process is paused, is killed
-   * or loses an answer, at one of the places where it waits. Later runs have several random faults, drawn from their seed.
-   * Default: enough runs to try all such places, and more if there is time.
+   * The number of runs, however long they take. The first runs have no faults. Then each run has a single fault, in which a
+   * process is paused, is killed or loses a response at one of the points where it waits. Later runs have several random faults,
+   * which are generated from their seed. By default, there are enough runs to try all such points, and more if there is time.
    */
   readonly seeds?: number;
   /**
-   * The test's timeout in real time; ignored with `seeds`. If some places are still untried shortly before it, the simulation
-   * rejects with the code `simulation_incomplete`. Default 5000, as in test runners.
+   * The test's timeout in real milliseconds, which is ignored if `seeds` is set. If some points have not been tried shortly
+   * before the timeout, the simulation rejects with the code `simulation_incomplete`. The default is 5000, as in test runners.
    */
   readonly timeoutMs?: number;
-  /** Nodes of the store, 1 to 9. Default 3. */
+  /** The number of nodes in the store, from 1 to 9. The default is 3. */
   readonly nodes?: number;
-  /** Whether to inject faults. Default true. */
+  /** Whether to inject faults. The default is true. */
   readonly faults?: boolean;
-  /** How long the body may wait without progress, in virtual time, before the run fails as hanging. Default ten minutes. */
+  /**
+   * How many virtual milliseconds the body may wait without progress before the run fails. The default is 600,000 (ten minutes).
+   */
   readonly hangTimeoutMs?: number;
   /** Aborts the simulation. Pass the test runner's timeout signal: `({ signal }) => simulate({ signal }, …)`. */
   readonly signal?: AbortSignal;
@@ -26,27 +28,27 @@ export interface SimulateOptions {
 /** The result of a simulation without a failure. */
 export interface SimulationReport {
   readonly runs: number;
-  /** Virtual time of all runs. */
+  /** The total virtual time of all runs. */
   readonly virtualMs: number;
-  /** A hash of the events of all runs: identical simulations have the same hash. */
+  /** A hash of the events of all runs. Identical simulations have the same hash. */
   readonly hash: string;
 }
 
 /** Injects faults by hand, into a process or a node of the store. */
 export interface FaultControls {
-  /** Kills it: no timer and no answer resumes it, and no `finally` runs. */
+  /** Kills the target. No timer or response resumes its code, and no `finally` block runs. */
   crash(): void;
-  /** Starts it again from the beginning. One that still runs is killed first. */
+  /** Starts the target again from the beginning. If it is still running, it is killed first. */
   restart(): void;
-  /** Pauses it, like a long garbage collection: its clocks keep running. */
+  /** Pauses the target until `thaw()`, like a long garbage collection. Its clocks keep running. */
   freeze(): void;
   thaw(): void;
-  /** Disconnects a process from the store, or a node from the other nodes. */
+  /** Disconnects a process from the store, or a node from the other nodes, until `rejoin()`. */
   isolate(): void;
   rejoin(): void;
 }
 
-/** The argument that the function of a process gets. */
+/** The argument of a simulated process's function. */
 export interface ProcessContext {
   readonly name: string;
   /** The process's own client. In a simulation, `connect()` also returns a client of the simulated store. */
@@ -55,16 +57,15 @@ export interface ProcessContext {
 
 export interface SpawnOptions {
   /**
-   * Whether a supervisor restarts the process after it is killed or calls `process.exit()`, as for a server. The simulation kills
-   * only such processes. Default false.
+   * Whether a supervisor restarts the process after it is killed or calls `process.exit()`, as it would restart a server. The
+   * simulation kills only such processes. The default is false.
    */
   readonly restarts?: boolean;
 }
 
-/** A process of a simulation. */
 export interface SimulatedProcess extends FaultControls {
   readonly name: string;
-  /** Resolves when its function has returned. */
+  /** Resolves when the function of the process has returned. */
   readonly done: Promise<void>;
 }
 
@@ -77,8 +78,10 @@ export interface SimulatedNode extends FaultControls {
 /** The argument of a simulation's body. No faults are injected into the body itself. */
 export interface Simulation extends ProcessContext {
   /**
-   * Starts a process, with timers, a clock and random numbers of its own. An error that it throws fails the run, and so does a
-   * `process.exit()` with a code other than 0, unless it restarts. Processes share all global state of the program.
+   * Starts a process with its own timers, clock and random numbers. An error that it throws fails the run. So does
+   * `process.exit()` with a code other than 0, unless the process restarts. Processes share all global state of the program.
+   *
+   * @throws OxideError `bad_request` if the name is `test` or is already in use
    */
   readonly spawn: (
     name: string,
@@ -86,11 +89,11 @@ export interface Simulation extends ProcessContext {
     options?: SpawnOptions,
   ) => SimulatedProcess;
   /**
-   * Wraps an object, such as a fake database, as an external service: its methods run to completion even if the caller is killed.
-   * Like answers of the store, their asynchronous results wait for a paused caller, and never reach a killed one.
+   * Wraps an object, such as a fake database, as an external service, whose methods run to completion even if the caller is
+   * killed. Like the store's responses, their asynchronous results wait for a paused caller, and never reach a killed one.
    */
   readonly service: <T extends object>(object: T) => T;
-  /** Ends all faults, and injects no more. Resolves when the store answers. */
+  /** Ends all faults and injects no more. Resolves when the store responds again. */
   readonly settle: () => Promise<void>;
   readonly nodes: readonly SimulatedNode[];
 }

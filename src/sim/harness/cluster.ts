@@ -1,4 +1,4 @@
-/** A cluster for ordinary tests. Its virtual clock stands still, except for the milliseconds that an answer takes. */
+/** A cluster for ordinary tests. Its virtual clock stands still, except for the milliseconds that a response takes. */
 import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterOptions } from '../../cluster/api.ts';
 import { awaitLeader } from '../../cluster/calls.ts';
@@ -6,17 +6,34 @@ import { checkArgument, checkOptions } from '../../lib/options.ts';
 import { natural, number, oneOf } from '../../lib/validate.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 
-/** The same `seed` gives the same run. Default seed: 1. */
+/** The same `seed` gives the same run. The default seed is 1. */
 export type SimulatedClusterOptions = Pick<ClusterOptions, 'nodes' | 'seed' | 'engine'>;
 
 /** A cluster in virtual time. */
 export interface SimulatedCluster extends ClusterHandle {
   client(options?: ClientOptions): LogClient;
-  /** Advances virtual time by `ms`, without waiting in real time. Resolves when all events up to then have run. */
+  /**
+   * Advances virtual time by `ms` without waiting in real time. Resolves when all events up to then have run.
+   *
+   * @throws OxideError `bad_request` unless `ms` is from 0 to 86,400,000 (one day)
+   */
   advance(ms: number): Promise<void>;
 }
 
-/** Start it like the package's main `Cluster`: `await Cluster.start()`. */
+/**
+ * A deterministic in-memory cluster with the methods of `ClusterHandle`. Its virtual clock stands still until `advance()` is
+ * called, except for the milliseconds that a response takes.
+ *
+ * @example
+ * import { SimulatedCluster } from 'oxide-kv/simulate';
+ *
+ * const cluster = await SimulatedCluster.start({ seed: 7 });
+ * const client = cluster.client();
+ * await client.set('session', 'ada', { ttlMs: 60_000 });
+ * await cluster.advance(120_000);
+ * console.log(await client.get('session')); // undefined
+ * await cluster.stop();
+ */
 export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promise<SimulatedCluster> } = {
   async start(options = {}) {
     const rules = { nodes: natural(1, 9), seed: natural(0), engine: oneOf('memory', 'lsm') };
@@ -29,7 +46,7 @@ export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promi
       answersAtOnce: true,
     });
     return Object.assign(cluster, {
-      // It is in memory.
+      // The data are kept in memory.
       dataDir: '',
       leader: (wait: MemberChangeOptions = {}) =>
         awaitLeader(cluster, wait, cluster.time, () => cluster.view().leader),

@@ -37,8 +37,21 @@ const HANG_TIMEOUT_MS = 600_000;
 const REPEATS_MAX = 2;
 
 /**
- * Runs `body` against a simulated store, once for each seed. Rejects with the first error of the body or a process, and adds the events
- * that have led to it. With `OXIDE_SEED` in the environment, only that seed runs.
+ * Runs `body` against a simulated store, once for each seed, in virtual time and with injected faults. If `OXIDE_SEED` is set in
+ * the environment, that seed is tried instead of the whole search.
+ *
+ * @throws the first error of the body or of a process, with the events that led to it added to its message
+ * @throws OxideError `simulation_incomplete` if `timeoutMs` is too short to try every single fault, `bad_request` for an invalid
+ * option or a call from inside a simulation
+ * @example
+ * import assert from 'node:assert';
+ * import { simulate } from 'oxide-kv/simulate';
+ *
+ * await simulate({}, async ({ spawn, client }) => {
+ *   const workers = ['a', 'b'].map((name) => spawn(name, (worker) => worker.client.increment('visits')));
+ *   await Promise.all(workers.map(({ done }) => done));
+ *   assert.equal(await client.getText('visits'), '2');
+ * });
  */
 export async function simulate(options: SimulateOptions, body: Body): Promise<SimulationReport> {
   checkFunction('simulate({}, …)', body);

@@ -1,0 +1,108 @@
+/** Type-checks every `@example` in the docstrings of the sources, so that examples cannot go stale. */
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join, posix } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { ROOT } from './support/readme.ts';
+
+interface Example {
+  readonly path: string;
+  /** The name of the declaration that the docstring belongs to. */
+  readonly name: string;
+  /** A module that contains the example. */
+  readonly source: string;
+}
+
+/** The public declarations that must have an example, by file. */
+const REQUIRED: Readonly<Record<string, string>> = {
+  'src/client/api.ts': 'set get getText delete clear scan cas watch transaction increment lock close',
+  'src/client/connect.ts': 'connect',
+  'src/client/sharding/sharded.ts': 'sharded',
+  'src/cluster/api.ts':
+    'crash setDisk setClock leader addNode removeNode replaceNode transferLeader partition link client reset onEvent',
+  'src/cluster/cluster.ts': 'Cluster start holdWatches',
+  'src/lib/errors.ts': 'OxideError',
+  'src/sim/harness/cluster.ts': 'SimulatedCluster',
+  'src/sim/harness/simulate.ts': 'simulate',
+};
+
+/** Every example may use these two variables without declaring them. */
+const GLOBALS = `
+  declare const cluster: import('oxide-kv').Cluster;
+  declare const client: import('oxide-kv').ClusterClient;
+`;
+
+/** The example of an exported function may use that function and its parameters, unless it has imports of its own. */
+function buildModule(path: string, name: string, declaration: string, code: string): string {
+  const [, list] = /^export (?:async )?function \w+[^(]*\((.*?)\): /s.exec(declaration) ?? [];
+  if (list === undefined || /^import /m.test(code)) return `${code}\nexport {};`;
+  const parameters = list.match(/(?:\w+|\{[^}]*\})(?=\??: )/g) ?? [];
+  return `import { ${name} } from './${posix.basename(path)}';
+    async function example(...[${parameters.join()}]: Parameters<typeof ${name}>) {\n${code}\n}`;
+}
+
+function findExamples(path: string): readonly Example[] {
+  const text = readFileSync(join(ROOT, path), 'utf8');
+  return [...text.matchAll(/\/\*\*(.*?)\*\/\s*/gs)].flatMap(({ 0: comment, 1: body = '', index }) => {
+    const tags = body.replaceAll(/^ *\* ?/gm, '').split(/^ ?(?=@\w)/m);
+    const declaration = text.slice(index + comment.length);
+    const [, name = ''] = /^(?:(?:export|static|async|function|class|const) )*(\w+)/.exec(declaration) ?? [];
+    return tags
+      .filter((tag) => tag.startsWith('@example'))
+      .map((tag) => tag.slice('@example'.length))
+      .map((code) => ({ path, name, source: buildModule(path, name, declaration, code) }));
+  });
+}
+
+/** Compiles the examples with one run of tsc, and returns its errors. */
+function compile(examples: readonly Example[]): string {
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-examples-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const compilerOptions = {
+    noEmit: true,
+    incremental: false,
+    declaration: false,
+    noUnusedLocals: false,
+    noUnusedParameters: false,
+    rewriteRelativeImportExtensions: false,
+    allowImportingTsExtensions: true,
+    rootDir: null,
+    outDir: null,
+    // Relative imports resolve as if the example were next to its source file.
+    rootDirs: [folder, ROOT],
+    typeRoots: [join(ROOT, 'node_modules', '@types')],
+    paths: { 'oxide-kv': [join(ROOT, 'src', 'index.ts')], 'oxide-kv/*': [join(ROOT, 'src', '*.ts')] },
+  };
+  const config = { extends: join(ROOT, 'tsconfig.json'), compilerOptions, include: ['.'], exclude: [] };
+  writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(config));
+  writeFileSync(join(folder, 'package.json'), '{ "type": "module" }');
+  writeFileSync(join(folder, 'globals.d.ts'), GLOBALS);
+  for (const [index, { path, name, source }] of examples.entries()) {
+    const file = join(folder, `${path}.${name}.${index}.ts`);
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, source);
+  }
+  const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+  const { stdout, stderr } = spawnSync(process.execPath, [tsc, '--pretty', 'false'], {
+    cwd: folder,
+    encoding: 'utf8',
+  });
+  return stdout + stderr;
+}
+
+const examples = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
+  .filter((name) => /\.tsx?$/.test(name))
+  .flatMap((name) => findExamples(`src/${name.replaceAll('\\', '/')}`));
+
+test.each(Object.entries(REQUIRED))('the main declarations of %s have an example', (file, names) => {
+  const documented = examples.filter(({ path }) => path === file).map(({ name }) => name);
+  expect(names.split(' ').filter((name) => !documented.includes(name))).toEqual([]);
+});
+
+test('every example compiles', { timeout: 120_000 }, () => {
+  // One wrong example is added. Its error proves that the compiler has run and knows the types of the package.
+  const wrong = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };
+  const errors = compile([...examples, wrong]).split(/\n(?=\S)/);
+  expect(errors).toEqual([expect.stringMatching(/^wrong\.set\..*TS2345/)]);
+});
