@@ -1,4 +1,4 @@
-/** Clients that do everything a client can do, on keys that all of them share, and have it recorded. */
+/** Clients that run random operations on shared keys, and record them in a history. */
 import type { ClusterClient } from '../../src/client/api.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { textOf } from '../../src/lib/bytes.ts';
@@ -7,14 +7,14 @@ import { Random } from '../../src/lib/random.ts';
 import type { Action, Step } from '../../src/sim/linearizability/history.ts';
 import type { Group, Recorder } from './recorder.ts';
 
-/** Between two operations of one client, at most: otherwise clients leave the nodes no processor. */
+/** The longest pause between two operations of a client. Without pauses, the clients would starve the nodes of CPU. */
 const THINK_MS_MAX = 8;
-/** After an operation that found no store. */
+/** The pause after an operation that did not succeed. */
 const PAUSE_MS = 20;
-/** Compare-and-set that expects an absent key. */
+/** The share of compare-and-set operations that expect an absent key. */
 const CAS_ABSENT = 0.2;
 
-/** Out of 100: gets, sets, compare-and-sets, deletes; the rest are scans. */
+/** The percentage of each kind of operation. The rest are scans. */
 const MIX: readonly (readonly ['get' | 'set' | 'cas' | 'delete', number])[] = [
   ['get', 35],
   ['set', 25],
@@ -22,7 +22,7 @@ const MIX: readonly (readonly ['get' | 'set' | 'cas' | 'delete', number])[] = [
   ['delete', 10],
 ];
 
-/** One loop for each client, one operation at a time. */
+/** Runs one loop for each client, with one operation at a time. */
 export class HistoryClients {
   readonly #recorder: Recorder;
   readonly #clients: readonly ClusterClient[];
@@ -32,9 +32,9 @@ export class HistoryClients {
   #isStopping = false;
 
   /**
-   * Starts at once. The clients belong to it.
+   * Starts the loops at once, and takes ownership of the clients.
    *
-   * @param acknowledged called after each write that succeeded
+   * @param acknowledged is called after each successful write
    */
   constructor(options: {
     readonly recorder: Recorder;
@@ -48,11 +48,11 @@ export class HistoryClients {
     this.#running = Promise.all(
       options.clients.map((client, i) => this.#work(client, new Random(`${options.seed}/client ${i}`))),
     );
-    // Whoever stops the clients hears of it.
+    // `stop()` reports the error.
     this.#running.catch(() => undefined);
   }
 
-  /** Lets every operation end and closes the clients. Rejects when a client saw what no client may see. */
+  /** Waits for pending operations and closes the clients. Rejects if a client got an unexpected error. */
   async stop(): Promise<void> {
     this.#isStopping = true;
     await this.#running;
@@ -69,7 +69,7 @@ export class HistoryClients {
       const run = (): Promise<Action> => perform(client, group, asked);
       const outcome = await this.#recorder.record(group, { process, asked, run, outcomeOf });
       if (outcome === 'ok' && isWrite(asked)) this.#acknowledged();
-      // A process waits for its answer before it goes on: this one never got it, so somebody else goes on.
+      // A process in a history has one operation at a time. This one never finished, so the client continues as a new process.
       if (outcome === 'unknown') process = this.#newProcess();
       await sleep(outcome === 'ok' ? random.int(0, THINK_MS_MAX) : PAUSE_MS);
     }
@@ -93,7 +93,7 @@ export async function readGroup(
   await recorder.record(group, { process, asked, run, outcomeOf });
 }
 
-/** The next operation of a client. @param value a value that nobody ever writes again */
+/** Generates the next operation of a client. `value` must be unique in the history. */
 function draw(group: Group, random: Random, value: string): Action {
   const key = at(group.keys, random.int(0, group.keys.length - 1));
   let number = random.int(0, 99);
@@ -122,7 +122,7 @@ function scanOf(group: Group): Action {
   return { kind: 'txn', steps: group.keys.map((key) => ({ kind: 'get', key, value: undefined })) };
 }
 
-/** Does what is asked. @returns it with its answers */
+/** Runs an action, and returns it with its results. */
 async function perform(client: ClusterClient, group: Group, asked: Action): Promise<Action> {
   const done = await answered(client, group, asked);
   const steps = done.kind === 'txn' ? done.steps : [done];
@@ -149,7 +149,7 @@ async function answered(client: ClusterClient, group: Group, asked: Action): Pro
     case 'txn': {
       const rows = await client.scan(group.prefix);
       const found = new Map(rows.map((row) => [read(row.key), read(row.value)]));
-      // A key that is no key of the group goes to the judge as well.
+      // Unexpected keys go to the checker as well.
       const keys = new Set([...group.keys, ...found.keys()]);
       return {
         kind: 'txn',
@@ -165,12 +165,12 @@ function isWrite(action: Action): boolean {
   return action.kind !== 'get' && action.kind !== 'txn';
 }
 
-/** What is not text was written by nobody; the judge will say so. */
+/** No client writes invalid UTF-8, so the checker will report such a value. */
 function read(bytes: Uint8Array): string {
   return textOf(bytes) ?? `bytes ${Buffer.from(bytes).toString('hex')}`;
 }
 
-/** Every code but `unknown` says that there was no effect; a closed client says nothing. */
+/** Every error code except `unknown` and `closed` guarantees that the operation had no effect. */
 function outcomeOf(error: unknown): 'unknown' | 'fail' {
   if (!(error instanceof OxideError)) throw error;
   return error.code === 'unknown' || error.code === 'closed' ? 'unknown' : 'fail';

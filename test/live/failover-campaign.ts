@@ -1,4 +1,4 @@
-/** Crashes the leader under load, again and again, and takes the time until a client has its next acknowledged write. */
+/** Repeatedly crashes the leader under load, and measures the time until a client's next acknowledged write. */
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
@@ -8,31 +8,31 @@ import { Writers, audit } from './writers.ts';
 export interface FailoverOptions {
   readonly rounds: number;
   readonly nodes: number;
-  /** Writes under way at any time. */
+  /** The number of writes in flight at any time. */
   readonly inflight: number;
   readonly seed: number;
 }
 
 export interface FailoverResult {
   readonly rounds: number;
-  /** From the call of `crash()` to the next acknowledged write, in milliseconds. */
+  /** The time from the call of `crash()` to the next acknowledged write. */
   readonly failoverMs: Summary;
-  /** Of this, until the thread was gone: `terminate()` is no part of Raft. */
+  /** The part of that time until the thread was gone. It is reported separately because `terminate()` is not part of Raft. */
   readonly terminateMs: Summary;
-  /** What was lost or applied twice, in words. Must be empty. */
+  /** Descriptions of the writes that were lost or applied twice. The list must be empty. */
   readonly violations: readonly string[];
   readonly acknowledged: number;
 }
 
-/** Calm between two rounds, so that a round does not measure the one before. */
+/** The pause between two rounds, so that a round does not measure the effects of the previous one. */
 const CALM_MS = 500;
-/** A node that is this close to the leader could win an election. */
+/** A node that is at most this many entries behind the leader counts as caught up. */
 const BEHIND_MAX = 1000;
 const CATCH_UP_MS_MAX = 20_000;
 const SLOW_MS = 1000;
 const EVENTS_MAX = 40;
 
-/** Runs all rounds. `tell` gets a line after each, and the events of slow ones. */
+/** Runs all rounds. `tell` receives a line after each round, and the events of slow rounds. */
 export async function failover(
   options: FailoverOptions,
   tell: (line: string) => void,
@@ -80,7 +80,7 @@ async function crashLeader(
   const startedMs = performance.now();
   await leader.crash();
   const terminateMs = performance.now() - startedMs;
-  // The client has let go of the dead node: what is acknowledged from here on has a new leader.
+  // The client has left the dead node, so the next acknowledgment comes from a new leader.
   await writers.nextAcknowledgement();
   const failoverMs = performance.now() - startedMs;
   await leader.restart();
@@ -88,14 +88,14 @@ async function crashLeader(
   return { failoverMs, terminateMs };
 }
 
-/** Resolves when the node follows closely. */
+/** Resolves when the node has caught up with the leader. */
 async function caughtUp(cluster: ClusterHandle, id: number): Promise<void> {
   const untilMs = performance.now() + CATCH_UP_MS_MAX;
   for (;;) {
     const { nodes, leader } = cluster.view();
     const own = nodes[id - 1]?.status?.raft;
     const leading = nodes[leader - 1]?.status?.raft;
-    // The last status of the crashed thread is still here until the new one reports: it is of an older term.
+    // The crashed thread's last status remains until the new thread reports. It has an older term.
     const isFresh = own !== undefined && own.term === leading?.term;
     if (isFresh && own.applied > leading.applied - BEHIND_MAX) return;
     if (performance.now() > untilMs)

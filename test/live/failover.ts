@@ -1,4 +1,4 @@
-/** `npm run tool -- failover`: see the help text. */
+/** Implements `npm run tool -- failover`, which the help text below describes. */
 import { failover } from './failover-campaign.ts';
 import { machine, print, progress, readArguments } from './report.ts';
 

@@ -1,31 +1,30 @@
-/** Judges the histories of a campaign, group after group of keys, and tells the story of one that has no order. */
+/** Checks the histories of a torture run for linearizability, one group of keys at a time, and explains any violation. */
 import { type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
 import { type Verdict, judgeHistory } from '../../src/sim/linearizability/check.ts';
 import type { Group } from './recorder.ts';
 
-/** So that judging never keeps the clients of the same thread waiting for long. */
+/** The first check is short, so that it never blocks the clients in the same thread for long. */
 const QUICK_STEPS_MAX = 200_000;
 const HARD_STEPS_MAX = 20_000_000;
-/** Groups that wait for the end. */
+/** The most groups that are deferred to the end of the run. */
 const HARD_GROUPS_MAX = 1000;
 
-/** Counts as it goes. */
 export class HistoryJudge {
   readonly #hard: Operation[][] = [];
   #checked = 0;
   #undecided = 0;
 
-  /** Operations in histories that are certainly in order or certainly not. */
+  /** The number of operations in histories for which the check reached a verdict. */
   get checked(): number {
     return this.#checked;
   }
 
-  /** Groups of keys that were too hard. */
+  /** The number of key groups on which the checker gave up. */
   get undecided(): number {
     return this.#undecided;
   }
 
-  /** Judges a complete group; a hard one is put off until {@link HistoryJudge.judgeHard}. @returns what is wrong, in words */
+  /** Checks a complete group, and returns its violations. A hard group is deferred to {@link HistoryJudge.judgeHard}. */
   judge(group: Group): readonly string[] {
     const verdict = judgeHistory(group.operations, { stepsMax: QUICK_STEPS_MAX });
     if (verdict.kind !== 'undecided') return this.#decided(group.operations, verdict);
@@ -34,7 +33,7 @@ export class HistoryJudge {
     return [];
   }
 
-  /** Judges what was put off, with more patience. @returns what is wrong, in words */
+  /** Checks the deferred groups with a higher step limit, and returns their violations. */
   judgeHard(isOver: () => boolean): readonly string[] {
     return this.#hard.splice(0).flatMap((operations) => {
       const verdict = judgeHistory(operations, { stepsMax: HARD_STEPS_MAX, isOver });

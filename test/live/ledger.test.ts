@@ -1,9 +1,9 @@
-/** The ledger of a campaign tells what a store may hold from what it must not. */
+/** The ledger distinguishes the values that a store may hold from those that it must not. */
 import { describe, expect, test } from 'vitest';
 import { Ledger, valueOf } from './ledger.ts';
 
 describe('Ledger.judge()', () => {
-  test('tells lost, invented and refused writes from those that may be there', () => {
+  test('reports lost, invented and rejected writes, and accepts writes that may have taken effect', () => {
     const ledger = new Ledger();
     for (const outcome of ['acknowledged', 'acknowledged', 'unknown', 'refused'] as const) {
       ledger.settle('k', ledger.begin('k'), outcome);

@@ -1,20 +1,19 @@
 /**
- * What writers know of their writes, and whether what a reader sees agrees with it. Each key belongs to one writer, who
- * writes the numbers 1, 2, 3… one after the other through one session; so what is stored only ever goes up.
+ * Records the outcomes of writes, and checks reads against them. Each key belongs to one writer, which writes the numbers 1, 2,
+ * 3… in order through one session. So the stored number only ever increases.
  */
 import { assert, at } from '../../src/lib/assert.ts';
 
-/** `refused`: certainly without effect. */
+/** A `refused` write has certainly had no effect. */
 export type Outcome = 'pending' | 'acknowledged' | 'unknown' | 'refused';
 
 interface History {
-  /** Outcome of write n at n - 1. */
+  /** The outcome of write n is at index n - 1. */
   readonly outcomes: Outcome[];
   /** The highest acknowledged write. A read that starts now must see it, or a later one. */
   floor: number;
 }
 
-/** Sums over all keys. */
 export interface Totals {
   readonly acknowledged: number;
   readonly unknown: number;
@@ -34,7 +33,7 @@ export class Ledger {
     return [...this.#histories.keys()];
   }
 
-  /** The next write of `key` begins. @returns its number */
+  /** Records the start of the next write to `key`, and returns its number. */
   begin(key: string): number {
     const history = this.#histories.get(key) ?? { outcomes: [], floor: 0 };
     this.#histories.set(key, history);
@@ -52,24 +51,24 @@ export class Ledger {
     if (outcome === 'acknowledged') history.floor = seq;
   }
 
-  /** The last write, if it is certain that it is what the store holds. */
+  /** Returns the number of the last write, if the store certainly holds that write. */
   certain(key: string): number | undefined {
     const history = this.#histories.get(key);
     if (history === undefined || history.floor !== history.outcomes.length) return undefined;
     return history.floor;
   }
 
-  /** What a read that starts now must at least see. */
+  /** Returns the oldest write that a read which starts now may see. */
   floor(key: string): number {
     return this.#histories.get(key)?.floor ?? 0;
   }
 
   /**
-   * Judges a read.
+   * Checks a read.
    *
-   * @param value undefined: the key was absent
-   * @param floor {@link Ledger.floor} when the read started
-   * @returns what is wrong, in words; undefined when it may be
+   * @param value the value that was read, or undefined if the key was absent
+   * @param floor the result of {@link Ledger.floor} when the read started
+   * @returns a description of the violation, or undefined if the read is valid
    */
   judge(key: string, value: string | undefined, floor: number): string | undefined {
     const outcomes = this.#histories.get(key)?.outcomes ?? [];
@@ -85,7 +84,7 @@ export class Ledger {
   }
 }
 
-/** The value of write `seq`: unique in the whole store, with some weight. */
+/** Builds the value of write `seq`. It is unique in the whole store, and padded to a realistic size. */
 export function valueOf(key: string, seq: number): string {
   return `${key}#${seq}#${'x'.repeat(32 + (seq % 64))}`;
 }

@@ -1,41 +1,40 @@
-/** The links between nodes and the shapes in which they fail: who does not hear whom. Nodes count from 0. */
+/** The directed links between nodes, and the sets of links that each kind of partition cuts. Nodes are numbered from 0. */
 import { assert, defined } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { LinkProxy, type LinkState, OPEN } from './proxy.ts';
 
-/** What `from` sends does not reach `to`. */
+/** The link that carries messages from `from` to `to`. */
 export interface Link {
   readonly from: number;
   readonly to: number;
 }
 
-/** Every link of a cluster. */
 export function allLinks(nodeCount: number): readonly Link[] {
   const nodes = Array.from({ length: nodeCount }, (_, node) => node);
   return nodes.flatMap((from) => nodes.filter((to) => to !== from).map((to) => ({ from, to })));
 }
 
-/** The node and all others do not hear each other. */
+/** Returns all links to and from the node. */
 export function isolation(node: number, nodeCount: number): readonly Link[] {
   return allLinks(nodeCount).filter(({ from, to }) => from === node || to === node);
 }
 
-/** The node is heard by nobody, but hears. */
+/** Returns the outgoing links of the node. */
 export function mute(node: number, nodeCount: number): readonly Link[] {
   return allLinks(nodeCount).filter(({ from }) => from === node);
 }
 
-/** The node hears nobody, but is heard. */
+/** Returns the incoming links of the node. */
 export function deaf(node: number, nodeCount: number): readonly Link[] {
   return allLinks(nodeCount).filter(({ to }) => to === node);
 }
 
-/** The nodes in `half` and the others do not hear each other. */
+/** Returns the links between the nodes in `half` and the other nodes. */
 export function halves(half: ReadonlySet<number>, nodeCount: number): readonly Link[] {
   return allLinks(nodeCount).filter(({ from, to }) => half.has(from) !== half.has(to));
 }
 
-/** Two halves that do not hear each other, and one node that both hear and that hears both. */
+/** Returns the links to cut so that two halves cannot reach each other, while `node` stays connected to both. */
 export function bridge(node: number, nodeCount: number): readonly Link[] {
   const others = Array.from({ length: nodeCount }, (_, i) => i).filter((i) => i !== node);
   const left = new Set(others.slice(0, others.length >> 1));
@@ -52,7 +51,7 @@ export class Mesh {
     this.#nodeCount = nodeCount;
   }
 
-  /** @param ports where the nodes listen for their peers */
+  /** @param ports the ports on which the nodes listen for their peers */
   static async listen(ports: readonly number[], random: Random): Promise<Mesh> {
     const opening = allLinks(ports.length).map(async (link): Promise<[string, LinkProxy]> => {
       const port = defined(ports[link.to], 'the port of a node');
@@ -61,7 +60,7 @@ export class Mesh {
     return new Mesh(new Map(await Promise.all(opening)), ports.length);
   }
 
-  /** Where `link.from` dials in order to reach `link.to`. */
+  /** Returns the port that `link.from` dials to reach `link.to`. */
   portOf(link: Link): number {
     return this.#proxy(link).port;
   }

@@ -1,6 +1,6 @@
 /**
- * Grows a cluster under load, shrinks it again, replaces every node once, the leader too, and hands leadership around. It
- * takes the longest time without an acknowledged write around each change, and compares at the end.
+ * Grows a cluster under load, shrinks it again, replaces every node including the leader, and transfers leadership. It measures
+ * the longest time without an acknowledged write around each change, and checks for lost writes at the end.
  */
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
@@ -9,21 +9,20 @@ import { type Summary, summarize } from './report.ts';
 import { Writers, audit } from './writers.ts';
 
 export interface MembersOptions {
-  /** How often the whole programme runs. */
+  /** How often the whole sequence of changes runs. */
   readonly rounds: number;
-  /** Nodes that the cluster begins with; it grows by two. */
+  /** The initial number of nodes. The cluster grows by two. */
   readonly nodes: number;
-  /** Writes under way at any time. */
+  /** The number of writes in flight at any time. */
   readonly inflight: number;
-  /** Entries between two snapshots: few, and new nodes begin with one. */
+  /** The number of entries between two snapshots. With a small number, new nodes start from a snapshot. */
   readonly snapshotEntries: number;
   readonly seed: number;
 }
 
-/** One change of members under load. */
 export interface MeasuredChange {
   readonly what: string;
-  /** From the call to its end. */
+  /** The duration of the call that makes the change. */
   readonly tookMs: number;
   /** The longest time without an acknowledged write, from a moment before the call to a moment after its end. */
   readonly gapMs: number;
@@ -31,24 +30,24 @@ export interface MeasuredChange {
 
 export interface MembersResult {
   readonly changes: readonly MeasuredChange[];
-  /** Of additions, removals, replacements and transfers, in milliseconds. */
+  /** The gaps of all additions, removals, replacements and transfers. */
   readonly gapMs: Summary;
   readonly tookMs: Summary;
-  /** The election timeout, its least value: what a change should not exceed. */
+  /** The minimum election timeout, which a gap should not exceed. */
   readonly electionMs: number;
-  /** What was lost or applied twice, in words. Must be empty. */
+  /** Descriptions of the writes that were lost or applied twice. The list must be empty. */
   readonly violations: readonly string[];
   readonly acknowledged: number;
   readonly unknown: number;
-  /** The nodes at the end: none of those that the cluster began with. */
+  /** The final members, which include none of the initial ones. */
   readonly nodes: readonly number[];
 }
 
 const ELECTION_MS = 250;
-/** Calm before and after each change, which belong to what is measured. */
+/** The pause before and after each change. It is included in the measurement of gaps. */
 const CALM_MS = 400;
 
-/** Runs the programme. `tell` gets a line after each change. */
+/** Runs all rounds. `tell` receives a line after each change. */
 export async function members(options: MembersOptions, tell: (line: string) => void): Promise<MembersResult> {
   const { nodes, seed, snapshotEntries, inflight } = options;
   const cluster = await Cluster.start({ nodes, seed, snapshotEntries, electionMs: ELECTION_MS });
@@ -96,7 +95,7 @@ interface Step {
   readonly run: () => Promise<unknown>;
 }
 
-/** The changes of one round. Each step is made when the one before it has been. */
+/** Yields the changes of one round. Each step is chosen after the previous one has run. */
 function* programme(cluster: ClusterHandle): IterableIterator<Step> {
   const founders = cluster.nodes.map((node) => node.id);
   for (let i = 0; i < 2; i++) yield { what: 'add a node', run: () => cluster.addNode() };
@@ -129,7 +128,7 @@ async function measured(step: Step, gaps: Gaps): Promise<MeasuredChange> {
   return { what: step.what, tookMs, gapMs: gaps.end() };
 }
 
-/** The longest time between two acknowledged writes. */
+/** Measures the longest time between two acknowledged writes. */
 class Gaps {
   #lastMs = 0;
   #longestMs = 0;
@@ -144,7 +143,7 @@ class Gaps {
     this.#longestMs = 0;
   }
 
-  /** The longest since {@link begin}, the one that lasts included. */
+  /** Returns the longest gap since {@link begin}, including the current one. */
   end(): number {
     this.#look();
     return this.#longestMs;

@@ -1,4 +1,4 @@
-/** `npm run tool -- members`: see the help text. */
+/** Implements `npm run tool -- members`, which the help text below describes. */
 import { members } from './members-campaign.ts';
 import { machine, print, progress, readArguments } from './report.ts';
 

@@ -1,7 +1,6 @@
 /**
- * What is done to a cluster of processes: a table of attacks, of which a seeded stream draws one after the other. An
- * attack only does harm; whoever ran it repairs everything afterwards. When it strikes is up to the machine, so that a
- * seed repeats the plan and not the run.
+ * The faults that are injected into a cluster of processes, chosen by a seeded random generator. An attack only causes damage,
+ * and its caller repairs the cluster afterwards. Timing depends on the machine, so a seed repeats the plan but not the exact run.
  */
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
@@ -14,20 +13,19 @@ const STOPPED_MS_MAX = 2500;
 const CUT_MS_MAX = 2500;
 const DELAY_MS_MAX = 200;
 
-/** What an attack has at hand. */
 interface Scene {
   readonly nodes: NodeProcesses;
   readonly random: Random;
-  /** Who led a moment ago; anybody when nobody did. */
+  /** The most recent leader, or a random node if there was none. */
   readonly leader: number;
   readonly followers: readonly number[];
   readonly pause: Pause;
 }
 
 interface Attack {
-  /** How often it is drawn, against the others. */
+  /** The relative probability of this attack. */
   readonly weight: number;
-  /** @returns what was done, in a few words */
+  /** Runs the attack, and returns a short description of it. */
   readonly run: (scene: Scene) => Promise<string>;
 }
 
@@ -48,7 +46,7 @@ const ATTACKS: readonly Attack[] = [
   { weight: 2, run: slowAndKill },
 ];
 
-/** Draws an attack and carries it out. What it broke stays broken. @returns what was done, in a few words */
+/** Runs a random attack without repairing its damage, and returns a short description of it. */
 export async function attack(nodes: NodeProcesses, random: Random, pause: Pause): Promise<string> {
   const all = Array.from({ length: nodes.count }, (_, i) => i);
   const anybody = random.int(0, nodes.count - 1);
@@ -75,7 +73,7 @@ async function killSome(scene: Scene, whom: string, victims: readonly number[]):
   return `kill -9 of ${whom}`;
 }
 
-/** A node that dies while it recovers from its last death. */
+/** Kills a node repeatedly, also while it recovers from the previous crash. */
 async function killAgain(scene: Scene): Promise<string> {
   const { nodes, random, pause } = scene;
   const node = random.int(0, nodes.count - 1);
@@ -116,7 +114,7 @@ async function stopSome(scene: Scene): Promise<string> {
   return `SIGSTOP of ${whom} for ${stoppedMs} ms`;
 }
 
-/** Some links in one of the shapes, and its name. */
+/** Chooses a kind of partition, and returns its name and the links to cut. */
 function shape({ random, leader, followers, nodes }: Scene): readonly [string, readonly Link[]] {
   const { count } = nodes;
   if (count === 1) return ['nobody', []];
@@ -189,7 +187,7 @@ async function tear({ nodes, random, pause }: Scene): Promise<string> {
   return `${times} torn connections`;
 }
 
-/** A leader that is asleep while it is deposed, and wakes up alone: it must not answer from what it remembers. */
+/** Suspends the leader so that it is deposed, and resumes it in a partition. It must not respond from its stale state. */
 async function stopAndCut(scene: Scene): Promise<string> {
   const { nodes, random, pause, leader } = scene;
   nodes.stop(leader);
@@ -201,7 +199,7 @@ async function stopAndCut(scene: Scene): Promise<string> {
   return `SIGSTOP of the leader, then ${what}`;
 }
 
-/** A node dies in a divided cluster, and comes back before or after it is whole again. */
+/** Kills nodes during a partition, and restarts them before or after the partition heals. */
 async function cutAndKill(scene: Scene): Promise<string> {
   const { nodes, random, pause } = scene;
   const what = cut(scene);
@@ -230,12 +228,12 @@ function everyone({ leader, followers }: Scene): readonly number[] {
   return [leader, ...followers];
 }
 
-/** A majority with the leader in it. */
+/** Returns a majority that includes the leader. */
 function majority({ leader, followers, nodes }: Scene): readonly number[] {
   return [leader, ...followers].slice(0, (nodes.count >> 1) + 1);
 }
 
-/** One of them; the leader when there is none. */
+/** Picks a random node from the list, or the leader if the list is empty. */
 function anyOf({ random, leader }: Scene, list: readonly number[]): number {
   return list[random.int(0, Math.max(0, list.length - 1))] ?? leader;
 }

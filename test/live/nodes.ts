@@ -1,6 +1,6 @@
 /**
- * A cluster of real processes, `oxide-kv node` once a node, whose links to each other go through proxies: everything
- * that can be done to it, one hand movement each.
+ * A cluster with one `oxide-kv node` process per node, whose peer connections go through proxies. Each method injects or repairs
+ * one kind of fault.
  */
 import { join } from 'node:path';
 import { connect } from '../../src/client/connect.ts';
@@ -15,21 +15,21 @@ import { type Damage, DamageCounter } from './target.ts';
 const HOST = '127.0.0.1';
 const CLUSTER = 'torture';
 const STATUS_TIMEOUT_MS = 500;
-/** A process that has not ended by then is killed. */
+/** A process that has not exited after this time is killed. */
 const END_MS_MAX = 5000;
-/** Lines kept of what a node printed before its last start. */
+/** The number of output lines that are kept from a node's earlier processes. */
 const PAST_LINES_MAX = 100;
 
-/** Nodes count from 0. */
+/** Nodes are numbered from 0. */
 export class NodeProcesses {
   readonly count: number;
-  /** Reasons of processes that ended by themselves. Must stay empty. */
+  /** The exit reasons of processes that ended unexpectedly. The list must stay empty. */
   readonly deaths: string[] = [];
   readonly #directory: string;
   readonly #snapshotEntries: number;
   readonly #basePort: number;
   readonly #mesh: Mesh;
-  /** Undefined: killed or ended, and not started again. */
+  /** An element is undefined while its node is down. */
   readonly #children: (Cli | undefined)[] = [];
   readonly #stopped: Set<number> = new Set();
   readonly #damage = new DamageCounter();
@@ -47,7 +47,7 @@ export class NodeProcesses {
     this.#mesh = mesh;
   }
 
-  /** Starts all nodes. Resolves when they listen. @param options.directory of their data directories */
+  /** Starts all nodes, and resolves when they listen. `options.directory` is the parent of their data directories. */
   static async start(options: {
     readonly nodeCount: number;
     readonly directory: string;
@@ -67,12 +67,12 @@ export class NodeProcesses {
     return this.#damage.sum;
   }
 
-  /** Where clients connect. */
+  /** The addresses to which clients connect. */
   get endpoints(): readonly string[] {
     return Array.from({ length: this.count }, (_, i) => `${HOST}:${this.#basePort + this.count + i}`);
   }
 
-  /** The last lines that the nodes have printed: their events. */
+  /** The most recent events that the nodes have printed. */
   get lines(): readonly string[] {
     return Array.from({ length: this.count }, (_, i) => {
       const lines = [...(this.#past[i] ?? []), ...(this.#children[i]?.lines ?? [])];
@@ -80,7 +80,7 @@ export class NodeProcesses {
     }).flat();
   }
 
-  /** kill -9. Resolves once it is gone. */
+  /** Sends SIGKILL, and resolves once the process has exited. */
   async kill(node: number): Promise<void> {
     const child = this.#children[node];
     if (child === undefined) return;
@@ -88,7 +88,7 @@ export class NodeProcesses {
     await this.#end(node, child, 'SIGKILL');
   }
 
-  /** As a user ends it. Resolves once it is gone. */
+  /** Sends SIGTERM, and resolves once the process has exited. */
   async quit(node: number): Promise<void> {
     const child = this.#children[node];
     if (child === undefined) return;
@@ -103,7 +103,7 @@ export class NodeProcesses {
     this.#spawn(node);
   }
 
-  /** Stops the process where it stands. */
+  /** Suspends the process with SIGSTOP. */
   stop(node: number): void {
     this.#damage.add('stops');
     this.#stopped.add(node);
@@ -114,13 +114,11 @@ export class NodeProcesses {
     if (this.#stopped.delete(node)) this.#children[node]?.child.kill('SIGCONT');
   }
 
-  /** Cuts links. */
   cut(links: readonly Link[], state: Exclude<LinkState, { readonly kind: 'open' }>): void {
     this.#damage.add('partitions');
     this.#mesh.set(links, state);
   }
 
-  /** Slows links. */
   slow(links: readonly Link[], delayMs: number): void {
     this.#damage.add('disturbedLinks');
     this.#mesh.set(links, { kind: 'open', delayMs });
@@ -132,12 +130,11 @@ export class NodeProcesses {
     this.#mesh.tear(link);
   }
 
-  /** Makes every link healthy. */
   heal(): void {
     this.#mesh.heal();
   }
 
-  /** Heals every link, continues and starts every node. Resolves when all listen. */
+  /** Heals every link, and resumes or restarts every node. Resolves when all nodes listen. */
   async repair(): Promise<void> {
     this.heal();
     for (let i = 0; i < this.count; i++) {
@@ -147,7 +144,7 @@ export class NodeProcesses {
     await Promise.all(this.#children.map(async (child) => await child?.printed(/\n/)));
   }
 
-  /** The leader by the status of the nodes; undefined when none of them leads. */
+  /** Finds the leader from the status of the nodes. Returns undefined if none of them leads. */
   async leader(): Promise<number | undefined> {
     const told = await Promise.all(this.endpoints.map(readStatus));
     const leaders = told.filter((status) => status?.role === 'leader');
@@ -155,7 +152,7 @@ export class NodeProcesses {
     return newest === undefined ? undefined : told.indexOf(newest);
   }
 
-  /** Ends everything. */
+  /** Stops all processes and proxies. */
   async close(): Promise<void> {
     await this.#mesh.close();
     await Promise.all(
@@ -191,7 +188,7 @@ export class NodeProcesses {
   }
 }
 
-/** What a node says of its part in Raft; undefined when it does not answer. */
+/** Reads a node's Raft role and term. Returns undefined if the node does not respond. */
 async function readStatus(
   endpoint: string,
 ): Promise<{ readonly role: string; readonly term: number } | undefined> {

@@ -1,19 +1,17 @@
-/** How long nobody could write: stretches without an acknowledged write, while clients tried all the time. */
+/** Measures outages, which are periods without an acknowledged write while clients kept trying. */
 import { type Summary, summarize } from './report.ts';
 
-/** Shorter stretches are the ordinary wait between two writes on a busy machine. */
+/** Shorter periods are the ordinary wait between two writes on a busy machine. */
 const OUTAGE_MS_MIN = 250;
 const OUTAGES_MAX = 100_000;
 
-/** What {@link Outages} found. */
 export interface OutageReport {
-  /** Of each stretch, in milliseconds. */
+  /** The durations of the outages. */
   readonly windowMs: Summary;
-  /** All stretches together, in percent of the time. */
+  /** The total duration of the outages, as a percentage of the run. */
   readonly percent: number;
 }
 
-/** Told of every acknowledged write. */
 export class Outages {
   readonly #startedMs: number;
   readonly #windowsMs: number[] = [];
@@ -24,7 +22,7 @@ export class Outages {
     this.#lastMs = nowMs;
   }
 
-  /** A write was acknowledged. */
+  /** Must be called for every acknowledged write. */
   acknowledged(nowMs: number): void {
     const windowMs = nowMs - this.#lastMs;
     this.#lastMs = nowMs;

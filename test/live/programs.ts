@@ -1,4 +1,4 @@
-/** `npm run tool -- programs`: see the help text. */
+/** Implements `npm run tool -- programs`, which the help text below describes. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

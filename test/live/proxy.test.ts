@@ -1,4 +1,4 @@
-/** A link between two nodes fails in the ways that a network has. */
+/** The proxy between two nodes reproduces the failure modes of a network. */
 import { type Server, type Socket, connect, createServer } from 'node:net';
 import { once } from 'node:events';
 import { expect, onTestFinished, test } from 'vitest';
@@ -8,7 +8,7 @@ import { LinkProxy, OPEN } from './proxy.ts';
 
 const HOST = '127.0.0.1';
 
-/** A peer that keeps what it was sent, connection after connection. */
+/** A peer that records what it receives on each connection. */
 class Peer {
   readonly connections: { readonly socket: Socket; text: string; isEnded: boolean }[] = [];
   readonly #server: Server = createServer({ allowHalfOpen: true }, (socket) => {
@@ -44,7 +44,7 @@ class Peer {
   }
 }
 
-/** A peer, a link to it, and a caller at its other end. */
+/** Sets up a peer, a proxy to it, and a caller that is connected to the proxy. */
 async function linked(
   answersEnd = true,
 ): Promise<{ peer: Peer; link: LinkProxy; call: () => Promise<Socket> }> {
@@ -70,12 +70,12 @@ function openSockets(): number {
   return process.getActiveResourcesInfo().filter((name) => name === 'TCPSocketWrap').length;
 }
 
-/** Long enough for what must not come to have come. */
+/** Waits long enough for unexpected data to arrive. */
 function aWhile(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 60));
 }
 
-test('LinkProxy carries bytes in order, and the end behind them', async () => {
+test('LinkProxy forwards bytes in order, followed by the end of the stream', async () => {
   const { peer, link, call } = await linked();
   const caller = await call();
   caller.write('one ');
@@ -85,7 +85,7 @@ test('LinkProxy carries bytes in order, and the end behind them', async () => {
   await until(() => link.connectionCount === 0);
 });
 
-test('LinkProxy brings answers back, each once, and none while it is cut', async () => {
+test('LinkProxy returns each response once, and none while the link is cut', async () => {
   const { peer, link, call } = await linked();
   const caller = await call();
   let answers = '';
@@ -109,7 +109,7 @@ test('LinkProxy brings answers back, each once, and none while it is cut', async
   expect(answers).toBe('one two ');
 });
 
-test('LinkProxy leaves no socket behind, whenever a connection is ended and reset', async () => {
+test('LinkProxy leaks no socket, whenever a connection is ended and reset', async () => {
   const { peer, link, call } = await linked();
   const before = openSockets();
   for (let turns = 0; turns < 30; turns++) {
@@ -120,11 +120,11 @@ test('LinkProxy leaves no socket behind, whenever a connection is ended and rese
     link.set(OPEN);
   }
   await until(() => link.connectionCount === 0 && peer.connections.every(({ isEnded }) => isEnded));
-  // One of an earlier test may have gone meanwhile.
+  // A socket of an earlier test may have closed meanwhile.
   await until(() => openSockets() <= before);
 });
 
-test('LinkProxy held: nothing comes, then all of it, late', async () => {
+test('LinkProxy delivers nothing while it is held, and everything afterwards', async () => {
   const { peer, link, call } = await linked();
   const caller = await call();
   caller.write('before ');
@@ -140,7 +140,7 @@ test('LinkProxy held: nothing comes, then all of it, late', async () => {
   expect(peer.texts).toEqual(['before during ']);
 });
 
-test('LinkProxy lost: accepts and says nothing; when it opens the connections of both times are reset', async () => {
+test('LinkProxy silently drops data while it is lost, and resets old and new connections when it reopens', async () => {
   const { peer, link, call } = await linked();
   const old = await call();
   old.write('before');
@@ -162,7 +162,7 @@ test('LinkProxy lost: accepts and says nothing; when it opens the connections of
   await until(() => peer.texts[1] === 'after');
 });
 
-test('LinkProxy with a delay: late, in pieces, in order', async () => {
+test('LinkProxy with a delay delivers late, in chunks and in order', async () => {
   const { peer, link, call } = await linked();
   link.set({ kind: 'open', delayMs: 80 });
   const caller = await call();
@@ -184,7 +184,7 @@ test('LinkProxy.tear() cuts the next chunk in two and resets both ends', async (
   expect('whole.1234'.startsWith(peer.texts[0] ?? 'nothing')).toBe(true);
 });
 
-test('LinkProxy: where nobody listens the caller is hung up on', async () => {
+test('LinkProxy disconnects the caller if no peer listens', async () => {
   const { link, call } = await linked();
   await link.close();
   const nowhere = await LinkProxy.listen(link.port, new Random('link'));

@@ -1,32 +1,31 @@
 /**
- * One directed link between two nodes, as a TCP proxy on loopback that can be cut, slowed and torn. A node dials the proxy
- * instead of its peer, and sends its messages there, so a proxy a pair and direction is a link that can fail by itself. What the
- * peer answers on the same connection comes back while the link is open: without it a sender of HTTP/2 soon has to stop.
+ * One directed link between two nodes, as a TCP proxy on loopback that can be cut, delayed and reset. A node dials the proxy
+ * instead of its peer. With one proxy per pair and direction, each link can fail independently. The peer's responses on the same
+ * connection are forwarded while the link is open, because an HTTP/2 sender would soon stall without them.
  */
 import { type Server, type Socket, connect, createServer } from 'node:net';
 import type { Random } from '../../src/lib/random.ts';
 
 const HOST = '127.0.0.1';
-/** Bytes under way on a slow link; beyond, the sender is not read. */
+/** The most bytes in transit on a slow link. Above this limit, the proxy stops reading from the sender. */
 const DELAYED_BYTES_MAX = 4 * 1024 * 1024;
 
 /**
- * What a link does.
- * - `open`: carries everything. With a delay, chunks come in order, in two parts, each after half to one and a half of it.
- * - `held`: carries nothing and loses nothing. What was sent comes late, all at once, when the link opens: a short cut,
- *   as TCP survives it.
- * - `lost`: reads everything and carries nothing. Neither end is told, not even that the other one died; when the link
- *   opens its connections are reset: a long cut, as TCP does not survive it.
+ * The behavior of a link.
+ * - `open` forwards everything in order. With a delay, each chunk is split in two, and each part takes 0.5 to 1.5 times the
+ * delay.
+ * - `held` forwards nothing and loses nothing. The data arrives when the link opens, as in a short outage that TCP survives.
+ * - `lost` discards everything. Neither end is notified, even if the other one dies. When the link opens, its connections are
+ * reset, as in a long outage that TCP does not survive.
  */
 export type LinkState =
   | { readonly kind: 'open'; readonly delayMs: number }
   | { readonly kind: 'held' }
   | { readonly kind: 'lost' };
 
-/** A healthy link. */
 export const OPEN: LinkState = { kind: 'open', delayMs: 0 };
 
-/** Listens on a port of its own and carries what it is sent to one other port. */
+/** Listens on its own port, and forwards what it receives to one other port. */
 export class LinkProxy {
   readonly #upstreamPort: number;
   readonly #random: Random;
@@ -41,7 +40,7 @@ export class LinkProxy {
     this.#server = createServer({ allowHalfOpen: true }, (socket) => this.#accept(socket));
   }
 
-  /** Listens on a free port. @param upstreamPort where it carries to; nobody needs to listen there yet */
+  /** Listens on a free port, and forwards to `upstreamPort`, on which nothing needs to listen yet. */
   static async listen(upstreamPort: number, random: Random): Promise<LinkProxy> {
     const proxy = new LinkProxy(upstreamPort, random);
     await new Promise<void>((resolve, reject) => {
@@ -55,22 +54,21 @@ export class LinkProxy {
     return proxy;
   }
 
-  /** Where the sending node dials. */
+  /** The port that the sending node dials. */
   get port(): number {
     return this.#port;
   }
 
-  /** Connections that are under way. */
   get connectionCount(): number {
     return this.#pipes.size;
   }
 
-  /** Changes what the link does, for connections of now and of later. */
+  /** Changes the state of the link, for current and future connections. */
   set(state: LinkState): void {
     const wasLost = this.#state.kind === 'lost';
     this.#state = state;
     for (const pipe of this.#pipes) {
-      // There is a gap in its stream.
+      // The stream has lost data, so the connection cannot continue.
       if (wasLost && state.kind !== 'lost') pipe.reset();
       else pipe.set(state);
     }
@@ -81,7 +79,7 @@ export class LinkProxy {
     for (const pipe of this.#pipes) pipe.tear();
   }
 
-  /** Ends every connection and stops listening. */
+  /** Resets every connection and stops listening. */
   async close(): Promise<void> {
     for (const pipe of this.#pipes) pipe.reset();
     await new Promise<void>((resolve) => void this.#server.close(() => resolve()));
@@ -99,7 +97,7 @@ interface Delayed {
   readonly dueMs: number;
 }
 
-/** One connection through a proxy. It dials its other end when the link first lets it. */
+/** One connection through a proxy. It dials the peer once the link is open. */
 class Pipe {
   readonly #caller: Socket;
   readonly #upstreamPort: number;
@@ -110,9 +108,9 @@ class Pipe {
   #delayed: Delayed[] = [];
   #delayedBytes = 0;
   #timer: NodeJS.Timeout | undefined;
-  /** The caller has said all it had to say. */
+  /** Whether the caller has finished sending. */
   #isEnding = false;
-  /** One end is gone, which the other one learns when the link is open. */
+  /** Whether one end has closed. The other end learns of that when the link is open. */
   #isBroken = false;
   #tearing: 'no' | 'next chunk' | 'done' = 'no';
   #isOver = false;
@@ -140,7 +138,7 @@ class Pipe {
   set(state: LinkState): void {
     this.#state = state;
     if (this.#isOver) return;
-    // Answers wait at the peer's end from now on.
+    // From now on, responses wait at the peer's end.
     this.#upstream?.unpipe(this.#caller);
     if (state.kind !== 'open') {
       clearTimeout(this.#timer);
@@ -161,7 +159,7 @@ class Pipe {
     else if (this.#tearing === 'no') this.#tearing = 'next chunk';
   }
 
-  /** Ends both sides at once. */
+  /** Resets both sides at once. */
   reset(): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -196,7 +194,7 @@ class Pipe {
   #take(chunk: Uint8Array): void {
     if (this.#isOver || this.#state.kind === 'lost') return;
     const delayMs = this.#state.kind === 'open' ? this.#state.delayMs : 0;
-    // Frames must be read whatever pieces they come in.
+    // The chunk is split because the receiver must handle frames in any fragmentation.
     const cut = delayMs === 0 ? 0 : this.#random.int(0, chunk.length);
     for (const part of [chunk.subarray(0, cut), chunk.subarray(cut)]) {
       if (part.length === 0) continue;
@@ -208,7 +206,7 @@ class Pipe {
     this.#flush();
   }
 
-  /** Sends on what is due, and reads on as far as there is room. */
+  /** Forwards the chunks that are due, and keeps reading unless the buffer is full. */
   #flush(): void {
     clearTimeout(this.#timer);
     const upstream = this.#upstream;
@@ -238,7 +236,10 @@ class Pipe {
   }
 }
 
-/** Resets the connection. One that is being opened or shut down cannot be reset, and Node.js would leave it open. */
+/**
+ * Resets a socket. A socket that is connecting or shutting down cannot be reset and Node.js would leave it open, so it is
+ * destroyed.
+ */
 function hangUp(socket: Socket): void {
   if (socket.connecting || socket.writableEnded) socket.destroy();
   else socket.resetAndDestroy();

@@ -1,4 +1,4 @@
-/** Counts elections where there should be none: while nothing happens, at full load, and around pauses of a follower. */
+/** Counts elections where there should be none: while the cluster is idle, at full load, and while followers are paused. */
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,26 +9,26 @@ import { Ledger } from './ledger.ts';
 import { Writers, audit } from './writers.ts';
 
 export interface QuietOptions {
-  /** All three phases together. */
+  /** The total duration of the three phases. */
   readonly seconds: number;
   readonly nodes: number;
-  /** Writes under way at any time in the second phase. */
+  /** The number of writes in flight during the second phase. */
   readonly inflight: number;
   readonly seed: number;
 }
 
-/** What one phase showed. */
+/** The measurements of one phase. */
 export interface Phase {
   readonly name: string;
   readonly seconds: number;
-  /** New terms: elections that deposed a leader. Must be 0. */
+  /** The number of new terms. It must be 0. */
   readonly elections: number;
-  /** Followers that asked for pre-votes, which disturbs nobody. Should be 0. */
+  /** The number of times that a follower asked for pre-votes. That is harmless, but should not happen. */
   readonly candidacies: number;
   readonly acknowledged: number;
-  /** The longest wait of this process for its own event loop: how starved the machine was, in milliseconds. */
+  /** The longest stall of this process's event loop, which shows how overloaded the machine was. */
   readonly stallMsMax: number;
-  /** The longest time that a small write and its sync took beside the cluster: how busy the machine's disk was, in milliseconds. */
+  /** The longest duration of a small write and sync outside the cluster, which shows how busy the disk was. */
   readonly syncMsMax: number;
 }
 
@@ -39,10 +39,10 @@ export interface QuietResult {
 
 const FREEZE_MS = 1000;
 const STALL_PROBE_MS = 10;
-/** Writers of the phase in which followers freeze. */
+/** The number of writes in flight during the phase in which followers freeze. */
 const LIGHT_LOAD = 16;
 
-/** Runs all three phases. `tell` gets a line after each, and what happened in a phase that was not quiet. */
+/** Runs all three phases. `tell` receives a line after each phase, and the events of a phase with elections or pre-votes. */
 export async function quiet(options: QuietOptions, tell: (line: string) => void): Promise<QuietResult> {
   const cluster = await Cluster.start({ nodes: options.nodes, seed: options.seed });
   const ledger = new Ledger();
@@ -120,7 +120,7 @@ async function watch(
   return result;
 }
 
-/** Each follower in turn stands still for a second, and has a second to come back. */
+/** Freezes the next follower for a second, and gives it a second to recover. */
 async function freezeFollower(cluster: ClusterHandle, turn: number): Promise<void> {
   const leader = await cluster.leader();
   const followers = cluster.nodes.filter((node) => node !== leader);
@@ -131,7 +131,7 @@ async function freezeFollower(cluster: ClusterHandle, turn: number): Promise<voi
   await sleep(FREEZE_MS);
 }
 
-/** @returns ends the watch and tells the longest stall */
+/** Measures event loop stalls. The returned function stops measuring and gives the longest stall. */
 function watchStalls(): () => number {
   let lastMs = performance.now();
   let longestMs = 0;
@@ -146,7 +146,7 @@ function watchStalls(): () => number {
   };
 }
 
-/** Syncs a small file again and again. @returns ends that and tells the longest time that one took */
+/** Syncs a small file repeatedly. The returned function stops that and gives the duration of the slowest sync. */
 async function watchSyncs(): Promise<() => Promise<number>> {
   const dir = await mkdtemp(join(tmpdir(), 'oxide-kv-sync-'));
   const file = await open(join(dir, 'probe'), 'w');

@@ -1,4 +1,4 @@
-/** `npm run tool -- quiet`: see the help text. */
+/** Implements `npm run tool -- quiet`, which the help text below describes. */
 import { quiet } from './quiet-campaign.ts';
 import { machine, print, progress, readArguments } from './report.ts';
 

@@ -1,7 +1,7 @@
 /**
- * The history of a campaign: what clients asked and were told, group of keys by group of keys, in memory until the group
- * is judged and in a file for judges from elsewhere. A group is used for some hundred operations and then laid aside for
- * a fresh one, since the judge's work grows with the operations on one key.
+ * Records the history of a torture run by groups of keys. A group stays in memory until it is checked, and is also written to a
+ * file for external checkers. Each group is retired after a few hundred operations, because the checker's work grows with the
+ * number of operations on one key.
  */
 import { type WriteStream, createWriteStream } from 'node:fs';
 import { once } from 'node:events';
@@ -14,36 +14,34 @@ import {
   formatOperation,
 } from '../../src/sim/linearizability/history.ts';
 
-/** Before every key that is recorded. */
 export const HISTORY_PREFIX = 'history/';
-/** Groups that clients work on at any time. */
+/** The number of groups that clients work on at any time. */
 const GROUPS_ACTIVE = 10;
 const KEYS_PER_GROUP = 3;
-/** Operations of one group before it is laid aside; those under way then still come in. */
+/** The number of operations after which a group is retired. Operations in flight are still recorded. */
 const OPERATIONS_PER_GROUP = 400;
 
 /** A few keys with a common prefix, which one scan reads together. */
 export interface Group {
-  /** Of all its keys, and of no other group's. */
+  /** The prefix of all keys of this group, and of no other group. */
   readonly prefix: string;
   readonly keys: readonly string[];
-  /** What was last seen or written, by key: the guess of the next compare-and-set. */
+  /** The last value seen or written for each key, which the next compare-and-set expects. */
   readonly seen: Map<string, string | undefined>;
   readonly operations: Operation[];
-  /** Operations begun, those under way included. */
+  /** The number of operations started, including those in flight. */
   begun: number;
-  /** On the clock of `performance.now()`; undefined while it is in use. */
+  /** The `performance.now()` at which the group was retired, or undefined while it is in use. */
   laidAsideMs: number | undefined;
 }
 
-/** How many operations ended how. */
 export interface OperationCounts {
   readonly ok: number;
   readonly failed: number;
   readonly unknown: number;
 }
 
-/** Hands out groups and keeps what happened in them. */
+/** Hands out groups and records their operations. */
 export class Recorder {
   readonly #file: WriteStream;
   readonly #active: Group[] = [];
@@ -52,7 +50,7 @@ export class Recorder {
   #groupCount = 0;
   #fileError: Error | undefined;
 
-  /** @param path of the file, which is overwritten */
+  /** @param path the history file, which is overwritten */
   constructor(path: string) {
     this.#file = createWriteStream(path);
     this.#file.on('error', (error) => {
@@ -65,7 +63,7 @@ export class Recorder {
     return { ok: this.#counts.ok, failed: this.#counts.fail, unknown: this.#counts.unknown };
   }
 
-  /** A group to work on. The caller begins an operation on it at once. */
+  /** Chooses a group to work on. The caller must begin an operation on it at once. */
   choose(random: Random): Group {
     const index = random.int(0, this.#active.length - 1);
     const group = at(this.#active, index);
@@ -78,10 +76,10 @@ export class Recorder {
   }
 
   /**
-   * Runs an operation and records how it ended. Never rejects.
+   * Runs an operation and records its outcome.
    *
-   * @param asked for the case that no answer comes
-   * @param run resolves with the operation and its answers; rejects with what `outcomeOf` understands
+   * @param asked the action to record if no response arrives
+   * @param run resolves with the action and its results, or rejects with an error that `outcomeOf` can classify
    */
   async record(
     group: Group,
@@ -110,7 +108,7 @@ export class Recorder {
     return outcome;
   }
 
-  /** Takes the groups that were laid aside before `untilMs` and wait for no answer: their histories are complete. */
+  /** Removes and returns the groups that were retired before `untilMs` and have no operation in flight. */
   takeComplete(untilMs: number): readonly Group[] {
     const isComplete = (group: Group): boolean =>
       group.operations.length === group.begun &&
@@ -121,14 +119,14 @@ export class Recorder {
     return complete;
   }
 
-  /** Takes every group there is. Nothing may be under way. */
+  /** Removes and returns all groups. No operation may be in flight. */
   takeAll(): readonly Group[] {
     const all = [...this.#laidAside.splice(0), ...this.#active.splice(0)];
     for (const group of all) assert(group.operations.length === group.begun, 'An operation has not ended');
     return all;
   }
 
-  /** Completes the file. Rejects when it could not be written. */
+  /** Closes the file. Rejects if it could not be written. */
   async close(): Promise<void> {
     this.#file.end();
     if (this.#fileError === undefined && !this.#file.closed) await once(this.#file, 'close');

@@ -1,4 +1,4 @@
-/** What the campaigns print: the machine, progress, percentiles, results as lines or as JSON. */
+/** Argument parsing and output for the live tools: machine details, progress, percentiles, and results as text or JSON. */
 import { cpus, loadavg } from 'node:os';
 import { parseArgs } from 'node:util';
 
@@ -9,14 +9,14 @@ export interface Summary {
   readonly max: number;
 }
 
-/** Nearest-rank percentiles, rounded to whole units. Zeros for no values. */
+/** Computes nearest-rank percentiles, rounded to whole units. They are zero if there are no values. */
 export function summarize(values: readonly number[]): Summary {
   const sorted = values.toSorted((a, b) => a - b);
   const rank = (p: number): number => Math.round(sorted[Math.ceil(p * sorted.length) - 1] ?? 0);
   return { count: sorted.length, p50: rank(0.5), p99: rank(0.99), max: rank(1) };
 }
 
-/** Where the numbers come from. */
+/** Describes the machine on which the measurements were made. */
 export function machine(): Record<string, unknown> {
   const list = cpus();
   return {
@@ -28,12 +28,12 @@ export function machine(): Record<string, unknown> {
   };
 }
 
-/** One line on standard error, so that standard output holds the result alone. */
+/** Prints a line to standard error, so that standard output holds only the result. */
 export function progress(text: string): void {
   process.stderr.write(`${text}\n`);
 }
 
-/** The result: one JSON object, or a line for each field. */
+/** Prints the result as one JSON object, or as one line for each field. */
 export function print(result: Readonly<Record<string, unknown>>, asJson: boolean): void {
   if (asJson) {
     process.stdout.write(`${JSON.stringify(result)}\n`);
@@ -52,10 +52,9 @@ export interface Option {
 }
 
 /**
- * Reads the command line of a campaign. Prints the help and ends the process for `--help`, and for what it does not
- * know with exit code 64.
+ * Parses the command line of a tool. For `--help` it prints the help and exits. For invalid arguments it exits with code 64.
  *
- * @param options by name, with their default values
+ * @param options the options by name, with their default values
  */
 export function readArguments<Name extends string>(
   name: string,
@@ -65,7 +64,7 @@ export function readArguments<Name extends string>(
   readonly json: boolean;
   readonly text: (name: Name) => string;
   readonly number: (name: Name) => number;
-  /** As {@link number}, and with a fraction if need be. */
+  /** Works like {@link number}, but also accepts fractions. */
   readonly decimal: (name: Name) => number;
 } {
   const config = new Map<string, { readonly type: 'string'; readonly default: string }>();

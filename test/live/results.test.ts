@@ -1,4 +1,4 @@
-/** The ledger of results: what was added is what is summed up. */
+/** Tests the results file and the measurement of outages. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ function newFile(): string {
   return join(directory, 'results.jsonl');
 }
 
-test('appendResult() adds a line a campaign, and totals() sums up those of one commit', () => {
+test('appendResult() adds one line per run, and totals() sums the runs of one commit', () => {
   const path = newFile();
   const damage = { kills: 3, stops: 2, partitions: 1 };
   appendResult(path, 'torture', { seconds: 1800, damage, checked: 100, undecided: 0, violations: [] });
@@ -40,7 +40,7 @@ test('appendResult() adds a line a campaign, and totals() sums up those of one c
   ]);
 });
 
-test('totals() keeps commits apart, and readResults() refuses what is no object', () => {
+test('totals() keeps commits apart, and readResults() rejects a line that is not an object', () => {
   const path = newFile();
   writeFileSync(
     path,
@@ -54,7 +54,7 @@ test('totals() keeps commits apart, and readResults() refuses what is no object'
   expect(() => readResults(path)).toThrow(/line [34] is not an object/);
 });
 
-test('Outages counts long waits between acknowledged writes, and the one that has not ended', () => {
+test('Outages counts long waits between acknowledged writes, including the current wait', () => {
   const outages = new Outages(0);
   for (const nowMs of [10, 100, 400, 410, 1410]) outages.acknowledged(nowMs);
   expect(outages.report(1420)).toEqual({

@@ -1,15 +1,14 @@
 /**
- * The ledger of results: a file of JSON lines, one for each campaign, to which runs are added and of which totals are
- * made. Figures that are quoted come from here and from nowhere else.
+ * The results file has one line of JSON for each run, from which totals are computed. All published numbers come from this file.
  */
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { machine } from './report.ts';
 
-/** One campaign. */
+/** The result of one run. */
 export type ResultLine = Readonly<Record<string, unknown>>;
 
-/** Sums over campaigns of one commit. */
+/** The sums over the runs of one commit. */
 export interface Total {
   readonly commit: string;
   readonly runs: number;
@@ -22,13 +21,13 @@ export interface Total {
   readonly violations: number;
 }
 
-/** Adds a campaign to the file, with what else must be known of it. Throws when the file cannot be written. */
+/** Appends a run to the file, with its date, commit and machine. Throws if the file cannot be written. */
 export function appendResult(path: string, campaign: string, fields: ResultLine): void {
   const line = { campaign, date: new Date().toISOString(), commit: commit(), machine: machine(), ...fields };
   appendFileSync(path, `${JSON.stringify(line)}\n`);
 }
 
-/** The commit of the sources, with a plus when files differ from it; "unknown" outside a repository. */
+/** Returns the current commit, with a plus if the sources differ from it, or "unknown" outside a repository. */
 export function commit(): string {
   try {
     const isChanged = git('status', '--porcelain', '--', 'src', 'workers', 'bin') !== '';
@@ -42,7 +41,7 @@ function git(...args: readonly string[]): string {
   return execFileSync('git', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }).trim();
 }
 
-/** Reads a file of results. Throws when a line is no JSON object. */
+/** Reads a results file. Throws if a line is not a JSON object. */
 export function readResults(path: string): readonly ResultLine[] {
   return readFileSync(path, 'utf8')
     .split('\n')
@@ -55,7 +54,7 @@ export function readResults(path: string): readonly ResultLine[] {
     });
 }
 
-/** Totals of the torture campaigns, a commit each, in the order of the file. */
+/** Sums the torture runs of each commit, in the order of the file. */
 export function totals(results: readonly ResultLine[]): readonly Total[] {
   const sums = new Map<string, Total>();
   for (const result of results) {

@@ -1,4 +1,4 @@
-/** `npm run tool -- shards`: see the help text. */
+/** Implements `npm run tool -- shards`, which the help text below describes. */
 import type { ClusterClient } from '../../src/client/api.ts';
 import { ShardedClient, storesOf } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
@@ -33,7 +33,7 @@ function clientsOf(): readonly StoreClient[] {
   return storesOf(clusters.map((cluster) => cluster.client({ timeoutMs: TIMEOUT_MS })));
 }
 
-/** A client that dies at some request: it sends no more, and hears of nothing. */
+/** Creates a client that dies at a random request, after which it sends and receives nothing. */
 function mortal(): ClusterClient {
   let isDead = false;
   const clients = clientsOf();
@@ -77,7 +77,7 @@ const transfer = (store: ClusterClient) => async (): Promise<void> => {
   count('transfers');
 };
 
-/** Two counters go up together: a write that happened twice, or on one shard alone, would show. */
+/** Increments two counters together, which exposes a write that is applied twice or on only one shard. */
 const increment = (store: ClusterClient) => async (): Promise<void> => {
   try {
     await store.transaction(async (tx) => {
@@ -91,7 +91,7 @@ const increment = (store: ClusterClient) => async (): Promise<void> => {
   }
 };
 
-/** Goes off duty only while the other is on: write skew would leave nobody. */
+/** Goes off duty only while the other client is on duty. Write skew would leave nobody on duty. */
 const shift = (store: ClusterClient, me: string, other: string) => async (): Promise<void> => {
   const pair = below(PAIRS);
   await store.transaction(async (tx) => {
@@ -105,7 +105,7 @@ const shift = (store: ClusterClient, me: string, other: string) => async (): Pro
 
 const audit = (store: ClusterClient) => async (): Promise<void> => {
   const keys = Array.from({ length: ACCOUNTS }, (_, i) => `account/${i}`);
-  // All at once: what is read one after the other has longer to change.
+  // The keys are read in parallel, because sequential reads would leave more time for conflicts.
   const [left, right, ...sums] = await store.transaction((tx) =>
     Promise.all(['count/left', 'count/right', ...keys].map((key) => tx.getText(key))),
   );
@@ -152,7 +152,7 @@ await Promise.all(
 await audit(store(0))();
 const counted = Number(await store(0).getText('count/left'));
 await Promise.all(stores.slice(1).map((each) => each.close()));
-// What the dead had sent may still arrive.
+// Requests of dead clients may still arrive.
 await pause(TIMEOUT_MS);
 for (let i = 0; i < 3; i++) await store(0).sweep();
 await store(0).close();

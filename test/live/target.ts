@@ -1,24 +1,21 @@
-/** What a torture campaign works on: a store that can be hurt and comes back. */
+/** The interface of a store under a torture run, which injects faults into it and repairs it. */
 import type { ClusterClient } from '../../src/client/api.ts';
 import type { Random } from '../../src/lib/random.ts';
 
-/** What was done to a store so far. */
+/** Counts the faults that were injected so far. */
 export interface Damage {
-  /** Processes or threads killed. */
+  /** The number of processes or threads that were killed. */
   readonly kills: number;
-  /** Processes ended as their users end them. */
+  /** The number of processes that were shut down gracefully. */
   readonly quits: number;
-  /** Processes or threads started again. */
   readonly restarts: number;
-  /** Processes or threads stopped where they stood, and continued. */
+  /** The number of processes or threads that were suspended and resumed. */
   readonly stops: number;
-  /** Times that links were cut. */
   readonly partitions: number;
-  /** Times that links were slowed, or connections were torn. */
+  /** The number of times that links were slowed or connections were reset. */
   readonly disturbedLinks: number;
 }
 
-/** Counts what is done. */
 export class DamageCounter {
   #sum: Damage = { kills: 0, quits: 0, restarts: 0, stops: 0, partitions: 0, disturbedLinks: 0 };
 
@@ -31,26 +28,22 @@ export class DamageCounter {
   }
 }
 
-/** Waits, and returns early when the campaign is to end. */
+/** Waits, and returns early if the run is ending. */
 export type Pause = (ms: number) => Promise<void>;
 
 export interface TortureTarget {
   readonly damage: Damage;
-  /** Reasons of processes that ended by themselves. Must stay empty. */
+  /** The exit reasons of processes that ended unexpectedly. The list must stay empty. */
   readonly deaths: readonly string[];
   /** Starts everything. Resolves when clients may connect. */
   start(): Promise<void>;
-  /** A client that survives what happens to the store. @param first which node it asks first, from 0 */
+  /** Creates a client that fails over between nodes. `first` is the node that it tries first, numbered from 0. */
   client(timeoutMs: number, first?: number): Promise<ClusterClient>;
-  /**
-   * Hurts the store once and repairs it. Resolves when everything runs again.
-   *
-   * @returns what was done, in a few words
-   */
+  /** Injects one fault and repairs it. Resolves with a short description of the fault once everything runs again. */
   disturb(random: Random, pause: Pause): Promise<string>;
-  /** A client that asks this node, from 0, and no other: it hears what that one says, cut off or not. */
+  /** Creates a client that uses only the given node, numbered from 0, even while that node is partitioned. */
   clientOf(node: number, timeoutMs: number): Promise<ClusterClient>;
-  /** What the store told of itself lately, if it tells anything. */
+  /** Returns the store's recent events, if it reports any. */
   news(): readonly string[];
   stop(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** The three stores that can be tortured: a whole cluster in one process, one process a node, one thread a node. */
+/** The three targets of a torture run: the whole cluster in one process, one process per node, and one thread per node. */
 import { connect } from '../../src/client/connect.ts';
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
@@ -20,11 +20,11 @@ export type Mode = 'process' | 'processes' | 'threads';
 
 export interface TargetOptions {
   readonly nodeCount: number;
-  /** Of the data directories. */
+  /** The parent of the data directories. */
   readonly directory: string;
-  /** Of the links; disturbances have a stream of their own. */
+  /** The seed for the links. Faults use a separate random stream. */
   readonly seed: number;
-  /** Writes between two snapshots of a node, for those that can be told. */
+  /** The number of writes between two snapshots of a node. `oxide-kv serve` ignores it. */
   readonly snapshotEntries: number;
 }
 
@@ -41,7 +41,7 @@ export function makeTarget(mode: Mode, options: TargetOptions): TortureTarget {
   }
 }
 
-/** `oxide-kv serve`, killed whole. */
+/** Runs `oxide-kv serve`, and kills the whole process. */
 class ServeTarget implements TortureTarget {
   readonly deaths: string[] = [];
   readonly #options: TargetOptions;
@@ -99,7 +99,7 @@ class ServeTarget implements TortureTarget {
   }
 }
 
-/** `oxide-kv node` once a node, with everything that nemesis.ts knows. */
+/** Runs one `oxide-kv node` per node, and injects the faults of nemesis.ts. */
 class NodesTarget implements TortureTarget {
   readonly #options: TargetOptions;
   #nodes: NodeProcesses | undefined;
@@ -148,7 +148,7 @@ class NodesTarget implements TortureTarget {
   }
 }
 
-/** The cluster of the JS API, in this process: threads terminated alone or all at once, frozen and thawed. */
+/** Runs the cluster of the JS API in this process, and terminates or freezes its threads. */
 class ThreadsTarget implements TortureTarget {
   readonly deaths: string[] = [];
   readonly #options: TargetOptions;
@@ -221,7 +221,6 @@ class ThreadsTarget implements TortureTarget {
   }
 }
 
-/** The same endpoints, another one first. */
 function rotated(endpoints: readonly string[], first: number): readonly string[] {
   const start = first % endpoints.length;
   return [...endpoints.slice(start), ...endpoints.slice(0, start)];

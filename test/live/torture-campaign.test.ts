@@ -1,4 +1,4 @@
-/** The judges of a torture campaign see what is wrong with a store: here stores that are wrong in one way each. */
+/** The checks of a torture run must detect a faulty store. Each fake store here has one flaw. */
 import { PagedScan } from '../../src/client/scan.ts';
 import { readFileSync, rmSync } from 'node:fs';
 import { mkdtempSync } from 'node:fs';
@@ -14,16 +14,15 @@ import { parseHistory } from '../support/history.ts';
 
 type Rows = Map<string, string>;
 
-/** What is wrong with a store. */
 type Flaw = 'none' | 'loses' | 'reads stale' | 'applies twice' | 'lies about failure' | 'dies';
 
-/** A store in memory with three nodes that share its rows; a disturbance brings out what is wrong with it. */
+/** An in-memory store whose three nodes share their data. A fault triggers the store's flaw. */
 class FakeStore implements TortureTarget {
   readonly deaths: string[] = [];
   readonly #flaw: Flaw;
   readonly #damage = new DamageCounter();
   #rows: Rows = new Map();
-  /** What node 2 still believes. */
+  /** The stale data that node 2 still serves. */
   #stale: Rows | undefined;
   #writeCount = 0;
 
@@ -37,7 +36,7 @@ class FakeStore implements TortureTarget {
 
   async start(): Promise<void> {}
 
-  /** Without a seat: whoever proves that the store runs, and must get an answer. */
+  /** A client without `seat` is the one that checks liveness, so its writes never fail. */
   async client(_timeoutMs: number, seat?: number): Promise<ClusterClient> {
     if (seat !== undefined) return this.clientOf(0);
     return clientOf({ rows: () => this.#rows, write: (change) => change(this.#rows) });
@@ -147,7 +146,7 @@ async function tortured(flaw: Flaw, history: string = ''): Promise<{ result: Tor
   return { result, said: said.join('\n') };
 }
 
-test('torture() of a store without a flaw finds nothing, judges everything, and writes the history down', async () => {
+test('torture() of a correct store finds no violation, checks every operation, and saves the history', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-history-'));
   const path = join(directory, 'history.jsonl');
   onTestFinished(() => rmSync(directory, { recursive: true }));
@@ -163,7 +162,7 @@ test('torture() of a store without a flaw finds nothing, judges everything, and 
   });
   const history = parseHistory(readFileSync(path));
   expect(history).toHaveLength(result.checked);
-  // Nobody goes on under the name of a process that never got its answer.
+  // A process whose operation has an unknown outcome never appears again.
   const silenced = new Set<number>();
   for (const { process, outcome } of history) {
     expect(silenced).not.toContain(process);
@@ -178,16 +177,19 @@ test.each([
   ['applies twice', /was acknowledged|no order/],
   ['lies about failure', /refused as without effect|no order/],
   ['dies', /^node 1 ended by itself$/],
-] as const)('torture() of a store that %s says so, and keeps the evidence', async (flaw, pattern) => {
-  const { result, said } = await tortured(flaw);
-  expect(result.violations.join('\n')).toMatch(pattern);
-  expect(result.cycles).toBeLessThan(30);
-  expect(said).toContain('WRONG: ');
-  expect(said).toContain('  what the store said');
-  expect(result.kept).toHaveLength(2);
-});
+] as const)(
+  'torture() of a store that %s reports the violation and keeps the evidence',
+  async (flaw, pattern) => {
+    const { result, said } = await tortured(flaw);
+    expect(result.violations.join('\n')).toMatch(pattern);
+    expect(result.cycles).toBeLessThan(30);
+    expect(said).toContain('WRONG: ');
+    expect(said).toContain('  what the store said');
+    expect(result.kept).toHaveLength(2);
+  },
+);
 
-test('torture() ends early when it is told to, with what it has', async () => {
+test('torture() stops early with a partial result when it is aborted', async () => {
   const interrupted = new AbortController();
   const shape = {
     mode: 'processes',

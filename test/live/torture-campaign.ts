@@ -1,6 +1,7 @@
 /**
- * Hurts a store again and again while clients use it, until the time is over. Two judges watch: a ledger of counting
- * writers, read through every node after every disturbance, and the history of clients that share keys.
+ * Repeatedly injects faults into a store while clients use it, until the time is up. Two checks run. The ledger of sequential
+ * writers is compared with every node after every fault, and the history of clients that share keys is checked for
+ * linearizability.
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -23,67 +24,66 @@ export interface TortureOptions {
   readonly mode: Mode;
   readonly nodes: number;
   readonly seconds: number;
-  /** Stops earlier, after this many disturbances; 0: no limit. */
+  /** The run stops early after this many faults. 0 means no limit. */
   readonly cycles: number;
-  /** Clients whose operations are recorded and judged. */
+  /** The number of clients whose operations are recorded and checked. */
   readonly clients: number;
   readonly seed: number;
   readonly snapshotEntries: number;
-  /** Where to make the data directory; empty: a temporary one, removed in the end unless something was wrong. */
+  /** The parent of the data directory. If it is empty, a temporary directory is used, and is kept only after a violation. */
   readonly dataDir: string;
-  /** File for the history; empty: in the data directory. */
+  /** The path of the history file. If it is empty, the file is in the data directory. */
   readonly history: string;
 }
 
-/** What a campaign saw. */
 export interface TortureResult {
   readonly seconds: number;
   readonly cycles: number;
   readonly damage: Damage;
-  /** What the clients did whose history is judged. */
+  /** The operations in the recorded history. */
   readonly operations: OperationCounts;
-  /** Of these, judged as parts of a complete history. */
+  /** How many of those operations were checked as part of a complete history. */
   readonly checked: number;
-  /** Keys on which the judge gave up. Should be 0. */
+  /** The number of key groups on which the checker gave up. It should be 0. */
   readonly undecided: number;
-  /** Acknowledged writes in the ledger, all of which were looked for at the end and after each disturbance. */
+  /** The number of acknowledged writes in the ledger. They were verified after each fault and at the end. */
   readonly ledgerWrites: number;
-  /** What was lost, stale, invented or applied twice, or died, in words. Must be empty. */
+  /** Descriptions of lost, stale, invented or duplicated writes, and of unexpected exits. The list must be empty. */
   readonly violations: readonly string[];
-  /** From when everything runs again to the acknowledged write of a new client, in milliseconds. */
+  /** The time from the repair of a fault to the first acknowledged write of a new client. */
   readonly recoveryMs: Summary;
   readonly outages: OutageReport;
-  /** What was kept for a closer look; empty when nothing was wrong and nobody asked for it. */
+  /** The paths that were kept for inspection, because of a violation or on request. */
   readonly kept: readonly string[];
 }
 
-/** What a campaign says while it runs. */
+/** Receives the output of a run in progress. */
 export interface Listener {
-  /** Something happened. */
+  /** Reports an event. */
   readonly tell: (line: string) => void;
-  /** How things stand, some times a second. */
+  /** Reports the current status, several times a second. */
   readonly status: (line: string) => void;
 }
 
 const CLIENT_TIMEOUT_MS = 2000;
-/** In turn: impatient clients often do not know what became of their writes, patient ones find their way. */
+/** Clients use these timeouts in turn. Short ones produce many unknown outcomes, and long ones exercise failover. */
 const HISTORY_TIMEOUTS_MS: readonly number[] = [200, 400, 800, 2000];
 const AUDIT_TIMEOUT_MS = 30_000;
 const LEDGER_WRITERS = 2;
 const QUIET_MS_MAX = 600;
 const STATUS_MS = 250;
 const VIOLATIONS_MAX = 100;
-/** A recovery worth a closer look. */
+/** After a recovery that takes longer than this, the store's recent events are printed. */
 const SLOW_MS = 5000;
 const NEWS_MAX = 400;
-/** How long groups of keys wait, laid aside, before they are read a last time and judged: disturbances come between. */
+/** How long a retired group of keys waits before its final read and check, so that faults happen in between. */
 const SETTLE_MS = 10_000;
 
 /**
- * Runs one campaign to its end, or to the first thing that is wrong.
+ * Runs until the time is up or the first violation is found.
  *
- * @param signal ends it early, with what it has
- * @param makeStore makes what is hurt
+ * @param signal ends the run early, with a partial result
+ * @param makeStore creates the store under test
  */
 export async function torture(
   options: TortureOptions,
@@ -94,7 +94,7 @@ export async function torture(
   const isTemporary = options.dataDir === '';
   const parent = isTemporary ? tmpdir() : options.dataDir;
   mkdirSync(parent, { recursive: true });
-  // Always a fresh one: the judges know nothing of what an earlier campaign wrote.
+  // The directory is always new, because the checks know nothing of what an earlier run wrote.
   const directory = mkdtempSync(join(parent, 'oxide-kv-torture-'));
   const history = options.history === '' ? join(directory, 'history.jsonl') : options.history;
   const { nodes: nodeCount, seed, snapshotEntries } = options;
@@ -174,7 +174,7 @@ class Campaign {
     }
   }
 
-  /** Half of the clients ask one node alone, whatever becomes of it; the others move on. */
+  /** Half of the clients are pinned to one node, and the others fail over. */
   #clients(): Promise<readonly ClusterClient[]> {
     const { clients: count, nodes } = this.#options;
     return Promise.all(
@@ -225,7 +225,7 @@ class Campaign {
     if (recoveryMs > SLOW_MS) this.#tellNews();
   }
 
-  /** A write of a client that knows nothing of what was. */
+  /** Proves that the store is available with a write from a new client. */
   async #proveAlive(): Promise<void> {
     const client = await this.#target.client(AUDIT_TIMEOUT_MS);
     try {
@@ -241,7 +241,7 @@ class Campaign {
     return results.flat();
   }
 
-  /** Reads groups that were laid aside long ago a last time, and judges them. */
+  /** Reads the groups that were retired before `untilMs` one last time, and checks them. */
   async #judgeSettled(untilMs: number): Promise<void> {
     const groups = this.#recorder.takeComplete(untilMs);
     if (groups.length === 0) return;
@@ -274,7 +274,7 @@ class Campaign {
     }
   }
 
-  /** A store that does not come back, or does not answer, is a finding; it ends the campaign and not the report. */
+  /** Records a store that does not recover or respond as a violation, so that the run still ends with a report. */
   async #attempt(what: string, run: () => Promise<void>): Promise<void> {
     try {
       await run();
@@ -322,7 +322,7 @@ class Campaign {
     };
   }
 
-  /** Waits, at most until the campaign is to end. */
+  /** Waits, and returns early if the run is aborted. */
   #pause(ms: number): Promise<void> {
     return new Promise((resolve) => {
       const end = (): void => {

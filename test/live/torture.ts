@@ -1,4 +1,4 @@
-/** `npm run tool -- torture`: see the help text. */
+/** Implements `npm run tool -- torture`, which the help text below describes. */
 import { machine, print, progress, readArguments } from './report.ts';
 import { appendResult, readResults, totals } from './results.ts';
 import type { Mode } from './targets.ts';
@@ -56,7 +56,7 @@ async function run(): Promise<void> {
   let askedMs = Infinity;
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {
-      // Whoever asks twice does not want to wait for the last reads. The nodes die with this process.
+      // A second interrupt skips the final reads. The nodes exit with this process.
       if (performance.now() - askedMs > SAME_REQUEST_MS) process.exit(130);
       askedMs = Math.min(askedMs, performance.now());
       if (interrupted.signal.aborted) return;
@@ -80,7 +80,7 @@ function verdictOf({ violations, undecided, checked, ledgerWrites }: TortureResu
   return `0 of ${ledgerWrites} acknowledged writes lost, ${checked} operations linearizable${doubt}`;
 }
 
-/** Lines on standard error, with one below them that changes in place if it is a terminal. */
+/** Prints lines to standard error. On a terminal, a status line below them is updated in place. */
 function statusLine(): { readonly tell: (line: string) => void; readonly status: (line: string) => void } {
   const { stderr } = process;
   if (!stderr.isTTY) return { tell: progress, status: () => undefined };

@@ -1,4 +1,6 @@
-/** Writers that keep a store busy and a ledger of what they were told; and the reader that compares. */
+/**
+ * Writers that keep a store busy and record their outcomes in a ledger, and a reader that checks the store against that ledger.
+ */
 import type { ClusterClient } from '../../src/client/api.ts';
 import { textOf } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
@@ -6,16 +8,15 @@ import { Random } from '../../src/lib/random.ts';
 import { type Ledger, type Outcome, valueOf } from './ledger.ts';
 
 const KEYS_PER_WRITER = 4;
-/** Generations of keys that one scan reads, far below what a scan may answer. */
+/** The number of key generations that one scan reads. The result stays far below the limit of a scan. */
 const GENERATIONS_PER_BLOCK = 100;
 const ROWS_MAX = 10_000;
-/** After a write that found no store at all. */
+/** The pause after a write that was not acknowledged. */
 const PAUSE_MS = 20;
 
-/** Before every name of a key that writers use. */
 export const KEY_PREFIX = 'ledger/';
 
-/** Several writers, each of them writing on keys of its own. */
+/** Runs several writers, each with its own keys. */
 export class Writers {
   readonly #ledger: Ledger;
   readonly #clients: readonly ClusterClient[];
@@ -25,14 +26,13 @@ export class Writers {
   #listeners: (() => void)[] = [];
   #isStopping = false;
 
-  /** Starts one writer for each client. The clients belong to the writers. */
+  /** Starts one writer for each client, and takes ownership of the clients. */
   constructor(options: {
     readonly ledger: Ledger;
     readonly clients: readonly ClusterClient[];
     readonly seed: string;
-    /** Writes that one writer has under way at once, each on a key of its own. Default 1. */
+    /** The number of writes that one writer has in flight, each to a different key. Default: 1. */
     readonly lanes?: number;
-    /** Called after each acknowledged write. */
     readonly acknowledged?: () => void;
   }) {
     const { ledger, clients, seed, lanes = 1, acknowledged = () => undefined } = options;
@@ -46,11 +46,11 @@ export class Writers {
         ),
       ),
     );
-    // Whoever stops the writers hears of it.
+    // `stop()` reports the error.
     this.#running.catch(() => undefined);
   }
 
-  /** What compare-and-set gave away: a write applied twice, or not at all. */
+  /** The lost or duplicated writes that a failed compare-and-set has revealed. */
   get violations(): readonly string[] {
     return this.#violations;
   }
@@ -60,7 +60,7 @@ export class Writers {
     return new Promise((resolve) => this.#listeners.push(resolve));
   }
 
-  /** Lets every write end and closes the clients. Rejects when a writer saw what no client may see. */
+  /** Waits for pending writes and closes the clients. Rejects if a writer got an unexpected error. */
   async stop(): Promise<void> {
     this.#isStopping = true;
     await this.#running;
@@ -79,7 +79,7 @@ export class Writers {
         for (const listener of listeners) listener();
         this.#acknowledged();
       } else if (!this.#isStopping) {
-        // A write of unknown fate may still come, after any other: its key is left as it is.
+        // A write with an unknown outcome may still be applied later, so the writer moves on to new keys.
         if (outcome === 'unknown') generation += 1;
         await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
       }
@@ -94,7 +94,7 @@ export class Writers {
     try {
       if (before === undefined) await client.set(key, value);
       else if (!(await client.cas(key, valueOf(key, before), value))) {
-        // Nobody else writes here: only our own write, applied twice or lost, can have changed what it compares with.
+        // No other client writes this key, so the comparison fails only if our own write was lost or applied twice.
         this.#violations.push(`${key}: write ${seq} does not find write ${before}, which was acknowledged`);
         ledger.settle(key, seq, 'refused');
         return 'refused';
@@ -109,13 +109,13 @@ export class Writers {
   }
 }
 
-/** Every code but `unknown` says that there was no effect; a closed client says nothing. */
+/** Every error code except `unknown` and `closed` guarantees that the write had no effect. */
 function outcomeOf(error: unknown): 'unknown' | 'refused' {
   if (!(error instanceof OxideError)) throw error;
   return error.code === 'unknown' || error.code === 'closed' ? 'unknown' : 'refused';
 }
 
-/** Reads everything through `client` while writers go on. @returns what is wrong, in words */
+/** Reads all keys through `client` while the writers continue, and returns the violations. */
 export async function audit(client: ClusterClient, ledger: Ledger): Promise<readonly string[]> {
   const floors = new Map(ledger.keys.map((key) => [key, ledger.floor(key)]));
   const found = new Map<string | undefined, string | undefined>();
@@ -127,7 +127,7 @@ export async function audit(client: ClusterClient, ledger: Ledger): Promise<read
   return wrong.filter((text) => text !== undefined);
 }
 
-/** The prefix that a key shares with its block. */
+/** Returns the prefix that a key shares with its block. */
 function blockOf(key: string): string {
   return key.split('/').slice(0, 4).join('/') + '/';
 }

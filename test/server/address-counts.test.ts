@@ -1,4 +1,4 @@
-/** Nobody elsewhere has more connections than his share, and this machine may have them all. */
+/** Each remote address has a connection limit. Local clients are exempt. */
 import { connect } from 'node:net';
 import { describe, expect, test } from 'vitest';
 import { FakeService } from './fake-service.ts';
@@ -8,7 +8,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 const here = '10.0.0.1';
 
 describe('AddressCounts', () => {
-  test('has room for so many of each address, and again when one leaves', () => {
+  test('admits connections up to the limit of each address, and another one after one closes', () => {
     const counts = new AddressCounts(2);
     const enter = (remoteAddress: string): string | undefined =>
       counts.enter({ remoteAddress, localAddress: here });
@@ -22,7 +22,7 @@ describe('AddressCounts', () => {
     expect([enter('10.0.0.2'), enter('10.0.0.2')]).toEqual(['10.0.0.2', undefined]);
   });
 
-  test('does not count those that come from this machine', () => {
+  test('does not count connections from this machine', () => {
     const counts = new AddressCounts(1);
     for (let i = 0; i < 100; i++) expect(counts.enter({ remoteAddress: here, localAddress: here })).toBe('');
     counts.leave('');
@@ -30,7 +30,7 @@ describe('AddressCounts', () => {
   });
 });
 
-/** What it is told, until the server closes it or for 100 ms. */
+/** Connects, and returns what the server sends until it closes the connection or 100 ms have passed. */
 function visit(
   port: number,
   localAddress: string,
@@ -46,11 +46,14 @@ function visit(
   });
 }
 
-/* The neighbours are other addresses of 127.0.0.0/8. Linux has all of them; elsewhere `ifconfig lo0 alias 127.0.0.2` adds one. */
-describe('a server with a neighbour', () => {
+/*
+ * The remote clients use other addresses of 127.0.0.0/8. Linux has all of them; elsewhere `ifconfig lo0 alias 127.0.0.2` adds
+ * one.
+ */
+describe('a server with remote clients', () => {
   const service = new FakeService();
 
-  test('tells one that has its share, and serves others', async () => {
+  test('rejects an address that has reached its limit, and serves other addresses', async () => {
     const place = { host: '127.0.0.1', port: 0 };
     const server = await NodeServer.listen({ ...place, service, forward: true, connectionsPerAddress: 2 });
     const visits = [];

@@ -1,4 +1,4 @@
-/** A connection's gate lets small writes run side by side, and keeps large results within the budget. */
+/** Admission control lets small writes run concurrently, and keeps large results within the memory budget. */
 import { expect, test } from 'vitest';
 import { putOf, rowsIn, txnOf } from '../../src/kv/operation.ts';
 import type { Reply, Watch } from '../../src/net/protocol.ts';

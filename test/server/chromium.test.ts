@@ -1,4 +1,4 @@
-/** A browser at the clients' port. It speaks HTTP/2 only inside of TLS. */
+/** Tests a browser against the client port. Browsers speak HTTP/2 only over TLS. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { Chromium, NEEDS_CHROMIUM } from '../support/chromium.ts';
@@ -23,13 +23,13 @@ describe('Chromium', NEEDS_CHROMIUM, () => {
   test.each([
     ['/version', '"etcdserver":"3.5'],
     ['/health', '"health":"true"'],
-  ])('shows %s by HTTP/2', async (path, text) => {
+  ])('shows %s over HTTP/2', async (path, text) => {
     await browser.goTo(`https://127.0.0.1:${server.port}${path}`);
     await browser.until(`document.body.innerText.includes(${JSON.stringify(text)})`);
     expect(await browser.ask(`performance.getEntriesByType('navigation')[0].nextHopProtocol`)).toBe('h2');
   });
 
-  test('is refused what a page asks for, even one of this port', async () => {
+  test('gets an error for requests from a web page, even a page served by this port', async () => {
     await browser.goTo(`https://127.0.0.1:${server.port}/version`);
     await browser.until(`document.body.innerText.includes('etcdserver')`);
     const asked = service.requests.length;

@@ -19,7 +19,7 @@ import { ask } from './wire.ts';
 
 const VALUE_BYTES = 1_000_000;
 
-/** What the store must hold: 20 MB under `big/`, a value that JSON spells in 6 MB, and the leader of an election. */
+/** The data that the store must hold: 20 MB under `big/`, a value that takes 6 MB in JSON, and the leader of an election. */
 export const LARGE_ROWS: readonly (readonly [key: string, value: string])[] = [
   ['a-zeros', '\0'.repeat(VALUE_BYTES)],
   ...Array.from({ length: 20 }, (_, i) => [`big/${i + 10}`, 'v'.repeat(VALUE_BYTES)] as const),
@@ -77,7 +77,10 @@ function grpc(path: string, request: unknown, count: number, windowBytes = 0): B
   return http2(path, encodeMessage(path, request), count, windowBytes);
 }
 
-/** Four streams that each create 23,000 watches of the key that the well-behaved client writes. They have room for all responses. */
+/**
+ * Builds four streams that each create 23,000 watches of the key that the well-behaved client writes. Their windows fit all
+ * responses.
+ */
 function createManyWatches(): Buffer {
   const path = '/etcdserverpb.Watch/Watch';
   const message = encodeMessage(path, { create_request: { key: b('polite') } });
@@ -89,7 +92,7 @@ function talk(createItem: (id: number) => ClientItem): Buffer {
   return http2(TALK, Buffer.concat(messages), 1);
 }
 
-/** All that a greedy client sends, by its name. */
+/** The name of each greedy client, and all the bytes that it sends. */
 export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[] = [
   ['JSON reads', lines({ Get: { key: 'a-zeros' } }, 256)],
   [

@@ -1,4 +1,4 @@
-/** Greedy clients of every protocol, chosen at random, against a real cluster. Set `OXIDE_KV_SEED` to repeat their sequence. */
+/** Runs random greedy clients of every protocol against a real cluster. Set `OXIDE_KV_SEED` to repeat their sequence. */
 import type { Socket } from 'node:net';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
@@ -16,7 +16,7 @@ const CLIENTS_MAX = 24;
 const CONSTANT_BYTES = 768 * 1_048_576;
 const SEED = process.env['OXIDE_KV_SEED'] ?? String(Date.now());
 
-test('greedy clients cost bounded memory, cause no election, and keep nobody from being served', async () => {
+test('greedy clients cost bounded memory, cause no election, and do not starve other clients', async () => {
   const basePort = await freePorts(3);
   await using cluster = await Cluster.start({
     nodes: 3,

@@ -1,4 +1,4 @@
-/** HTTP/1.1 at the server: the questions of load balancers, and who is refused. test/server/etcd has the JSON gateway. */
+/** Tests HTTP/1.1 at the server: health probes, pipelining, timeouts and rejections. test/server/etcd covers the JSON gateway. */
 import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
@@ -20,19 +20,19 @@ beforeEach(async () => {
 
 afterEach(() => server.close());
 
-/** The status code and the body. */
+/** Returns the status code and the body. */
 async function fetched(path: string, init: RequestInit = {}): Promise<readonly [number, string]> {
   const answer = await fetch(`http://127.0.0.1:${server.port}${path}`, init);
   return [answer.status, await answer.text()];
 }
 
-/** A call by the gateway, as bytes. */
+/** Formats a gateway call as a raw HTTP request. */
 function post(path: string, message: unknown): string {
   const body = JSON.stringify(message);
   return `POST /v3/${path} HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
 }
 
-describe('the first bytes show the protocol', () => {
+describe('protocol detection by the first bytes', () => {
   test.each([
     ['', undefined],
     ['P', undefined],
@@ -47,12 +47,12 @@ describe('the first bytes show the protocol', () => {
     ['\u0016', undefined],
     ['\u0016\u0003\u0001', 'tls'],
     ['SSH-2.0', 'json'],
-  ])('%j: %s', (text, protocol) => {
+  ])('%j is detected as %s', (text, protocol) => {
     expect(protocolOf(text)).toBe(protocol);
   });
 });
 
-describe('questions of load balancers', () => {
+describe('health probes', () => {
   const UNREADY: Reply = { kind: 'error', code: 'unavailable', message: 'It knows no leader' };
   const failed = { ...STATUS, storage: 'failed', problems: ['It has stopped: EIO'] } as const;
 
@@ -66,7 +66,7 @@ describe('questions of load balancers', () => {
     expect(service.requests.map(({ kind }) => kind)).toEqual(['ready', 'ready', 'ready']);
   });
 
-  test('/livez asks only whether the node has stopped for good', async () => {
+  test('/livez fails only if the node has stopped permanently', async () => {
     service.intercept = (request) => (request.kind === 'ready' ? UNREADY : undefined);
     expect(await fetched('/livez')).toEqual([200, 'ok\n']);
     service.status = failed;
@@ -82,7 +82,7 @@ describe('questions of load balancers', () => {
     expect(await wire.closed).toMatch(/^HTTP\/1\.1 200 OK\r\n(?:[\w-]+: [^\r\n]+\r\n)+\r\n$/);
   });
 
-  test('/version and /health are as etcd has them', async () => {
+  test('/version and /health have the same format as in etcd', async () => {
     expect(await fetched('/version')).toEqual([200, '{"etcdserver":"3.5.21","etcdcluster":"3.5.0"}']);
     expect(await fetched('/health')).toEqual([200, '{"health":"true","reason":""}']);
     service.facts = { ...service.facts, leader: 0 };
@@ -90,12 +90,12 @@ describe('questions of load balancers', () => {
     expect(await fetched('/health')).toEqual([503, '{"health":"false","reason":"RAFT NO LEADER"}']);
   });
 
-  test('/health says what /readyz says', async () => {
+  test('/health agrees with /readyz', async () => {
     service.intercept = () => UNREADY;
     expect(await fetched('/health')).toEqual([503, '{"health":"false","reason":"It knows no leader"}']);
   });
 
-  test('a request may have a whole URL, and long header fields', async () => {
+  test('a request may have an absolute URL and long header fields', async () => {
     const head = `GET http://store:80/version?x HTTP/1.1\r\nX: ${'x'.repeat(60_000)}\r\nConnection: close`;
     expect(await untilClosed(server.port, `${head}\r\n\r\n`)).toMatch(/^HTTP\/1\.1 200 OK/);
   });
@@ -106,7 +106,7 @@ describe('questions of load balancers', () => {
   });
 
   test.each(['__proto__', 'constructor', 'toString'])(
-    '%s, which every object has, is not found',
+    '%s, a property of every JavaScript object, is not found',
     async (name) => {
       const session = connectHttp2(`http://127.0.0.1:${server.port}`);
       const [head] = await once(session.request({ ':path': name }), 'response');
@@ -116,7 +116,7 @@ describe('questions of load balancers', () => {
     },
   );
 
-  test('a page is refused, whatever it asks', async () => {
+  test('any request from a web page is rejected', async () => {
     const headers = { origin: 'http://127.0.0.1' };
     for (const path of ['/version', '/v3/kv/put', '/readyz']) {
       const method = path.startsWith('/v3') ? 'POST' : 'GET';
@@ -127,8 +127,8 @@ describe('questions of load balancers', () => {
   });
 });
 
-describe('requests that do not wait for their answers', () => {
-  test('are carried out one after the other', async () => {
+describe('pipelined requests', () => {
+  test('are executed one after the other', async () => {
     const seen: string[] = [];
     service.deliver = (send, { kind }) => {
       seen.push(kind);
@@ -140,12 +140,12 @@ describe('requests that do not wait for their answers', () => {
     const wire = await open(server.port);
     wire.socket.write(post('kv/put', { key: 'YQ==' }) + post('kv/range', { key: 'YQ==' }));
     wire.socket.write('GET /nothing HTTP/1.1\r\nConnection: close\r\n\r\n');
-    // This service knows no ranges.
+    // The fake service does not support ranges.
     expect((await wire.closed).match(/(?<=HTTP\/1.1 )\d+/g)).toEqual(['200', '400', '404']);
     expect(seen).toEqual(['write', 'answer', 'query', 'answer']);
   });
 
-  test('never begin behind a watch, and end with it', async () => {
+  test('never start if they are queued behind a watch, and end with that watch', async () => {
     const wire = await open(server.port);
     const watch = post('watch', { create_request: { key: 'YQ==' } });
     wire.socket.write(watch + watch);
@@ -156,7 +156,7 @@ describe('requests that do not wait for their answers', () => {
     expect(service.watches).toBe(0);
   });
 
-  test('are given up when there are too many to see whether the client is still there', async () => {
+  test('close the connection if so many wait that the server could not notice a disconnect', async () => {
     const wire = await open(server.port);
     wire.socket.write(post('watch', { create_request: { key: 'YQ==' } }));
     wire.socket.write('GET /version HTTP/1.1\r\n\r\n'.repeat(10_000));
@@ -166,7 +166,7 @@ describe('requests that do not wait for their answers', () => {
     expect(service.watches).toBe(0);
   });
 
-  test('are refused when too many wait', async () => {
+  test('are rejected when too many wait', async () => {
     const limits = { readBufferBytesMax: 13_900 };
     const narrow = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
     service.deliver = (send) => void setImmediate(send);
@@ -180,19 +180,19 @@ describe('requests that do not wait for their answers', () => {
   });
 });
 
-describe('time', () => {
+describe('timeouts', () => {
   test.each([
     ['a head', 'GET /readyz HTTP/1.1\r\n'],
     ['a body', 'POST /v3/kv/range HTTP/1.1\r\nContent-Length: 100\r\n\r\n{"key"'],
     ['a protocol', 'POS'],
-  ])('%s that does not end is given up after lineMs', async (_, text) => {
+  ])('%s that does not end times out after lineMs', async (_, text) => {
     const begunMs = performance.now();
     await untilClosed(server.port, text);
     expect(performance.now() - begunMs).toBeGreaterThan(150);
     expect(service.requests).toEqual([]);
   });
 
-  test('a body may take longer than lineMs, as long as it comes', async () => {
+  test('a body may take longer than lineMs as long as it keeps arriving', async () => {
     const wire = await open(server.port);
     const head = 'POST /v3/kv/put HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
     wire.socket.write(`${head}e\r\n{"key":"YQ==" \r\n`);
@@ -213,7 +213,7 @@ describe('time', () => {
     expect(performance.now() - begunMs).toBeGreaterThan(300);
   });
 
-  test('a watch may be silent for longer', async () => {
+  test('a watch may be silent for longer than idleMs', async () => {
     const watch = await open(server.port);
     watch.socket.write(post('watch', { create_request: { key: 'YQ==' } }));
     await watch.waitLines(7);
@@ -223,7 +223,7 @@ describe('time', () => {
     watch.socket.destroy();
   });
 
-  test('a connection that never says anything counts until it closes', async () => {
+  test('a connection that never sends anything is counted until it closes', async () => {
     const socket = connect(server.port, '127.0.0.1');
     await new Promise((resolve) => void socket.once('close', resolve).resume());
     while (server.connections > 0) await new Promise((resolve) => void setImmediate(resolve));

@@ -1,9 +1,9 @@
-/** When a client counts as stalled or silent, by what its socket tells. */
+/** Tests when the counters of a socket mark a client as stalled or idle. */
 import { expect, test } from 'vitest';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { Pace } from '../../src/server/idle-timeout.ts';
 
-/** A client that reads and says nothing, seen every 10 ms. @returns what was found, and when first */
+/** Checks a client that neither reads nor writes every 10 ms. Returns the first state detected, and its time. */
 function paceOf(writableLengthAt: (nowMs: number) => number, untilMs: number): string | undefined {
   let nowMs = 0;
   const limits = { ...SERVER_LIMITS, writeStallMs: 100, idleMs: 500 };
@@ -18,14 +18,14 @@ function paceOf(writableLengthAt: (nowMs: number) => number, untilMs: number): s
   return undefined;
 }
 
-test('a client is stalled some time after something has begun to wait for it', () => {
+test('a client is stalled some time after output has begun to wait for it', () => {
   expect(paceOf((nowMs) => (nowMs < 400 ? 0 : 7), 1000)).toBe('stalled at 510');
 });
 
-test('an answer that is just on its way is no reason, however long nothing was said before', () => {
+test('a response that was just written does not count as a stall, even after a long silence', () => {
   expect(paceOf((nowMs) => (nowMs === 400 ? 7 : 0), 490)).toBeUndefined();
 });
 
-test('a client is silent when nothing goes either way', () => {
+test('a client is silent when there is no traffic in either direction', () => {
   expect(paceOf(() => 0, 1000)).toBe('silent at 510');
 });

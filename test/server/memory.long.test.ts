@@ -1,4 +1,4 @@
-/** The server reserves memory before it builds a response, in every protocol, and no client can keep the others from being served. */
+/** In every protocol, the server reserves memory before it builds a response, and no client can starve the others. */
 import type { Socket } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -35,7 +35,7 @@ function measureLiveBytes(): number {
   setFlagsFromString('--expose-gc');
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the collector, by its only name
   const collect = runInNewContext('gc') as () => void;
-  // The second run waits until the buffers that the first one found dead are freed.
+  // The second collection waits until the buffers that the first one found dead are freed.
   collect();
   collect();
   const { heapUsed, external } = process.memoryUsage();
@@ -51,12 +51,12 @@ async function settle(): Promise<void> {
   }
 }
 
-// The store of these tests has no status and makes no snapshots.
+// The fake store of these tests has no status and makes no snapshots.
 const CLIENTS = GREEDY_CLIENTS.filter(([name]) => !/metrics|snapshots/.test(name));
 
 test.each(CLIENTS)('clients that leave %s unread stay within the budget', async (name, bytes) => {
   await openServer({ evictionMs: Infinity });
-  // The server of the last test is garbage only when its last callbacks have run.
+  // The server of the previous test becomes garbage only after its last callbacks have run.
   await settle();
   const before = measureLiveBytes();
   for (let i = 0; i < (/^an? |HTTP\/1.1 reads/.test(name) ? 24 : 4); i++)

@@ -1,4 +1,4 @@
-/** The page that Prometheus reads. */
+/** Tests the Prometheus metrics at `/metrics`. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { Histogram } from '../../src/lib/histogram.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
@@ -22,7 +22,7 @@ beforeEach(async () => {
 
 afterEach(() => server.close());
 
-/** The samples by name and labels, of a page in which every line is well-formed. */
+/** Fetches the metrics, checks that every line is well-formed, and returns the samples by name and labels. */
 async function samples(): Promise<ReadonlyMap<string, number>> {
   const answer = await fetch(`http://127.0.0.1:${server.port}/metrics`);
   expect(answer.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8');
@@ -43,7 +43,7 @@ async function samples(): Promise<ReadonlyMap<string, number>> {
   return found;
 }
 
-test('/metrics tells what status tells, under the names of etcd', async () => {
+test('/metrics reports the values of status under the metric names of etcd', async () => {
   const page = await samples();
   const expected = {
     etcd_server_has_leader: 1,
@@ -72,7 +72,7 @@ test('/metrics tells what status tells, under the names of etcd', async () => {
   expect([other.get('etcd_server_has_leader'), other.has('oxide_kv_disk_free_bytes')]).toEqual([0, false]);
 });
 
-/** What the dashboard of etcd and its alerts compute with, and the labels by which they choose. */
+/** The metrics and labels that etcd's dashboard and alerts use. */
 const WANTED = [
   'etcd_server_has_leader',
   'etcd_server_leader_changes_seen_total',
@@ -97,7 +97,7 @@ const WANTED = [
   ]),
 ];
 
-test('everything that the dashboard and the alerts of etcd compute with is there from the start', async () => {
+test('all metrics that the dashboard and alerts of etcd use exist from the start', async () => {
   const page = await samples();
   expect(WANTED.filter((key) => !page.has(key))).toEqual([]);
   for (const path of METHODS.keys()) {
@@ -110,18 +110,18 @@ test('everything that the dashboard and the alerts of etcd compute with is there
       expect(calls.filter(([key]) => key.includes(`grpc_code="${code}"`))).toHaveLength(1);
     expect(calls.every(([, count]) => count === 0)).toBe(true);
   }
-  // Every counter of a kind of request is there, too.
+  // Every kind of request has its counters, too.
   const kinds = [...page.keys()].filter((key) => key.endsWith('outcome="unknown"}'));
   expect(kinds).toHaveLength(7);
 });
 
-/** As the dashboard computes it. */
+/** Counts the open watches as etcd's dashboard does. */
 async function openWatches(): Promise<number> {
   const calls = [...(await samples())].filter(([key]) => key.includes('etcdserverpb.Watch'));
   return calls.reduce((sum, [key, count]) => sum + (key.includes('started') ? count : -count), 0);
 }
 
-test('an open watch is one that has begun and not ended', async () => {
+test('open watches are counted as started minus handled calls', async () => {
   const watch = await open(server.port);
   watch.socket.write(
     'POST /v3/watch HTTP/1.1\r\nContent-Length: 33\r\n\r\n{"create_request":{"key":"YQ=="}}',
@@ -132,7 +132,7 @@ test('an open watch is one that has begun and not ended', async () => {
   await expect.poll(openWatches).toBe(0);
 });
 
-test('requests are counted by kind and outcome in every language, and calls by method and code', async () => {
+test('requests are counted by kind and outcome in every protocol, and calls by method and code', async () => {
   await ask(server.port, '{"Get":{"key":"a"}}\n{"Set":{"key":"a","value":"1"}}\n', 2);
   service.intercept = (request) =>
     request.kind === 'write' ? { kind: 'error', code: 'overloaded', message: 'Busy' } : undefined;
@@ -153,7 +153,7 @@ test('requests are counted by kind and outcome in every language, and calls by m
   });
 });
 
-test('a busy client is found by its address, also after it has left', async () => {
+test('traffic is reported by client address, even after the client has disconnected', async () => {
   const line = `{"Set":{"key":"a","value":"${'x'.repeat(100_000)}"}}\n`;
   await ask(server.port, line);
   const page = await samples();

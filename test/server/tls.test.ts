@@ -1,4 +1,4 @@
-/** TLS at the server, and how clients get on with it. */
+/** Tests TLS at the server, together with its clients. */
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { get } from 'node:https';
@@ -22,7 +22,7 @@ afterEach(async () => {
   await Promise.all(servers.splice(0).map((server) => server.close()));
 });
 
-/** Opens a server. @returns its port */
+/** Starts a server, and returns its port. */
 async function serve(tls: Certificates | undefined, service = new FakeService()): Promise<number> {
   const limits = { idleMs: 2000, lineMs: 300, lingerMs: 100, writeStallMs: 500 };
   const server = await NodeServer.listen({
@@ -74,8 +74,8 @@ function fetchedByHttp2(port: number, path: string): Promise<string> {
   });
 }
 
-describe('inside of TLS', () => {
-  test('a client speaks any of the languages', async () => {
+describe('over TLS', () => {
+  test('a client can use any protocol', async () => {
     const port = await serve(NODE);
     expect(await visit(port, { ca: AUTHORITY })).toBe('1');
     expect(await fetched(port, '/readyz')).toBe('200 ok\n');
@@ -85,7 +85,7 @@ describe('inside of TLS', () => {
     );
   });
 
-  test('clients of etcd are told of members that speak TLS, too', () => {
+  test('clients of etcd get member URLs with https', () => {
     const socket = { localAddress: '::ffff:10.0.0.1', encrypted: true };
     expect(new Context(new FakeService(), true, socket).urlOf('0.0.0.0:9001')).toBe('https://10.0.0.1:9001');
   });
@@ -99,7 +99,7 @@ describe('inside of TLS', () => {
     await client.close();
   });
 
-  test('watches are told what changes', async () => {
+  test('watches receive changes', async () => {
     const service = new FakeService();
     const row = {
       key: 'k',
@@ -119,10 +119,10 @@ describe('inside of TLS', () => {
   });
 });
 
-describe('plain text at a port that speaks TLS', () => {
+describe('plain text at a TLS port', () => {
   const WORD = /This port requires TLS/;
 
-  test('is refused in the language of its sender, and reaches no node', async () => {
+  test('is rejected in the protocol of its sender, and never reaches the node', async () => {
     const service = new FakeService();
     const port = await serve(NODE, service);
     expect(await untilClosed(port, '{"Set":{"key":"a","value":"1"}}\n')).toMatch(WORD);
@@ -138,13 +138,13 @@ describe('plain text at a port that speaks TLS', () => {
   });
 });
 
-describe('a client refuses', () => {
+describe('a client rejects', () => {
   test.each([
     ['a node whose certificate has expired', EXPIRED, AUTHORITY, 'its certificate has expired'],
     ['a node with the certificate of another place', ELSEWHERE, AUTHORITY, 'not valid for this address'],
     ['a node that another authority has signed', NODE, STRANGER.cert, 'is not signed by the authority'],
     ['a node without TLS', undefined, AUTHORITY, 'it does not speak TLS'],
-  ])('%s, at once and in words', async (_, tls, ca, words) => {
+  ])('%s, at once and with a clear message', async (_, tls, ca, words) => {
     const port = await serve(tls);
     const begunMs = performance.now();
     await expect(visit(port, { ca, timeoutMs: 60_000 })).rejects.toThrow(words);
@@ -152,8 +152,8 @@ describe('a client refuses', () => {
   });
 });
 
-describe('a server that wants to see certificates', () => {
-  test('serves those that its authority has signed, and nobody else', async () => {
+describe('a server that requires client certificates', () => {
+  test('serves only clients whose certificate its authority has signed', async () => {
     const service = new FakeService();
     const port = await serve({ ...NODE, ca: AUTHORITY }, service);
     await expect(visit(port, { ca: AUTHORITY })).rejects.toThrow('it requires a client certificate');
@@ -166,7 +166,7 @@ describe('a server that wants to see certificates', () => {
   });
 });
 
-test('probes have an address of their own, which serves nothing else, where clients must show a certificate', async () => {
+test('the probe port needs no client certificate, and serves only probes', async () => {
   const service = new FakeService();
   const tls = { ...NODE, ca: AUTHORITY };
   const probes = { host: '127.0.0.1', port: 0 };
@@ -190,7 +190,7 @@ test('probes have an address of their own, which serves nothing else, where clie
   expect(service.requests).toHaveLength(requests);
 });
 
-test('a handshake that does not end is given up after lineMs', async () => {
+test('a handshake that does not finish times out after lineMs', async () => {
   const port = await serve(NODE);
   for (const begin of ['\u0016', '\u0016\u0003\u0001\u0002\u0000\u0001']) {
     const begunMs = performance.now();
@@ -199,7 +199,7 @@ test('a handshake that does not end is given up after lineMs', async () => {
   }
 });
 
-/** Says something and reads nothing of the answers. @returns when the server has closed the connection, in milliseconds */
+/** Sends `text` and reads no response. Returns the milliseconds until the server closes the connection. */
 async function closedAfter(port: number, text: string): Promise<number> {
   const socket = connectSecurely({ host: '127.0.0.1', port, ca: AUTHORITY });
   socket.on('error', () => undefined);
@@ -211,12 +211,12 @@ async function closedAfter(port: number, text: string): Promise<number> {
   return performance.now() - begunMs;
 }
 
-describe('the limits of the server hold inside of TLS', () => {
-  test('a client that says nothing is closed after idleMs', async () => {
+describe('the limits of the server apply over TLS', () => {
+  test('a client that sends nothing is closed after idleMs', async () => {
     expect(await closedAfter(await serve(NODE), '')).toBeGreaterThan(1900);
   });
 
-  test('a client that reads nothing is closed after writeStallMs, in every language', async () => {
+  test('a client that reads nothing is closed after writeStallMs, in every protocol', async () => {
     const service = new FakeService();
     service.data.set('k', new Uint8Array(1_500_000));
     const port = await serve(NODE, service);
@@ -229,7 +229,7 @@ describe('the limits of the server hold inside of TLS', () => {
   });
 });
 
-test('a server closes also while clients shake hands, and while they are inside', async () => {
+test('a server can close during handshakes and with established TLS connections', async () => {
   const port = await serve(NODE);
   const half = await open(port);
   half.socket.write(Buffer.from('\u0016\u0003\u0001\u0002\u0000\u0001', 'latin1'));
@@ -250,12 +250,12 @@ test.each([
   ['a certificate without its key', { cert: NODE.cert }, 'belong together'],
   ['a file that is none', { cert: 'no', key: NODE.key }, 'Cannot use the certificate: none found in PEM'],
   ['a key that is none', { cert: NODE.cert, key: 'no' }, 'Cannot use the private key: none found in PEM'],
-])('%s is refused before anybody connects', async (_, tls, words) => {
+])('%s is rejected before any client connects', async (_, tls, words) => {
   await expect(serve(tls)).rejects.toThrow(words);
   await expect(connect('127.0.0.1:1', tls)).rejects.toThrow(words);
 });
 
-/** What a client says first. */
+/** Returns the bytes of a TLS ClientHello. */
 async function clientHello(): Promise<Buffer> {
   const server = createServer((socket) => socket.on('error', () => undefined)).listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -270,7 +270,7 @@ async function clientHello(): Promise<Buffer> {
   return hello;
 }
 
-test('broken handshakes and clients that vanish in the middle harm nobody else', async () => {
+test('corrupted and abandoned handshakes do not affect other clients', async () => {
   const random = new Random('handshakes');
   const hello = await clientHello();
   const port = await serve({ ...NODE, ca: AUTHORITY });
@@ -282,7 +282,7 @@ test('broken handshakes and clients that vanish in the middle harm nobody else',
       bytes[2 + random.int(0, hello.length - 3)] = random.int(0, 255);
     const wire = await open(port);
     wire.socket.write(bytes);
-    // Some are gone before the server answers, some while it does, and some wait to be sent away.
+    // Some clients disconnect before the server responds, some while it does, and some wait to be disconnected.
     const way = random.int(0, 3);
     if (way === 0) wire.socket.resetAndDestroy();
     else if (way === 1) wire.socket.once('data', () => wire.socket.resetAndDestroy());

@@ -1,4 +1,4 @@
-/** No client can keep the thread of a node for itself, whatever its protocol and port. */
+/** No client can monopolize the thread of a node, whatever its protocol and port. */
 import { once } from 'node:events';
 import { type Socket, connect } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
@@ -25,7 +25,7 @@ async function serve(more: Partial<ServerSettings>): Promise<NodeServer> {
   return server;
 }
 
-/** Sends `input`. @returns a function that gives everything received so far */
+/** Sends `input`, and returns a function that gives everything received so far. */
 function send(socket: Socket, input: string | Buffer): () => Buffer {
   const chunks: Buffer[] = [];
   onTestFinished(() => void socket.destroy());
@@ -54,7 +54,7 @@ function buildCall(fields: Uint8Array, body: Buffer): Buffer {
   return buildHttp2(frames, 2 ** 30);
 }
 
-/** Lets every request cost a millisecond on a fake clock. @returns the requests of each turn of the event loop */
+/** Makes every request cost a millisecond on a fake clock. Returns the number of requests in each turn of the event loop. */
 function countRequestsPerTurn(service: FakeService): readonly number[] {
   const counts: number[] = [];
   let nowMs = 0;
@@ -117,7 +117,7 @@ describe.each(['plain text', 'TLS'])('a burst in %s is spread over many turns', 
   });
 });
 
-test('the time of a turn is for all connections together, and includes the work that their tasks defer', async () => {
+test('all connections share the time of one turn, which includes the work that their tasks defer', async () => {
   let nowMs = 0;
   const scheduler = new TurnScheduler(() => nowMs);
   const order: number[] = [];
@@ -133,7 +133,7 @@ test('the time of a turn is for all connections together, and includes the work 
   }
 });
 
-test('silent connections keep no probe out', async () => {
+test('silent connections do not lock out a probe', async () => {
   const port = (await serve({})).probePort ?? 0;
   const first = await open(port);
   for (let i = 0; i < 70; i++) await open(port);
@@ -141,7 +141,7 @@ test('silent connections keep no probe out', async () => {
   expect(await (await fetch(`http://${HOST}:${port}/livez`)).text()).toBe('ok\n');
 });
 
-test('errors do not repeat long input', async () => {
+test('error messages do not echo long input', async () => {
   const { port } = await serve({});
   const long = 'x'.repeat(8000);
   const received = send(connect(port, HOST), buildCall(encodeRequestHeaders(`/${long}`), Buffer.alloc(0)));
@@ -191,17 +191,20 @@ test.each([
   ['HTTP/2 without a request', buildHttp2(Array.from({ length: COUNT }, () => settings()))],
   ['HTTP/2 that stops after its preface', PREFACE],
   ['silence', ''],
-])('%s at a port for TLS gets one short reply and is closed, even if the client stays', async (_, input) => {
-  const service = new FakeService();
-  const server = await serve({
-    service,
-    tls: { ...NODE, ca: AUTHORITY },
-    limits: { lineMs: 100, lingerMs: 100 },
-  });
-  expect((await untilClosed(server.port, input)).length).toBeLessThan(500);
-  const socket = connect({ port: server.port, host: HOST, allowHalfOpen: true });
-  send(socket, input);
-  await once(socket, 'end');
-  await expect.poll(() => server.connections).toBe(0);
-  expect(service.requests).toEqual([]);
-});
+])(
+  '%s at a TLS port gets one short reply and is closed, even if the client stays connected',
+  async (_, input) => {
+    const service = new FakeService();
+    const server = await serve({
+      service,
+      tls: { ...NODE, ca: AUTHORITY },
+      limits: { lineMs: 100, lingerMs: 100 },
+    });
+    expect((await untilClosed(server.port, input)).length).toBeLessThan(500);
+    const socket = connect({ port: server.port, host: HOST, allowHalfOpen: true });
+    send(socket, input);
+    await once(socket, 'end');
+    await expect.poll(() => server.connections).toBe(0);
+    expect(service.requests).toEqual([]);
+  },
+);

@@ -1,4 +1,4 @@
-/** Requests that are never completed, in every language of the server: each has a deadline, and all together have a limit. */
+/** In every protocol, each incomplete request has a deadline, and all of them together have a memory limit. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
@@ -22,7 +22,7 @@ afterEach(() => server.close());
 const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 const SETTINGS = '\0\0\0\u0004\0\0\0\0\0';
 
-/** A frame of HTTP/2 on the first stream, a character a byte. */
+/** Builds an HTTP/2 frame on the first stream, as a Latin-1 string. */
 function frame(type: number, flags: number, payload: string): string {
   const prefix = Buffer.alloc(9);
   prefix.writeUIntBE(payload.length, 0, 3);
@@ -32,7 +32,7 @@ function frame(type: number, flags: number, payload: string): string {
   return prefix.toString('latin1') + payload;
 }
 
-/** The head of a request by HTTP/2, whose body is to come. */
+/** Builds the headers of an HTTP/2 request whose body is still to come. */
 function head(path: string, more: Readonly<Record<string, string>> = {}): string {
   const fields = { ':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'here', ...more };
   const bytes = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
@@ -42,7 +42,10 @@ function head(path: string, more: Readonly<Record<string, string>> = {}): string
 const grpc = { 'content-type': 'application/grpc' };
 const HTTP1 = 'HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n';
 
-/** How a request begins, what may follow for ever, and the answer to it; undefined: the connection is closed. */
+/**
+ * The start of a request, data that may follow endlessly, and the expected response. Without a response, the connection is
+ * closed.
+ */
 type Beginning = readonly [what: string, begin: string, rest: string, answer: RegExp | undefined];
 
 const BEGINNINGS: readonly Beginning[] = [
@@ -86,10 +89,10 @@ async function isGivenUp(wire: Wire, answer: RegExp | undefined): Promise<void> 
   else await expect.poll(wire.text).toMatch(answer);
 }
 
-describe('a deadline', () => {
+describe('the read deadline', () => {
   beforeEach(() => openServer({ lineMs: 200, lingerMs: 100 }));
 
-  test.each(BEGINNINGS)('%s that is not completed is given up', async (_, begin, _rest, answer) => {
+  test.each(BEGINNINGS)('%s that is not completed times out', async (_, begin, _rest, answer) => {
     const wire = await open(server.port);
     const begunMs = performance.now();
     wire.socket.write(begin, 'latin1');
@@ -100,7 +103,7 @@ describe('a deadline', () => {
   });
 
   test.each(BEGINNINGS.filter(([, , rest]) => rest !== ''))(
-    '%s that goes on a little now and then is given up, too',
+    '%s that only trickles in also times out',
     async (_, begin, rest, answer) => {
       const wire = await open(server.port);
       wire.socket.write(begin, 'latin1');
@@ -124,13 +127,13 @@ describe('a deadline', () => {
   });
 });
 
-describe('the room for all clients', () => {
+describe('the memory budget of all clients', () => {
   const PIECE = 'x'.repeat(16_000);
   const put = { key: 'YQ==' };
 
   beforeEach(() => openServer({ clientsBytesMax: 420_000, lingerMs: 100 }));
 
-  /** Clients that have sent a part of their requests, one in each language in turn. */
+  /** Opens clients that have sent a part of their requests, cycling through the protocols. */
   async function halfSent(count: number): Promise<readonly Wire[]> {
     const begins = [
       `{"Set":{"key":"k","value":"${PIECE}`,
@@ -151,7 +154,7 @@ describe('the room for all clients', () => {
     return (await fetch(url, { method: 'POST', body: JSON.stringify(put) })).status;
   };
 
-  test('refuses new requests when it is full, in every language, and those that have begun go on', async () => {
+  test('rejects new requests in every protocol when it is full, and lets partial requests finish', async () => {
     const client = new GrpcClient(server.port);
     const early = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
     const wires = await halfSent(18);
@@ -162,13 +165,13 @@ describe('the room for all clients', () => {
     });
     const set = '{"Set":{"key":"a","value":"1"}}\n';
     expect(await ask(server.port, set)).toEqual([expect.stringContaining('"code":"overloaded"')]);
-    // Probes are answered, and so are streams that are open.
+    // Probes and open streams are still served.
     expect((await fetch(`http://127.0.0.1:${server.port}/livez`)).status).toBe(200);
     const ready = await fetch(`http://127.0.0.1:${server.port}/readyz`);
     expect([ready.status, await ready.text()]).toEqual([503, expect.stringContaining('memory limit')]);
     early.send({ ID: 1 });
     await expect.poll(() => early.answers).toHaveLength(1);
-    // Those that have begun are completed, and then there is room again.
+    // Completing the partial requests frees their memory.
     for (const [i, wire] of wires.entries())
       wire.socket.write(['"}}\n', '"}', frame(0, 1, '"}')][i % 3] ?? '', 'latin1');
     await expect.poll(() => service.requests.filter(({ kind }) => kind === 'write').length).toBe(19);
@@ -177,7 +180,7 @@ describe('the room for all clients', () => {
     client.close();
   });
 
-  test('is free again when its clients are gone', async () => {
+  test('is freed when its clients disconnect', async () => {
     const wires = await halfSent(18);
     await expect.poll(putByHttp).toBe(503);
     for (const wire of wires) wire.socket.destroy();

@@ -1,17 +1,17 @@
-/** A raw client for tests of a server: bytes in, lines out, and how the connection ended. */
+/** A raw TCP client for tests of a server. It sends bytes, collects lines, and reports how the connection ended. */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 
 export interface Wire {
   readonly socket: Socket;
-  /** Everything received so far. */
+  /** Returns everything received so far. */
   readonly text: () => string;
   readonly lines: () => readonly string[];
-  /** Resolves when `count` lines are there; rejects when the connection closes before. */
+  /** Resolves once `count` lines have arrived, and rejects if the connection closes first. */
   readonly waitLines: (count: number) => Promise<readonly string[]>;
   /** Resolves when the connection is gone, with everything received. */
   readonly closed: Promise<string>;
-  /** Resolves when the other side has ended its half. */
+  /** Resolves when the server has half-closed the connection. */
   readonly ended: Promise<void>;
 }
 
@@ -24,7 +24,7 @@ export async function open(port: number, options: { readonly allowHalfOpen?: boo
   let isClosed = false;
   socket.setEncoding('utf8');
   socket.on('error', () => {
-    // 'close' follows; tests look at what was received
+    // The 'close' event follows, and tests check what was received.
   });
   const closed = new Promise<string>((resolve) => {
     socket.on('close', () => {
@@ -57,7 +57,7 @@ export async function open(port: number, options: { readonly allowHalfOpen?: boo
   return { socket, text, lines, waitLines, closed, ended };
 }
 
-/** Sends `input` and resolves with the lines of the answer, `count` of them. */
+/** Sends `input`, and resolves with the first `count` lines of the response. */
 export async function ask(port: number, input: string | Uint8Array, count = 1): Promise<readonly string[]> {
   const wire = await open(port);
   wire.socket.write(input);

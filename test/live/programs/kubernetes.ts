@@ -1,4 +1,4 @@
-/** The API server of Kubernetes, which keeps everything in etcd: it creates objects while the leader is killed. */
+/** Runs the Kubernetes API server, which keeps its state in etcd, and creates objects while the leader is killed. */
 import { generateKeyPairSync } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
@@ -13,7 +13,7 @@ const START_MS_MAX = 60_000;
 const OBJECTS_PATH = '/api/v1/namespaces/default/configmaps';
 const TOKEN = 'token';
 
-/** Its certificate is its own, and names nobody. */
+/** The API server's certificate is self-signed, so it is not verified. */
 function ask(port: number, method: string, path: string, body?: unknown): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const headers = { authorization: `Bearer ${TOKEN}`, 'content-type': 'application/json' };
@@ -88,7 +88,7 @@ export const KUBERNETES: Program = {
   },
 };
 
-/** @returns how long the slowest took */
+/** Creates the objects, and returns the duration of the slowest request in milliseconds. */
 async function createObjects(port: number, onThird: () => Promise<void>): Promise<number> {
   let longestMs = 0;
   let killed: Promise<void> | undefined;

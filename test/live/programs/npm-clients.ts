@@ -1,10 +1,10 @@
-/** Packages of npm that talk to an etcd: `etcd3`, and `@keyv/etcd`, which stands on it. */
+/** Runs two npm clients of etcd: `etcd3`, and `@keyv/etcd`, which is built on it. */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { packageOf } from '../../support/npm-packages.ts';
 import { type Program, killLeader } from './program.ts';
 
-/** As much of `etcd3` as is used here. */
+/** The subset of `etcd3` that is used here. */
 interface Etcd3 {
   put(key: string): { value(value: string | number): Promise<unknown> };
   get(key: string): { string(): Promise<string | null>; number(): Promise<number | null> };
@@ -33,7 +33,7 @@ interface Keyv {
 
 const PUTS = 300;
 
-/** What a package exports. It is no part of this one, so that its types are not here. */
+/** Loads a package. It is not a dependency of this project, so its types are not available. */
 function load(name: string, version: string): unknown {
   const folder = packageOf(name, version);
   return createRequire(join(folder, 'package.json'))(folder);

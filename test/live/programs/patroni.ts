@@ -1,4 +1,7 @@
-/** Patroni, which keeps in etcd which of two PostgreSQL servers is the primary one: it stays when the leader is killed, and moves when it ends. */
+/**
+ * Runs Patroni, which records in etcd which of two PostgreSQL servers is the primary. The primary must stay when the Raft leader
+ * is killed, and must fail over when its own process exits.
+ */
 import { spawnSync } from 'node:child_process';
 import { chmodSync, realpathSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -22,7 +25,7 @@ export const PATRONI: Program = {
   hint: 'Debian: apt install patroni; micromamba create -p /opt/postgresql -c conda-forge postgresql',
 
   async run(nodes, directory) {
-    // For the user that PostgreSQL runs as.
+    // The user that runs PostgreSQL needs access.
     chmodSync(dirname(directory), 0o711);
     chmodSync(directory, 0o777);
     const first = await freePorts(4);
@@ -61,7 +64,7 @@ function startServer(directory: string, rest: number, endpoints: readonly string
     'host all all 127.0.0.1/32 trust',
     'host replication all 127.0.0.1/32 trust',
   ];
-  // JSON is YAML.
+  // JSON is valid YAML.
   const config = {
     scope: 'demo',
     name: `server${port}`,
@@ -80,7 +83,7 @@ function startServer(directory: string, rest: number, endpoints: readonly string
   };
   const file = join(directory, `${port}.yml`);
   writeFileSync(file, JSON.stringify(config));
-  // PostgreSQL refuses to be the superuser.
+  // PostgreSQL refuses to run as root.
   const isRoot = process.getuid?.() === 0;
   const args = isRoot ? ['-u', 'postgres', '--', 'patroni', file] : [file];
   return { rest, port, process: new Cli(args, { program: isRoot ? 'runuser' : 'patroni', cwd: directory }) };
@@ -102,13 +105,13 @@ async function rolesOf(servers: readonly Server[]): Promise<string> {
   return (await Promise.all(servers.map(ask))).toSorted().join(' ');
 }
 
-/** The primary one first. */
+/** Returns the primary server first. */
 async function inOrder(servers: readonly Server[]): Promise<readonly [Server, Server]> {
   const [a, b] = [at(servers, 0), at(servers, 1)];
   return (await isPrimary(a)) ? [a, b] : [b, a];
 }
 
-/** @returns what it prints, without spaces around it */
+/** Runs a query with `psql`, and returns its trimmed output. */
 function query({ port }: Server, sql: string): string {
   const args = ['-h', '127.0.0.1', '-p', String(port), '-U', 'postgres', '-d', 'postgres', '-Atc', sql];
   const { status, stdout, stderr } = spawnSync('psql', args, { encoding: 'utf8' });

@@ -1,4 +1,6 @@
-/** Requests that make no sense, and cut or damaged ones, by the hundred thousand: each is answered, for an exception would end the node. */
+/**
+ * Sends many nonsensical, truncated and corrupted requests. Each must get a response, because an exception would crash the node.
+ */
 import { expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -35,7 +37,9 @@ const FLAGS = (
 const NAMES = ['sort_order', 'sort_target', 'result', 'target'];
 const STEPS = ['request_range', 'request_put', 'request_delete_range', 'request_txn'];
 
-/** Fields of all requests, with any value that fits. What a message does not have is not looked at. */
+/**
+ * Generates the fields of all request types, with random values of the right type. A message ignores the fields that it lacks.
+ */
 function anything(random: Random, depth = 0): Record<string, unknown> {
   const found: Record<string, unknown> = { key: random.pick(KEYS) };
   const add = (names: readonly string[], value: () => unknown): void => {
@@ -96,7 +100,7 @@ test('every method answers every request', () => {
   let client = newClient();
   const counts = { answered: 0, refused: 0, unreadable: 0 };
   for (let i = often(15_000); i > 0; i--) {
-    // A long history would only take time.
+    // Start with a new store, because a long history would only slow the test down.
     if (i % 500 === 0) client = newClient();
     const [path, method] = random.pick(methods);
     const output = new Counter();
@@ -105,7 +109,7 @@ test('every method answers every request', () => {
     try {
       const request = method.request.fromJson(json);
       const bytes = method.request.encode(isObject(request) ? request : {}).slice();
-      // One in three is damaged on its way.
+      // About one request in three is corrupted.
       if (random.chance(0.3) && bytes.length > 0) bytes[random.int(0, bytes.length - 1)] = random.int(0, 255);
       call.take(method.request.decode(bytes));
     } catch (error) {
@@ -118,7 +122,7 @@ test('every method answers every request', () => {
     if (output.failure === undefined) counts.answered += 1;
     else counts.refused += 1;
   }
-  // Both happen often, or nothing was tried.
+  // Both outcomes must be common, or the test proves nothing.
   expect(counts.answered).toBeGreaterThan(often(5_000));
   expect(counts.refused).toBeGreaterThan(often(3_000));
   expect(counts.unreadable).toBeLessThan(often(1_500));

@@ -1,17 +1,18 @@
 /**
- * The language of the scripts below scripts/calls: calls of etcd's API, and what a cluster answers. Messages are those of etcd's JSON
+ * The language of the scripts below scripts/calls: calls of etcd's API, and a cluster's responses. Messages are those of etcd's JSON
  * gateway, without quotes around names and with bytes as text.
  *
  *   Put {key: "a"}             a call
  *   Put token=x {key: "a"}     with a header field
- *   head Status {}             shows the revision in the header of the answer, and nothing else
+ *   head Status {}             shows the revision in the header of the response, and nothing else
  *   Watch {create_request: …}  a message on the script's stream of this method
- *   hear 2 · hear 3 events     waits for so many more answers of the last stream, or for so many events in them
- *   begin A Lock {name: …}     a call that goes on in the background, under a name
- *   end A · cancel A           waits for its answer; gives it up
- *   until 2 {key: "a"}         repeats a range until it has so many keys
+ *   hear 2 · hear 3 events     waits for that many more responses of the last stream, or for that many events
+ *   begin A Lock {name: …}     a named call that runs in the background
+ *   end A · cancel A           waits for its response; cancels it
+ *   until 2 {key: "a"}         repeats a range until it has that many keys
  *
- * Marks for revisions and leases are in marks.ts. An answer begins with the revision in its header. `"x*1000"` is a thousand times x.
+ * marks.ts describes the placeholders for revisions and leases. A response is shown after the revision in its header.
+ * `"x*1000"` stands for a thousand x's.
  */
 import { assert, defined } from '../../../src/lib/assert.ts';
 import { CODES } from '../../../src/net/etcd-errors.ts';
@@ -20,7 +21,7 @@ import { BYTES, Marks, ask, base64, fieldsOf, pathOf } from './marks.ts';
 
 const STREAMS: ReadonlySet<string> = new Set(['Watch', 'LeaseKeepAlive', 'Observe']);
 const PATIENCE_MS = 10_000;
-/** Of HTTP/2: the client does not want the answer any more. */
+/** The HTTP/2 error code with which a client cancels a stream. */
 const CANCEL = 8;
 
 /** One run of a script, on a cluster that nobody else uses. */
@@ -40,7 +41,7 @@ export class CallScript {
     await this.#marks.begin(this.#client);
   }
 
-  /** Carries out one command. @returns what was answered */
+  /** Runs one command, and returns the formatted response. */
   async run(command: string): Promise<string> {
     const [verb = '', ...rest] = command.split(' ');
     if (verb === 'hear') return await this.#hear(Number(rest[0]), rest[1] === 'events');
@@ -90,7 +91,7 @@ export class CallScript {
     }
   }
 
-  /** Fails if a stream has answered more than the script has heard. */
+  /** Fails if a stream has sent more responses than the script has consumed. */
   end(): void {
     for (const { call, heard } of this.#streams.values())
       assert(call.answers.length === heard, `Not heard: ${JSON.stringify(call.answers.slice(heard))}`);
@@ -126,7 +127,7 @@ export class CallScript {
     return [...(areFragments ? ['in fragments'] : []), ...lines].join('\n');
   }
 
-  /** The message that stands in a script. */
+  /** Parses a request as a script writes it. */
   #requestIn(text: string): unknown {
     const json = text.replaceAll(/([{,] ?)(\w+):/g, '$1"$2":').replaceAll(/([:[] ?)([@L]\d+)/g, '$1"$2"');
     return JSON.parse(json, (name, value: unknown) => {
@@ -137,7 +138,7 @@ export class CallScript {
     });
   }
 
-  /** An answer as a script shows it. */
+  /** Formats a response as a script shows it. */
   #told(answer: unknown): string {
     const { header: _, ...rest } = fieldsOf(answer);
     return `${this.#revisionIn(answer)} ${this.#marks.text(rest)}`;
@@ -151,7 +152,7 @@ export class CallScript {
   }
 }
 
-/** An error. Clients do not compare the text that goes with a method that is not there. */
+/** Formats an error. The text of `unimplemented` is omitted, because clients do not compare it. */
 function told(code: number, message: string): string {
   const [name = String(code)] = Object.entries(CODES).find(([, { grpc }]) => grpc === code) ?? [];
   return name === 'unimplemented' ? name : `${name}: ${message}`;

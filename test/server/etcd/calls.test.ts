@@ -1,4 +1,4 @@
-/** What an etcd answers to calls by gRPC, a leader and a follower of this store answer too. */
+/** A leader and a follower give the same responses to gRPC calls as etcd does. */
 import { describe } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { testScripts } from '../../support/golden-scripts.ts';

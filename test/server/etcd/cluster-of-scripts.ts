@@ -1,9 +1,9 @@
 /**
- * The cluster that scripts of etcd's API talk to.
+ * Provides the cluster against which the scripts for etcd's API run.
  *
- * What they expect was recorded from an etcd 3.5.16 of three nodes, with `etcdctl` 3.4. With `ETCD_PORTS=2379,2389,2399` they talk to a real
- * etcd at these ports of this machine, and delete all its keys; with `-u` too they write down what it answers. Give each test file a
- * new etcd: after the calls, the members of an etcd 3.5.16 no longer agree on their revision.
+ * The expected output was recorded from a three-node etcd 3.5.16, with `etcdctl` 3.4. With `ETCD_PORTS=2379,2389,2399`, the
+ * scripts run against a real etcd on these local ports, and delete all its keys. Add `-u` to record its responses. Start a new
+ * etcd for each test file, because the members of etcd 3.5.16 disagree on their revision after these calls.
  */
 import { afterAll, beforeAll } from 'vitest';
 import { Cluster, type ClusterHandle } from '../../../src/index.ts';
@@ -16,7 +16,9 @@ export const ROLES: readonly Role[] = etcdPorts === undefined ? ['leader', 'foll
 
 type Role = 'leader' | 'follower';
 
-/** Starts a cluster for the tests of a file. @returns gives the ports of its nodes, from one that has this role now */
+/**
+ * Starts a cluster for the tests of a file. The returned function lists the ports, beginning with a node that has the given role.
+ */
 export function useCluster(): (role: Role) => Promise<readonly number[]> {
   let cluster: ClusterHandle | undefined;
   beforeAll(async () => {

@@ -1,6 +1,6 @@
 /**
- * Locks as clients of other languages take them, with the gRPC of others, at all nodes and while a leader dies. And whether a real etcd still
- * answers what the scripts say.
+ * Tests the lock service with a third-party gRPC stack, at all nodes and while the leader dies. Also checks that a real etcd
+ * still gives the responses that the scripts expect.
  */
 import { Client, credentials } from '@grpc/grpc-js';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -22,7 +22,7 @@ const CLIENTS = 9;
 const ROUNDS = 6;
 const PATIENCE_MS = 15_000;
 
-/** A client that goes on at the next node when one does not answer. */
+/** A client that fails over to the next node when one does not respond. */
 class Wanderer {
   readonly #clients: readonly Client[];
   #next: number;
@@ -60,7 +60,7 @@ class Wanderer {
   }
 }
 
-test('one client at a time has a lock, whichever nodes they ask, and while the leader dies', async () => {
+test('only one client at a time holds a lock, at any node and while the leader dies', async () => {
   const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
   const addresses = cluster.nodes.map(({ client }) => client);
   const holders: number[] = [];
@@ -90,7 +90,7 @@ test('one client at a time has a lock, whichever nodes they ask, and while the l
   expect(holders).toHaveLength(CLIENTS * ROUNDS);
 });
 
-test('an etcd answers what the scripts say', requirePrograms('etcd'), async () => {
+test('a real etcd gives the responses that the scripts expect', requirePrograms('etcd'), async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-etcd-'));
   const etcd = await Etcd.start(folder);
   const client = new GrpcClient(etcd.port);

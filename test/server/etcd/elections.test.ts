@@ -1,4 +1,4 @@
-/** Locks and elections whose clients wait, give up, or read slowly. What they answer is in scripts/calls, as an etcd has answered it. */
+/** Tests locks and elections whose clients wait, give up, or read slowly. scripts/calls compares the responses with etcd's. */
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
@@ -32,7 +32,7 @@ afterEach(async () => {
   await server.close();
 });
 
-/** Begins to wait for a lock, or in an election. */
+/** Starts a call that waits for a lock or campaigns in an election. */
 async function begin(lease: number, path = LOCK, more: Readonly<Record<string, string>> = {}): Promise<Call> {
   const call = client.open(path, more);
   call.send({ name: b('l'), lease });
@@ -48,7 +48,7 @@ async function until(isSo: () => boolean): Promise<void> {
 describe('a client that waits for a lock', () => {
   beforeEach(() => begin(7));
 
-  test('leaves the queue when its time is up', async () => {
+  test('leaves the queue when its call times out', async () => {
     const call = await begin(8, LOCK, { 'grpc-timeout': '50m' });
     expect(await call.outcome).toMatchObject({ code: 4 });
     await until(() => service.machine.get('l/8') === undefined);
@@ -62,7 +62,7 @@ describe('a client that waits for a lock', () => {
     await until(() => service.machine.get('l/8') === undefined);
   });
 
-  test('leaves the queue when it has asked by HTTP/1.1 and closes its side', async () => {
+  test('leaves the queue when it half-closes its HTTP/1.1 connection', async () => {
     const socket = connect(server.port, '127.0.0.1');
     const body = JSON.stringify({ name: b('l'), lease: 8 });
     socket.write(`POST /v3/lock/lock HTTP/1.1\r\ncontent-length: ${body.length}\r\n\r\n${body}`);
@@ -71,7 +71,7 @@ describe('a client that waits for a lock', () => {
     await until(() => service.machine.get('l/8') === undefined);
   });
 
-  test('leaves the queue although it was gone before it had entered', async () => {
+  test('leaves the queue even if it disconnected before it had entered', async () => {
     const held: (() => void)[] = [];
     service.deliver = (reply) => void held.push(reply);
     const call = client.open(LOCK);
@@ -84,7 +84,7 @@ describe('a client that waits for a lock', () => {
     await until(() => service.machine.get('l/8') === undefined);
   });
 
-  test('keeps its place if it has asked again with the same lease before it gave up', async () => {
+  test('keeps its position if it asks again with the same lease before it cancels', async () => {
     const first = await begin(8);
     const second = client.open(LOCK);
     second.send({ name: b('l'), lease: 8 });
@@ -96,7 +96,7 @@ describe('a client that waits for a lock', () => {
     expect(service.machine.get('l/8')).toBe('');
   });
 
-  test('does not lose the lock that it has when it asks for that again and gives up', async () => {
+  test('keeps a lock that it holds when it asks for that lock again and cancels', async () => {
     const held: (() => void)[] = [];
     service.deliver = (reply) => void held.push(reply);
     const other = new GrpcClient(server.port);
@@ -110,7 +110,7 @@ describe('a client that waits for a lock', () => {
     expect(service.machine.get('l/7')).toBe('');
   });
 
-  test('is told at once that its lease has ended', async () => {
+  test('gets an error at once when its lease ends', async () => {
     const call = await begin(8);
     service.apply({ kind: 'leaseRevoke', id: 8n });
     expect(await call.outcome).toMatchObject({ code: 2, message: 'mutex: session is expired' });
@@ -126,7 +126,7 @@ describe('a client that waits for a lock', () => {
     expect(service.machine.get(key)).toBe('');
   });
 
-  test('is sent to another node when this one does not follow its cluster, or stops', async () => {
+  test('is told to fail over when the node loses contact with its cluster or stops', async () => {
     const watch = service.watch.bind(service);
     service.watch = (request, options, hear) => {
       setImmediate(() => hear(failed('unavailable', 'It knows no leader')));
@@ -141,8 +141,8 @@ describe('a client that waits for a lock', () => {
     await closed;
   });
 
-  test('holds up nobody, however many there are, and costs nothing until it is its turn', async () => {
-    const count = 300; // more than a connection may have under way
+  test('blocks no other client, however many wait, and causes no requests until its turn', async () => {
+    const count = 300; // This exceeds the in-flight limit of a connection.
     for (let id = 100; id < 100 + count; id++)
       service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
     const calls = Array.from({ length: count }, (_, i) => {
@@ -150,24 +150,24 @@ describe('a client that waits for a lock', () => {
       call.send({ name: b('l'), lease: 100 + i });
       return call;
     });
-    // The first one has the lock after one request, and the others look once who is before them.
+    // The first client gets the lock with one request. Each other client also looks up its predecessor once.
     await until(() => service.requests.length === 1 + 2 * count);
     await client.call('/etcdserverpb.KV/Put', { key: b('a') });
     expect(service.requests).toHaveLength(2 + 2 * count);
     await client.call(UNLOCK, { key: b('l/7') });
     expect(await calls[0]?.outcome).toMatchObject({ code: 0 });
-    // The unlock, and the one look of the next client.
+    // The two new requests are the unlock and one lookup by the next client.
     expect(service.requests).toHaveLength(4 + 2 * count);
   });
 });
 
-/** What an observer was told. */
+/** Returns the values that an observer has received. */
 function values({ answers }: Call): readonly string[] {
   return answers.map((answer) => Buffer.from(String(valueAt(answer, 'kv', 'value')), 'base64').toString());
 }
 
 describe('an observer of an election', () => {
-  test('hears each value of a leader, and who comes next', async () => {
+  test('receives each value of a leader, and then the next leader', async () => {
     const call = client.open(OBSERVE);
     call.send({ name: b('l') });
     await until(() => service.requests.length === 1);
@@ -182,7 +182,7 @@ describe('an observer of an election', () => {
     expect(values(call).slice(-4)).toEqual(['three', 'four', 'five', 'next']);
   });
 
-  test('that reads nothing costs little, and hears the newest value when it goes on', async () => {
+  test('uses little memory while it does not read, and gets the newest value when it resumes', async () => {
     service.apply(putOf('l/7', 'x', 7n));
     const call = client.open(OBSERVE);
     call.send({ name: b('l') });

@@ -1,21 +1,21 @@
 /**
  * The language of the scripts below scripts/etcdctl: commands of `etcdctl`, and what it prints.
  *
- *   put a 1 · -w json get a      any command. Words with spaces stand in quotes, as JSON has them
- *   on 2 get a                   at the second node from here
- *   --endpoints ~1,~3 get a      at any of these
+ *   put a 1 · -w json get a      any command. Arguments with spaces are JSON strings
+ *   on 2 get a                   at the second node
+ *   --endpoints ~1,~3 get a      at any of these nodes
  *   move-leader FOLLOWER         a node that does not lead; LEADER is the one that did when the block began
- *   put a <x*1000                with standard input: a thousand times x
- *   txn <version("a") = "0"|put a 1; put b 1|get a     conditions, and what happens if they hold and if not
- *   set a=1 b=2                  puts that are not looked at, one after the other
- *   begin A watch a              a command that goes on in the background, under a name
- *   say A progress               tells it something
+ *   put a <x*1000                with standard input: a thousand x's
+ *   txn <version("a") = "0"|put a 1; put b 1|get a     comparisons, success branch and failure branch
+ *   set a=1 b=2                  sequential puts whose output is ignored
+ *   begin A watch a              a named command that runs in the background
+ *   say A progress               writes a line to its standard input
  *   until A PATTERN              waits until it has printed this
  *   seen A · end A · stop A      shows what it has printed; interrupts it first; interrupts it and shows nothing
  *   wait PATTERN get a           repeats a command until it prints this
  *
- * Each block begins with an empty store. Revisions and leases are written as marks.ts says. Of JSON the keys and values are shown as text,
- * and of the header the revision alone.
+ * Each block begins with an empty store. marks.ts describes the placeholders for revisions and leases. In JSON output, keys and
+ * values are shown as text, and headers show only the revision.
  */
 import { spawnSync } from 'node:child_process';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
@@ -26,7 +26,7 @@ import { GrpcClient } from './grpc-client.ts';
 import { Marks, ask, base64, fieldsOf } from './marks.ts';
 
 const ENV = { ETCDCTL_API: '3' };
-/** Why the scripts cannot run here; undefined if they can. */
+/** The reason why the scripts cannot run on this machine, or undefined if they can. */
 export const ETCDCTL_PROBLEM: string | undefined = problem();
 if (ETCDCTL_PROBLEM !== undefined)
   process.stderr.write(`Tests with etcdctl are left out: ${ETCDCTL_PROBLEM}\n`);
@@ -40,7 +40,7 @@ function problem(): string | undefined {
   return `${found}. "micromamba create -n etcd -c conda-forge etcd" has 3.4, and so has Debian 12 as "etcd-client"`;
 }
 
-/** Makes a test of every script below a folder. @param portsOf those of the nodes, the first one first */
+/** Defines a test for every script in a folder. `portsOf` returns the ports of the nodes, beginning with the default node. */
 export function testEtcdctl(folder: URL, portsOf: () => Promise<readonly number[]>): void {
   testScripts(folder, async (source) => {
     const script = new EtcdctlScript(await portsOf());
@@ -58,7 +58,6 @@ export function testEtcdctl(folder: URL, portsOf: () => Promise<readonly number[
 
 const PATIENCE_MS = 20_000;
 const SECTIONS = /^(.*)\|(.*)\|(.*)$/s;
-/** The words of a command. */
 const WORDS = /"(?:[^"\\]|\\.)*"|\S+/g;
 
 /** One run of a script. */
@@ -67,17 +66,17 @@ export class EtcdctlScript {
   readonly #client: GrpcClient;
   readonly #marks = new Marks();
   readonly #background: Map<string, Cli> = new Map();
-  /** Ids in hexadecimal, as `etcdctl` has them. */
+  /** These member ids are in hexadecimal, as `etcdctl` prints them. */
   #leader = '';
   #follower = '';
 
-  /** @param ports of the nodes, that of the first one first */
+  /** @param ports the ports of the nodes, beginning with the default node */
   constructor(ports: readonly number[]) {
     this.#ports = ports;
     this.#client = new GrpcClient(at(ports, 0));
   }
 
-  /** Begins a block. */
+  /** Resets the store for the next block of the script. */
   async begin(): Promise<void> {
     await this.#marks.begin(this.#client);
     const { leader } = fieldsOf(await ask(this.#client, 'Status'));
@@ -87,7 +86,7 @@ export class EtcdctlScript {
     [this.#leader, this.#follower] = [hexadecimal(leader), hexadecimal(follower)];
   }
 
-  /** Carries out one command. @returns what it shows */
+  /** Runs one command, and returns its output. */
   async run(command: string): Promise<string> {
     const [verb = '', name = ''] = command.split(' ');
     const rest = command.slice(verb.length + name.length + 2);
@@ -120,7 +119,7 @@ export class EtcdctlScript {
     }
   }
 
-  /** Ends what goes on in the background. */
+  /** Kills the background commands. */
   async close(): Promise<void> {
     this.#client.close();
     await Promise.all([...this.#background.values()].map((process) => process.stop('SIGKILL')));
@@ -170,7 +169,7 @@ export class EtcdctlScript {
     return `127.0.0.1:${at(this.#ports, (Number(node) - 1) % this.#ports.length)}`;
   }
 
-  /** A text with numbers in place of marks. `etcdctl` wants leases in hexadecimal. */
+  /** Replaces the placeholders in a text by their values. `etcdctl` expects lease ids in hexadecimal. */
   #valueOf(text: string): string {
     return text
       .replaceAll(/(?<=^|[ =/"])([@L]\d+)(?=$|[ ;|"])/g, (mark) =>
@@ -181,7 +180,7 @@ export class EtcdctlScript {
       .replace(/^FOLLOWER$/, this.#follower);
   }
 
-  /** What a command has printed, without the lines of its log. */
+  /** Formats the output of a command, without its log lines. */
   #shown({ out, err }: Pick<Finished, 'out' | 'err'>): string {
     const problems = err.split('\n').filter((line) => !line.startsWith('{'));
     return [...out.split('\n'), ...problems]
@@ -191,7 +190,7 @@ export class EtcdctlScript {
       .join('\n');
   }
 
-  /** JSON. The answers of a watch are shown event by event: how many come together is a matter of chance. */
+  /** Formats a line of JSON. Watch responses are shown event by event, because their batching is not deterministic. */
   #message(line: string): string {
     const message: unknown = JSON.parse(line.replaceAll(/([:[,])(-?\d{16,})/g, '$1"$2"'));
     const events = typeof message === 'object' && message !== null && 'Events' in message && message.Events;
@@ -226,7 +225,9 @@ function hexadecimal(id: unknown): string {
   return BigInt(String(id)).toString(16);
 }
 
-/** Standard input: so many times a letter, or the three sections of a transaction, line by line. `put k# v *9` are nine puts. */
+/**
+ * Expands standard input, which is a repeated letter or the three sections of a transaction. `put k# v *9` stands for nine puts.
+ */
 function inputOf(text: string): string {
   const long = text.replaceAll(/\b(\w)\*(\d+)/g, (_, char: string, count) => char.repeat(Number(count)));
   const sections = SECTIONS.exec(long)?.slice(1);

@@ -1,4 +1,4 @@
-/** `etcdctl` prints the same as with an etcd, whatever it is asked, at a leader and at a follower. */
+/** For every script, `etcdctl` prints the same at a leader and at a follower as it does with etcd. */
 import { describe } from 'vitest';
 import { ROLES, useCluster } from './cluster-of-scripts.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';

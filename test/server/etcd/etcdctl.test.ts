@@ -1,4 +1,4 @@
-/** First steps with `etcdctl`, at a leader and at a follower. Everything else is in the long form of this test. */
+/** Runs basic `etcdctl` commands at a leader and at a follower. etcdctl.long.test.ts covers the other commands. */
 import { writeFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -18,7 +18,7 @@ describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_PROBLEM), (role) => 
 });
 
 describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), () => {
-  test('puts and gets at a port that speaks TLS alone, and is told so without one', async () => {
+  test('puts and gets at a TLS-only port, and gets a clear error without TLS', async () => {
     const place = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
     const server = await NodeServer.listen({ ...place, tls: NODE });
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));

@@ -1,4 +1,4 @@
-/** A client of the etcd server over gRPC, on our own HTTP/2. The tests of HTTP/2 itself have clients of others. */
+/** A gRPC client for etcd's API, built on our own HTTP/2. The tests of HTTP/2 itself use third-party clients. */
 import { type Socket, connect } from 'node:net';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';
@@ -7,10 +7,10 @@ import { MessageSplitter, PREFIX_BYTES, setPrefix } from '../../../src/net/grpc-
 import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connection.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 
-/** How a call went. Answers are in the form of the gateway. */
+/** The result of a call. Responses are in the JSON form of the gateway. */
 export interface Outcome {
   readonly answers: readonly unknown[];
-  /** The code of gRPC; undefined if the stream ended without one. */
+  /** The gRPC status code, or undefined if the stream ended without one. */
   readonly code: number | undefined;
   readonly message: string;
   readonly fields: ReadonlyMap<string, string>;
@@ -32,7 +32,7 @@ export class GrpcClient {
     this.#http2 = new Http2Connection(this.socket, { role: 'client' });
   }
 
-  /** Begins a call. @param path `/etcdserverpb.KV/Put` @param more header fields */
+  /** Starts a call to a path such as `/etcdserverpb.KV/Put`. `more` holds additional header fields. */
   open(path: string, more: Readonly<Record<string, string>> = {}): Call {
     const method = METHODS.get(path);
     const answers: unknown[] = [];
@@ -71,7 +71,7 @@ export class GrpcClient {
     return { stream, answers, send, outcome };
   }
 
-  /** Makes a call with one request, in the form of the gateway. */
+  /** Makes a call with one request, which is given in the JSON form of the gateway. */
   call(path: string, request: unknown, more: Readonly<Record<string, string>> = {}): Promise<Outcome> {
     const call = this.open(path, more);
     call.send(request);

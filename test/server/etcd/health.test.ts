@@ -1,4 +1,4 @@
-/** gRPC's health checks: whether clients can be sent to a node, and whether it is alive. */
+/** Tests gRPC's health checks for readiness and liveness. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { failed } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
@@ -31,7 +31,7 @@ afterEach(async () => {
   await server.close();
 });
 
-/** The node is alive, and clients are better sent to another. */
+/** Makes the node live but not ready. */
 function lag(): void {
   service.intercept = ({ kind }) => (kind === 'ready' ? failed('unavailable', 'It lags') : undefined);
 }
@@ -49,7 +49,7 @@ test.each([
   ['', ['SERVING', 'NOT_SERVING', 'NOT_SERVING']],
   ['readiness', ['SERVING', 'NOT_SERVING', 'NOT_SERVING']],
   ['liveness', ['SERVING', 'SERVING', 'NOT_SERVING']],
-])('"%s" of a node that is well, lags or has failed', async (name, expected) => {
+])('the service "%s" reports whether a node is healthy, lags or has failed', async (name, expected) => {
   const states: unknown[] = [];
   for (const change of [() => undefined, lag, fail]) {
     change();
@@ -59,14 +59,14 @@ test.each([
   expect(states).toEqual(expected.map((status) => ({ status })));
 });
 
-test('a service that is not there is unknown, also to those who watch it', async () => {
+test('an unknown service is reported by both Check and Watch', async () => {
   expect(await client.call(CHECK, { service: 'x' })).toMatchObject({ code: 5, message: 'unknown service' });
   const call = client.open(WATCH);
   call.send({ service: 'x' });
   expect(await heard(call, 1)).toEqual([{ status: 'SERVICE_UNKNOWN' }]);
 });
 
-test('those who watch hear each change once, and the node is asked once for all', async () => {
+test('watchers receive each change once, and share one check of the node', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   const calls = Array.from({ length: 3 }, () => client.open(WATCH));
   for (const call of calls) call.send({});

@@ -1,4 +1,6 @@
-/** Streams by etcd's JSON gateway: each message in the body of a long request counts when it comes, by HTTP/1.1 and by HTTP/2. */
+/**
+ * In a streaming call through the JSON gateway, each message of the body is processed as it arrives, over HTTP/1.1 and HTTP/2.
+ */
 import { request as requestHttp1 } from 'node:http';
 import { connect as connectHttp2 } from 'node:http2';
 import type { Readable } from 'node:stream';
@@ -22,7 +24,7 @@ afterEach(() => server.close());
 /** A request whose body is open. */
 interface Post {
   readonly body: { write(text: string): unknown; end(): unknown };
-  /** The lines of the answer up to now. */
+  /** Returns the lines of the response so far. */
   readonly lines: () => readonly string[];
   readonly ended: () => boolean;
 }
@@ -54,7 +56,7 @@ const LATER = /"ID":"5","TTL":"60"/;
 describe.each([
   ['HTTP/1.1', postByHttp1],
   ['HTTP/2', postByHttp2],
-])('by %s', (_, post) => {
+])('over %s', (_, post) => {
   test('a lease is renewed with each line, however long the client waits between them', async () => {
     const { body, lines, ended } = post('/v3/lease/keepalive');
     for (let count = 1; count <= 3; count++) {
@@ -68,7 +70,7 @@ describe.each([
     await expect.poll(ended).toBe(true);
   });
 
-  test('messages may come in pieces, and several at once', async () => {
+  test('messages may arrive in chunks, and several at once', async () => {
     const { body, lines, ended } = post('/v3/lease/keepalive');
     for (const piece of [' {"I', 'D":5}', '{"ID":5}{"ID":"5"} {"x":"}\\"{[","ID"', ':5}']) {
       body.write(piece);
@@ -80,7 +82,7 @@ describe.each([
     expect(lines().filter((line) => LATER.test(line))).toHaveLength(4);
   });
 
-  test('watches begin and end, and tell their progress, in the middle of a request', async () => {
+  test('watches are created, canceled and report progress while the request body is open', async () => {
     const { body, lines, ended } = post('/v3/watch');
     const steps = [
       ['{"create_request":{"key":"YQ=="}}', /"created":true/],
@@ -94,7 +96,7 @@ describe.each([
       await expect.poll(lines).toHaveLength(i + 1);
       expect(lines()[i]).toMatch(answer);
     }
-    // The end of the body is not that of the watches.
+    // The watches continue after the end of the body.
     body.end();
     await new Promise((resolve) => void setTimeout(resolve, 350));
     expect(ended()).toBe(false);
@@ -105,7 +107,7 @@ describe.each([
     ['a message that is none', '{"ID":"x"}', 'ID'],
     ['half a message, and the end', '{"ID":', 'not complete'],
     ['half a message, and nothing more', '{"ID":', 'did not arrive in time'],
-  ])('%s ends the stream with an error, and what came before has its answer', async (name, text, why) => {
+  ])('%s ends the stream with an error, after earlier messages are answered', async (name, text, why) => {
     const { body, lines, ended } = post('/v3/lease/keepalive');
     body.write(`{"ID":5}${text}`);
     if (name.endsWith('the end')) body.end();
@@ -117,7 +119,7 @@ describe.each([
   });
 });
 
-test('a stream waits for the answers to the requests before it on its connection', async () => {
+test('a stream waits for the responses to earlier requests on its connection', async () => {
   const wire = await open(server.port);
   const held: (() => void)[] = [];
   service.deliver = (send) => void held.push(send);

@@ -1,4 +1,4 @@
-/** Long answers and lost leaders: what etcd's API gives its clients then. */
+/** Tests etcd's API with very large responses and after the loss of the leader. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
 import { valueAt } from '../../../src/lib/validate.ts';
@@ -26,14 +26,14 @@ afterEach(async () => {
   await server.close();
 });
 
-describe('answers', () => {
-  test('a list of 50 MiB comes whole, read in pages at one revision', async () => {
+describe('responses', () => {
+  test('a list of 50 MiB arrives complete, and is read in pages at one revision', async () => {
     const value = '\x07'.repeat(MIB);
     for (let i = 0; i < 50; i++) service.apply(putOf(`k${String(i).padStart(2, '0')}`, value));
     service.apply(putOf('l', value));
     let pages = 0;
     service.intercept = (request) => {
-      // Somebody writes meanwhile.
+      // Another client writes meanwhile.
       if (request.kind === 'query' && request.query.kind === 'page' && ++pages === 3)
         service.apply(putOf('k10', '1'));
       return undefined;
@@ -50,7 +50,7 @@ describe('answers', () => {
     expect(limited.answers).toMatchObject([{ more: true, count: '50' }]);
   });
 
-  test('one that fits into no single answer of the node comes whole by the gateway, too', async () => {
+  test('a list that exceeds one result of the node also arrives complete through the gateway', async () => {
     for (let i = 0; i < 17; i++) service.apply(putOf(`k${i}`, 'v'.repeat(MIB)));
     const range = { key: b('k'), range_end: b('l') };
     const { answers } = await client.call('/etcdserverpb.KV/Range', range);
@@ -59,14 +59,14 @@ describe('answers', () => {
     expect([await json.json()]).toEqual(answers);
   });
 
-  test('a client may keep the window of its stream shut for as long as it likes', async () => {
+  test('a client may keep the flow-control window of its stream closed indefinitely', async () => {
     for (let i = 0; i < 6; i++) service.apply(putOf(`k${i}`, 'v'.repeat(MIB)));
     const call = client.open('/etcdserverpb.KV/Range');
     call.stream.pause();
     call.send({ key: b('k'), range_end: b('l') });
     call.stream.end();
     while (service.requests.length === 0) await tick();
-    // As long as the server waits for one that does not read its socket, and for one that is silent.
+    // Wait until the server's stall timeout and idle timeout have passed.
     const silent = new GrpcClient(server.port);
     await new Promise((resolve) => void silent.socket.once('close', resolve));
     expect(call.answers).toEqual([]);
@@ -74,7 +74,7 @@ describe('answers', () => {
     expect(await call.outcome).toMatchObject({ answers: [{ count: '6' }], code: 0 });
   });
 
-  test('a long list that is read slowly holds back nobody else on its connection', async () => {
+  test('a long list that is read slowly delays no other call on its connection', async () => {
     const patient = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
     const reader = new GrpcClient(patient.port);
     for (let i = 0; i < 40; i++) service.apply(putOf(`k${i}`, 'v'.repeat(MIB)));
@@ -95,8 +95,8 @@ describe('answers', () => {
   });
 });
 
-describe('time', () => {
-  test('a stream that wants a leader ends some time after there is none', async () => {
+describe('timeouts', () => {
+  test('a stream that requires a leader fails some time after the leader is lost', async () => {
     const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive', { hasleader: 'true' });
     call.send({ ID: 1 });
     while (call.answers.length === 0) await tick();

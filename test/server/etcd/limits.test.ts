@@ -1,4 +1,4 @@
-/** What clients of gRPC may cost a node, whatever they do, and how long an answer may be. */
+/** Tests the limits on the memory and time that gRPC clients can cost a node, and on the size of messages. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
@@ -32,29 +32,31 @@ afterEach(async () => {
   await server.close();
 });
 
-describe('a gate', () => {
+describe('admission control', () => {
   const limits = { ...SERVER_LIMITS, inFlightMax: 4, writeBufferBytesMax: 3 * MIB, readBufferBytesMax: 1000 };
   let unsentBytes = 0;
   const owner = { unsentBytes: () => unsentBytes, destroy: () => undefined };
 
-  /** A gate polls for as long as a request waits at it. Left open, its timer would fire during the tests of other files. */
+  /**
+   * Admission control polls while a request waits. If it were left open, its timer would fire during the tests of other files.
+   */
   function openGates(): Gates {
     const gates = new Gates(limits, owner);
     onTestFinished(() => gates.close());
     return gates;
   }
 
-  test('lets requests in, in order, while the client reads', () => {
+  test('admits requests in order while the client reads', () => {
     unsentBytes = 0;
     const gate = openGates().requests;
     const begun: number[] = [];
     const passes = Array.from({ length: 12 }, (_, i) => new Pass(() => void begun.push(i)));
     for (const pass of passes) gate.enter(pass);
     expect(begun).toEqual([0, 1, 2, 3]);
-    // One that is over before it begins is left out.
+    // A request that is canceled before it begins is skipped.
     for (const i of [5, 0, 1]) gate.leave(passes[i] ?? expect.fail());
     expect(begun).toEqual([0, 1, 2, 3, 4, 6]);
-    // Nobody reads.
+    // The client does not read.
     expect([2, 2, 2].map((count) => gate.reserve(count * MIB))).toEqual([true, true, false]);
     for (const i of [2, 3, 4, 6]) gate.leave(passes[i] ?? expect.fail());
     expect(begun).toHaveLength(6);
@@ -62,7 +64,7 @@ describe('a gate', () => {
     expect(begun).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
   });
 
-  test('a long row of requests that are answered at once does not grow the stack', () => {
+  test('does not grow the stack for a long queue of requests that are answered at once', () => {
     unsentBytes = 3 * MIB;
     const gate = openGates().requests;
     gate.look();
@@ -80,7 +82,7 @@ describe('a gate', () => {
     expect(count).toBe(20_000);
   });
 
-  test('keeps pieces of requests up to a limit, small ones too', () => {
+  test('holds chunks of requests up to a limit, including small chunks', () => {
     const gates = openGates();
     const heldBytes = gates.hold(700) ?? expect.fail();
     expect(gates.hold(100)).toBeUndefined();
@@ -88,7 +90,7 @@ describe('a gate', () => {
     expect(gates.hold(100)).toBeDefined();
   });
 
-  test('counts what the smallest pieces take in memory', () => {
+  test('counts the memory overhead of tiny chunks', () => {
     setFlagsFromString('--expose-gc');
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the collector, by its only name
     const collect = runInNewContext('gc') as () => void;
@@ -105,15 +107,15 @@ describe('a gate', () => {
   });
 });
 
-/** Whether a watch was not told of the third revision yet. */
+/** Whether a watch has not received the third revision yet. */
 function isBehind({ answers }: Call): boolean {
   return Number(valueAt(valueAt(answers.at(-1), 'header'), 'revision')) < 3;
 }
 
-describe('answers', () => {
-  test('a client that reads nothing is given a few answers, and is reset', async () => {
+describe('responses', () => {
+  test('a client that reads nothing is sent only a few responses, and is reset', async () => {
     service.apply(putOf('k', 'v'.repeat(MIB)));
-    // Its windows are wide open, and so the socket is what fills.
+    // The client's flow-control windows are wide open, so the socket fills up first.
     const get = { key: b('k') };
     for (let i = 0; i < 500; i++) void client.call('/etcdserverpb.KV/Range', get);
     while (service.requests.length === 0) await tick();
@@ -122,7 +124,7 @@ describe('answers', () => {
     expect(service.requests.length).toBeLessThan(40);
   });
 
-  test('watches that are read slowly hold back nobody else on their connection', async () => {
+  test('watches that are read slowly delay no other call on their connection', async () => {
     const patient = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
     const reader = new GrpcClient(patient.port);
     const calls = Array.from({ length: 12 }, () => reader.open('/etcdserverpb.Watch/Watch'));
@@ -141,7 +143,7 @@ describe('answers', () => {
     await patient.close();
   });
 
-  test('a client that reads gets all answers', async () => {
+  test('a client that reads gets all responses', async () => {
     service.apply(putOf('k', 'v'.repeat(MIB)));
     const calls = Array.from({ length: 30 }, () => client.call('/etcdserverpb.KV/Range', { key: b('k') }));
     for (const { code } of await Promise.all(calls)) expect(code).toBe(0);
@@ -149,7 +151,7 @@ describe('answers', () => {
 });
 
 describe('requests', () => {
-  test('a message over the limit is refused in the words of gRPC', async () => {
+  test('a message over the limit is rejected with the standard gRPC error', async () => {
     const value = Buffer.alloc(LIMITS.requestBytesMax + 524_288).toString('base64');
     const { code, message } = await client.call('/etcdserverpb.KV/Put', { key: b('k'), value });
     expect([code, message]).toEqual([8, expect.stringContaining('received message larger than max')]);
@@ -161,7 +163,7 @@ describe('requests', () => {
     expect(await call.outcome).toMatchObject({ code: 3, message: 'the call ended without a request' });
   });
 
-  test('half-sent requests are kept up to a limit, and then refused', async () => {
+  test('half-sent requests are kept up to a limit, and then rejected', async () => {
     const piece = Buffer.alloc(MIB);
     piece.writeUInt32BE(2 * MIB - 8, 1);
     const patient = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
@@ -175,7 +177,7 @@ describe('requests', () => {
   });
 });
 
-describe('time', () => {
+describe('timeouts', () => {
   test('a silent connection is closed, one with an open call is not', async () => {
     const other = new GrpcClient(server.port);
     const watch = other.open('/etcdserverpb.Watch/Watch');
@@ -186,20 +188,20 @@ describe('time', () => {
     other.close();
   });
 
-  test('a stream ends when the time is up that its client has given', async () => {
-    // Several timeouts, so that some of them end between two ticks of the server's clock.
+  test('a stream ends at the deadline that its client has set', async () => {
+    // The timeouts vary, so that some of them expire between two ticks of the server's clock.
     const calls = Array.from({ length: 30 }, async (_, i) => {
       const timeoutMs = 10 * (i + 1);
       const openedAtMs = performance.now();
       const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive', { 'grpc-timeout': `${timeoutMs}m` });
       expect(await call.outcome).toMatchObject({ code: 4, message: 'context deadline exceeded' });
-      // It never ends early, however fast the machine is: etcd's Go client would then repeat the call, even a write.
+      // The call must never end early, because etcd's Go client would then repeat it, even if it is a write.
       expect(performance.now() - openedAtMs).toBeGreaterThanOrEqual(timeoutMs);
     });
     await Promise.all(calls);
   });
 
-  test('a node that stops ends streams at once, so that their clients go on at another', async () => {
+  test('a node that stops ends its streams at once, so that their clients fail over', async () => {
     const call = client.open('/etcdserverpb.Watch/Watch');
     call.send({ create_request: { key: b('k') } });
     while (call.answers.length === 0) await tick();

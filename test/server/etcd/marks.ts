@@ -1,7 +1,7 @@
 /**
- * How scripts of etcd's API write messages: names without quotes, bytes as text, and marks for numbers that are others each time. `@0` is
- * the revision from which a script begins, `@1` the next one; `L1` and `H1` are the first lease and the first hash that
- * are seen; `~` stands for any time, size or id.
+ * Formats messages for the scripts of etcd's API. Names have no quotes, bytes are text, and numbers that vary between runs become
+ * placeholders. `@0` is the revision at which a script begins, and `@1` the next one. `L1` and `H1` are the first lease and the
+ * first hash that appear. `~` stands for any time, size or id.
  */
 import { assert, at } from '../../../src/lib/assert.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
@@ -10,7 +10,7 @@ import type { GrpcClient } from './grpc-client.ts';
 /** Fields that hold bytes. */
 export const BYTES: ReadonlySet<string> = new Set(['key', 'value', 'range_end', 'keys', 'name']);
 const LEASES: ReadonlySet<string> = new Set(['lease', 'ID', 'id']);
-/** They differ from cluster to cluster. */
+/** These fields are omitted because they differ between clusters. */
 const HIDDEN: ReadonlySet<string> = new Set(['cluster_id', 'member_id', 'raft_term']);
 const VARYING = /^(?:Endpoint|leader|took|ttl|dbSize(?:InUse)?|raft.*)$/;
 const EVERYTHING = { key: 'AA==', range_end: 'AA==' };
@@ -26,7 +26,7 @@ export class Marks {
   async begin(client: GrpcClient): Promise<void> {
     const { leases = [] } = fieldsOf(await ask(client, 'LeaseLeases'));
     assert(Array.isArray(leases), 'A list of leases');
-    // One may end by itself meanwhile.
+    // Errors are ignored, because a lease may expire meanwhile.
     await Promise.all(leases.map((lease) => client.call(pathOf('LeaseRevoke'), lease)));
     const { header } = fieldsOf(await ask(client, 'DeleteRange', EVERYTHING));
     this.#first = Number(fieldsOf(header)['revision']);
@@ -34,19 +34,19 @@ export class Marks {
     this.#hashes.length = 0;
   }
 
-  /** @param revision 0 or less: as it is, for no revision */
+  /** Returns the placeholder for a revision. A value of 0 or less means no revision, and is shown as it is. */
   revision(revision: number): string {
     return revision <= 0 ? String(revision) : `@${revision - this.#first}`;
   }
 
-  /** @param id of a lease; 0: as it is, for none */
+  /** Returns the placeholder for a lease id. The id 0 means no lease, and is shown as it is. */
   lease(id: bigint): string {
     if (id === 0n) return '0';
     if (!this.#leases.includes(id)) this.#leases.push(id);
     return `L${this.#leases.indexOf(id) + 1}`;
   }
 
-  /** A part of a message in JSON, as scripts show it. @param name of the field that it is in */
+  /** Formats a part of a JSON message as scripts show it. `name` is the field that holds the value. */
   text(value: unknown, name = ''): string {
     if (Array.isArray(value)) return `[${value.map((item) => this.text(item, name)).join(', ')}]`;
     if (typeof value === 'object' && value !== null) {
@@ -68,7 +68,7 @@ export class Marks {
     return `H${this.#hashes.indexOf(hash) + 1}`;
   }
 
-  /** The number that a mark stands for; undefined for any other text. */
+  /** Returns the number that a placeholder stands for, or undefined for any other text. */
   valueOf(mark: string): bigint | undefined {
     const [, kind, number = ''] = /^([@L])(\d+)$/.exec(mark) ?? [];
     if (kind === undefined) return undefined;
@@ -76,12 +76,12 @@ export class Marks {
   }
 }
 
-/** `/etcdserverpb.KV/Put` for `Put`. A whole path stands for itself. */
+/** Returns `/etcdserverpb.KV/Put` for `Put`. A full path is returned unchanged. */
 export function pathOf(method: string): string {
   return [...METHODS.keys()].find((path) => path.endsWith(`/${method}`)) ?? method;
 }
 
-/** Makes a call that must succeed. @returns its answer, in the form of etcd's JSON gateway */
+/** Makes a call that must succeed, and returns its response in the form of etcd's JSON gateway. */
 export async function ask(client: GrpcClient, method: string, request: unknown = {}): Promise<unknown> {
   const { answers, code = 0, message } = await client.call(pathOf(method), request);
   assert(code === 0, message);
@@ -93,7 +93,7 @@ export function fieldsOf(message: unknown): Fields {
   return { ...message };
 }
 
-/** Bytes as JSON has them. @param text a character a byte */
+/** Encodes a Latin-1 string as the gateway encodes bytes. */
 export function base64(text: string): string {
   return Buffer.from(text, 'latin1').toString('base64');
 }

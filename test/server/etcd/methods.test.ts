@@ -1,4 +1,4 @@
-/** Every method of etcd's API, by gRPC and by the JSON gateway: the same request has the same answer. */
+/** Every method of etcd's API gives the same response over gRPC and through the JSON gateway. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { leaseFor, putOf } from '../../../src/kv/operation.ts';
 import { valueAt } from '../../../src/lib/validate.ts';
@@ -35,7 +35,6 @@ afterEach(async () => {
   await server.close();
 });
 
-/** As JSON has a byte string. */
 const b = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
 const CLUSTER = '18007334074686647077';
 const header = (revision = 3): object => ({
@@ -47,17 +46,17 @@ const header = (revision = 3): object => ({
 const A = { key: b('a'), create_revision: '2', mod_revision: '2', version: '1', value: b('1') };
 const B = { key: b('b'), create_revision: '3', mod_revision: '3', version: '1', value: b('2'), lease: '7' };
 
-/** The path of a call; without a package, of etcd's own. */
+/** Returns the path of a gRPC method. The package defaults to `etcdserverpb`. */
 const pathOf = (name: string): string => (name.includes('.') ? `/${name}` : `/etcdserverpb.${name}`);
 
 type Case = readonly [grpc: string, gateway: string, request: unknown, answer: unknown];
 
-/** Methods that always fail. */
+/** Builds the cases for methods that always fail. */
 function refused(paths: readonly (readonly [grpc: string, gateway: string])[], ...error: unknown[]): Case[] {
   return paths.map((path) => [...path, {}, error]);
 }
 
-/** By gRPC, and by the gateway: the answer, or the code and the text of the error. */
+/** Each case has the gRPC method, the gateway path, the request, and the response or the code and text of the error. */
 const CALLS: readonly Case[] = [
   ['KV/Range', '/kv/range', { key: b('a') }, { header: header(), kvs: [A], count: '1' }],
   [
@@ -261,27 +260,33 @@ const CALLS: readonly Case[] = [
   ),
 ];
 
-describe('one answer to one request', () => {
-  test.each(CALLS)('%s, as /v3%s, %j', async (path, _, request, expected) => {
+describe('unary methods', () => {
+  test.each(CALLS)('%s over gRPC (/v3%s) responds to %j', async (path, _, request, expected) => {
     const isError = Array.isArray(expected);
     const { answers, code, message } = await client.call(pathOf(path), request);
     expect(isError ? [code, message] : [code, answers]).toEqual(isError ? expected : [0, [expected]]);
   });
 
-  test.each(CALLS)('%s by the gateway, /v3%s, %j', async (_, gatewayPath, request, expected) => {
-    const body = JSON.stringify(request);
-    const answer = await fetch(`http://127.0.0.1:${server.port}/v3${gatewayPath}`, { method: 'POST', body });
-    const json: unknown = await answer.json();
-    const isError = Array.isArray(expected);
-    expect(answer.ok).toBe(!isError);
-    if (isError) expect(json).toEqual({ code: expected[0], message: expected[1], error: expected[1] });
-    else expect(json).toEqual(expected);
-  });
+  test.each(CALLS)(
+    '%s through the gateway (/v3%s) responds to %j',
+    async (_, gatewayPath, request, expected) => {
+      const body = JSON.stringify(request);
+      const answer = await fetch(`http://127.0.0.1:${server.port}/v3${gatewayPath}`, {
+        method: 'POST',
+        body,
+      });
+      const json: unknown = await answer.json();
+      const isError = Array.isArray(expected);
+      expect(answer.ok).toBe(!isError);
+      if (isError) expect(json).toEqual({ code: expected[0], message: expected[1], error: expected[1] });
+      else expect(json).toEqual(expected);
+    },
+  );
 
-  test('every method is tried here, or is a stream', () => {
+  test('the cases cover every unary method', () => {
     const isTried = (path: string): boolean => CALLS.some(([grpc]) => path === pathOf(grpc));
     const untried = [...METHODS].filter(([path, { isStream }]) => !isStream && !isTried(path));
-    // It is no part of the gateway, and has tests of its own.
+    // The health check is not part of the gateway, and has its own tests.
     expect(untried.map(([path]) => path)).toEqual(['/grpc.health.v1.Health/Check']);
     const paths = new Set(CALLS.map(([, path]) => path));
     expect([...GATEWAY].filter(([path, { isStream }]) => !isStream && !paths.has(path))).toEqual([
@@ -304,7 +309,7 @@ describe('LeaseKeepAlive', () => {
     });
   });
 
-  test('answers a line to each message by the gateway', async () => {
+  test('responds with one line for each message through the gateway', async () => {
     const request = { method: 'POST', body: '{"ID":7}{"ID":"8"}\n' };
     const answer = await fetch(`http://127.0.0.1:${server.port}/v3/lease/keepalive`, request);
     const results = [
@@ -315,8 +320,8 @@ describe('LeaseKeepAlive', () => {
   });
 });
 
-describe('what only our own clients can make', () => {
-  test('the empty key is in no range, and a deletion of everything leaves it', async () => {
+describe('data that only native clients can create', () => {
+  test('the empty key is in no range, and survives the deletion of all keys', async () => {
     service.apply(putOf('', 'own'));
     const everything = { key: b('\0'), range_end: b('\0') };
     expect(await client.call('/etcdserverpb.KV/Range', everything)).toMatchObject({
@@ -328,7 +333,7 @@ describe('what only our own clients can make', () => {
     expect(service.machine.get('')).toBe('own');
   });
 
-  test('no put can ask for a lease of its key alone, and no lease can take such an id', async () => {
+  test('neither a put nor a lease grant can use an id that is reserved for per-key leases', async () => {
     const lease = String(leaseFor(5000));
     const put = { key: b('a'), lease };
     for (const [path, request] of [
@@ -346,26 +351,26 @@ describe('what only our own clients can make', () => {
 });
 
 describe('calls', () => {
-  test('a lease that the node names has an id that JSON can hold', async () => {
+  test('a lease id that the node generates is a safe integer in JSON', async () => {
     const { answers } = await client.call('/etcdserverpb.Lease/LeaseGrant', { TTL: 5 });
     const ID = String(valueAt(answers[0], 'ID'));
     expect(Number.isSafeInteger(Number(ID))).toBe(true);
     expect(BigInt(ID).toString(16)).toHaveLength(14);
   });
 
-  test('grpc-timeout is as long as the node tries', async () => {
+  test('grpc-timeout sets the timeout of the request at the node', async () => {
     const get = { key: b('a') };
     await client.call('/etcdserverpb.KV/Range', get, { 'grpc-timeout': '5S' });
     await client.call('/etcdserverpb.KV/Range', get);
     expect(service.options.map(({ timeoutMs }) => timeoutMs)).toEqual([5000, undefined]);
   });
 
-  test('writes are repeated by the node, which can number them', async () => {
+  test('writes are submitted so that the node can retry them safely', async () => {
     await client.call('/etcdserverpb.KV/Put', { key: b('a') });
     expect(service.options).toEqual([{ forward: true, repeat: true }]);
   });
 
-  test('members are where the client finds them, if they listen on all addresses', async () => {
+  test('members that listen on a wildcard address are listed with the address that the client dialed', async () => {
     const members = [{ id: 3, role: 'voter', address: '10.0.0.3:8001', client: '0.0.0.0:9003' }] as const;
     service.intercept = () => ({ kind: 'status', status: { ...STATUS, members } });
     const { answers } = await client.call('/etcdserverpb.Cluster/MemberList', {});
@@ -374,7 +379,7 @@ describe('calls', () => {
     ]);
   });
 
-  test('with hasleader a call fails at once on a node that knows none', async () => {
+  test('a call with hasleader fails at once on a node that knows no leader', async () => {
     service.leader = 0;
     const get = { key: b('a'), serializable: true };
     expect(await client.call('/etcdserverpb.KV/Range', get, { hasleader: 'true' })).toMatchObject({
@@ -385,7 +390,7 @@ describe('calls', () => {
     expect(service.requests).toMatchObject([{ kind: 'query', serializable: true }]);
   });
 
-  test('a transaction reads what the node has if all its reads say so, and conditions alone do not', async () => {
+  test('a transaction is serializable if all its reads are, but not if it has only comparisons', async () => {
     const compare = [{ key: b('a'), target: 'VERSION', version: 1 }];
     const read = { request_range: { key: b('a'), serializable: true } };
     for (const success of [[read], [read, { request_range: { key: b('a') } }], []])
@@ -407,7 +412,7 @@ describe('calls', () => {
     },
   );
 
-  test('what a web page sends is refused', async () => {
+  test('requests from a web page are rejected', async () => {
     const { fields } = await client.call('/etcdserverpb.KV/Put', { key: b('a') }, { origin: 'http://evil' });
     expect(fields.get(':status')).toBe('403');
     expect(service.requests).toEqual([]);
@@ -422,7 +427,7 @@ describe('calls', () => {
     [failed('storage_full', '…'), 8, 'etcdserver: mvcc: database space exceeded'],
     [failed('too_large', '…'), 3, 'etcdserver: request is too large'],
     [failed('not_leader', '…'), 14, 'etcdserver: not leader'],
-  ])('%j is told in the words of etcd', async (reply, code, message) => {
+  ])('%j is translated to the error of etcd', async (reply, code, message) => {
     service.intercept = () => reply;
     expect(await client.call('/etcdserverpb.KV/Put', { key: b('a') })).toMatchObject({ code, message });
   });

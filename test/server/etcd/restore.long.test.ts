@@ -1,4 +1,4 @@
-/** What `etcdctl snapshot save` gets here, `etcdctl snapshot restore` makes an etcd of, which then gives the same answers. */
+/** A snapshot from `etcdctl snapshot save` can be restored into a real etcd, which then gives the same responses. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,7 +17,7 @@ const needsEtcd = requirePrograms('etcd', 'etcdctl');
 const EVERYTHING = { key: b('\0'), range_end: b('\0') };
 const COMPACTED = 60;
 
-/** Deletions, transactions, leases, and a compaction half-way. @returns the last revision */
+/** Writes deletions, transactions and leases, with a compaction halfway. Returns the last revision. */
 async function write(client: GrpcClient): Promise<number> {
   const random = new Random('restore');
   for (const ID of [11, 12]) await ask(client, 'LeaseGrant', { ID, TTL: 900 });
@@ -36,7 +36,7 @@ async function write(client: GrpcClient): Promise<number> {
   return Number(fieldsOf(fieldsOf(await ask(client, 'Range', EVERYTHING))['header'])['revision']);
 }
 
-/** Everything that there is to ask, without what differs from cluster to cluster. */
+/** Reads all data and history, without the fields that differ between clusters. */
 async function contentsOf(client: GrpcClient, newest: number): Promise<readonly unknown[]> {
   const answers: unknown[] = [];
   const note = async (method: string, request: object): Promise<void> => {
@@ -46,7 +46,7 @@ async function contentsOf(client: GrpcClient, newest: number): Promise<readonly 
   for (const revision of [COMPACTED, COMPACTED + 1, 90, 0]) await note('Range', { ...EVERYTHING, revision });
   for (const revision of [COMPACTED + 1, 90, newest]) await note('HashKV', { revision });
   const { leases } = fieldsOf(await ask(client, 'LeaseLeases'));
-  // An etcd has them in another order.
+  // etcd lists leases in a different order.
   answers.push(Array.isArray(leases) && new Set(leases.map((lease) => fieldsOf(lease)['ID'])));
   for (const ID of [11, 12]) {
     const { grantedTTL, TTL, keys } = fieldsOf(await ask(client, 'LeaseTimeToLive', { ID, keys: true }));
@@ -61,7 +61,7 @@ async function etcdctl(...args: readonly string[]): Promise<string> {
 }
 
 test.each(['memory', 'lsm'] as const)(
-  'an etcd goes on with keys, history, hashes and leases of a store in %s',
+  'etcd restores the keys, history, hashes and leases of a store in %s',
   needsEtcd,
   async (engine) => {
     const cluster = await Cluster.start({ nodes: 3, clientPorts: true, engine });
@@ -96,7 +96,7 @@ test.each(['memory', 'lsm'] as const)(
   },
 );
 
-test('a store goes on from the database file of an etcd that is dead', needsEtcd, async () => {
+test('a store is restored from the database file of a dead etcd', needsEtcd, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
   const port = await freePorts(2);
   const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);

@@ -1,4 +1,4 @@
-/** `Snapshot` sends the pieces of a backup as its client reads them, and its SHA-256 only behind a whole one. */
+/** `Snapshot` sends the parts of a backup as its client reads them, and sends the SHA-256 only after a complete backup. */
 import { createHash } from 'node:crypto';
 import { afterEach, expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
@@ -11,7 +11,7 @@ import { StoreService } from './store-service.ts';
 const PATH = '/etcdserverpb.Maintenance/Snapshot';
 const PIECE = new Uint8Array(100_000).fill(120);
 
-/** Has so many pieces after a while, or fails before the last one. */
+/** A backup that produces a given number of parts after a delay, or fails before the last part. */
 class FakeBackup implements Backup {
   sent = 0;
   #hasWorked = false;
@@ -65,7 +65,7 @@ function blobsOf(answers: readonly unknown[]): readonly Buffer[] {
   return answers.map((answer) => Buffer.from(String(isObject(answer) && answer['blob']), 'base64'));
 }
 
-test('all pieces, what remains after each, and the hash of all', async () => {
+test('sends all parts, the remaining size after each, and the hash of the whole', async () => {
   const backup = new FakeBackup(3);
   await serve(backup);
   const { code, answers } = await client.call(PATH, {});
@@ -78,7 +78,7 @@ test('all pieces, what remains after each, and the hash of all', async () => {
   expect(backup.isClosed).toBe(true);
 });
 
-test('the same by the gateway, a line for each', async () => {
+test('sends the same through the gateway, one line for each part', async () => {
   await serve(new FakeBackup(2));
   const answer = await fetch(`http://127.0.0.1:${server.port}/v3/maintenance/snapshot`, {
     method: 'POST',
@@ -92,7 +92,7 @@ test('the same by the gateway, a line for each', async () => {
   ]);
 });
 
-test('a backup that fails half-way ends with the error and without a hash', async () => {
+test('a backup that fails halfway ends with the error and without a hash', async () => {
   const backup = new FakeBackup(3, true);
   await serve(backup);
   const outcome = await client.call(PATH, {});
@@ -101,7 +101,7 @@ test('a backup that fails half-way ends with the error and without a hash', asyn
   expect(backup.isClosed).toBe(true);
 });
 
-test('while the client reads nothing, nothing more is made', async () => {
+test('produces no further parts while the client reads nothing', async () => {
   const backup = new FakeBackup(1000);
   await serve(backup);
   const call = client.open(PATH);
@@ -115,7 +115,7 @@ test('while the client reads nothing, nothing more is made', async () => {
   await expect.poll(() => backup.isClosed).toBe(true);
 });
 
-test('a node of the demo says what to do instead', async () => {
+test('a demo node responds with an error that names the alternative', async () => {
   await serve();
   const { code, message } = await client.call(PATH, {});
   expect([code, message]).toEqual([12, expect.stringContaining('oxide-kv export')]);

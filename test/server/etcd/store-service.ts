@@ -1,4 +1,4 @@
-/** A node for tests of the etcd server: a store in memory that applies every write at once, without a cluster around it. */
+/** A fake node for tests of etcd's API. Its in-memory store applies every write at once, without a cluster. */
 import { unreachable } from '../../../src/lib/assert.ts';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import type { Operation } from '../../../src/kv/operation.ts';
@@ -21,13 +21,13 @@ import { STATUS } from '../fake-service.ts';
 
 export class StoreService implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
-  /** Every request that came, in order, and how it was to be treated. */
+  /** All requests received, in order. */
   readonly requests: Request[] = [];
   readonly options: SubmitOptions[] = [];
   leader = 1;
-  /** Answers instead of the store when it returns a reply. */
+  /** If this hook returns a reply, that reply replaces the store's. */
   intercept: (request: Request) => Reply | undefined = () => undefined;
-  /** Decides when an answer goes out. Default: at once, before `submit` returns. */
+  /** Decides when a reply is delivered. By default it is delivered before `submit` returns. */
   deliver: (send: () => void) => void = (send) => send();
   readonly #watches: Watches = new Watches({
     machine: this.machine,
@@ -53,12 +53,12 @@ export class StoreService implements NodeService {
     return this.#watches.open(request, hear, (newest, done) => this.submit(newest, options, done));
   }
 
-  /** Tells watches what has changed, soon. */
+  /** Schedules the delivery of changes to watches. */
   #turn(): void {
     setImmediate(() => this.#watches.advance(0));
   }
 
-  /** Applies an operation that no client has asked for. */
+  /** Applies an operation directly, without a client. */
   apply(operation: Operation): void {
     this.machine.apply(
       this.machine.applied + 1,

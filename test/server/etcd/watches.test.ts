@@ -1,4 +1,7 @@
-/** The watches of etcd's API: each client hears exactly what it has asked for, however slowly it reads, and a slow one costs little. */
+/**
+ * Each watch of etcd's API receives exactly the changes that it asked for, however slowly its client reads, and at a bounded
+ * cost.
+ */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import { type Operation, putOf } from '../../../src/kv/operation.ts';
@@ -33,7 +36,7 @@ type Create = Partial<TypeOf<typeof WatchCreateRequest>>;
 /** A store with its watches, without a node around it. */
 class Store implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
-  /** How often a watch was told changes. */
+  /** The number of times that changes were delivered to a watch. */
   toldCount = 0;
   readonly gates: Set<Gate> = new Set();
   readonly #watches: Watches;
@@ -75,14 +78,14 @@ class Store implements NodeService {
     this.apply(putOf(key, 'v'.repeat(valueBytes)));
   }
 
-  /** One turn of the node. */
+  /** Runs one turn of the node. */
   turn(): void {
     this.#watches.advance(0);
-    // There is no event loop here, in which the gates would measure what was sent.
+    // These tests have no event loop, in which admission control would measure the unsent bytes.
     for (const gate of this.gates) gate.look();
   }
 
-  /** Turns of the node, until nobody is told anything. */
+  /** Runs turns of the node until no watch receives anything. */
   run(): void {
     for (let before = -1; before !== this.toldCount;) {
       before = this.toldCount;
@@ -106,16 +109,16 @@ class Streams {
   }
 }
 
-/** The client of one stream. It reads at once, unless it is slow: then only when the test says so. */
+/** The client of one stream. A fast client reads at once, and a slow one only when the test calls `read`. */
 class Client implements Output<Response> {
   readonly timeoutMs = undefined;
   readonly answers: Response[] = [];
   readonly stream: WatchStream;
-  /** What each byte that is sent counts until it is read. */
+  /** The weight with which each sent byte counts until it is read. */
   slowness = 0;
   unsentBytes = 0;
   mostUnsentBytes = 0;
-  /** How often watches have waited for it to read. */
+  /** The number of times that watches have waited for this client to read. */
   waits = 0;
   failure: EtcdError | undefined;
   #whenSent: (() => void) | undefined;
@@ -179,7 +182,7 @@ class Client implements Output<Response> {
     this.failure ??= error;
   }
 
-  /** `key@revision` of each event of a watch. */
+  /** Returns `key@revision` for each event that a watch has received. */
   heard(id: number): readonly string[] {
     return this.answers
       .filter(({ watch_id }) => watch_id === id)
@@ -187,7 +190,10 @@ class Client implements Output<Response> {
   }
 }
 
-/** Answers that tell a client of more progress than it has heard events for. @param wanted `key@revision` by watch */
+/**
+ * Finds the responses that report progress beyond the events sent so far. `wanted` lists the expected `key@revision` of each
+ * watch.
+ */
 function lies({ answers }: Client, wanted: ReadonlyMap<number, readonly string[]>): readonly string[] {
   const heard = new Map<number, number>();
   return answers.flatMap(({ watch_id: id, header, events, created, canceled }) => {
@@ -205,7 +211,7 @@ function lies({ answers }: Client, wanted: ReadonlyMap<number, readonly string[]
 
 afterEach(() => void vi.useRealTimers());
 
-test('each watch hears exactly the changes that it has asked for, however slowly the client reads', async () => {
+test('each watch receives exactly the changes that it asked for, however slowly the client reads', async () => {
   const counts = { heard: 0, compacted: 0, waits: 0, progress: 0 };
   for (let seed = 1; seed <= often(60); seed++) {
     const random = new Random(`etcd watches ${seed}`);
@@ -278,7 +284,7 @@ const MIB = 2 ** 20;
 const EVERYTHING = { key: '\0', range_end: '\0' };
 
 describe('a client that reads nothing', () => {
-  test('costs a bounded amount of memory, and the node no time', () => {
+  test('costs the node a bounded amount of memory and no CPU time', () => {
     const store = new Store();
     const client = new Client(store);
     const quick = new Client(store);
@@ -291,9 +297,9 @@ describe('a client that reads nothing', () => {
     }
     expect(quick.heard(0)).toHaveLength(50);
     expect(client.mostUnsentBytes).toBeLessThan(1.2 * MIB);
-    // Each of its watches has heard of changes once more than it could tell.
+    // Each watch has received one more batch of changes than it could send.
     expect(store.toldCount).toBeLessThan(50 + 20 + 20);
-    // It reads a little, and no more is read from the store for it than it may leave unread.
+    // After the client reads a little, the server reads no more from the store than the client may leave unread.
     const before = store.toldCount;
     client.read();
     store.run();
@@ -304,7 +310,7 @@ describe('a client that reads nothing', () => {
     for (let id = 0; id < 20; id++) expect(client.heard(id)).toEqual(quick.heard(0));
   });
 
-  test('costs no more with many streams, and hears everything once it reads', () => {
+  test('costs no more with many streams, and receives everything once it reads', () => {
     const store = new Store();
     const all = new Streams();
     const clients = Array.from({ length: 40 }, () => new Client(store, all));
@@ -330,7 +336,7 @@ describe('a client that reads nothing', () => {
     for (const client of clients) expect(client.heard(0)).toEqual(clients[0]?.heard(0));
   });
 
-  test('may not ask on for ever', () => {
+  test('cannot send requests without limit', () => {
     const client = new Client(new Store());
     client.slowness = 1;
     const askForEver = (): void => {
@@ -340,7 +346,7 @@ describe('a client that reads nothing', () => {
   });
 });
 
-/** Deletes 20 values of 1 MiB at once, before watches that want to know what was there. */
+/** Deletes 20 values of 1 MiB in one revision, while watches ask for the previous values. */
 function deleteMuch(create: Create): {
   readonly answers: readonly Response[];
   readonly other: readonly string[];
@@ -357,8 +363,8 @@ function deleteMuch(create: Create): {
   return { answers, other: client.heard(1) };
 }
 
-describe('a revision that is longer than an answer should be', () => {
-  test('comes in one answer', () => {
+describe('a revision that exceeds the usual size of a response', () => {
+  test('arrives in one response', () => {
     const { answers, other } = deleteMuch({});
     expect(answers.map(({ header, events }) => [header?.revision, events.length])).toEqual([
       [22, 20],
@@ -367,7 +373,7 @@ describe('a revision that is longer than an answer should be', () => {
     expect(other).toHaveLength(21);
   });
 
-  test('comes in fragments, if the client can put them together', () => {
+  test('arrives in fragments if the client accepts them', () => {
     const { answers } = deleteMuch({ fragment: true });
     const fragments = answers.map(({ header, events, fragment }) => [
       header?.revision,
@@ -383,8 +389,8 @@ describe('a revision that is longer than an answer should be', () => {
 });
 
 /**
- * What a program in Go hears of each watch. etcd's client puts fragments together: it drops answers of other watches that come between
- * them, and forgets the fragments when a watch begins or ends there.
+ * Returns the events that a Go program would see for each watch. While etcd's client reassembles fragments, it drops the
+ * responses of other watches, and it forgets the fragments if a watch is created or canceled in between.
  */
 function heardInGo(answers: readonly Response[]): ReadonlyMap<number, readonly string[]> {
   const heard = new Map<number, string[]>();
@@ -400,7 +406,7 @@ function heardInGo(answers: readonly Response[]): ReadonlyMap<number, readonly s
   return heard;
 }
 
-test('fragments of a revision come one behind the other, whatever else the client asks and hears', async () => {
+test('no other response comes between the fragments of a revision', async () => {
   const counts = { fragments: 0, waits: 0, progress: 0 };
   for (let seed = 1; seed <= often(40); seed++) {
     const random = new Random(`fragments ${seed}`);
@@ -442,7 +448,7 @@ test('fragments of a revision come one behind the other, whatever else the clien
 });
 
 describe('a watch', () => {
-  test('ends with an error when its node is cut off, so that the client goes on at another', () => {
+  test('fails when its node is partitioned, so that the client fails over', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
     const leader = network.elected().id;
     const follower = (leader % 3) + 1;
@@ -453,7 +459,7 @@ describe('a watch', () => {
     expect(client.failure).toMatchObject({ code: 'unavailable', message: 'etcdserver: unhealthy cluster' });
   });
 
-  test('is told now and then how far the store is, if its client wants to know', () => {
+  test('receives periodic progress notifications if its client asks for them', () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
     const store = new Store();
     const client = new Client(store);
@@ -476,7 +482,7 @@ test.each([
   { start: -1, compacted: 1, heard: [], cancelledAt: 1 },
   { start: 0, compacted: 2, heard: ['a@3'], cancelledAt: undefined },
   { start: 1, compacted: 0, heard: ['a@2', 'a@3'], cancelledAt: undefined },
-])('a watch from $start after a compaction at $compacted is answered as by etcd', (row) => {
+])('from $start after a compaction at $compacted gets the same response as from etcd', (row) => {
   const store = new Store();
   store.put('a');
   if (row.compacted > 0) store.apply({ kind: 'compact', revision: row.compacted });

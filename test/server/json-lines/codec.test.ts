@@ -1,4 +1,4 @@
-/** What the server refuses, and in which words; and the parser against the engine's own. */
+/** Tests which requests the server rejects and with which messages, and compares the parser with `JSON.parse`. */
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
@@ -8,7 +8,7 @@ import { decodeRequest } from '../../../src/server/json-lines/codec.ts';
 import { JSON_DEPTH_MAX, JSON_VALUES_MAX, parseJson } from '../../../src/server/json-parser.ts';
 import { often } from '../../support/often.ts';
 
-/** What refuses `text`, as "code: message"; undefined when nothing does. */
+/** Returns the error for `text` as "code: message", or undefined if the request is accepted. */
 function refusal(text: string): string | undefined {
   try {
     decodeRequest(utf8(text));
@@ -25,7 +25,7 @@ const setOf = (bytes: number): string => `{"Set":{"key":"","value":"${'v'.repeat
 const limit = (rows: number): string => `{"Scan":{"prefix":"","limit":${rows}}}`;
 const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
 
-describe('decodeRequest() refuses', () => {
+describe('decodeRequest() rejects', () => {
   test.each([
     ['[]', 'an object with one operation expected'],
     ['7', 'an object with one operation expected'],
@@ -169,7 +169,7 @@ describe('decodeRequest() refuses', () => {
     expect(refusal(text)).toContain(why);
   });
 
-  test('a key, prefix, value or row count one over its limit, and nothing at the limit', () => {
+  test('a key, prefix, value or scan limit that is one over its maximum, but not one at the maximum', () => {
     const { keyBytesMax, requestBytesMax, scanRowsMax } = LIMITS;
     expect(refusal(key(keyBytesMax))).toBeUndefined();
     expect(refusal(prefix(keyBytesMax))).toBeUndefined();
@@ -199,13 +199,13 @@ describe('decodeRequest() refuses', () => {
         }
       }
     }
-    // The changes that leave valid UTF-8: 0x80 as the second byte of é (À) and as the third of 😀 (U+1F000).
+    // Only two changes leave valid UTF-8: 0x80 as the second byte of é (À) and as the third of 😀 (U+1F000).
     expect(accepted).toEqual([16, 30]);
   });
 });
 
 describe('parseJson()', () => {
-  test('agrees with JSON.parse on random texts, whole and damaged', () => {
+  test('agrees with JSON.parse on random texts, both intact and corrupted', () => {
     const random = new Random(20_260_101);
     const rounds = often(10_000);
     let acceptedCount = 0;
@@ -215,14 +215,14 @@ describe('parseJson()', () => {
       const ours = attempt(() => parseJson(text));
       const theirs = attempt(() => JSON.parse(text) as unknown);
       if (theirs === undefined) expect(ours, text).toBeUndefined();
-      // Stricter only where it says so: duplicates, surrogates, ranges, sizes.
+      // Our parser is stricter only about duplicates, surrogates, number ranges and sizes.
       else if (ours !== undefined) expect(ours.value, text).toEqual(theirs.value);
       if (ours !== undefined) acceptedCount += 1;
     }
     expect(acceptedCount).toBeGreaterThan(rounds / 2);
   });
 
-  test('is linear in backslashes and quotes', () => {
+  test('takes linear time for backslashes and quotes', () => {
     const started = performance.now();
     for (const text of [
       `"${'\\\\'.repeat(700_000)}"`,
@@ -269,7 +269,7 @@ function damage(text: string, random: Random): string {
   return text.slice(0, from) + insert + text.slice(from + random.int(0, 2));
 }
 
-describe('decodeRequest() reads changes of the cluster', () => {
+describe('decodeRequest() decodes membership changes', () => {
   test.each([
     [
       '{"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}',

@@ -1,4 +1,4 @@
-/** What the JSON-lines server says on the wire, word for word, over real sockets. */
+/** Tests the exact output of the JSON-lines server, over real sockets. */
 import { Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { fromLatin1, utf8 } from '../../../src/lib/bytes.ts';
@@ -34,19 +34,19 @@ afterEach(() => server.close());
 const b = (text: string): string => Buffer.from(text).toString('base64');
 const line = (value: unknown): string => `${JSON.stringify(value)}\n`;
 
-/** The answers to `requests`, sent on one connection in one write. */
+/** Sends `requests` on one connection in one write, and returns the responses. */
 const say = (...requests: readonly unknown[]): Promise<readonly string[]> =>
   ask(server.port, requests.map(line).join(''), requests.length);
 
 describe('json lines: requests and replies', () => {
-  test('Set answers ok with its index', async () => {
+  test('Set returns ok with its index', async () => {
     expect(await say({ Set: { key: 'hello', value: 'world' } })).toEqual([
       '{"status":"ok","index":1,"revision":2}',
     ]);
     expect(service.data.get('hello')).toEqual(utf8('world'));
   });
 
-  test('Get answers the value, or not_found', async () => {
+  test('Get returns the value, or not_found', async () => {
     service.data.set('hello', utf8('wörld'));
     expect(await say({ Get: { key: 'hello' } }, { Get: { key: 'nobody' } })).toEqual([
       '{"status":"ok","data":"wörld"}',
@@ -54,12 +54,12 @@ describe('json lines: requests and replies', () => {
     ]);
   });
 
-  test('Get tells an empty value from an absent one', async () => {
+  test('Get distinguishes an empty value from an absent one', async () => {
     service.data.set('empty', utf8(''));
     expect(await say({ Get: { key: 'empty' } })).toEqual(['{"status":"ok","data":""}']);
   });
 
-  test('Delete says whether the key was there', async () => {
+  test('Delete reports whether the key existed', async () => {
     service.data.set('a', utf8('1'));
     expect(await say({ Delete: { key: 'a' } }, { Delete: { key: 'a' } })).toEqual([
       '{"status":"ok","index":1,"revision":2,"existed":true}',
@@ -67,7 +67,7 @@ describe('json lines: requests and replies', () => {
     ]);
   });
 
-  test('Scan answers rows in order and whether there are more', async () => {
+  test('Scan returns key-values in order, and whether there are more', async () => {
     for (const key of ['h2', 'h1', 'x', 'h3']) service.data.set(key, utf8(`v${key}`));
     expect(
       await say(
@@ -85,7 +85,7 @@ describe('json lines: requests and replies', () => {
     expect(query).toMatchObject({ kind: 'page', range: keysWith('x'), limit: 1000 });
   });
 
-  test('Cas sets when the value is the expected one, null being absence', async () => {
+  test('Cas writes if the value is the expected one, where null means absent', async () => {
     const replies = await say(
       { Cas: { key: 'k', expected: null, value: '1' } },
       { Cas: { key: 'k', expected: '1', value: '2' } },
@@ -97,7 +97,7 @@ describe('json lines: requests and replies', () => {
     expect(service.data.get('k')).toEqual(utf8('2'));
   });
 
-  test('Cas that sees another value answers compare_failed with the actual one', async () => {
+  test('Cas returns compare_failed with the actual value if that differs', async () => {
     service.data.set('k', utf8('1'));
     const replies = await say(
       { Cas: { key: 'k', expected: '0', value: '2' } },
@@ -109,7 +109,7 @@ describe('json lines: requests and replies', () => {
     ]);
   });
 
-  test.each(['"Status"', '{"Status":{}}'])('%s answers the status in snake_case', async (request) => {
+  test.each(['"Status"', '{"Status":{}}'])('%s returns the status in snake_case', async (request) => {
     const [reply] = await ask(server.port, `${request}\n`);
     expect(JSON.parse(reply ?? '')).toEqual({
       status: 'ok',
@@ -155,11 +155,11 @@ describe('json lines: requests and replies', () => {
     });
   });
 
-  test.each(['"OpenSession"', '{"OpenSession":{}}'])('%s answers the session', async (request) => {
+  test.each(['"OpenSession"', '{"OpenSession":{}}'])('%s returns a session id', async (request) => {
     expect(await ask(server.port, `${request}\n`)).toEqual(['{"status":"ok","session":1}']);
   });
 
-  test('a session in a write reaches the node, and a retry gets the first answer', async () => {
+  test('a session in a write reaches the node, and a retry gets the first response', async () => {
     const [opened] = await say('OpenSession');
     expect(opened).toBe('{"status":"ok","session":1}');
     const write = { Set: { key: 'a', value: '1', session: { id: 1, seq: 3, acked_below: 2 } } };
@@ -172,7 +172,7 @@ describe('json lines: requests and replies', () => {
     expect(service.writes).toBe(1);
   });
 
-  test('an unknown session answers session_expired', async () => {
+  test('an unknown session gets session_expired', async () => {
     const [reply] = await say({ Delete: { key: 'a', session: { id: 9, seq: 1, acked_below: 1 } } });
     expect(reply).toBe('{"status":"error","code":"session_expired","message":"no such session"}');
   });
@@ -193,7 +193,7 @@ describe('json lines: errors of the node', () => {
     ]);
   });
 
-  test('a follower without a leader says null', async () => {
+  test('a follower that knows no leader reports null', async () => {
     service.intercept = () => ({ kind: 'error', code: 'not_leader', message: 'x' });
     expect(await say({ Get: { key: 'a' } })).toEqual(['{"error":"x","code":"not_leader","leader":null}']);
   });
@@ -207,7 +207,7 @@ describe('json lines: errors of the node', () => {
     'too_large',
     'paused',
     'closed',
-  ] as const)('%s is named, and the connection stays', async (code) => {
+  ] as const)('the error %s is reported, and the connection stays open', async (code) => {
     service.intercept = (request) =>
       operationIn(request)?.operation.kind === 'put'
         ? { kind: 'error', code, message: 'why "so"' }
@@ -218,7 +218,7 @@ describe('json lines: errors of the node', () => {
     ]);
   });
 
-  test.each([true, false])('forward: %s reaches the node', async (forward) => {
+  test.each([true, false])('the option forward: %s reaches the node', async (forward) => {
     const other = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward });
     await ask(other.port, '"Status"\n');
     expect(service.options).toEqual([{ forward, repeat: true }]);
@@ -230,7 +230,7 @@ describe('json lines: bytes', () => {
   const raw = fromLatin1('\u00ff\u0000a');
   const base64 = Buffer.from(raw).toString('base64');
 
-  test('base64 in a request makes every field of it and the reply base64', async () => {
+  test('the base64 encoding applies to every field of the request and the reply', async () => {
     const encoding = 'base64';
     const replies = await say(
       { Set: { key: base64, value: base64, encoding } },
@@ -250,14 +250,14 @@ describe('json lines: bytes', () => {
     ]);
   });
 
-  test('a value that is not UTF-8 comes back as base64 and says so', async () => {
+  test('a value that is not UTF-8 is returned as base64 and marked as such', async () => {
     service.data.set('k', raw);
     expect(await say({ Get: { key: 'k' } })).toEqual([
       `{"status":"ok","data":"${base64}","encoding":"base64"}`,
     ]);
   });
 
-  test('a scan with one row that is not UTF-8 comes back wholly as base64 and says so', async () => {
+  test('a scan with one key-value that is not UTF-8 is returned entirely as base64', async () => {
     service.data.set('a', utf8('1'));
     service.data.set('b', raw);
     expect(await say({ Scan: { prefix: '', limit: 9 } })).toEqual([
@@ -300,7 +300,7 @@ describe('json lines: bytes', () => {
   );
 });
 
-/** A client that reads so fast that every write ends at once. */
+/** A client that reads so fast that every write completes at once. */
 class FastReader extends Socket {
   readonly written: number[] = [];
 
@@ -312,7 +312,7 @@ class FastReader extends Socket {
   }
 }
 
-test('json lines: a long reply leaves the thread to others between its pieces, however fast it is read', async () => {
+test('json lines: a long reply yields the thread between its chunks, however fast it is read', async () => {
   service.data.set('k', new Uint8Array(1_048_576));
   const socket = new FastReader();
   const host = {
@@ -344,12 +344,15 @@ describe('json lines: lines', () => {
     ['an escape for each character', '\\u0041', 1],
     ['an escape for two bytes', '\\u00fc', 2],
     ['an escape for a byte of an emoji', '\\ud83d\\ude00', 4],
-  ])('a key and a value at their limits are taken, each character as %s', async (_, spelling, bytes) => {
-    const key = spelling.repeat(LIMITS.keyBytesMax / bytes);
-    const value = spelling.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytes);
-    const [reply] = await ask(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
-    expect(reply).toContain('"status":"ok"');
-  });
+  ])(
+    'a key and a value at their limits are accepted, with each character as %s',
+    async (_, spelling, bytes) => {
+      const key = spelling.repeat(LIMITS.keyBytesMax / bytes);
+      const value = spelling.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytes);
+      const [reply] = await ask(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
+      expect(reply).toContain('"status":"ok"');
+    },
+  );
 
   test('CR LF ends a line, and blank lines are ignored', async () => {
     expect(await ask(server.port, '\n\r\n  \n"OpenSession"\r\n\n\t{"Get":{"key":"a"}} \r\n', 2)).toEqual([
@@ -358,7 +361,7 @@ describe('json lines: lines', () => {
     ]);
   });
 
-  test('a request in one-byte pieces is one request', async () => {
+  test('a request that arrives byte by byte is one request', async () => {
     const wire = await open(server.port);
     wire.socket.setNoDelay(true);
     for (const byte of Buffer.from(line({ Set: { key: 'é😀', value: '1' } }))) {
@@ -380,7 +383,7 @@ describe('json lines: lines', () => {
     expect(await wire.closed).toBe('{"status":"not_found"}\n'.repeat(2));
   });
 
-  test('what was sent in one go takes effect in its order, writes together and reads together', async () => {
+  test('pipelined requests take effect in order, with consecutive writes or reads in flight together', async () => {
     const sends: (() => void)[] = [];
     service.deliver = (send) => sends.push(send);
     const wire = await open(server.port);
@@ -406,7 +409,7 @@ describe('json lines: lines', () => {
     ]);
   });
 
-  test('requests with "concurrent", and those about the cluster, wait for nothing', async () => {
+  test('requests with "concurrent" and requests about the cluster do not wait for others', async () => {
     const sends: (() => void)[] = [];
     service.deliver = (send) => sends.push(send);
     const wire = await open(server.port);
@@ -420,7 +423,7 @@ describe('json lines: lines', () => {
     expect((await wire.closed).split('\n')).toHaveLength(5);
   });
 
-  test('half-close: a whole last line without its end counts, a cut one is refused', async () => {
+  test('half-close: a complete last line without a newline is accepted, and a truncated one is rejected', async () => {
     const whole = await open(server.port);
     whole.socket.end('{"Set":{"key":"a","value":"1"}}');
     expect(await whole.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
@@ -472,7 +475,7 @@ describe('json lines: lines', () => {
 });
 
 describe('json lines: the server', () => {
-  test('a taken port rejects with its code', async () => {
+  test('listening on a port in use fails with the error code', async () => {
     const second = NodeServer.listen({ host: '127.0.0.1', port: server.port, service, forward: true });
     await expect(second).rejects.toBeInstanceOf(ListenError);
     await expect(second).rejects.toMatchObject({
@@ -481,7 +484,7 @@ describe('json lines: the server', () => {
     });
   });
 
-  test('close() answers what was taken, closes connections and frees the port', async () => {
+  test('close() answers accepted requests, closes connections and frees the port', async () => {
     const sends: (() => void)[] = [];
     service.deliver = (send) => sends.push(send);
     const wire = await open(server.port);
@@ -496,7 +499,7 @@ describe('json lines: the server', () => {
     await expect(open(server.port)).rejects.toMatchObject({ code: 'ECONNREFUSED' });
   });
 
-  test('close() does not wait for ever for an answer', async () => {
+  test('close() does not wait forever for a response', async () => {
     service.deliver = () => undefined;
     const wire = await open(server.port);
     wire.socket.write(line({ Get: { key: 'a' } }));

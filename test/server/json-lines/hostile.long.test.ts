@@ -1,6 +1,6 @@
 /**
- * Clients that are broken, lost or malicious. After each of them the server answers an honest client, nothing of what
- * they smuggled in was executed, and the process has not grown. Limits are short, so that nothing takes long.
+ * Tests broken, misdirected and malicious clients. After each of them, the server must still answer an honest client, must not
+ * have executed any smuggled request, and must not have grown in memory. The limits are small to keep the tests fast.
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
@@ -18,32 +18,35 @@ import { ask, open, untilClosed } from '../wire.ts';
 import type { Wire } from '../wire.ts';
 
 const MIB = 1_048_576;
-/** For both sides of the connection: the attackers live in this process too. */
+/** The limit covers both sides of the connection, because the attackers run in this process too. */
 const GROWTH_MIB_MAX = 32;
 
 setFlagsFromString('--expose-gc');
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the collector, by its only name
 const collect = runInNewContext('gc') as () => void;
 
-/** What is in use, garbage included; not what the collector keeps for later, which grows with every other file of this worker. */
+/**
+ * Returns the memory in use, including garbage. It excludes the collector's spare memory, which grows with every test file of
+ * this worker.
+ */
 const heldMib = (): number => {
   const { heapUsed, external } = process.memoryUsage();
   return (heapUsed + external) / MIB;
 };
 
 const usedMib = (): number => {
-  // Memory of buffers is given back by another thread after a collection. The next one waits until that is done.
+  // Another thread frees the memory of buffers after a collection. The next collection waits until that is done.
   collect();
   collect();
   return heldMib();
 };
 
-/** The size of this process when it was last without garbage. */
+/** The size of this process after the last garbage collection. */
 let cleanMib = 0;
 
 /**
- * How much the process has grown since then. Garbage counts until that is much: to collect it takes longer than most of these
- * tests, since all files of a worker share one heap.
+ * Returns how much the process has grown since the last collection. It collects garbage only if the growth is large, because a
+ * collection takes longer than most of these tests: all files of a worker share one heap.
  */
 function grownMib(): number {
   const grown = heldMib() - cleanMib;
@@ -89,7 +92,7 @@ afterAll(() => {
 
 const tick = (): Promise<void> => new Promise(setImmediate);
 
-/** Writes `piece` until the server closes the connection or `bytesMax` are written. @returns bytes written */
+/** Writes `piece` repeatedly until the server closes the connection or `bytesMax` is reached. Returns the bytes written. */
 async function flood({ socket, closed }: Wire, piece: Uint8Array, bytesMax: number): Promise<number> {
   let written = 0;
   while (!socket.closed && socket.writable && written < bytesMax) {
@@ -102,7 +105,7 @@ async function flood({ socket, closed }: Wire, piece: Uint8Array, bytesMax: numb
   return written;
 }
 
-/** A valid request of this many bytes and its end. */
+/** Builds a valid request of the given size, plus a newline. */
 const padded = (bytes: number): string => `"Status"${' '.repeat(bytes - 8)}\n`;
 
 const codeOf = (answer: string): unknown => {
@@ -111,7 +114,7 @@ const codeOf = (answer: string): unknown => {
 };
 
 describe('hostile: lines', () => {
-  test('a line of exactly the limit is read, one byte more is too_large and closes', async () => {
+  test('a line at the limit is accepted, and one byte more gets too_large and closes the connection', async () => {
     await openServer({ lineMs: 60_000 });
     const [reply] = await ask(server.port, padded(LIMITS.lineBytesMax));
     expect(reply).toContain('"status":"ok"');
@@ -121,7 +124,7 @@ describe('hostile: lines', () => {
     );
   });
 
-  test('a key or value over its limit is refused, and the connection stays', async () => {
+  test('a key or value over its limit is rejected, and the connection stays open', async () => {
     const replies = await ask(
       server.port,
       `{"Get":{"key":"${'k'.repeat(65_537)}"}}\n{"Set":{"key":"a","value":"${'v'.repeat(1.5 * MIB + 1)}"}}\n{"Get":{"key":"a"}}\n`,
@@ -134,7 +137,7 @@ describe('hostile: lines', () => {
     ]);
   });
 
-  test('an endless line in pieces of 64 KiB is cut while it streams', async () => {
+  test('an endless line in chunks of 64 KiB is cut off while it streams', async () => {
     await openServer({ lineMs: 60_000 });
     const wire = await open(server.port);
     const started = performance.now();
@@ -144,7 +147,7 @@ describe('hostile: lines', () => {
     expect(codeOf(await wire.closed)).toBe('too_large');
   });
 
-  test('an endless line in pieces of one byte is cut at the limit', async () => {
+  test('an endless line that arrives byte by byte is cut off at the limit', async () => {
     await openServer({ lineBytesMax: 20_000, lineMs: 60_000 });
     const wire = await open(server.port);
     wire.socket.setNoDelay(true);
@@ -158,7 +161,7 @@ describe('hostile: lines', () => {
     expect(sent).toBeGreaterThan(20_000);
   });
 
-  test('endless blank lines cost nothing and starve nobody', async () => {
+  test('endless blank lines use no memory and starve no other client', async () => {
     const wire = await open(server.port);
     const flooding = flood(wire, Buffer.alloc(65_536, '\n'), 64 * MIB);
     expect(await ask(server.port, '{"Get":{"key":"a"}}\n')).toEqual(['{"status":"not_found"}']);
@@ -187,7 +190,7 @@ describe('hostile: lines', () => {
     expect(service.requests).toEqual([]);
   });
 
-  test('invalid UTF-8 at every position of a request', async () => {
+  test('invalid UTF-8 is rejected at every position of a request', async () => {
     const line = utf8('{"Set":{"key":"smuggled","value":"1"}}\n');
     const answers = await Promise.all(
       Array.from({ length: line.length - 1 }, (_, i) => {
@@ -200,7 +203,7 @@ describe('hostile: lines', () => {
     expect(service.requests).toEqual([]);
   });
 
-  test('random noise, 300 connections of it', async () => {
+  test('the server survives 300 connections that send random bytes', async () => {
     const random = new Random(4711);
     const noise = Array.from({ length: 300 }, () =>
       Uint8Array.from({ length: random.int(1, 3_000) }, () => random.int(0, 255)),
@@ -215,7 +218,7 @@ describe('hostile: lines', () => {
     expect(service.requests).toEqual([]);
   });
 
-  test('requests with random damage never reach the node with more than they say', async () => {
+  test('randomly corrupted requests never reach the node with data that they do not contain', async () => {
     const random = new Random(42);
     const line = '{"Cas":{"key":"k","expected":null,"value":"v","session":{"id":1,"seq":2,"acked_below":1}}}';
     const damaged = Array.from({ length: 400 }, () => {
@@ -258,21 +261,21 @@ describe('hostile: other protocols', () => {
     ['[1]\n', 'a line begins with'],
     ['\ufeff"Status"\n', 'a byte order mark'],
     ['*1\r\n$4\r\nPING\r\n', 'a line begins with'],
-  ])('%j is refused as what it is', async (text, why) => {
+  ])('%j is rejected with a specific message', async (text, why) => {
     const answer = await untilClosed(server.port, text + SET);
     expect(codeOf(answer)).toBe('bad_request');
     expect(answer).toContain(why);
     expect(service.requests).toEqual([]);
   });
 
-  test('a TLS ClientHello is refused on its first bytes, without a line end', async () => {
+  test('a TLS ClientHello is rejected on its first bytes, without a newline', async () => {
     const hello = Buffer.from('16030100a5010000a10303', 'hex');
     expect(await untilClosed(server.port, hello)).toContain('this port does not use TLS');
   });
 });
 
-describe('hostile: time', () => {
-  test('a line that does not end is given up after lineMs', async () => {
+describe('hostile: timeouts', () => {
+  test('a line that does not end times out after lineMs', async () => {
     const wire = await open(server.port);
     wire.socket.write('{"Set":');
     const started = performance.now();
@@ -282,7 +285,7 @@ describe('hostile: time', () => {
     expect(performance.now() - started).toBeGreaterThan(150);
   });
 
-  test('slow-loris: a byte now and then does not buy more time, for 200 of them', async () => {
+  test('slowloris: 200 clients that trickle bytes do not extend their deadline', async () => {
     const wires = await Promise.all(Array.from({ length: 200 }, () => open(server.port)));
     const drip = setInterval(() => {
       for (const { socket } of wires) if (socket.writable) socket.write('"');
@@ -294,7 +297,7 @@ describe('hostile: time', () => {
     expect(answers.every((answer) => answer.includes('line not finished'))).toBe(true);
   });
 
-  test('an idle connection closes without a word, a busy one does not', async () => {
+  test('an idle connection is closed without a message, and a busy one stays open', async () => {
     await openServer({ idleMs: 150 });
     const held: (() => void)[] = [];
     service.deliver = (send, request) => (request.kind === 'status' ? held.push(send) : send());
@@ -308,7 +311,7 @@ describe('hostile: time', () => {
     busy.socket.destroy();
   });
 
-  test('a thread that stood still judges nobody by the time it missed', async () => {
+  test('a pause of the server thread does not count against the timeouts of clients', async () => {
     const wire = await open(server.port);
     wire.socket.write('"OpenSession"\n{"Get":');
     await wire.waitLines(1);
@@ -318,7 +321,7 @@ describe('hostile: time', () => {
     wire.socket.destroy();
   });
 
-  test('a half-open client that never closes its side and goes on sending is reset after lingerMs', async () => {
+  test('a client that never closes its side and keeps sending is reset after lingerMs', async () => {
     const wire = await open(server.port, { allowHalfOpen: true });
     wire.socket.write('{bad}\n');
     await wire.ended;
@@ -329,7 +332,7 @@ describe('hostile: time', () => {
 });
 
 describe('hostile: connections', () => {
-  test('2,000 connections: 1,024 are served, the others told or reset; afterwards there is room again', async () => {
+  test('of 2,000 connections 1,024 are served and the rest rejected or reset, and later ones are accepted', async () => {
     const sockets: Socket[] = [];
     let connectedCount = 0;
     let goneCount = 0;
@@ -365,7 +368,7 @@ describe('hostile: connections', () => {
     while (server.connections > 0) await tick();
   });
 
-  test('a client over the limit is told so, and what it sent is not executed', async () => {
+  test('a client over the connection limit gets an error, and its requests are not executed', async () => {
     await openServer({ connectionsMax: 1 });
     const first = await open(server.port);
     expect(await untilClosed(server.port, SET)).toContain('"code":"overloaded"');
@@ -373,7 +376,7 @@ describe('hostile: connections', () => {
     while (server.connections > 0) await tick();
   });
 
-  test('200 resets in the middle of a request or before its answer', async () => {
+  test('the server survives 200 resets in the middle of a request or before its response', async () => {
     service.deliver = (send) => setImmediate(send);
     for (let i = 0; i < 200; i++) {
       const wire = await open(server.port);
@@ -418,7 +421,7 @@ describe('hostile: pipelining', () => {
     service.deliver = (send) => send();
   });
 
-  test('a client ahead of the node is not read: its requests wait on its own side', async () => {
+  test('the server stops reading from a client that sends faster than the node responds', async () => {
     const held: (() => void)[] = [];
     service.deliver = (send) => held.push(send);
     const wire = await open(server.port);
@@ -433,7 +436,7 @@ describe('hostile: pipelining', () => {
     service.deliver = (send) => send();
   });
 
-  test('a client that never reads is not read any more, and is reset', async () => {
+  test('the server stops reading from a client that never reads, and resets it', async () => {
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
     const beforeMib = usedMib();
     const wire = await open(server.port);
@@ -442,7 +445,7 @@ describe('hostile: pipelining', () => {
     while (service.requests.length === 0) await tick();
     await new Promise((resolve) => setTimeout(resolve, 100));
     const taken = service.requests.length;
-    // Replies of one megabyte each: the cap of 8 MiB stops the reading long before 256 are in flight.
+    // Each reply has one megabyte, so the limit on unread bytes stops the reading long before 256 requests are in flight.
     expect(taken).toBeLessThan(64);
     expect(usedMib() - beforeMib).toBeLessThan(48);
     while (server.connections > 0) await tick();
@@ -451,7 +454,7 @@ describe('hostile: pipelining', () => {
     await written;
   });
 
-  test('a client that reads slowly gets every byte, in more time than a stalled write is given', async () => {
+  test('a client that reads slowly gets every byte, even if that takes longer than the stall timeout', async () => {
     await openServer({ writeStallMs: 500 });
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
     const wire = await open(server.port);
@@ -467,7 +470,7 @@ describe('hostile: pipelining', () => {
     wire.socket.destroy();
   });
 
-  test('a flood on one connection leaves the others served', async () => {
+  test('other connections are served during a flood on one connection', async () => {
     service.deliver = (send) => setImmediate(send);
     const wire = await open(server.port);
     const flooding = flood(wire, Buffer.from('{"Get":{"key":"a"}}\n'.repeat(3_000)), 4 * MIB);

@@ -1,4 +1,4 @@
-/** What people at `nc` can do with transactions, locks and watches, on a real store. */
+/** Tests transactions, locks and watches in the JSON-lines protocol, against a real store. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
@@ -15,7 +15,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.stop());
 
-/** The answers to requests, as JSON or to be made JSON, each asked when the one before was answered. */
+/** Sends requests one at a time, and returns the responses. A request is JSON text, or a value to serialize. */
 async function say(...requests: readonly unknown[]): Promise<readonly unknown[]> {
   const answers: unknown[] = [];
   for (const request of requests) {
@@ -29,14 +29,14 @@ async function say(...requests: readonly unknown[]): Promise<readonly unknown[]>
 const index = expect.any(Number);
 const ok = { status: 'ok', index, revision: expect.any(Number) };
 
-test('Set with ttl_ms: the key ends by itself', async () => {
+test('Set with ttl_ms makes the key expire', async () => {
   const set = { Set: { key: 'brief', value: '1', ttl_ms: 100 } };
   expect(await say(set, { Get: { key: 'brief' } })).toEqual([ok, { status: 'ok', data: '1' }]);
   const gone = { status: 'not_found' };
   await expect.poll(() => say({ Get: { key: 'brief' } })).toEqual([gone]);
 });
 
-test('Cas with ttl_ms: the same; without it a key keeps its time', async () => {
+test('Cas with ttl_ms makes the key expire, and without it the key keeps its TTL', async () => {
   const [key, ttl_ms] = ['swapped', 60_000];
   const failed = { status: 'error', code: 'compare_failed', message: expect.any(String) };
   const inBase64 = { key: btoa(key), expected: btoa('0'), value: btoa('2'), ttl_ms, encoding: 'base64' };
@@ -53,7 +53,7 @@ test('Cas with ttl_ms: the same; without it a key keeps its time', async () => {
   await expect.poll(() => say({ Get: { key } })).toEqual(gone);
 });
 
-test('a serializable Get or Scan answers like any other', async () => {
+test('a serializable Get or Scan returns the same as a linearizable one', async () => {
   const row = { key: 'old', value: '1', revision: index, created: index, version: 1 };
   const [set, ...found] = await say(
     { Set: { key: 'old', value: '1' } },
@@ -71,7 +71,7 @@ test('a serializable Get or Scan answers like any other', async () => {
   ]);
 });
 
-test('Txn does one thing or the other, and tells of each step as if it were alone', async () => {
+test('Txn runs one of its branches, and reports each step like a single request', async () => {
   const txn = `{"Txn":{"if":[{"key":"a","value":null},{"key":"b","value":"1"}],
     "then":[{"Set":{"key":"a","value":"2","ttl_ms":60000}},{"Get":{"key":"b"}},{"Delete":{"key":"b"}}],
     "else":[{"Get":{"key":"a"}},{"Get":{"key":"b"}}]}}`;
@@ -85,7 +85,7 @@ test('Txn does one thing or the other, and tells of each step as if it were alon
   expect(await say(twice)).toEqual([{ status: 'error', code: 'bad_request', message }]);
 });
 
-test('Txn in base64, in a session', async () => {
+test('Txn works in base64 and in a session', async () => {
   const [opened] = await say('"OpenSession"');
   const session = `{"id":${Object(opened).session},"seq":1,"acked_below":1}`;
   const txn = `{"Txn":{"then":[{"Set":{"key":"/w==","value":"AA=="}}],"session":${session},"encoding":"base64"}}`;
@@ -94,7 +94,7 @@ test('Txn in base64, in a session', async () => {
   expect(second).toEqual(first);
 });
 
-test('Lock lets one in at a time, whose token renews and frees it; clients of the JS API see the same lock', async () => {
+test('Lock admits one holder, whose token renews and releases it, and is shared with the JS API', async () => {
   const lock = { name: 'job', ttl_ms: 60_000 };
   const [held, refused] = await say({ Lock: lock }, { Lock: lock });
   const { token } = Object(held);
@@ -117,7 +117,7 @@ test('Lock lets one in at a time, whose token renews and frees it; clients of th
   expect(await say({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: false, results: [] }]);
 });
 
-test('Watch tells each change on a line, also after the client has ended its half, and begins where it is told to', async () => {
+test('Watch sends one line per change, even after a half-close, and starts at the given revision', async () => {
   const client = cluster.client();
   const wire = await open(port, { allowHalfOpen: true });
   wire.socket.end('{"Get":{"key":"w/"}}\n{"Watch":{"prefix":"w/"}}\n{"Get":{"key":"never read"}}\n');
@@ -139,19 +139,19 @@ test('Watch tells each change on a line, also after the client has ended its hal
   expect(again.slice(1)).toEqual(lines.slice(1));
 });
 
-test('Watch says so and ends when the store never had that revision', async () => {
+test('Watch ends with an error if the store never had the start revision', async () => {
   const told = await untilClosed(port, '{"Watch":{"prefix":"w/","after":99999}}\n');
   expect(told).toContain('"code":"unavailable","message":"Cannot watch: the newest revision is');
 });
 
-test('Watch says so and ends when what comes next was compacted', async () => {
+test('Watch ends with an error if its next revision was compacted', async () => {
   const client = cluster.client();
   for (let i = 0; i < 30; i++) await client.set('w/c', String(i));
   const told = await untilClosed(port, '{"Watch":{"prefix":"w/","after":2}}\n');
   expect(told).toContain('"code":"unavailable","message":"Cannot watch: history before revision');
 });
 
-test('Watch asks for no more than its client reads, and cuts one off that reads nothing', async () => {
+test('Watch fetches no more than its client reads, and disconnects a client that reads nothing', async () => {
   const service = new FakeService();
   const value = new Uint8Array(2 ** 20).fill(0x61);
   const row = { key: 'a', createRevision: 1, version: 1, lease: 0n, value };
@@ -167,14 +167,14 @@ test('Watch asks for no more than its client reads, and cuts one off that reads 
   wire.socket.write('{"Watch":{"prefix":""}}\n');
   await expect.poll(() => service.wanted).toBeGreaterThan(2);
   await expect.poll(() => server.connections).toBe(0);
-  // What the system's own buffers hold.
+  // The kernel's socket buffers absorb some batches.
   expect(service.wanted).toBeLessThan(32);
   expect(service.watches).toBe(0);
   wire.socket.destroy();
   await server.close();
 });
 
-test('Watch ends when its client is gone, though nothing changes', async () => {
+test('Watch ends when its client is gone, even if nothing changes', async () => {
   const service = new FakeService();
   const limits = { writeStallMs: 40 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });

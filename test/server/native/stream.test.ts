@@ -1,4 +1,4 @@
-/** The call of a client of this store, as clients make it that are broken, slow or malicious. */
+/** Tests the native protocol's stream with clients that are broken, slow or malicious. */
 import { type Socket, connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
@@ -24,7 +24,7 @@ import { StoreService } from '../etcd/store-service.ts';
 const MIB = 1_048_576;
 const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
-/** Waits for something that happens soon. */
+/** Waits until a condition holds. */
 async function until(isSo: () => boolean): Promise<void> {
   while (!isSo()) await tick();
 }
@@ -76,19 +76,19 @@ class Talk {
     return this.send({ kind: 'watch', id, watch: { range: keysWith(prefix), after: 1, prevKv: false } });
   }
 
-  /** What a watch has heard. */
+  /** Returns the events that a watch has received. */
   eventsOf(id: number): readonly WatchEvent[] {
     return this.heard.flatMap((item) => (item.kind === 'event' && item.id === id ? [item.event] : []));
   }
 
-  /** How the call has ended. */
+  /** Waits for the call to end, and returns its status. */
   async ended(): Promise<{ readonly code: number; readonly message: string } | undefined> {
     await until(() => this.stream.isClosed);
     return endIn(this.fields);
   }
 }
 
-/** A short message with its prefix. */
+/** Builds a short message with its length prefix. */
 const message = (...bytes: readonly number[]): Uint8Array =>
   Uint8Array.of(0, 0, 0, 0, bytes.length, ...bytes);
 
@@ -124,15 +124,15 @@ afterEach(async () => {
   await server.close();
 });
 
-describe('a call is refused, and nothing in it is done,', () => {
-  test('for another cluster', async () => {
+describe('a call is rejected without executing any of its requests', () => {
+  test('if it is meant for another cluster', async () => {
     const call = (await open()).call('green').ask(PUT);
     await call.ended();
     expect(refusalIn(call.fields)).toEqual(failed('other_cluster', 'This node belongs to cluster "test"'));
     expect(service.requests).toEqual([]);
   });
 
-  test('beside another on the same connection', async () => {
+  test('if its connection already has such a call', async () => {
     const wire = await open();
     const first = wire.call('test').ask({ kind: 'ready' });
     const second = wire.call('test').ask(PUT);
@@ -143,7 +143,7 @@ describe('a call is refused, and nothing in it is done,', () => {
   });
 });
 
-describe('a call ends, and its connection serves no more of it,', () => {
+describe('a call ends, and its further input is ignored,', () => {
   const tooMany = Buffer.concat([
     Buffer.of(0, 0, 0, 0x4e, 0x20),
     Buffer.from('0a022200'.repeat(5_000), 'hex'),
@@ -164,13 +164,13 @@ describe('a call ends, and its connection serves no more of it,', () => {
     expect(service.requests).toEqual([]);
   });
 
-  test('for a message that does not go on', async () => {
+  test('if a message stays incomplete', async () => {
     const call = (await open()).call('test');
     call.stream.write(Uint8Array.of(0, 0, 0, 0, 9, 0x0a));
     expect(await call.ended()).toEqual({ code: 8, message: 'Timed out waiting for the rest of a message' });
   });
 
-  test('when the node stops, once what has begun is answered', async () => {
+  test('when the node stops, after pending requests are answered', async () => {
     const call = (await open({ lingerMs: 5_000 })).call('test').watch(1, 'w');
     const held: (() => void)[] = [];
     service.deliver = (send) => held.push(send);
@@ -206,7 +206,7 @@ describe('a client costs a bounded amount of memory', () => {
     await until(() => call.heard.length === 500);
   });
 
-  test('with answers that it does not read', async () => {
+  test('with responses that it does not read', async () => {
     const wire = await open({ writeStallMs: 100 });
     service.apply(putOf('k', 'v'.repeat(MIB)));
     const call = wire.call('test').ask(getOf('k'), 500);
@@ -217,7 +217,7 @@ describe('a client costs a bounded amount of memory', () => {
     expect(call.heard.length).toBeLessThan(40);
   });
 
-  test('with more messages than there is room for', async () => {
+  test('with more messages than fit into the budget', async () => {
     const call = (await open({ inFlightMax: 1, readBufferBytesMax: 20_000 })).call('test');
     service.deliver = () => undefined;
     for (let i = 0; i < 200; i++) call.ask({ kind: 'ready' });
@@ -227,7 +227,7 @@ describe('a client costs a bounded amount of memory', () => {
 });
 
 describe('a client that reads slowly', () => {
-  test('hears each change once and in order when it goes on, in 1,200 watches', async () => {
+  test('receives each change once and in order when it resumes, in 1,200 watches', async () => {
     const wire = await open();
     const call = wire.call('test');
     for (let id = 0; id < 1_200; id++) call.watch(id, `w${id % 3}`);
@@ -238,7 +238,7 @@ describe('a client that reads slowly', () => {
       service.apply(putOf(`w${i % 3}`, 'v'.repeat(5_000)));
       await tick();
     }
-    // Nothing is in its way on another connection.
+    // Another connection is not delayed.
     const other = more().call('test').ask(getOf('w1'));
     await until(() => other.heard.length === 1);
     call.stream.resume();
