@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { Ledger, valueOf } from './ledger.ts';
 
-describe('Ledger.judge()', () => {
+describe('checking a read against the ledger', () => {
   test('reports lost, invented and rejected writes, and accepts writes that may have taken effect', () => {
     const ledger = new Ledger();
     for (const outcome of ['acknowledged', 'acknowledged', 'unknown', 'refused'] as const) {

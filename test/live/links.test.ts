@@ -16,7 +16,7 @@ describe('partitions of three nodes', () => {
     expect(names(links)).toEqual(expected);
   });
 
-  test('bridge() splits five nodes into two pairs that cannot reach each other', () => {
+  test('a bridge partition splits five nodes into two pairs that cannot reach each other', () => {
     expect(names(bridge(2, 5))).toEqual(['0>3', '0>4', '1>3', '1>4', '3>0', '3>1', '4>0', '4>1']);
   });
 });

@@ -13,10 +13,10 @@ const DELAYED_BYTES_MAX = 4 * 1024 * 1024;
 /**
  * The behavior of a link.
  * - `open` forwards everything in order. With a delay, each chunk is split in two, and each part takes 0.5 to 1.5 times the
- * delay.
+ *   delay.
  * - `held` forwards nothing and loses nothing. The data arrives when the link opens, as in a short outage that TCP survives.
  * - `lost` discards everything. Neither end is notified, even if the other one dies. When the link opens, its connections are
- * reset, as in a long outage that TCP does not survive.
+ *   reset, as in a long outage that TCP does not survive.
  */
 export type LinkState =
   | { readonly kind: 'open'; readonly delayMs: number }

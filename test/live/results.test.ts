@@ -12,7 +12,7 @@ function newFile(): string {
   return join(directory, 'results.jsonl');
 }
 
-test('appendResult() adds one line per run, and totals() sums the runs of one commit', () => {
+test('appendResult() adds one line per run, and the totals sum the runs of one commit', () => {
   const path = newFile();
   const damage = { kills: 3, stops: 2, partitions: 1 };
   appendResult(path, 'torture', { seconds: 1800, damage, checked: 100, undecided: 0, violations: [] });
@@ -40,7 +40,7 @@ test('appendResult() adds one line per run, and totals() sums the runs of one co
   ]);
 });
 
-test('totals() keeps commits apart, and readResults() rejects a line that is not an object', () => {
+test('the totals keep commits apart, and readResults() rejects a line that is not an object', () => {
   const path = newFile();
   writeFileSync(
     path,

@@ -192,7 +192,7 @@ describe('the memory budget of all clients', () => {
     ['a body by HTTP/2', head('/v3/kv/put') + frame(0, 0, `{"key":"${PIECE}`)],
     ['a message of a call', head('/etcdserverpb.KV/Put', grpc) + frame(0, 0, `\0\0\0\u0040\0${PIECE}`)],
     ['a line of JSON', `{"Set":{"key":"${PIECE}`],
-  ])('keeps nothing of clients that hang up after %s', async (_, begin) => {
+  ])('retains nothing for clients that disconnect after %s', async (_, begin) => {
     const hangUp = async (): Promise<void> => {
       const { socket, closed } = await open(server.port);
       socket.end(begin, 'latin1');
