@@ -1,10 +1,13 @@
-/** Clients that know nothing of leaders and sessions, at real nodes. test/node/any-node.test.ts holds the same to virtual time. */
+/**
+ * Tests real nodes with clients that know nothing of leaders and sessions. test/node/any-node.test.ts does the same in virtual
+ * time.
+ */
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { type Wire, open } from '../server/wire.ts';
 import { followersOf, started, until } from './support.ts';
 
-/** Says one line after the other on a connection that stays. */
+/** Sends JSON lines one after another on a persistent connection. */
 class Speaker {
   readonly #wire: Wire;
   #count = 0;
@@ -21,7 +24,7 @@ class Speaker {
   }
 }
 
-/** The revision that a successful write was told. */
+/** Returns the revision in the response to a successful write. */
 function revisionIn(answer: unknown): number {
   const [, revision] = /^{"status":"ok","index":\d+,"revision":(\d+)}$/.exec(JSON.stringify(answer)) ?? [];
   if (revision === undefined) throw new Error(`A write failed: ${JSON.stringify(answer)}`);

@@ -1,4 +1,7 @@
-/** The real budget on real nodes: every protocol reports it, and the clients delete more than it allows in batches. */
+/**
+ * Tests the per-entry budget at its real size on real nodes. Every protocol reports it, and clients split larger deletions into
+ * batches.
+ */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { sharded } from '../../src/client/sharding/sharded.ts';

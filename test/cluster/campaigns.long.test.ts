@@ -1,4 +1,4 @@
-/** The long campaigns of test/live, a few seconds of each: they work, and nothing is lost. */
+/** Runs each of the long fault tests in test/live for a few seconds, to check that they work and that nothing is lost. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { failover } from '../live/failover-campaign.ts';
@@ -12,7 +12,7 @@ import { started } from './support.ts';
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
 const seed = new Random(`${process.pid}/${Date.now()}`).uint32();
 
-/** A short campaign in which nothing was wrong. */
+/** Runs a short torture test, and expects it to find no problem. */
 async function tortured(
   mode: Mode,
   length: { readonly seconds: number; readonly cycles: number },
@@ -29,7 +29,7 @@ async function tortured(
   return result;
 }
 
-describe('campaigns', () => {
+describe('short runs of the live tests', () => {
   test('twenty crashes under load: the ledger of acknowledged writes agrees with every node', async () => {
     await crashAgainAndAgain(await started(), 20);
   }, 120_000);
@@ -40,7 +40,7 @@ describe('campaigns', () => {
     expect(result.damage.kills).toBe(1);
   }, 60_000);
 
-  test('torture: processes that die, stop and do not hear each other lose nothing, and what clients see has an order', async () => {
+  test('torture: killed, stopped and partitioned processes lose nothing, and the history is linearizable', async () => {
     const result = await tortured('processes', { cycles: 0, seconds: 18 });
     expect(result.cycles).toBeGreaterThan(0);
     expect(result.undecided).toBe(0);
@@ -50,11 +50,11 @@ describe('campaigns', () => {
     const result = await failover({ rounds: 3, nodes: 3, inflight: 16, seed }, say);
     say(`failover, seed ${seed}: ${JSON.stringify(result.failoverMs)}`);
     expect(result.violations).toEqual([]);
-    // The target is 600 ms on an idle machine; here others are at work.
+    // The target is 600 ms on an idle machine, but other tests run at the same time.
     expect(result.failoverMs.p50).toBeLessThan(3000);
   }, 60_000);
 
-  test('members: nodes come, go and are replaced under load, and nothing is lost', async () => {
+  test('members: nodes are added, removed and replaced under load, and nothing is lost', async () => {
     const shape = { rounds: 1, nodes: 3, inflight: 16, snapshotEntries: 500 };
     const result = await members({ ...shape, seed }, say);
     say(`members, seed ${seed}: longest gaps ${JSON.stringify(result.gapMs)}`);
@@ -62,16 +62,16 @@ describe('campaigns', () => {
     expect(result.nodes).toHaveLength(3);
     expect(result.nodes.every((id) => id > 3)).toBe(true);
     expect(result.acknowledged).toBeGreaterThan(100);
-    // The target is an election timeout on an idle machine; here others are at work.
+    // The target is an election timeout on an idle machine, but other tests run at the same time.
     expect(result.gapMs.p50).toBeLessThan(1000);
   }, 120_000);
 
-  test('quiet: watches its three phases', async () => {
+  test('quiet: runs its three phases without needless elections', async () => {
     const result = await quiet({ seconds: 6, nodes: 3, inflight: 64, seed }, say);
     expect(result.phases.map((phase) => phase.name)).toEqual(['idle', 'full load', 'freezing followers']);
     expect(result.violations).toEqual([]);
     expect(result.phases.map((phase) => phase.acknowledged > 0)).toEqual([false, true, true]);
-    // A machine whose threads or disk stall for as long as an election timeout has its elections; otherwise there are none.
+    // Elections are allowed only if a thread or the disk has stalled for as long as an election timeout.
     for (const { stallMsMax, syncMsMax, elections } of result.phases)
       if (stallMsMax < 100 && syncMsMax < 100) expect(elections).toBe(0);
   }, 60_000);

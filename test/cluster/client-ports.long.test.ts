@@ -1,14 +1,14 @@
-/** The client ports of a cluster whose members change. */
+/** Tests the client ports of a cluster whose members change. */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { sleep, started } from './support.ts';
 
-test('are found by a client whose own node was replaced', async () => {
+test('a client finds the other client ports after its own node was replaced', async () => {
   const cluster = await started({ clientPorts: true });
   const client = await connect(cluster.node(1).client);
   onTestFinished(() => client.close());
   await client.set('a', '1');
-  // It asks for the members after half a second.
+  // The client asks for the members after half a second.
   await sleep(700);
   await cluster.replaceNode(1);
   expect(await client.getText('a')).toBe('1');

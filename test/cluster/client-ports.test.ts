@@ -1,4 +1,4 @@
-/** The JSON-lines servers of real nodes, and nodes that talk over TCP as processes do. */
+/** Tests the JSON-lines servers of real nodes, and standalone nodes that communicate over TCP. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { type SingleNode, startSingleNode } from '../../src/cluster/standalone-node.ts';
@@ -9,7 +9,7 @@ import { followersOf, say, sharedCluster, started, temporaryDirectory, until } f
 describe('Cluster servers', () => {
   const healthy = sharedCluster({ clientPorts: true });
 
-  test('take any request on every node and pass it on to the leader', async () => {
+  test('accept any request on every node, and forward it to the leader', async () => {
     const cluster = await healthy();
     for (const writer of cluster.nodes) {
       const value = `by ${writer.id}`;
@@ -26,7 +26,7 @@ describe('Cluster servers', () => {
     expect(await cluster.client().getText('a')).toBe('by 3');
   });
 
-  test('with forward off: a follower says that it is not a leader, and who is', async () => {
+  test('without forwarding, a follower responds that it is not the leader, and names the leader', async () => {
     const cluster = await started({
       nodes: 2,
       clientPorts: { basePort: await freePorts(2), forward: false },
@@ -44,13 +44,13 @@ describe('Cluster servers', () => {
       leader: { id: leader.id, client: leader.client },
     });
     expect(await say(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({ status: 'ok' });
-    // A client that is given a follower only finds the leader by that answer.
+    // A client that knows only a follower finds the leader from that response.
     const client = await connect([address]);
     onTestFinished(() => client.close());
     expect(await client.getText('a')).toBe('1');
   });
 
-  test('answer probes at an address of their own, a port for each node', async () => {
+  test('serve probes at a separate address, with one port per node', async () => {
     const port = await freePorts(2);
     const cluster = await started({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
     const asked = async (i: number): Promise<string> =>
@@ -76,7 +76,7 @@ describe('Cluster servers', () => {
 });
 
 describe('startSingleNode()', () => {
-  test('makes a cluster of nodes over TCP, which survives the stop of one and takes it back', async () => {
+  test('forms a cluster over TCP that survives the stop of one node, and lets it rejoin', async () => {
     const directory = temporaryDirectory();
     const basePort = await freePorts(6);
     const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
@@ -104,7 +104,7 @@ describe('startSingleNode()', () => {
     const { data } = Object(await say(at(clientAddresses, 0), 'Status'));
     const leader = Number(data.raft.leader);
     await at(nodes, leader - 1).stop();
-    // No other node had to notice that it is gone.
+    // The leader handed over before it stopped, so no other node had to detect its absence.
     expect(told).toContainEqual(
       expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`),
     );
@@ -115,7 +115,7 @@ describe('startSingleNode()', () => {
     expect(await client.scan('k')).toHaveLength(3);
   });
 
-  test('refuses an address that is none, and a port that is taken', async () => {
+  test('rejects a malformed address and a taken port', async () => {
     const dataDir = temporaryDirectory();
     const port = await freePorts(2);
     const options = { id: 1, clientAddr: `127.0.0.1:${port}`, peers: [], dataDir, forward: true };

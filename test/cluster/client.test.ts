@@ -1,4 +1,4 @@
-/** The client of a cluster in this process: its five operations, hostile keys, and linearizable reads on every node. */
+/** Tests the client of an in-process cluster, with its basic operations, hostile keys, and linearizable reads on every node. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { SimulatedCluster } from '../../src/sim/harness/cluster.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
@@ -17,7 +17,7 @@ const shared = sharedCluster({ clientPorts: true });
 let running: Cluster;
 const healthy = async (): Promise<Cluster> => (running = await shared());
 
-describe('the faults of watches', () => {
+describe('watch faults', () => {
   test('lose no change, unless it is compacted while the watch is held', async () => {
     const cluster = await healthy();
     const client = cluster.client();
@@ -42,7 +42,7 @@ describe('the faults of watches', () => {
 });
 
 describe('Cluster.reset()', () => {
-  test('leaves no key and no lease, with a few entries of the log for 1,000 keys', async () => {
+  test('deletes all keys and leases, using only a few log entries for 1,000 keys', async () => {
     const cluster = await healthy();
     const client = storeClient(cluster);
     const keys = ['', '\u{10ffff}', ...Array.from({ length: 1000 }, (_, i) => `k${i}`)];
@@ -55,7 +55,7 @@ describe('Cluster.reset()', () => {
     expect((await client.write('index', '2')).index).toBeLessThan(before.index + 10);
   });
 
-  test('repairs what a test that failed has left behind', async () => {
+  test('repairs the faults that a failed test has left behind', async () => {
     const cluster = await healthy();
     cluster.isolate(1);
     await cluster.node(2).crash();
@@ -69,7 +69,7 @@ describe('Cluster.reset()', () => {
   test.each([
     ['on threads', () => started()],
     ['in virtual time', () => SimulatedCluster.start()],
-  ])('puts a new node in the place of a wiped one, so that any other may fail: %s', async (_where, start) => {
+  ])('replaces a wiped node, so that any other node may fail: %s', async (_where, start) => {
     const cluster = await start();
     const client = cluster.client();
     await client.set('a', '1');
@@ -82,7 +82,7 @@ describe('Cluster.reset()', () => {
   });
 });
 
-/** A client over a link, of a store without data. */
+/** Opens a client over one transport, with an empty store. */
 async function opened(open: () => Promise<ClusterClient>): Promise<ClusterClient> {
   await healthy();
   const client = await open();
@@ -118,7 +118,7 @@ describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
     expect(await client.get('empty')).toEqual(Buffer.alloc(0));
   });
 
-  test('scans a prefix in the order of bytes, up to the limit', async () => {
+  test('scans a prefix in byte order, up to the limit', async () => {
     await using client = await opened(open);
     const names = ['p/ä', 'p/a', 'p/b', 'p/é', 'p/\u{1f600}', 'p/\uffff', 'p', 'q'];
     await Promise.all(names.map((name) => client.set(name, name)));
@@ -132,7 +132,7 @@ describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
     expect(await client.scan('none')).toEqual([]);
   });
 
-  test('clears a prefix, and no key beside it', async () => {
+  test('clears a prefix, and no neighbouring key', async () => {
     await using client = await opened(open);
     const names = ['p', 'p.', 'p/', 'p/a', 'p/\u{10ffff}', 'p0'];
     await Promise.all(names.map((name) => client.set(name, '')));
@@ -146,7 +146,7 @@ describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
     expect(await client.lock('name', (_signal, _token, held) => held.clear(''))).toBe(2);
   });
 
-  test('keeps keys that are names of JavaScript itself apart', async () => {
+  test('treats the names of built-in JavaScript properties as ordinary keys', async () => {
     await using client = await opened(open);
     const hostile = [
       '__proto__',
@@ -167,7 +167,7 @@ describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
   });
 });
 
-test('a client in another process gets no session by number, and sets no clock', async () => {
+test('a remote client can neither choose a session id nor set the lease clock', async () => {
   const address = addressOf((await healthy()).node(1).client) ?? expect.fail();
   const commands: readonly Command[] = [
     { kind: 'openSession', id: 77 },
@@ -197,13 +197,13 @@ test('a client in another process gets no session by number, and sets no clock',
 });
 
 describe('Cluster.client()', () => {
-  test('has an empty key, which an etcd lacks', async () => {
+  test('supports the empty key, unlike etcd', async () => {
     const client = (await healthy()).client();
     await client.set('', 'the empty key');
     expect(await client.getText('')).toBe('the empty key');
   });
 
-  test('set tells the revision after which a watch begins: plain, with a time, within a lock', async () => {
+  test('set returns a revision to watch from, also with a time to live or within a lock', async () => {
     const client = (await healthy()).client();
     const revisions = [
       await client.set('w', '1'),
@@ -230,7 +230,7 @@ describe('Cluster.client()', () => {
     }
   });
 
-  test('answers many requests that were asked at once, each its own', async () => {
+  test('matches each of many concurrent requests with its own response', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     const keys = Array.from({ length: 3000 }, (_, i) => `k${i}`);
@@ -239,7 +239,7 @@ describe('Cluster.client()', () => {
     expect(values).toEqual(keys.map((key) => `v-${key}`));
   });
 
-  test('refuses what is over a limit, ill-formed, or asked after the end', async () => {
+  test('rejects requests that exceed a limit, are malformed, or come after close()', async () => {
     const cluster = await started({ nodes: 1 });
     const client = cluster.client();
     expect(await codeOf(client.set('k'.repeat(LIMITS.keyBytesMax + 1), ''))).toBe('too_large');

@@ -1,4 +1,4 @@
-/** What people are told of other nodes that a node does not reach. */
+/** Tests the reports about peers that a node cannot reach. */
 import { expect, test } from 'vitest';
 import { Reach } from '../../src/cluster/connectivity.ts';
 import type { PeerReach } from '../../src/net/socket.ts';
@@ -7,7 +7,7 @@ function peer(id: number, why = ''): PeerReach {
   return { id, address: `h${id}:1`, why };
 }
 
-/** What is told at each second from 0 on, in words. */
+/** Returns the texts that are reported at each second, starting at 0. */
 function story(
   seconds: readonly (readonly [peers: readonly PeerReach[], hasLeader: boolean])[],
 ): readonly string[] {
@@ -17,7 +17,7 @@ function story(
   );
 }
 
-test('Reach tells that a node is gone and back, but not of a restart, nor of one that was removed', () => {
+test('Reach reports that a node is gone and back, but ignores a quick restart and a removed node', () => {
   const well = [peer(2), peer(3)];
   const gone = [peer(2), peer(3, 'connection refused')];
   expect(
@@ -40,7 +40,7 @@ test('Reach tells that a node is gone and back, but not of a restart, nor of one
   ]);
 });
 
-test('Reach says why there is no majority, once and then every minute', () => {
+test('Reach reports why there is no majority, once and then every minute', () => {
   const alone = [peer(2, 'no such host'), peer(3, 'no answer')];
   const told = story([
     ...Array.from({ length: 70 }, () => [alone, false] as const),
@@ -51,7 +51,7 @@ test('Reach says why there is no majority, once and then every minute', () => {
   expect(told).toEqual([`3 ${text}`, `63 ${text}`, '70 n2 is back', '70 n3 is back']);
 });
 
-test('Reach does not take an election for a lost majority', () => {
+test('Reach does not mistake an election for a lost majority', () => {
   const peers = [peer(2, 'connection refused'), peer(3)];
   expect(
     story([

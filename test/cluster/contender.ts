@@ -1,4 +1,4 @@
-/** A process of its own that takes and releases data directories when it is told. */
+/** A child process that locks and releases data directories on command. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { onTestFinished } from 'vitest';
@@ -23,12 +23,12 @@ const PROGRAM = `
   }
 `;
 
-/** Runs until its test ends. */
+/** The process runs until its test ends. */
 export class Contender {
   readonly #process: ChildProcess;
   #lines: readonly string[] = [];
 
-  /** @param wrapper a command that runs the one behind it */
+  /** @param wrapper a command prefix that runs the process, such as `unshare` */
   private constructor(wrapper: readonly string[]) {
     const program = [process.execPath, '--input-type=module', '--eval', PROGRAM];
     const [command = '', ...args] = wrapper.concat(program);
@@ -42,19 +42,19 @@ export class Contender {
     onTestFinished(() => this.kill());
   }
 
-  /** @returns the process and its number, as it knows it itself */
+  /** Starts the process, and returns it with its process id as the process itself sees it. */
   static async start(wrapper: readonly string[] = []): Promise<{ contender: Contender; pid: number }> {
     const contender = new Contender(wrapper);
     return { contender, pid: Number(await contender.#next()) };
   }
 
-  /** Releases what it has, and tries to take a directory. @returns `taken`, or why not */
+  /** Releases the current lock, and tries to lock a directory. Returns `taken` or the error message. */
   async take(directory: string): Promise<string> {
     this.#process.stdin?.write(`${directory}\n`);
     return await this.#next();
   }
 
-  /** Kills the process that was spawned: the wrapper, if there is one. */
+  /** Kills the spawned process, which is the wrapper if there is one. */
   kill(): void {
     this.#process.kill('SIGKILL');
   }
@@ -67,12 +67,11 @@ export class Contender {
   }
 }
 
-/** The files of locks in a directory. */
 export function locksIn(directory: string): readonly string[] {
   return readdirSync(directory).filter((name) => name.startsWith('LOCK'));
 }
 
-/** Tries to take the lock of a directory, and frees it again: why not, or "taken". */
+/** Tries to lock a directory, and releases it again. Returns `taken` or the error message. */
 export async function refusalOf(directory: string): Promise<string> {
   return await DirectoryLock.take(directory).then(
     (lock) => {

@@ -1,4 +1,4 @@
-/** Nodes that die again and again while clients write. */
+/** Crashes nodes repeatedly while clients write. */
 import { expect } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -6,7 +6,10 @@ import { Ledger } from '../live/ledger.ts';
 import { Writers, audit } from '../live/writers.ts';
 import { converged, sleep } from './support.ts';
 
-/** Crashes one, two or all three nodes at a time, so many in all, and compares every node with what was acknowledged. */
+/**
+ * Crashes one, two or all three nodes at a time, at least `crashesMin` in total, and checks every node against the acknowledged
+ * writes.
+ */
 export async function crashAgainAndAgain(cluster: Cluster, crashesMin: number): Promise<void> {
   const random = new Random('crashes');
   const ledger = new Ledger();

@@ -1,9 +1,9 @@
-/** Crashes that take long. Those that come again and again are in campaigns.long.test.ts. */
+/** Tests crashes with a long downtime. Repeated crashes are tested in campaigns.long.test.ts. */
 import { describe, expect, test } from 'vitest';
 import { statusOf, converged, eventsOf, followersOf, started, until } from './support.ts';
 
 describe('ClusterNode.crash()', () => {
-  test('of a follower for long: it comes back through a snapshot, and sessions survive', async () => {
+  test('of a follower for a long time makes it catch up from a snapshot, and sessions survive', async () => {
     const cluster = await started({ snapshotEntries: 200 });
     const client = cluster.client();
     const events = eventsOf(cluster);
@@ -13,7 +13,7 @@ describe('ClusterNode.crash()', () => {
     await follower.crash();
     for (let i = 0; i < 1000; i += 50)
       await Promise.all(Array.from({ length: 50 }, (_, k) => client.set(`key/${(i + k) % 100}`, `${i + k}`)));
-    // A snapshot may have set out before the crash was noticed: the log waits for it, for a few snapshots at most.
+    // A snapshot transfer may have begun before the crash was noticed. It delays log compaction by a few snapshots at most.
     await until('the leader forgets the beginning of its log', async () => {
       await Promise.all(Array.from({ length: 50 }, () => client.set('key/0', 'again')));
       return (statusOf(cluster, cluster.view().leader)?.raft.first ?? 0) > 400;
@@ -27,7 +27,7 @@ describe('ClusterNode.crash()', () => {
     expect(status?.keys).toBe(100);
     expect(status?.snapshotIndex).toBeGreaterThan(400);
 
-    // The session was opened before the snapshot; a write of it through the node that took the snapshot must be known.
+    // The session was opened before the snapshot, so the node that installed the snapshot must know it.
     for (const node of cluster.nodes) if (node.id !== follower.id) await node.crash();
     for (const node of cluster.nodes) if (node.id !== follower.id) await node.restart();
     await client.set('key/0', 'new');

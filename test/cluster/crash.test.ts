@@ -1,4 +1,6 @@
-/** Real threads that die: nothing acknowledged is lost, nothing is applied twice, and the cluster goes on. */
+/**
+ * Crashes real threads, and checks that nothing acknowledged is lost, nothing is applied twice, and the cluster stays available.
+ */
 import { describe, expect, test } from 'vitest';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, audit } from '../live/writers.ts';
@@ -16,7 +18,7 @@ import {
 const healthy = sharedCluster();
 
 describe('ClusterNode.crash()', () => {
-  test('of the leader: writes go on, and it catches up once restarted', async () => {
+  test('of the leader does not stop writes, and the node catches up after a restart', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     await client.set('before', '1');
@@ -34,7 +36,7 @@ describe('ClusterNode.crash()', () => {
     expect(await reader.scan('after/')).toHaveLength(20);
   });
 
-  test('of all nodes: everything acknowledged is there when they are back', async () => {
+  test('of all nodes loses no acknowledged write', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     const ledger = new Ledger();
@@ -60,7 +62,7 @@ describe('ClusterNode.crash()', () => {
     const stopping = new AbortController();
     const counting = (async () => {
       while (!stopping.signal.aborted) {
-        // Nobody else writes: a compare that fails can only have met its own first attempt.
+        // Nobody else writes, so a comparison can fail only because of its own first attempt.
         expect(await client.cas('counter', String(count), String(count + 1))).toBe(true);
         count += 1;
       }
@@ -77,7 +79,7 @@ describe('ClusterNode.crash()', () => {
     expect(await client.getText('counter')).toBe(String(count));
   });
 
-  test('with autoRestart: the node comes back by itself', async () => {
+  test('with autoRestart is followed by an automatic restart', async () => {
     const cluster = await started({ nodes: 1, autoRestart: true });
     const victim = await cluster.leader();
     await victim.crash();
@@ -88,14 +90,14 @@ describe('ClusterNode.crash()', () => {
 });
 
 describe('ClusterNode.wipe()', () => {
-  test('makes the others refuse the node, with the reason, and the cluster goes on without it', async () => {
+  test('makes the others reject the node with a reason, and the cluster continues without it', async () => {
     const cluster = await started();
     const client = cluster.client();
     const events = eventsOf(cluster);
     await client.set('a', '1');
     const [victim] = followersOf(cluster);
     if (victim === undefined) throw new Error('There is no follower');
-    // Only one that the others have met is missed: a majority may have done without it so far.
+    // The others detect the wipe only if they have met the node, and so far a majority may have worked without it.
     await converged(cluster);
     await victim.wipe();
     expect(victim.state).toBe('crashed');
@@ -113,7 +115,7 @@ describe('ClusterNode.wipe()', () => {
     );
     await client.set('a', '3');
     expect(await client.getText('a')).toBe('3');
-    // It knows nothing, and must not answer as if it did.
+    // The wiped node has no data, and must not respond as if the keys did not exist.
     const alone = cluster.client({ node: victim.id, timeoutMs: 500 });
     await expect(alone.get('a')).rejects.toMatchObject({ code: 'unavailable' });
     expect(statusOf(cluster, victim.id)?.keys).toBe(0);

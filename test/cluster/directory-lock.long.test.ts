@@ -1,4 +1,4 @@
-/** Locks of data directories, with many processes at once, and under a whole cluster. */
+/** Tests the locks of data directories with many concurrent processes, and in a whole cluster. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync, existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
@@ -8,14 +8,14 @@ import { Contender, locksIn, refusalOf } from './contender.ts';
 import { temporaryDirectory, eventsOf, started, until } from './support.ts';
 import { requireKernel } from '../support/requirements.ts';
 
-/** A container as far as processes and networks go. Needs root, or namespaces for users. */
+/** Runs a command in separate process and network namespaces, like a container. It needs root or user namespaces. */
 const [UNSHARE, ...APART] = ['unshare', '-p', '-n', '-u', '-f', '--mount-proc', '--kill-child'] as const;
 const needsContainers = requireKernel([UNSHARE], () =>
   execFileSync(UNSHARE, [...APART, 'true'], { stdio: 'pipe' }),
 );
 
 describe('DirectoryLock.take()', () => {
-  test('lets exactly one in of processes that start at once, whatever others have left', async () => {
+  test('admits exactly one of several processes that start at once, despite stale lock files', async () => {
     const all = await Promise.all(Array.from({ length: 4 }, () => Contender.start()));
     const root = temporaryDirectory();
     for (let round = 0; round < 60; round++) {
@@ -32,7 +32,7 @@ describe('DirectoryLock.take()', () => {
     }
   });
 
-  test('is refused by a process that stands still', async () => {
+  test('fails while a stopped process holds the lock', async () => {
     const directory = temporaryDirectory();
     const { contender, pid } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
@@ -44,18 +44,18 @@ describe('DirectoryLock.take()', () => {
     expect(await refusalOf(directory)).toBe('taken');
   });
 
-  test('tells the living from the dead across containers', needsContainers, async () => {
+  test('distinguishes live from dead holders across containers', needsContainers, async () => {
     const directory = temporaryDirectory();
     const inside = [UNSHARE, ...APART, 'sh', '-c', 'hostname "$0"; exec "$@"'];
     const first = await Contender.start([...inside, 'first']);
     const second = await Contender.start([...inside, 'second']);
-    // Both have the same number.
+    // Both processes have the same process id.
     expect([first.pid, second.pid]).toEqual([1, 1]);
     expect(await first.contender.take(directory)).toBe('taken');
     expect(await second.contender.take(directory)).toContain('it is in use by process 1 on "first"; stop');
     expect(await refusalOf(directory)).toContain('it is in use by process 1 on "first"; stop');
     first.contender.kill();
-    // It ends a moment after the one that holds its container.
+    // The holder exits a moment after the wrapper that runs its container.
     await expect.poll(() => holderOf(directory)).toBeUndefined();
     expect(await second.contender.take(directory)).toBe('taken');
     expect(await refusalOf(directory)).toContain('it is in use by process 1 on "second"; stop');
@@ -67,7 +67,7 @@ function isLacking(cluster: Cluster, id: number): boolean {
 }
 
 describe('a cluster in one process', () => {
-  test('is refused as a whole when a process uses one of its nodes', async () => {
+  test('fails to start as a whole when another process uses one of its nodes’ directories', async () => {
     const dataDir = temporaryDirectory();
     await (await started({ nodes: 2, dataDir })).stop();
     const contents = (): readonly string[] =>
@@ -83,7 +83,7 @@ describe('a cluster in one process', () => {
     await started({ dataDir });
   });
 
-  test('keeps others out of each node, also while that is down or wiped', async () => {
+  test('keeps each node’s directory locked, even while the node is down or wiped', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await started({ dataDir });
     await cluster.node(1).crash();
@@ -94,7 +94,7 @@ describe('a cluster in one process', () => {
   });
 
   test.each(['memory', 'lsm'] as const)(
-    'outlives the end of its locks, and reads when its data are deleted too (%s)',
+    'survives the deletion of its locks, and serves reads when its data is deleted too (%s)',
     async (engine) => {
       const dataDir = temporaryDirectory();
       const cluster = await started({ dataDir, engine });
@@ -118,7 +118,7 @@ describe('a cluster in one process', () => {
     },
   );
 
-  test('does not go on in a directory that was replaced under it', async () => {
+  test('does not continue in a directory that was replaced while it ran', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await started({ nodes: 1, dataDir });
     const node = cluster.node(1);

@@ -1,4 +1,4 @@
-/** The lock of a data directory, between real processes: started at once, killed, not reaped, stopped, in other containers. */
+/** Tests the lock of a data directory between real processes that start at once, are killed, become zombies, or run elsewhere. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -9,9 +9,9 @@ import { Contender, locksIn, refusalOf } from './contender.ts';
 import { temporaryDirectory, until } from './support.ts';
 
 describe('DirectoryLock.take()', () => {
-  test('takes the place of a killed process at once, although nobody has reaped it', async () => {
+  test('takes over from a killed process at once, even if it is a zombie', async () => {
     const directory = temporaryDirectory();
-    // The shell becomes a program that waits for no child.
+    // The shell replaces itself with a program that never reaps its child.
     const careless = ['sh', '-c', 'exec 3<&0; "$@" <&3 & exec sleep 600', 'sh'];
     const { contender, pid } = await Contender.start(careless);
     expect(await contender.take(directory)).toBe('taken');
@@ -21,7 +21,7 @@ describe('DirectoryLock.take()', () => {
     expect(locksIn(directory)).toEqual([]);
   });
 
-  test('works below paths that are too long for a socket', async () => {
+  test('works in directories whose path is too long for a socket', async () => {
     const directory = `${temporaryDirectory()}/${'long/'.repeat(60)}${'ä'.repeat(100)}`;
     const { contender } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
@@ -31,7 +31,7 @@ describe('DirectoryLock.take()', () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test('is put back when somebody removes it, and others are refused as before', async () => {
+  test('restores a deleted lock file, and still rejects other processes', async () => {
     const [directory, emptied, deleted] = [temporaryDirectory(), temporaryDirectory(), temporaryDirectory()];
     const returns: string[] = [];
     const locks = await Promise.all(
@@ -50,7 +50,7 @@ describe('DirectoryLock.take()', () => {
     expect(await refusalOf(directory)).toBe('taken');
   });
 
-  test('does not care for locks that were copied with a directory', async () => {
+  test('ignores lock files that were copied with a directory', async () => {
     const root = temporaryDirectory();
     const lock = await DirectoryLock.take(`${root}/original`);
     execFileSync('cp', ['-a', `${root}/original`, `${root}/copy`]);
@@ -60,9 +60,9 @@ describe('DirectoryLock.take()', () => {
     expect(locksIn(`${root}/original`)).toEqual([]);
   });
 
-  test('does not judge a process that may run on another machine, and says what to do', async () => {
+  test('does not assume that a process on another machine is dead, and names the remedy', async () => {
     const directory = temporaryDirectory();
-    // A machine that reaches this disk over the network sees it from another place.
+    // A machine that mounts this disk over the network has another mount id.
     const name = 'LOCK.7.0c0ffee0-2s.0a1b2c3d.alpha';
     writeFileSync(`${directory}/${name}`, '');
     expect(await refusalOf(directory)).toBe(
@@ -74,7 +74,7 @@ describe('DirectoryLock.take()', () => {
   });
 });
 
-test('a killed `serve` starts again at once', async () => {
+test('a killed `serve` can be restarted at once', async () => {
   const port = String(await freePorts(1));
   const args = ['serve', '--json', '--nodes', '1', '--data', temporaryDirectory(), '--client-port', port];
   for (let life = 0; life < 2; life++) {

@@ -1,4 +1,4 @@
-/** When a node has its turns on a real thread. */
+/** Tests how a node's turns are scheduled on a real thread. */
 import { setImmediate as nextRound } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, onTestFinished, test } from 'vitest';
@@ -7,7 +7,7 @@ import { SharedHardware } from '../../src/cluster/hardware.ts';
 import { NodeClock } from '../../src/lib/node-clock.ts';
 import type { Node } from '../../src/node/node.ts';
 
-test('a node that always has work gets one turn a round of the event loop, also after silence', async () => {
+test('a node that always has work gets one turn per event loop iteration, even after its election timer expires', async () => {
   let turns = 0;
   const node = {
     leader: 0,

@@ -1,11 +1,11 @@
-/** Further ways in which a data directory remembers its engine. engine.test.ts has the first. */
+/** Further tests that a data directory remembers its engine. The basic one is in engine.test.ts. */
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { freePorts } from '../support/ports.ts';
 import { started, temporaryDirectory } from './support.ts';
 
-test('one node by itself remembers its engine too', async () => {
+test('a standalone node remembers its engine too', async () => {
   const dataDir = temporaryDirectory();
   const port = await freePorts(2);
   const clientPort = port + 1;
@@ -24,7 +24,7 @@ test('one node by itself remembers its engine too', async () => {
   await (await startSingleNode(options)).stop();
 });
 
-test('a data directory of a cluster in memory is not opened as a tree', async () => {
+test('a data directory of the memory engine cannot be opened with the LSM engine', async () => {
   const dataDir = temporaryDirectory();
   await (await started({ nodes: 1, dataDir })).stop();
   await expect(Cluster.start({ nodes: 1, dataDir, engine: 'lsm' })).rejects.toThrow(

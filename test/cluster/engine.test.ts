@@ -1,4 +1,4 @@
-/** Clusters on the engine that was asked for: they remember it, refuse another, and compact on threads of their own. */
+/** Tests that a cluster remembers its storage engine, rejects another one, and compacts on separate threads. */
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
@@ -28,7 +28,7 @@ const TINY: LsmOptions = {
 };
 
 describe('Cluster.start({ engine })', () => {
-  test('keeps data in a tree, remembers that, and refuses another engine', async () => {
+  test('stores data in an LSM tree, remembers the engine, and rejects another', async () => {
     const dataDir = temporaryDirectory();
     const first = await started({ nodes: 1, dataDir, engine: 'lsm' });
     const client = first.client();
@@ -48,7 +48,7 @@ describe('Cluster.start({ engine })', () => {
     expect(await again.client().getText('key 7')).toBe('value 7');
     expect(await again.client().scan('key', { limit: 100 })).toHaveLength(50);
     expect(readdirSync(`${dataDir}/node-1/lsm`)).toContain('CURRENT');
-    // A node that is added later is of the same kind: no other could read a snapshot of it.
+    // A node that is added later gets the same engine, since no other engine could read the snapshots.
     const node = await again.addNode();
     expect(readdirSync(`${dataDir}/node-${node.id}/lsm`)).toContain('CURRENT');
   });
@@ -65,7 +65,7 @@ function damageTables(directory: string): void {
   }
 }
 
-test('a node whose tables are damaged starts again by itself, and gets its data from its peers', async () => {
+test('a node with damaged tables restarts by itself, and gets its data from its peers', async () => {
   const dataDir = temporaryDirectory();
   const cluster = await started({ dataDir, engine: 'lsm' });
   const events = eventsOf(cluster);
@@ -75,7 +75,7 @@ test('a node whose tables are damaged starts again by itself, and gets its data 
   await Promise.all(cluster.nodes.map((node) => node.compact()));
   const { leader } = cluster.view();
   damageTables(`${dataDir}/node-${leader}/lsm`);
-  // What it has read it may remember. In its next life it has to read again.
+  // The node may have cached what it has read. After a restart it must read the tables again.
   await cluster.nodes[leader - 1]?.restart();
   expect(await client.getText('key 7')).toBe('value 7');
   const said = (text: string): boolean =>
@@ -87,12 +87,12 @@ test('a node whose tables are damaged starts again by itself, and gets its data 
   await converged(cluster);
   await until('all have all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 51));
   expect(readdirSync(`${dataDir}/node-${leader}/damaged-data`).join()).toMatch(/\.sst/);
-  // It is one of them as before.
+  // The node is a full member again.
   await cluster.transferLeader(leader);
   expect(await client.getText('key 7')).toBe('value 7');
 });
 
-/** A tree on the real disk that merges on a thread of its own. */
+/** An LSM tree on the real disk that compacts on a separate thread. */
 class Rig {
   readonly directory = `${temporaryDirectory()}/lsm`;
   readonly jobs: CompactionJob[] = [];
@@ -104,7 +104,7 @@ class Rig {
   readonly store: LsmStore;
   #revision = 0;
 
-  /** @param isIdle jobs are noted, and nobody does them */
+  /** @param isIdle whether jobs are only recorded, and never run */
   constructor({ isIdle = false } = {}) {
     onTestFinished(() => this.compactor.close());
     this.store = new LsmStore({
@@ -120,7 +120,7 @@ class Rig {
     });
   }
 
-  /** Puts so many versions of 100 keys, flushed as a checkpoint. */
+  /** Writes `count` versions of 100 keys, and flushes them as a checkpoint. */
   fill(count: number): void {
     for (let i = 0; i < count; i++) {
       const revision = (this.#revision += 1);
@@ -139,7 +139,7 @@ class Rig {
 }
 
 describe('ThreadCompactor', () => {
-  test('merges the tables of a tree on another thread, and tells the node', async () => {
+  test('merges tables on another thread, and notifies the node', async () => {
     const rig = new Rig();
     for (let round = 0; round < 6; round++) {
       rig.fill(200);
@@ -173,7 +173,7 @@ describe('ThreadCompactor', () => {
     expect(result).toMatchObject({ kind: 'failed', shortage, message: expect.stringMatching(message) });
   });
 
-  test('does nothing more in the directory of a node once the thread of the node has ended', async () => {
+  test('stops writing to a node’s directory once the node’s thread has ended', async () => {
     const rig = new Rig({ isIdle: true });
     rig.fill(100_000);
     rig.fill(100_000);
@@ -202,7 +202,7 @@ describe('ThreadCompactor', () => {
     again.close();
   });
 
-  test('answers for a merge that was given up', async () => {
+  test('reports a result for a merge that was aborted', async () => {
     const rig = new Rig();
     for (let round = 0; round < 4; round++) rig.fill(500);
     while (rig.store.engine.work());

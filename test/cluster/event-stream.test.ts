@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { EventStream, isWorthALine } from '../../src/cluster/event-stream.ts';
 import { eventText, type ClusterEvent } from '../../src/cluster/view.ts';
 
-/** A stream whose clock reads 0 at 1000, and what it has told. */
+/** Creates a stream whose clock reads 0 at epoch time 1000, and collects the events that it emits. */
 function listened(): { readonly stream: EventStream; readonly told: ClusterEvent[] } {
   const stream = new EventStream(1000);
   const told: ClusterEvent[] = [];
@@ -17,7 +17,7 @@ function add(stream: EventStream, node: number, atMs: number, text: string, kind
 const texts = (events: readonly ClusterEvent[]): readonly string[] => events.map(eventText);
 
 describe('EventStream', () => {
-  it('tells what happened first first, however the threads report', () => {
+  it('emits events in time order, whatever the order in which threads report them', () => {
     const { stream, told } = listened();
     add(stream, 3, 50, 'leads');
     stream.emit([{ reportedUntilMs: 1020 }, { reportedUntilMs: 1060 }], 1060);
@@ -27,7 +27,7 @@ describe('EventStream', () => {
     expect(texts(told)).toEqual(['votes', 'leads']);
   });
 
-  it('waits for no thread that is gone or stalls', () => {
+  it('does not wait for a thread that has ended or stalled', () => {
     const { stream, told } = listened();
     add(stream, 3, 50, 'leads');
     const reporters = [{ reportedUntilMs: 1000 }, { reportedUntilMs: Infinity }];
@@ -40,7 +40,7 @@ describe('EventStream', () => {
     expect(texts(told)).toEqual(['leads']);
   });
 
-  it('counts what a group without a majority asks again and again, until a role changes there', () => {
+  it('counts the repeated events of a group without a majority, until a role in it changes', () => {
     const { stream, told } = listened();
     const text = 'n1 n2 cannot elect a leader: 2 votes, 3 needed';
     for (let i = 0; i < 37; i++) add(stream, 1 + (i % 2), i, text, 'noQuorum');

@@ -1,4 +1,6 @@
-/** Programs whose globals are not those of Node.js: test runners fake the timers, and jsdom replaces classes or leaves them out. */
+/**
+ * Tests programs whose globals differ from those of Node.js. Test runners fake the timers, and jsdom replaces or omits classes.
+ */
 import { describe, expect, test } from 'vitest';
 import { runProgram } from './support.ts';
 
@@ -17,7 +19,7 @@ const USE = `
 `;
 
 describe('a cluster', () => {
-  test('lives while the timers are faked, before it starts and until it has stopped', async () => {
+  test('works when timers are faked from before its start until after its stop', async () => {
     const fake = `
       import { mock } from 'node:test';
       process.removeAllListeners('warning');

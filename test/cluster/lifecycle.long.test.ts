@@ -1,4 +1,4 @@
-/** Clusters that begin and end in ways that are rare. */
+/** Tests rare ways in which clusters start and stop. */
 import { cpSync, readdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
@@ -9,7 +9,7 @@ import { converged, runProgram, sharedCluster, started, temporaryDirectory, unti
 
 const healthy = sharedCluster();
 
-/** Runs a program that never stops its cluster, whose data are below `directory`, and does `then` at its end. */
+/** Runs a program that never stops its cluster, whose data is under `directory`. The program ends by running the code `then`. */
 function forgetful(directory: string, then: string): ReturnType<typeof runProgram> {
   const before = `
     import { readdirSync } from 'node:fs';
@@ -27,7 +27,7 @@ function forgetful(directory: string, then: string): ReturnType<typeof runProgra
 }
 
 describe('Cluster.start() and stop()', () => {
-  test('without stop() hold no program, and leave nothing however it ends', async () => {
+  test('without stop(), a cluster does not keep the program alive, and leaves no files however it exits', async () => {
     const ends = ['', "process.kill(process.pid, 'SIGTERM');", "process.kill(process.pid, 'SIGINT');"];
     await Promise.all(
       ends.map(async (end) => {
@@ -54,7 +54,7 @@ describe('Cluster.start() and stop()', () => {
     expect(out.trim()).toBe('of the event,of the view');
   });
 
-  test('stay with their temporary directory when the program goes to another one; without one they need a directory of their own', async () => {
+  test('keep their temporary directory when the program changes directory, and need a data directory if there is none', async () => {
     const [directory, dataDir] = [temporaryDirectory(), temporaryDirectory()];
     const { out } = await runProgram(`
       process.chdir(${JSON.stringify(directory)});
@@ -74,7 +74,7 @@ describe('Cluster.start() and stop()', () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test('remove what a process left that was killed, and nothing that is in use', async () => {
+  test('remove the leftovers of a killed process, and nothing that is in use', async () => {
     const directory = temporaryDirectory();
     await forgetful(directory, "process.kill(process.pid, 'SIGKILL');");
     const [left = ''] = readdirSync(directory);
@@ -88,8 +88,8 @@ describe('Cluster.start() and stop()', () => {
   });
 });
 
-describe('Cluster.start() with one seed again and again', () => {
-  test('gives copies of a directory lives of their own', async () => {
+describe('Cluster.start() repeated with the same seed', () => {
+  test('gives the copies of a directory different boot ids', async () => {
     const [original, copy] = [temporaryDirectory(), temporaryDirectory()];
     await (await started({ nodes: 1, dataDir: original, seed: 7 })).stop();
     cpSync(original, copy, { recursive: true });
@@ -102,12 +102,12 @@ describe('Cluster.start() with one seed again and again', () => {
   });
 });
 
-describe('Cluster.start() refuses', () => {
-  test('a start that fails, always with its reason, however soon the thread ends', async () => {
+describe('Cluster.start() rejects', () => {
+  test('a failed start with its reason, however soon the thread ends', async () => {
     const dataDir = temporaryDirectory();
     writeFileSync(`${dataDir}/node-1`, 'not a directory');
     for (let i = 0; i < 2; i++) {
-      // Many at once, so that the message and the end of the thread overtake each other.
+      // With many starts at once, the failure message races with the end of the thread.
       const starts = Array.from({ length: 4 }, () => Cluster.start({ nodes: 1, dataDir }));
       for (const result of await Promise.allSettled(starts)) {
         expect(result).toMatchObject({
@@ -131,7 +131,7 @@ describe('everything that is pending settles', () => {
     await until('it is down', () => node.state === 'crashed');
     await node.restart();
     node.freeze();
-    // Neither call reaches the thread; both must end.
+    // Neither call reaches the thread, but both must settle.
     await node.crash();
     expect(node.state).toBe('crashed');
     expect(() => node.thaw()).toThrow('Node 2 is crashed, not frozen');
@@ -141,7 +141,7 @@ describe('everything that is pending settles', () => {
     await converged(cluster);
   });
 
-  test('restarts at once start one thread, and none outlives the cluster', async () => {
+  test('concurrent restarts start one thread, and none outlives the cluster', async () => {
     const { out } = await runProgram(`
       const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
       const node = cluster.node(1);
@@ -162,8 +162,8 @@ describe('everything that is pending settles', () => {
   });
 });
 
-describe('Cluster.start() with one seed again and again', () => {
-  test.each(['memory', 'lsm'] as const)('keeps all that any client wrote (%s)', async (engine) => {
+describe('Cluster.start() repeated with the same seed', () => {
+  test.each(['memory', 'lsm'] as const)('keeps the writes of all clients (%s)', async (engine) => {
     const dataDir = temporaryDirectory();
     for (let life = 1; life <= 3; life++) {
       const cluster = await started({ nodes: 1, dataDir, engine, seed: 7, clientPorts: true });

@@ -1,4 +1,4 @@
-/** Clusters from start to stop: nothing is left behind, everything pending ends, and a start that cannot be says why. */
+/** Tests that stopping a cluster leaks nothing and settles all pending calls, and that a failed start gives its reason. */
 import { existsSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
@@ -28,7 +28,7 @@ function damage(path: string, offset: number): void {
 }
 
 describe('Cluster.start() and stop()', () => {
-  test('leave no thread, timer, port or file: a program that used them ends by itself', async () => {
+  test('leave no thread, timer, port or file, so the program exits by itself', async () => {
     const { code, out } = await runProgram(`
       const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
       const client = cluster.client();
@@ -53,7 +53,7 @@ describe('Cluster.start() and stop()', () => {
     }
   });
 
-  test('end all calls: a stopped cluster touches no data any more', async () => {
+  test('reject all later calls, so a stopped cluster no longer touches its data', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await started({ nodes: 1, dataDir });
     const node = cluster.node(1);
@@ -67,7 +67,7 @@ describe('Cluster.start() and stop()', () => {
     expect(readdirSync(join(dataDir, 'node-1'))).not.toEqual([]);
   });
 
-  test('that fails leaves nothing either', async () => {
+  test('leave nothing behind after a failed start either', async () => {
     const directory = temporaryDirectory();
     const { code, out } = await runProgram(`
       await (await Cluster.start({ nodes: 1, dataDir: ${JSON.stringify(directory)} })).stop();
@@ -84,7 +84,7 @@ describe('Cluster.start() and stop()', () => {
     expect(readdirSync(`${directory}/node-1`).filter((name) => name.startsWith('LOCK'))).toEqual([]);
   });
 
-  test('keep the data of a directory that was given, also of a node that is down, and stop() may be called twice', async () => {
+  test('keep the data in a given directory, even that of a crashed node, and stop() may be called twice', async () => {
     const dataDir = temporaryDirectory();
     const first = await started({ nodes: 1, dataDir });
     await first.client().set('a', 'kept');
@@ -99,7 +99,7 @@ describe('Cluster.start() and stop()', () => {
   });
 });
 
-describe('Cluster.start() refuses', () => {
+describe('Cluster.start() rejects', () => {
   test('a directory that another process uses', async () => {
     const directory = temporaryDirectory();
     const port = String(await freePorts(1));
@@ -138,7 +138,7 @@ describe('Cluster.start() refuses', () => {
     expect(await again.client().scan('k', { limit: 1 })).toHaveLength(1);
   });
 
-  test('a port that is taken, when ports are strict; otherwise it takes the next block and says so', async () => {
+  test('a taken port if ports are strict, and otherwise uses the next block and reports that', async () => {
     const basePort = await freePorts(8);
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(basePort + 1, '127.0.0.1', resolve));
@@ -156,14 +156,14 @@ describe('Cluster.start() refuses', () => {
 });
 
 describe('a torn tail of a log', () => {
-  test('is cut and told, and everything acknowledged before is there', async () => {
+  test('is truncated and reported, and all acknowledged writes remain', async () => {
     const dataDir = temporaryDirectory();
-    // Alone, a node gets back nothing from others.
+    // A single node cannot recover anything from peers.
     const cluster = await started({ nodes: 1, dataDir });
     for (let i = 0; i < 20; i++) await cluster.client().set(`k${i}`, String(i));
     await cluster.stop();
     const segment = `${dataDir}/node-1/wal/000001.wal`;
-    // What a crash in the middle of a write leaves: the beginning of a record.
+    // A crash in the middle of a write leaves the beginning of a record.
     writeFileSync(segment, Buffer.concat([readFileSync(segment), Buffer.from('40000000deadbeef01', 'hex')]));
     const again = await started({ dataDir });
     const events = eventsOf(again);
@@ -176,7 +176,7 @@ describe('a torn tail of a log', () => {
   });
 });
 
-test('damaged data that no peer can restore are told, with what to do about them', async () => {
+test('damaged data that no peer can restore is reported with a remedy', async () => {
   const dataDir = temporaryDirectory();
   const cluster = await started({ nodes: 1, dataDir });
   for (let i = 0; i < 20; i++) await cluster.client().set(`k${i}`, String(i));
@@ -205,7 +205,7 @@ describe('everything that is pending settles', () => {
     expect(await codeOf(client.get('a'))).toBe('closed');
   });
 
-  test('requests of clients, when their time is over', async () => {
+  test('requests of clients, when they time out', async () => {
     const cluster = await healthy();
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');

@@ -1,4 +1,4 @@
-/** What holders of locks can rely on: on a real store, and in virtual time where it takes long. */
+/** Tests the guarantees of locks against a real store, and in virtual time where a test would take long. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { pause } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
@@ -8,7 +8,7 @@ import { warningsOf } from '../sim/harness/failure.ts';
 import { linksTo } from '../support/links.ts';
 import { codeOf, say, sleep } from './support.ts';
 
-/** Far longer than any test waits. */
+/** This time to live is far longer than any test waits. */
 const LONG = { ttlMs: 600_000 };
 
 let cluster: Cluster;
@@ -30,7 +30,7 @@ function held(client: ClusterClient, name: string): Promise<AbortSignal> {
   });
 }
 
-/** Writes in every way. @returns the answers */
+/** Calls every method that writes, and returns the results. */
 async function writeAll(store: FencedClient): Promise<readonly unknown[]> {
   return [
     (await store.set('job/a', '1')) > 0,
@@ -46,7 +46,7 @@ async function writeAll(store: FencedClient): Promise<readonly unknown[]> {
 }
 
 describe.each(linksTo(() => cluster))('a lock over %s', (_link, open) => {
-  test('gives a client like any other, whose writes are refused once the lock is lost', async () => {
+  test('provides a full client, whose writes are rejected once the lock is lost', async () => {
     const [client, other] = await Promise.all([open(), open()]);
     await client.lock('fenced', async (signal, _token, store) => {
       const outside = await writeAll(client);
@@ -72,7 +72,7 @@ describe.each(linksTo(() => cluster))('a lock over %s', (_link, open) => {
     await Promise.all([client.close(), other.close()]);
   });
 
-  test('is free once its client is closed, and its holder is told', async () => {
+  test('is released when its client is closed, and its holder is notified', async () => {
     const [client, other] = await Promise.all([open(), open()]);
     const signal = await held(client, 'closed');
     const again = client.lock('closed', () => 'mine');
@@ -85,7 +85,7 @@ describe.each(linksTo(() => cluster))('a lock over %s', (_link, open) => {
     expect(await codeOf(other.get('a'))).toBe('closed');
   });
 
-  test('ends the wait when told to, and is not taken later', async () => {
+  test('stops waiting when aborted, and is not acquired later', async () => {
     const client = await open();
     const holder = await open();
     await held(holder, 'given up');
@@ -114,7 +114,7 @@ class ForeignSignal extends EventTarget implements AbortSignal {
 }
 
 describe('lock()', () => {
-  test('says so when its own function asks for it, and only then', async () => {
+  test('reports re-entry from its own callback, and only then', async () => {
     const client = cluster.client();
     const later: (() => void)[] = [];
     let after: Promise<string> | undefined;
@@ -131,7 +131,7 @@ describe('lock()', () => {
     expect(await after).toBe('again');
   });
 
-  test('takes a lock whose holder is gone when its time is over', async () => {
+  test('acquires the lock of a dead holder when its time to live has expired', async () => {
     const { client: address } = cluster.node(1);
     const startMs = performance.now();
     expect(await say(address, { Lock: { name: 'left', ttl_ms: 1000 } })).toMatchObject({ status: 'ok' });
@@ -139,19 +139,19 @@ describe('lock()', () => {
     expect(performance.now() - startMs).toBeGreaterThan(1000);
   });
 
-  test('takes a signal of jsdom, which is no instance of the class here', async () => {
+  test('accepts a signal of jsdom, which is not an instance of Node’s AbortSignal', async () => {
     const signal = new ForeignSignal();
     expect(await cluster.client().lock('foreign', () => 'mine', { signal })).toBe('mine');
   });
 
-  test('refuses a signal that is none', async () => {
+  test('rejects a signal that is not an AbortSignal', async () => {
     const options: object = { signal: 'stop' };
     const refused = cluster.client().lock('a', () => undefined, options);
     await expect(refused).rejects.toThrow('lock(): signal is "stop", expected an AbortSignal');
   });
 });
 
-test('a compare-and-set through a lock leaves a key its time to live, like any other', async () => {
+test('a compare-and-set through a lock keeps the key’s time to live, like any other', async () => {
   const virtual = await VirtualCluster.start({ nodes: 1, seed: 7 });
   onTestFinished(() => virtual.stop());
   const client = virtual.client();
@@ -170,7 +170,7 @@ test('a compare-and-set through a lock leaves a key its time to live, like any o
   expect(values).toEqual(['2', undefined]);
 });
 
-test('servers that take turns to lead go on after a long time without a store', async () => {
+test('servers that elect a leader with a lock continue after a long outage of the store', async () => {
   const virtual = await VirtualCluster.start({ nodes: 3, seed: 7 });
   onTestFinished(() => virtual.stop());
   const { time } = virtual;

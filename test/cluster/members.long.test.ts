@@ -1,17 +1,17 @@
-/** Changes of members that go wrong. */
+/** Tests membership changes that fail. */
 import { describe, expect, test } from 'vitest';
 import { codeOf, sharedCluster, started, voters } from './support.ts';
 
 const healthy = sharedCluster();
 
 describe('Cluster.addNode()', () => {
-  test('that cannot be decided rejects, and leaves the cluster as it was', async () => {
+  test('rejects when the change cannot be committed, and leaves the cluster as it was', async () => {
     const cluster = await started({ nodes: 3 });
     const [a, b] = cluster.nodes.filter((node) => node.id !== cluster.view().leader);
     await Promise.all([a?.crash(), b?.crash()]);
     expect(await codeOf(cluster.addNode({ timeoutMs: 700 }))).toMatch(/unavailable|unknown/);
     await Promise.all([a?.restart(), b?.restart()]);
-    // What was asked for last may or may not have been done; it can be undone by hand.
+    // The last change may or may not have been made, and it can be undone by hand.
     await cluster.leader();
     for (const { id } of cluster.nodes) {
       if (id > 3) await cluster.removeNode(id);
@@ -22,7 +22,7 @@ describe('Cluster.addNode()', () => {
 });
 
 describe('Cluster.transferLeader() and ClusterNode.compact()', () => {
-  test('to a node that cannot be reached: the outcome is unknown, and the old leader goes on', async () => {
+  test('a transfer to an unreachable node has an unknown outcome, and the old leader continues', async () => {
     const cluster = await healthy();
     const leader = await cluster.leader();
     const to = cluster.nodes.find(({ id }) => id !== leader.id)?.id ?? 0;

@@ -1,4 +1,4 @@
-/** Members of a cluster of real threads: added, removed, replaced, and found again after a restart. */
+/** Tests adding, removing and replacing the members of a cluster of real threads, and that the changes survive a restart. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
@@ -29,12 +29,12 @@ describe('Cluster.addNode()', () => {
     expect(await say(added.client, { Get: { key: 'before' } })).toEqual({ status: 'ok', data: '1' });
     const own = cluster.client({ node: 4 });
     expect(await own.getText('before')).toBe('1');
-    // It counts: two of four are no majority.
+    // The new node counts towards the quorum, so two of four nodes are not a majority.
     await cluster.node(1).crash();
     await client.set('with three', '1');
     await cluster.stop();
 
-    // It began with three.
+    // `nodes` may still be the initial size of the cluster.
     const again = await started({ dataDir, nodes: 3 });
     expect(again.nodes.map((node) => node.id)).toEqual([1, 2, 3, 4]);
     await voters(again, [1, 2, 3, 4]);
@@ -45,7 +45,7 @@ describe('Cluster.addNode()', () => {
     );
   });
 
-  test('of a learner: it receives everything and is counted nowhere, until it is promoted', async () => {
+  test('starts a learner that receives the log, but does not count towards the quorum until it is promoted', async () => {
     const cluster = await started({ nodes: 1 });
     const client = cluster.client();
     await client.set('a', '1');
@@ -62,7 +62,7 @@ describe('Cluster.addNode()', () => {
     expect(await codeOf(cluster.client({ timeoutMs: 500 }).set('a', '3'))).toMatch(/unknown|unavailable/);
   });
 
-  test('after a stop rejects', async () => {
+  test('rejects after the cluster has stopped', async () => {
     const cluster = await started({ nodes: 1 });
     const adding = codeOf(cluster.addNode());
     await cluster.stop();
@@ -72,7 +72,7 @@ describe('Cluster.addNode()', () => {
 });
 
 describe('Cluster.removeNode()', () => {
-  test('of a follower, of the leader, of a dead node: the rest goes on, and the ids are not used again', async () => {
+  test('removes a follower, the leader or a dead node while the rest continue, and does not reuse ids', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await started({ nodes: 5, dataDir });
     expect(cluster.view().quorum).toBe(3);
@@ -96,7 +96,7 @@ describe('Cluster.removeNode()', () => {
     expect(await again.client().getText('a')).toBe('1');
   });
 
-  test('refuses the last voter', async () => {
+  test('refuses to remove the last voter', async () => {
     const cluster = await started({ nodes: 1 });
     expect(await codeOf(cluster.removeNode(1))).toBe('cannot_remove_last_server');
     expect(await codeOf(cluster.removeNode(7))).toBe('bad_request');
@@ -107,7 +107,7 @@ describe('Cluster.removeNode()', () => {
     const cluster = await started({ nodes: 3, clientPorts: true });
     const leader = await cluster.leader();
     const other = cluster.nodes.find((node) => node.id !== leader.id)?.id ?? 0;
-    // A leader that has just been elected refuses it until it has heard from those who would stay.
+    // A newly elected leader rejects the removal until it has heard from the remaining nodes.
     await until('the leader removes it', async () => {
       const reply = await say(leader.client, { RemoveNode: { node_id: other } });
       return JSON.stringify(reply).startsWith('{"status":"ok"');
@@ -120,13 +120,13 @@ describe('Cluster.removeNode()', () => {
 });
 
 describe('Cluster.replaceNode()', () => {
-  test('lets a wiped node be followed by another, under a partition that does not name it', async () => {
+  test('replaces a wiped node during a partition that does not list the new node', async () => {
     const cluster = await started({ nodes: 3 });
     const events = eventsOf(cluster);
     await cluster.client().set('a', '1');
     const leader = await cluster.leader();
     const lost = cluster.nodes.find((node) => node.id !== leader.id);
-    // Only one that the others have met is missed: a majority may have done without it so far.
+    // The others detect the wipe only if they have met the node, and so far a majority may have worked without it.
     await converged(cluster);
     await lost?.wipe();
     await lost?.restart();
@@ -139,7 +139,7 @@ describe('Cluster.replaceNode()', () => {
     expect(added.id).toBe(4);
     const rest = [1, 2, 3, 4].filter((id) => id !== lost?.id);
     await voters(cluster, rest);
-    // The links of the new node obey like those of the old ones.
+    // Link faults apply to the new node as they do to the old ones.
     cluster.isolate(4);
     await cluster.client().set('a', '2');
     cluster.rejoin(4);
@@ -152,7 +152,7 @@ describe('Cluster.replaceNode()', () => {
 describe('Cluster.transferLeader() and ClusterNode.compact()', () => {
   const healthy = sharedCluster();
 
-  test('hand over, and save a snapshot', async () => {
+  test('transfer leadership and save a snapshot', async () => {
     const cluster = await healthy();
     const before = await cluster.leader();
     const to = cluster.nodes.find((node) => node.id !== before.id);

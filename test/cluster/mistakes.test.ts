@@ -1,4 +1,4 @@
-/** Mistakes of programs that every client notices, and says where they are: nothing is carried out that cannot be meant. */
+/** Tests that every client detects programming mistakes, reports where they are, and does not execute the mistaken call. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, type Transaction, connect, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
@@ -6,7 +6,7 @@ import { linksTo } from '../support/links.ts';
 
 let clusters: readonly Cluster[];
 
-/** The first serves plain clients, the others are shards. */
+/** The first cluster serves plain clients, and the others are shards. */
 beforeAll(async () => {
   clusters = await Promise.all([1, 2, 3].map(() => Cluster.start({ nodes: 1, clientPorts: true })));
 });
@@ -14,7 +14,7 @@ beforeAll(async () => {
 afterAll(() => Promise.all(clusters.map((cluster) => cluster.stop())));
 
 const CLIENTS: readonly [string, () => ClusterClient | Promise<ClusterClient>][] = [
-  // The shards have TCP.
+  // The sharded clients already cover TCP.
   ...linksTo(() => at(clusters, 0)).filter(([name]) => name !== 'TCP'),
   ['ports to two shards', () => sharded(clusters.slice(1).map((cluster) => cluster.client()))],
   [
@@ -63,7 +63,7 @@ describe.each(CLIENTS)('A transaction over %s', (_name, open) => {
     expect([await client.getText('stock'), await client.getText('sold')]).toEqual(['10', undefined]);
   });
 
-  test('takes reads that are awaited together, returned, or given up by a failure', async () => {
+  test('accepts reads that are awaited together, returned, or abandoned after a failure', async () => {
     await using client = await open();
     await client.set('stock', '10');
     expect(await client.transaction((tx) => tx.getText('stock'))).toBe('10');
@@ -87,7 +87,7 @@ describe.each(CLIENTS)('A transaction over %s', (_name, open) => {
   };
 
   test.each(Object.entries(PAST_IT))(
-    'is told when its own client changes what it reads: %s',
+    'fails when its own client changes what it reads: %s',
     async (_call, change) => {
       await using client = await open();
       let rounds = 0;
@@ -106,7 +106,7 @@ describe.each(CLIENTS)('A transaction over %s', (_name, open) => {
     },
   );
 
-  test('is told the same if it reads what its client has changed, unless it sees that', async () => {
+  test('also fails if it reads a key that its client has changed, unless it sees the change', async () => {
     await using client = await open();
     const run = async (tx: Transaction): Promise<void> => {
       await tx.get('first');
@@ -114,12 +114,12 @@ describe.each(CLIENTS)('A transaction over %s', (_name, open) => {
       tx.set('seen', String(await tx.getText('late')));
     };
     const outcome = await client.transaction(run).catch((error: unknown) => error);
-    // Over shards there is no common revision: each read sees the newest.
+    // Shards have no common revision, so each read sees the newest value.
     if (outcome === undefined) expect(await client.getText('seen')).toBe(await client.getText('late'));
     else expect(outcome).toMatchObject({ code: 'bad_request', message: expect.stringContaining('"late"') });
   });
 
-  test('may change other keys by its client, and what it has not read yet', async () => {
+  test('may use its client to change other keys, and keys that it has not read yet', async () => {
     await using client = await open();
     await client.set('n', '0');
     let rounds = 0;
@@ -127,7 +127,7 @@ describe.each(CLIENTS)('A transaction over %s', (_name, open) => {
       rounds += 1;
       await client.increment('rounds');
       const n = Number(await tx.getText('n'));
-      // Another client is in the way once.
+      // Another client causes one conflict.
       if (rounds === 1) await (await open()).set('n', '5');
       await client.set(`seen/${n}`, 'yes');
       tx.set('n', String(n + 1));
@@ -138,7 +138,7 @@ describe.each(CLIENTS)('A transaction over %s', (_name, open) => {
 
 describe.each(CLIENTS)('A watch over %s', (_name, open) => {
   test.each([[{}], [{ after: 0 }], [{ after: 1 }]])(
-    'of a client that is closed says so: %o',
+    'reports that its client is closed: %o',
     async (options) => {
       const client = await open();
       await client.get('a');
@@ -152,7 +152,7 @@ describe.each(CLIENTS)('A watch over %s', (_name, open) => {
   );
 });
 
-/** A method, and arguments that JavaScript lets pass. */
+/** A method name and invalid arguments that untyped JavaScript may pass. */
 type Call = readonly [string, ...unknown[]];
 
 const OF_CLIENTS: readonly Call[] = [
@@ -205,7 +205,7 @@ async function namesIt(target: object, call: Call): Promise<void> {
   });
 }
 
-describe.each(CLIENTS)('An error of an argument names the line that called %s', (_name, open) => {
+describe.each(CLIENTS)('An invalid argument’s error names the calling line, over %s', (_name, open) => {
   test.each(titled(OF_CLIENTS))('%s', async (_title, call) => {
     await using client = await open();
     await namesIt(client, call);

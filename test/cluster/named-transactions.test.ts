@@ -1,4 +1,4 @@
-/** `BeginTx`, `DecideTx` and `AbortTx` at the JSON server of a real cluster. */
+/** Tests `BeginTx`, `DecideTx` and `AbortTx` at the JSON-lines server of a real cluster. */
 import { beforeEach, describe, expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { say, sharedCluster } from './support.ts';
@@ -18,8 +18,8 @@ const begin = (id: string, ...ops: readonly object[]): unknown => ({ BeginTx: { 
 const decide = (id: string, decision: object): unknown => ({ DecideTx: { tx_id: id, decision } });
 const put = (key: string, value: string): object => ({ Put: { key, value } });
 
-describe('a transaction with a name', () => {
-  test('commits once, in one entry of the log, and the last write of a key counts', async () => {
+describe('a named transaction', () => {
+  test('commits once, in one log entry, and the last write of a key wins', async () => {
     const before = await ask({ Set: { key: 'b', value: '1' } });
     const ops = [put('a', '0'), put('a', '1'), put('b', '2'), { Delete: { key: 'b' } }];
     const committed = await ask(begin('t1', ...ops));
@@ -35,7 +35,7 @@ describe('a transaction with a name', () => {
     expect(await ask({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: '1' });
     expect(await ask({ Get: { key: 'b' } })).toEqual({ status: 'not_found' });
     const after = await ask({ Set: { key: 'a', value: 'later' } });
-    // The record ends by itself, so the clock of leases may have been noted meanwhile.
+    // The transaction's record expires by itself, so entries for the lease clock may have been appended meanwhile.
     expect(Number(after['index'])).toBeLessThanOrEqual(Number(before['index']) + 3);
     expect(await ask(begin('t1', put('a', '9')))).toEqual(answer);
     expect(await ask({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: 'later' });

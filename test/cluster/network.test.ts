@@ -1,4 +1,4 @@
-/** Threads that stand still and links that fail: no lost write, no stale read, no election that nobody needs. */
+/** Tests that frozen threads and failing links cause no lost write, no stale read and no unnecessary election. */
 import { describe, expect, test } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { NetworkFaults } from '../../src/cluster/network-faults.ts';
@@ -20,7 +20,6 @@ import {
 
 const healthy = sharedCluster();
 
-/** Two followers of a cluster of three. */
 function twoFollowers(cluster: Cluster): readonly [number, number] {
   const [a, b] = followersOf(cluster).map((node) => node.id);
   if (a === undefined || b === undefined) throw new Error('Two followers were expected');
@@ -28,7 +27,7 @@ function twoFollowers(cluster: Cluster): readonly [number, number] {
 }
 
 describe('ClusterNode.freeze()', () => {
-  test('of the leader: another leads, and the old one steps down when it thaws', async () => {
+  test('of the leader causes an election, and the old leader steps down when it thaws', async () => {
     const cluster = await healthy();
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'freeze', lanes: 2 });
@@ -40,7 +39,7 @@ describe('ClusterNode.freeze()', () => {
     await until('another node leads', () => ![0, old.id].includes(cluster.view().leader));
     await writers.nextAcknowledgement();
     expect(cluster.view().term).toBeGreaterThan(term);
-    // A read is asked of the old leader before it knows: it must not answer from what it remembers.
+    // The old leader gets a read before it knows that it is deposed, and must not serve it from its stale state.
     const stale = cluster.client({ node: old.id });
     const reading = audit(stale, ledger);
     old.thaw();
@@ -52,7 +51,7 @@ describe('ClusterNode.freeze()', () => {
     expect(await audit(cluster.client(), ledger)).toEqual([]);
   });
 
-  test('of a follower for a while: no election', async () => {
+  test('of a follower causes no election', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     await client.set('a', '1');
@@ -71,7 +70,7 @@ describe('ClusterNode.freeze()', () => {
 });
 
 describe('Cluster.partition()', () => {
-  test('lets the majority go on, the minority answer no read, and both agree after heal()', async () => {
+  test('lets the majority continue and the minority serve no read, and both converge after heal()', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     await client.set('a', 'before');
@@ -96,7 +95,7 @@ describe('Cluster.partition()', () => {
     ]);
   });
 
-  test('without any majority: nothing is answered, and everything works after heal()', async () => {
+  test('without a majority blocks all requests, and everything works after heal()', async () => {
     const cluster = await healthy();
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
@@ -107,14 +106,14 @@ describe('Cluster.partition()', () => {
     const { term } = cluster.view();
     expect(await codeOf(client.get('a'))).toBe('unavailable');
     expect(await codeOf(client.set('a', '2'))).not.toBe('none');
-    // Pre-votes change no term, however long it lasts.
+    // Pre-votes do not change the term, however long the partition lasts.
     expect(cluster.view().term).toBe(term);
     cluster.heal();
     await cluster.client().set('a', '3');
     expect(await cluster.client().getText('a')).toBe('3');
   });
 
-  test('refuses groups that are no groups', async () => {
+  test('rejects malformed groups', async () => {
     const cluster = await healthy();
     expect(() => cluster.partition([[1, 2], [2]])).toThrow('Node 2 is in two groups');
     expect(() => cluster.partition([[4]])).toThrow('There is no node 4');
@@ -122,7 +121,7 @@ describe('Cluster.partition()', () => {
 });
 
 describe('Cluster.link()', () => {
-  test('blocked from the leader to one follower: the term stands, and it catches up after heal()', async () => {
+  test('blocked from the leader to a follower keeps the term, and the follower catches up after heal()', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     const before = cluster.view();
@@ -137,7 +136,7 @@ describe('Cluster.link()', () => {
     expect(cluster.view().term).toBe(before.term);
   });
 
-  test('blocked from one follower to the leader: the term stands, and writes go on', async () => {
+  test('blocked from a follower to the leader keeps the term, and writes continue', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     const before = cluster.view();
@@ -151,7 +150,7 @@ describe('Cluster.link()', () => {
     expect(cluster.view().leader).toBe(before.leader);
   });
 
-  test('with 30 % loss everywhere: writes go on, and terms do not run away', async () => {
+  test('with 30 % loss everywhere lets writes continue, and keeps the term from growing rapidly', async () => {
     const cluster = await healthy();
     const { term } = cluster.view();
     for (const from of [1, 2, 3])
@@ -170,7 +169,7 @@ describe('Cluster.link()', () => {
     expect(elections).toBeLessThanOrEqual(4);
   });
 
-  test('with 20 % loss between a follower and the leader: what the follower passes on is answered in time', async () => {
+  test('with 20 % loss between a follower and the leader still completes forwarded requests in time', async () => {
     const cluster = await healthy();
     const { leader } = cluster.view();
     const [id] = twoFollowers(cluster);
@@ -179,16 +178,16 @@ describe('Cluster.link()', () => {
     cluster.link(id, leader, { loss: 0.2 });
     cluster.link(leader, id, { loss: 0.2 });
     const requests = Array.from({ length: 20 }, async (_, i) => {
-      await sleep(i * 25); // frames of their own
+      await sleep(i * 25); // Each request travels in its own frame.
       return i % 2 === 0 ? client.get('a') : client.set(`k${i}`, 'v');
     });
     const codes = await Promise.all(requests.map((request) => codeOf(request)));
     expect(codes).toEqual(requests.map(() => 'none'));
   });
 
-  // That nobody elects for such a delay is shown in virtual time (test/node/node.test.ts): here a machine under load may
-  // keep a thread waiting for longer than an election timeout, and then an election is right.
-  test('with 20 ms delay everywhere: writes go on, and none is faster than the links', async () => {
+  // test/node/node.test.ts shows in virtual time that such a delay causes no election. Here a loaded machine may stall a thread
+  // for longer than an election timeout, and then an election is correct.
+  test('with 20 ms delay everywhere lets writes continue, each taking at least one round trip', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     await client.set('a', '1');
@@ -205,14 +204,14 @@ describe('Cluster.link()', () => {
     process.stdout.write(
       `20 ms delay: a write took ${tookMs.toFixed(1)} ms, ${cluster.view().term - term} elections\n`,
     );
-    // To a follower and back; timers count in whole milliseconds.
+    // A write takes a round trip to a follower. The bound allows for timers that count whole milliseconds.
     expect(tookMs).toBeGreaterThanOrEqual(38);
     expect(writers.violations).toEqual([]);
     cluster.heal();
     expect(await audit(client, ledger)).toEqual([]);
   });
 
-  test('refuses faults out of range', async () => {
+  test('rejects faults that are out of range', async () => {
     const cluster = await healthy();
     expect(() => cluster.link(1, 2, { loss: 1.5 })).toThrow('loss is 1.5, expected a number from 0 to 1');
     expect(() => cluster.link(1, 2, { delayMs: -1 })).toThrow(
@@ -229,7 +228,7 @@ describe('Cluster.link()', () => {
 });
 
 describe('Cluster.isolate()', () => {
-  test('of a follower, then rejoin(): the leader is not disturbed', async () => {
+  test('of a follower, followed by rejoin(), does not disrupt the leader', async () => {
     const cluster = await started();
     const client = cluster.client();
     const before = cluster.view();
@@ -240,7 +239,7 @@ describe('Cluster.isolate()', () => {
     await until('it asks for votes', () =>
       events.some(({ node, kind, text }) => node === id && kind === 'role' && text.includes('⇒ pre-vote')),
     );
-    // And again, which is one piece of news that counts.
+    // The repeated attempts are reported as one event with a count.
     const text = `n${id} cannot elect a leader: 1 vote, 2 needed`;
     await until('it has asked three times', () =>
       events.some((event) => event.text === text && event.times === 3),
@@ -254,7 +253,7 @@ describe('Cluster.isolate()', () => {
     expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(false);
   });
 
-  test('of the leader: it steps down by itself, another leads, and it follows after rejoin()', async () => {
+  test('of the leader makes it step down, and follow the new leader after rejoin()', async () => {
     const cluster = await healthy();
     const client = cluster.client();
     await client.set('a', '1');
@@ -271,7 +270,7 @@ describe('Cluster.isolate()', () => {
 });
 
 describe('Cluster.onEvent()', () => {
-  test('tells a start and an election in the order in which they happened', async () => {
+  test('reports a start and an election in the order in which they happened', async () => {
     const cluster = await started();
     const events = eventsOf(cluster);
     await cluster.client().set('a', '1');
@@ -287,7 +286,7 @@ describe('Cluster.onEvent()', () => {
   });
 });
 
-test('the base delay is added to faults, outlasts them, reaches new nodes, and is no fault', () => {
+test('the base delay is added to faults, survives healing, applies to new nodes, and is not shown as a fault', () => {
   const table = new LinkTable();
   const network = new NetworkFaults(() => undefined, table);
   const readDelay = (from: number, to: number): number => table.delayMs(from, to, new Random(1));

@@ -1,11 +1,11 @@
-/** Options as JavaScript passes them: one sentence for each mistake, before anything begins. */
+/** Tests invalid options from untyped JavaScript. Each mistake gets a one-sentence error before anything starts. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { checkOptions } from '../../src/lib/options.ts';
 import { ADD_RULES, CLIENT_RULES, LINK_RULES, checkClusterOptions } from '../../src/cluster/options.ts';
 
-/** JSON is what no compiler has looked at. */
+/** The options are given as JSON to bypass the type checker. */
 test.each([
   ['{"nodes":"3"}', 'Cluster.start(): nodes is "3", expected a whole number from 1 to 9'],
   ['{"nodes":0}', 'Cluster.start(): nodes is 0, expected a whole number from 1 to 9'],
@@ -23,14 +23,14 @@ test.each([
   ],
   ['{"electionMs":60,"heartbeatMs":50}', /^Heartbeats every 50 ms are too rare/],
   ['3', 'Cluster.start() takes its options as an object, and got 3'],
-])('Cluster.start(%s) is refused', async (options, message) => {
+])('Cluster.start(%s) is rejected', async (options, message) => {
   await expect(Cluster.start(JSON.parse(options))).rejects.toMatchObject({
     code: 'bad_request',
     message: typeof message === 'string' ? message : expect.stringMatching(message),
   });
 });
 
-test('on Deno Cluster.start() says what can be had there', async () => {
+test('on Deno, Cluster.start() names the alternative', async () => {
   vi.stubGlobal('Deno', {});
   onTestFinished(() => void vi.unstubAllGlobals());
   await expect(Cluster.start()).rejects.toThrow('needs Node.js');
@@ -49,12 +49,12 @@ test.each([
     '{"timeoutMs":"5"}',
     'connect(): timeoutMs is "5", expected a number from 1 to 2147483647',
   ],
-])('connect(%s, %s) is refused', async (endpoints, options, message) => {
+])('connect(%s, %s) is rejected', async (endpoints, options, message) => {
   const connecting = connect(JSON.parse(endpoints), JSON.parse(options));
   await expect(connecting).rejects.toMatchObject({ code: 'bad_request', message });
 });
 
-test('options are read once, also those of a class', () => {
+test('options are read only once, even from a class instance', () => {
   let reads = 0;
   const options = {
     get nodes() {
@@ -65,11 +65,11 @@ test('options are read once, also those of a class', () => {
   expect(checkClusterOptions(Object.create({ nodes: 5 }))).toEqual({ nodes: 5 });
 });
 
-test('new Cluster() says how a cluster begins', () => {
+test('new Cluster() points to Cluster.start()', () => {
   expect(() => Reflect.construct(Cluster, [{ nodes: 1 }])).toThrow('await Cluster.start(options)');
 });
 
-test('the other calls check theirs', () => {
+test('the other methods validate their options too', () => {
   expect(() => checkOptions('client()', JSON.parse('{"node":"1"}'), CLIENT_RULES)).toThrow(
     'client(): node is "1", expected a whole number, 1 or more',
   );

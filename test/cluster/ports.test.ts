@@ -1,4 +1,4 @@
-/** Ports for the servers of clusters that start at the same moment. */
+/** Tests the reservation of client ports for clusters that start at the same time. */
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
@@ -24,13 +24,13 @@ test('ClientPorts.reserve() gives each of many clusters a block of its own', asy
   expect(all.filter(({ note }) => note === '')).toHaveLength(1);
 });
 
-test('ClientPorts.reserve() without a base takes any ports, each once', async () => {
+test('ClientPorts.reserve() without a base port reserves distinct free ports', async () => {
   const all = await Promise.all([1, 2, 3].map(() => reserve(true, 3)));
   const ports = all.flatMap((each) => [1, 2, 3].map((id) => each.of(id)?.port));
   expect(new Set(ports).size).toBe(9);
 });
 
-test('a port is free when its server opens, and taken before', async () => {
+test('a port stays reserved until its server opens', async () => {
   const ports = await reserve({ connectionsPerAddress: 200 }, 1);
   expect(ports.of(1)).toMatchObject({ connectionsPerAddress: 200 });
   const place = ports.of(1) ?? { host: '', port: 0 };

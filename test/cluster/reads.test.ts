@@ -1,4 +1,6 @@
-/** Reads on real threads, however they are answered: by a round, from a lease, at a follower, from a cluster that sleeps. */
+/**
+ * Tests reads on real threads, whether they are served by a quorum round, from a lease, at a follower, or by a quiesced cluster.
+ */
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import type { ClusterOptions } from '../../src/cluster/api.ts';
@@ -9,7 +11,7 @@ const KINDS: readonly (readonly [string, ClusterOptions])[] = [
 ];
 
 describe.each(KINDS)('a read %s', (_, options) => {
-  test('sees what was written, at every node, also after the leader is gone', async () => {
+  test('sees earlier writes at every node, even after the leader is gone', async () => {
     await using cluster = await Cluster.start({ nodes: 3, electionMs: 100, heartbeatMs: 20, ...options });
     const writer = cluster.client();
     const readers = [1, 2, 3].map((node) => cluster.client({ node }));

@@ -1,4 +1,4 @@
-/** One client for two real clusters: what it promises over several shards, and what it refuses. */
+/** Tests the guarantees and the restrictions of a sharded client over two real clusters. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
@@ -9,7 +9,7 @@ import { sharedCluster, storeClient } from './support.ts';
 
 const CLUSTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
 
-/** Two empty clusters, a client of each, and one of both. */
+/** Returns two empty clusters, a client of each, and a sharded client of both. */
 async function opened(): Promise<{
   readonly store: ClusterClient;
   readonly clients: readonly StoreClient[];
@@ -24,7 +24,7 @@ async function opened(): Promise<{
   return { store, clients };
 }
 
-/** Keys on both shards. */
+/** These keys are spread over both shards. */
 const KEYS = Array.from({ length: 12 }, (_, i) => `key/${i}`);
 
 async function keysOf(clients: readonly StoreClient[]): Promise<readonly (readonly string[])[]> {
@@ -54,7 +54,7 @@ describe('sharded()', () => {
     await expect(store.increment('visits', 0.5)).rejects.toMatchObject({ code: 'bad_request' });
   });
 
-  test('scans all shards in byte order, page by page, without what belongs to the protocol', async () => {
+  test('scans all shards in byte order, page by page, and hides the keys of the commit protocol', async () => {
     const { store } = await opened();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'v')));
     const all = KEYS.toSorted();
@@ -111,7 +111,7 @@ describe('sharded()', () => {
     await expect(across).rejects.toMatchObject({ code: 'bad_request' });
   });
 
-  test('gives a new value its time when it is carried out, and counters keep theirs', async () => {
+  test('starts the time to live of a new value when it is applied, and counters keep theirs', async () => {
     const { store, clients } = await opened();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1', { ttlMs: 600_000 })));
     for (const key of KEYS) await store.increment(key);
@@ -153,7 +153,7 @@ describe('sharded()', () => {
     { does: 'deletes', begins: 'before' },
     { does: 'sets', begins: 'after' },
   ])(
-    'watches all of a commit that $does keys and whose client dies, from $begins it',
+    'watches all changes of a commit that $does keys and whose client dies, from $begins it',
     async ({ does, begins }) => {
       const { store, clients } = await opened();
       for (const key of KEYS) await store.set(key, 'old');
@@ -184,7 +184,7 @@ describe('sharded()', () => {
     },
   );
 
-  test('locks, and refuses what is written through a lock that is lost, on every shard', async () => {
+  test('locks, and rejects writes through a lost lock on every shard', async () => {
     const { store, clients } = await opened();
     await store.lock('job', async (signal, token, held) => {
       expect(token).toBeGreaterThan(0);
@@ -198,7 +198,7 @@ describe('sharded()', () => {
     });
   });
 
-  test('takes its arguments at the call, also when it has to try again', async () => {
+  test('copies its arguments at the call, even if it has to retry', async () => {
     const { store } = await opened();
     const buffers = Array.from({ length: 8 }, () => Buffer.from('k'));
     const tried = buffers.map((key) => store.cas(key, undefined, key));
@@ -209,7 +209,7 @@ describe('sharded()', () => {
     ]);
   });
 
-  test('refuses keys of the protocol', async () => {
+  test('rejects keys that are reserved for the commit protocol', async () => {
     const { store } = await opened();
     for (const key of ['\0lock\0a', ''])
       await expect(store.set(key, '1')).rejects.toMatchObject({ code: 'bad_request' });
@@ -222,10 +222,10 @@ function readAll(store: ClusterClient): Promise<readonly (string | undefined)[]>
   return Promise.all(KEYS.map((key) => store.getText(key)));
 }
 
-describe('Keys that expire, written over shards by a client that dies after the decision,', () => {
+describe('Expiring keys, written across shards by a client that dies after the commit decision,', () => {
   const TTL_MS = 3000;
 
-  /** @returns when it was committed; from then on nothing of it is carried out */
+  /** Commits a transaction but applies none of it, and returns the time of the commit. */
   async function dying(store: ClusterClient, clients: readonly StoreClient[]): Promise<number> {
     for (const key of KEYS) await store.set(key, 'old');
     let isDead = false;
@@ -244,14 +244,14 @@ describe('Keys that expire, written over shards by a client that dies after the 
     expect(isDead).toBe(true);
     return performance.now();
   }
-  test('are gone in time, though nobody came by before', async () => {
+  test('expire on time, even if no client has completed the commit before', async () => {
     const { store, clients } = await opened();
     const committedMs = await dying(store, clients);
     await sleep(committedMs + TTL_MS + 1500 - performance.now());
     expect(await readAll(store)).toEqual(KEYS.map(() => undefined));
   });
 
-  test('have the rest of their time when somebody comes by', async () => {
+  test('keep their remaining time to live when another client completes the commit', async () => {
     const { store, clients } = await opened();
     const committedMs = await dying(store, clients);
     await sleep(committedMs + TTL_MS / 2 - performance.now());

@@ -1,4 +1,4 @@
-/** The transport between processes, where a peer comes back. */
+/** Tests how the transport between processes reconnects to a peer that returns. */
 import { expect, onTestFinished, test } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { SocketTransport } from '../../src/net/socket.ts';
@@ -7,7 +7,7 @@ import { freePorts } from '../support/ports.ts';
 import { sleep } from './support.ts';
 
 const HOST = '127.0.0.1';
-/** Nobody calls twice here. */
+/** No two processes claim the same node id in this test. */
 const refused = (): Envelope => HELLO;
 
 test('SocketTransport dials a peer at once when the peer has dialled it', async () => {

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { packageFile } from '../../src/cluster/package-files.ts';
 
 test('a stack trace of a node’s thread names the line of the source', async () => {
-  // Without the ports that it reports to, it fails where it would tell why.
+  // Without its ports, the thread throws at the line where it would report a failed start.
   const thread = new Worker(packageFile('#workers/node'), {
     workerData: {},
     execArgv: ['--enable-source-maps'],

@@ -1,4 +1,4 @@
-/** The stack of every error of a client names the line of the program that waits for it. */
+/** Tests that the stack trace of every client error names the line of the program that awaits the call. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../src/index.ts';
 

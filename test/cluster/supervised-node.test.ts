@@ -1,11 +1,11 @@
-/** The supervisor's calls to the thread of a node. */
+/** Tests the supervisor's calls to the thread of a node. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { started, until } from './support.ts';
 
-test('the supervisor does not keep the answer of a call while the thread lives', async () => {
+test('the supervisor does not retain the result of a call while the thread lives', async () => {
   setFlagsFromString('--expose-gc');
   const collectGarbage: unknown = runInNewContext('gc');
   if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');

@@ -1,4 +1,7 @@
-/** What the tests of real clusters share: clusters that stop with their test, waiting with a deadline, lines to a server. */
+/**
+ * Helpers for the tests of real clusters. They start clusters that stop with their test, wait with a deadline, and send JSON
+ * lines.
+ */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -12,10 +15,10 @@ import type { ClusterEvent, NodeMemberRole, NodeStatus } from '../../src/cluster
 import { OxideError } from '../../src/lib/errors.ts';
 
 const POLL_MS = 10;
-/** Far above what anything here takes on an idle machine: tests wait for facts, and measure nothing with this. */
+/** This is far above what anything takes on an idle machine. Tests wait for conditions, and do not use it to measure time. */
 const DEADLINE_MS = 20_000;
 
-/** A running cluster with a leader, stopped when the test ends. */
+/** Starts a cluster and waits for its leader. The cluster stops when the test ends. */
 export async function started(options: ClusterOptions = {}): Promise<Cluster> {
   const cluster = await Cluster.start(options);
   onTestFinished(() => cluster.stop());
@@ -23,7 +26,7 @@ export async function started(options: ClusterOptions = {}): Promise<Cluster> {
   return cluster;
 }
 
-/** A client that can also ask for what users are not shown, such as leases. */
+/** Creates a client that also has the internal methods, such as those for leases. */
 export function storeClient(cluster: Cluster): StoreClient {
   const client = cluster.client();
   if (client instanceof StoreClient) return client;
@@ -31,8 +34,8 @@ export function storeClient(cluster: Cluster): StoreClient {
 }
 
 /**
- * One cluster of three for the tests of a file, which takes a fraction of one for each. Every test that asks for it finds all nodes
- * running, connected and agreed, and no data.
+ * Shares one cluster of three nodes among the tests of a file, which is much faster than one per test. Every test that asks for
+ * the cluster finds all nodes running, connected, converged and empty.
  */
 export function sharedCluster(options: ClusterOptions = {}): () => Promise<Cluster> {
   let cluster: Cluster | undefined;
@@ -45,14 +48,14 @@ export function sharedCluster(options: ClusterOptions = {}): () => Promise<Clust
   };
 }
 
-/** A directory that goes when the test ends. */
+/** Creates a directory that is removed when the test ends. */
 export function temporaryDirectory(): string {
   const path = mkdtempSync(join(tmpdir(), 'oxide-kv-test-'));
   onTestFinished(() => rmSync(path, { recursive: true, force: true }));
   return path;
 }
 
-/** Waits for a fact. Rejects with its name when it does not come true. */
+/** Waits for a condition. Rejects with its description if it does not become true in time. */
 export async function until(what: string, isTrue: () => boolean | Promise<boolean>): Promise<void> {
   const untilMs = performance.now() + DEADLINE_MS;
   while (!(await isTrue())) {
@@ -61,12 +64,12 @@ export async function until(what: string, isTrue: () => boolean | Promise<boolea
   }
 }
 
-/** For faults that must last for a while: real threads run in real time. */
+/** Waits in real time, for faults that must last for a while. */
 export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** Gathers a cluster's events from now on, those that it still remembers included. */
+/** Collects a cluster's events from now on, starting with its recent ones. */
 export function eventsOf(cluster: Cluster): readonly ClusterEvent[] {
   const events: ClusterEvent[] = [];
   cluster.onEvent((event) => events.push(event));
@@ -89,18 +92,17 @@ export async function expectReplication(cluster: Cluster, value: string): Promis
   for (const { id } of cluster.nodes) expect(await cluster.client({ node: id }).getText('a')).toBe(value);
 }
 
-/** The last status of a node. */
 export function statusOf(cluster: Cluster, id: number): NodeStatus | undefined {
   return cluster.view().nodes[id - 1]?.status;
 }
 
-/** The followers, lowest id first. */
+/** Lists the followers in ascending order of id. */
 export function followersOf(cluster: Cluster): readonly ClusterNode[] {
   const { leader } = cluster.view();
   return cluster.nodes.filter((node) => node.id !== leader);
 }
 
-/** The code of the OxideError that a promise ends with; `none` when it resolves. */
+/** Returns the code of the OxideError with which a promise rejects, or `none` if it resolves. */
 export async function codeOf(promise: Promise<unknown>): Promise<string> {
   try {
     await promise;
@@ -110,7 +112,7 @@ export async function codeOf(promise: Promise<unknown>): Promise<string> {
   }
 }
 
-/** Says one line to a server and waits for its answer. */
+/** Sends one JSON line to a server, and waits for the response. */
 export function say(address: string, request: unknown): Promise<unknown> {
   const [host, port] = address.split(':');
   return new Promise((resolve, reject) => {
@@ -132,10 +134,10 @@ export function say(address: string, request: unknown): Promise<unknown> {
 const PACKAGE = new URL('../../dist/src/index.js', import.meta.url).href;
 
 /**
- * Runs a program that uses the built package, in a process of its own.
+ * Runs a program that uses the built package, in its own process.
  *
- * @param before what it does before it imports the package
- * @returns what it printed, once it has ended by itself
+ * @param before code that runs before the package is imported
+ * @returns the program's output, once it has exited by itself
  */
 export function runProgram(
   program: string,
@@ -150,12 +152,12 @@ export function runProgram(
   });
 }
 
-/** What each node is in the view: voter, learner… */
+/** Lists the member role of each node in the view. */
 export function memberRoles(cluster: Cluster): readonly (readonly [number, NodeMemberRole])[] {
   return cluster.view().nodes.map(({ id, memberRole }) => [id, memberRole]);
 }
 
-/** Waits until the view shows these voters and nobody else. */
+/** Waits until the view shows exactly these voters. */
 export async function voters(cluster: Cluster, ids: readonly number[]): Promise<void> {
   const wanted = JSON.stringify(ids.map((id) => [id, 'voter']));
   await until(`the voters are ${ids.join(' ')}`, () => JSON.stringify(memberRoles(cluster)) === wanted);

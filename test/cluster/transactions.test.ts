@@ -1,4 +1,4 @@
-/** What clients do with transactions, locks, watches and keys that end by themselves, on a real store. */
+/** Tests transactions, locks, watches and expiring keys against a real store. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, connect } from '../../src/index.ts';
@@ -17,7 +17,7 @@ afterAll(() => cluster.stop());
 const LINKS = linksTo(() => cluster);
 
 describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
-  test('ends a key after its time and not before, unless it is set again', async () => {
+  test('expires a key after its time to live and not before, unless it is set again', async () => {
     const client = await open();
     const beginMs = performance.now();
     const first = await client.set('brief', '1', { ttlMs: 400 });
@@ -32,7 +32,7 @@ describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
     await client.close();
   });
 
-  test('is like cas() with ttlMs; without it a compare-and-set keeps the time of a key', async () => {
+  test('cas() takes ttlMs too, and keeps the key’s time to live without it', async () => {
     const client = await open();
     expect(await client.cas('swapped', null, '1', { ttlMs: 60_000 })).toBe(true);
     expect(await client.cas('swapped', null, '2', { ttlMs: 60_000 })).toBe(false);
@@ -51,7 +51,7 @@ describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
     [{ ttlMs: '30s' }, 'ttlMs is "30s"'],
     [{ ttl: 30 }, 'set() has no option ttl: did you mean ttlMs?'],
     [30, 'set() takes its options as an object, and got 30'],
-  ])('refuses %o', async (options, message) => {
+  ])('rejects %o', async (options, message) => {
     const client = await open();
     const set = (...given: [string, string]): Promise<number> => client.set(...given);
     await expect(Reflect.apply(set, undefined, ['k', 'v', options])).rejects.toMatchObject({
@@ -61,7 +61,7 @@ describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
     await client.close();
   });
 
-  test('knows the same limits as a set that stays, and as one in a transaction', async () => {
+  test('has the same limits as a plain set and as a set in a transaction', async () => {
     const client = await open();
     const long = 'x'.repeat(LIMITS.requestBytesMax);
     const refusal = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
@@ -75,7 +75,7 @@ describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
   });
 });
 
-test('a key takes its time to live along when it is deleted or set again', async () => {
+test('deleting or overwriting a key removes its time to live', async () => {
   const client = storeClient(cluster);
   await client.endLeases();
   for (const key of ['again', 'gone']) await client.set(key, '1', { ttlMs: 60_000 });
@@ -83,7 +83,7 @@ test('a key takes its time to live along when it is deleted or set again', async
   expect(await client.query({ kind: 'leases' })).toMatchObject({ ids: [] });
 });
 
-test('by the API of etcd a key that is set again and again leaves one lease', async () => {
+test('a key that is set repeatedly leaves only one lease, as seen through etcd’s API', async () => {
   const [client, store] = [await connect(`etcd://${cluster.node(1).client}`), storeClient(cluster)];
   await store.endLeases();
   const leases = async (): Promise<number> => {
@@ -97,43 +97,46 @@ test('by the API of etcd a key that is set again and again leaves one lease', as
   await client.close();
 });
 
-describe.each(LINKS)('bytes that a client gives, over %s', (_link, open) => {
-  test.each([10, 100, 100_000])('are text when asked for it, in memory of their own: %d', async (length) => {
-    const client = await open();
-    const json = JSON.stringify({ text: 'é'.repeat(length) });
-    await client.clear('json/');
-    await client.set('json/a', json);
-    const found: Buffer[] = [];
-    const take = (...bytes: readonly (Buffer | undefined)[]): void => {
-      for (const each of bytes) found.push(each ?? Buffer.from('absent'));
-    };
-    take(await client.get('json/a'));
-    for await (const { key, value } of client.scan('json/')) take(value, key);
-    for await (const { key, value } of client.watch('json/', { after: 0 })) {
-      take(value, key);
-      break;
-    }
-    const written = await client.transaction(async (tx) => {
-      tx.set('json/b', json);
-      take(await tx.get('json/a'), await tx.get('json/b'));
-      for (const { key, value } of await tx.scan('json/')) take(value, key);
-      return tx.get('json/b');
-    });
-    take(written);
-    const texts = found.map(String);
-    expect(texts.filter((text) => text === json)).toHaveLength(8);
-    expect(texts.filter((text) => text !== json)).toEqual(['json/a', 'json/a', 'json/a', 'json/b']);
-    expect(found.every((bytes) => Buffer.isBuffer(bytes) && bytes.buffer.byteLength === bytes.length)).toBe(
-      true,
-    );
-    // Whoever changes what it was given changes nothing else.
-    written?.fill(0);
-    expect(await client.getText('json/b')).toBe(json);
-    await client.close();
-  });
+describe.each(LINKS)('bytes that a client returns, over %s', (_link, open) => {
+  test.each([10, 100, 100_000])(
+    'convert to text on request, and have their own memory: %d',
+    async (length) => {
+      const client = await open();
+      const json = JSON.stringify({ text: 'é'.repeat(length) });
+      await client.clear('json/');
+      await client.set('json/a', json);
+      const found: Buffer[] = [];
+      const take = (...bytes: readonly (Buffer | undefined)[]): void => {
+        for (const each of bytes) found.push(each ?? Buffer.from('absent'));
+      };
+      take(await client.get('json/a'));
+      for await (const { key, value } of client.scan('json/')) take(value, key);
+      for await (const { key, value } of client.watch('json/', { after: 0 })) {
+        take(value, key);
+        break;
+      }
+      const written = await client.transaction(async (tx) => {
+        tx.set('json/b', json);
+        take(await tx.get('json/a'), await tx.get('json/b'));
+        for (const { key, value } of await tx.scan('json/')) take(value, key);
+        return tx.get('json/b');
+      });
+      take(written);
+      const texts = found.map(String);
+      expect(texts.filter((text) => text === json)).toHaveLength(8);
+      expect(texts.filter((text) => text !== json)).toEqual(['json/a', 'json/a', 'json/a', 'json/b']);
+      expect(found.every((bytes) => Buffer.isBuffer(bytes) && bytes.buffer.byteLength === bytes.length)).toBe(
+        true,
+      );
+      // Modifying the returned bytes must affect nothing else.
+      written?.fill(0);
+      expect(await client.getText('json/b')).toBe(json);
+      await client.close();
+    },
+  );
 });
 
-/** Calls a method as JavaScript may, with any arguments. */
+/** Calls a method with arbitrary arguments, as untyped JavaScript may. */
 function call(of: object, method: string, ...given: readonly unknown[]): unknown {
   const found: unknown = Reflect.get(of, method);
   if (typeof found !== 'function') throw new Error(`There is no ${method}()`);
@@ -153,7 +156,7 @@ describe.each(LINKS)('an option that a method does not know, over %s', (_link, o
     ['lock', ['k', () => undefined]],
   ];
 
-  test.each(methods)('is refused by %s()', async (method, given) => {
+  test.each(methods)('is rejected by %s()', async (method, given) => {
     const client = await open();
     await client.set('k', 'untouched');
     await expect(call(client, method, ...given, { tll: 5 })).rejects.toMatchObject({
@@ -164,7 +167,7 @@ describe.each(LINKS)('an option that a method does not know, over %s', (_link, o
     await client.close();
   });
 
-  test.each(methods.slice(0, 5))('is refused by %s() of a transaction', async (method, given) => {
+  test.each(methods.slice(0, 5))('is rejected by %s() of a transaction', async (method, given) => {
     const client = await open();
     const refused = client.transaction((tx) => call(tx, method, ...given, { tll: 5 }));
     await expect(refused).rejects.toThrow(`${method}() has no option tll: `);
@@ -177,7 +180,7 @@ test.each([
   ['addNode', [9, 'localhost:1']],
   ['promoteNode', [9]],
   ['removeNode', [9]],
-])('%s() of a remote client refuses options that it does not know', async (method, given) => {
+])('%s() of a remote client rejects unknown options', async (method, given) => {
   const client = await connect([cluster.node(1).client]);
   await expect(call(client, method, ...given, { keep: true })).rejects.toThrow(
     `${method}() has no option keep: `,
@@ -186,7 +189,7 @@ test.each([
 });
 
 describe.each(LINKS)('increment(), over %s', (_link, open) => {
-  test('counts every call, however many come at once, also of other clients', async () => {
+  test('counts every concurrent call, including those of other clients', async () => {
     const [one, other] = [await open(), await open()];
     await one.delete('visits');
     const sums = await Promise.all(
@@ -198,7 +201,7 @@ describe.each(LINKS)('increment(), over %s', (_link, open) => {
     await Promise.all([one.close(), other.close()]);
   });
 
-  test('leaves a key its time to live', async () => {
+  test('keeps the key’s time to live', async () => {
     const client = await open();
     await client.set('window', '1', { ttlMs: 300 });
     expect(await client.increment('window')).toBe(2);
@@ -212,7 +215,7 @@ describe.each(LINKS)('increment(), over %s', (_link, open) => {
     ['1.5', 1, 'Cannot add 1 to "1.5"'],
     [String(Number.MAX_SAFE_INTEGER), 1, 'Cannot add 1 to "9007199254740991"'],
     ['1', 0.5, 'increment(): by is 0.5, expected a whole number'],
-  ])('refuses to add to %j the number %d', async (value, by, message) => {
+  ])('refuses to increment %j by %d', async (value, by, message) => {
     const client = await open();
     await client.set('odd', value);
     await expect(client.increment('odd', by)).rejects.toMatchObject({
@@ -225,7 +228,7 @@ describe.each(LINKS)('increment(), over %s', (_link, open) => {
 });
 
 describe('transaction()', () => {
-  test('takes turns with others of its client at the same keys, instead of running again for each of them', async () => {
+  test('queues behind its client’s other transactions on the same keys, instead of retrying for each', async () => {
     const client = cluster.client();
     await client.set('stock', '400');
     let runs = 0;
@@ -239,7 +242,7 @@ describe('transaction()', () => {
     expect(runs).toBeLessThan(3 * 400);
   });
 
-  test('moves money between accounts, and none is made or lost however many do so at once', async () => {
+  test('preserves the total of concurrent transfers between accounts', async () => {
     const client = cluster.client();
     const accounts = ['ann', 'bob', 'eve'].map((name) => `account/${name}`);
     for (const account of accounts) await client.set(account, '100');
@@ -286,7 +289,7 @@ describe('transaction()', () => {
     expect(runs).toBe(2);
   });
 
-  test('reads what it has written, as nobody else does, and writes nothing when it fails', async () => {
+  test('reads its own writes, hides them from others, and writes nothing when it fails', async () => {
     const client = cluster.client();
     await client.set('own/a', '1');
     const failed = client.transaction(async (tx) => {
@@ -302,7 +305,7 @@ describe('transaction()', () => {
     expect(await client.scan('own/')).toHaveLength(1);
   });
 
-  test('says so when something is left for later, which would be lost', async () => {
+  test('reports operations that are left for later and would be lost', async () => {
     const client = cluster.client();
     let late: Promise<void> | undefined;
     await client.transaction((tx) => {
@@ -312,7 +315,7 @@ describe('transaction()', () => {
     await expect(late).rejects.toThrow('its function must await all its calls');
   });
 
-  test('says so when it is too large', async () => {
+  test('reports when it is too large', async () => {
     const many = cluster.client().transaction((tx) => {
       for (let i = 0; i < 129; i++) tx.set(`many/${i}`, 'x');
     });
@@ -321,7 +324,7 @@ describe('transaction()', () => {
 });
 
 describe('lock()', () => {
-  test('lets one in at a time, each with a higher token', async () => {
+  test('admits one holder at a time, each with a higher token', async () => {
     const tokens: number[] = [];
     let inside = 0;
     const work = async (_signal: AbortSignal, token: number): Promise<void> => {
@@ -336,7 +339,7 @@ describe('lock()', () => {
     expect(new Set(tokens).size).toBe(4);
   });
 
-  test('changes its key when it is taken and freed, and not while it is held', async () => {
+  test('changes its key when it is acquired and released, but not while it is held', async () => {
     const client = cluster.client();
     const changes = client.watch('held')[Symbol.asyncIterator]();
     const first = changes.next();
@@ -346,7 +349,7 @@ describe('lock()', () => {
     await changes.return?.();
   });
 
-  test('costs no writes while it is waited for, and is had as soon as it is free', async () => {
+  test('causes no writes while waiting, and is acquired as soon as it is free', async () => {
     const client = cluster.client();
     const ends: (() => void)[] = [];
     const held = client.lock('long', () => new Promise<void>((resolve) => void ends.push(resolve)));
@@ -355,7 +358,7 @@ describe('lock()', () => {
     await sleep(50);
     const before = await client.write('index', '1');
     await sleep(300);
-    // The clock of leases may have been noted once.
+    // One entry for the lease clock may have been appended.
     expect((await client.write('index', '2')).index).toBeLessThanOrEqual(before.index + 2);
     const freedMs = performance.now();
     for (const end of ends) end();
@@ -363,7 +366,7 @@ describe('lock()', () => {
     expect((await next) - freedMs).toBeLessThan(2000);
   });
 
-  test('is free when its work fails', async () => {
+  test('is released when its callback fails', async () => {
     const client = cluster.client();
     const failed = client.lock('job', () => Promise.reject(new Error('no disk')));
     await expect(failed).rejects.toThrow('no disk');
@@ -372,7 +375,7 @@ describe('lock()', () => {
 });
 
 describe('lock() that is not free', () => {
-  test('is waited for by a client whose requests have little time', async () => {
+  test('can be awaited by a client with a short request timeout', async () => {
     const holder = cluster.client();
     const client = cluster.client({ timeoutMs: 100 });
     const held = holder.lock('busy', () => sleep(400));
@@ -381,7 +384,7 @@ describe('lock() that is not free', () => {
     await held;
   });
 
-  test('is refused when nobody will ever free it', async () => {
+  test('is rejected when nobody will ever release it', async () => {
     const client = cluster.client();
     await client.set('plain', '1');
     const never = client.lock('plain', () => undefined);
@@ -390,7 +393,7 @@ describe('lock() that is not free', () => {
 });
 
 describe('watch()', () => {
-  test('tells every change once and in order, also over the crash of a node', async () => {
+  test('delivers every change once and in order, even across the crash of a node', async () => {
     const client = cluster.client();
     const seen: (readonly [string, string | undefined])[] = [];
     const revisions: number[] = [];
@@ -428,7 +431,7 @@ describe('watch()', () => {
     expect(again).toEqual(revisions.slice(5));
   });
 
-  test('begins with what there is, and misses nothing behind it', async () => {
+  test('begins with the existing keys, and misses no later change', async () => {
     const client = cluster.client();
     const seen: string[] = [];
     for (const name of ['b', 'a', 'gone', 'b']) await client.set(`now/${name}`, `${name}${seen.length}`);
@@ -441,20 +444,23 @@ describe('watch()', () => {
     expect(seen).toEqual(['now/a a0', 'now/b b0', 'now/c later']);
   });
 
-  test.each(['in this process', 'elsewhere'])('holds up nothing else of a client %s', async (where) => {
-    const addresses = cluster.nodes.map((node) => node.client);
-    const client = where === 'elsewhere' ? await connect(addresses) : cluster.client();
-    const idle = client.watch('never/')[Symbol.asyncIterator]();
-    const nothing = idle.next();
-    const changes = client.watch('soon/');
-    for (let i = 0; i < 3; i++) await client.set(`soon/${i}`, where);
-    const seen: string[] = [];
-    for await (const { key } of changes) if (seen.push(Buffer.from(key).toString()) === 3) break;
-    expect(seen).toEqual(['soon/0', 'soon/1', 'soon/2']);
-    await idle.return?.();
-    expect(await nothing).toEqual({ done: true, value: undefined });
-    await client.close();
-  });
+  test.each(['in this process', 'elsewhere'])(
+    'does not block other requests of a client %s',
+    async (where) => {
+      const addresses = cluster.nodes.map((node) => node.client);
+      const client = where === 'elsewhere' ? await connect(addresses) : cluster.client();
+      const idle = client.watch('never/')[Symbol.asyncIterator]();
+      const nothing = idle.next();
+      const changes = client.watch('soon/');
+      for (let i = 0; i < 3; i++) await client.set(`soon/${i}`, where);
+      const seen: string[] = [];
+      for await (const { key } of changes) if (seen.push(Buffer.from(key).toString()) === 3) break;
+      expect(seen).toEqual(['soon/0', 'soon/1', 'soon/2']);
+      await idle.return?.();
+      expect(await nothing).toEqual({ done: true, value: undefined });
+      await client.close();
+    },
+  );
 
   test.each(LINKS)('ends with its signal, over %s, and throws its reason', async (_link, open) => {
     const client = await open();

@@ -1,4 +1,4 @@
-/** Snapshots, changes of members and reopened directories in a cluster whose threads are connected by sockets. */
+/** Tests snapshots, membership changes and reopened directories in a cluster whose threads are connected by sockets. */
 import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import {

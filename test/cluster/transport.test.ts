@@ -120,7 +120,7 @@ describe('over tcp', () => {
     expect(await codeOf(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
   });
 
-  test('a program without the secret is refused', async () => {
+  test('a program without the secret is rejected', async () => {
     const cluster = await started({ transport, nodes: 1 });
     const events = eventsOf(cluster);
     const socket = connect(getPeerAddress(cluster, 1)).on('error', () => undefined);

@@ -1,4 +1,4 @@
-/** Directories of clusters with a witness, as the last version that had witnesses wrote them. Nodes 1 and 2 have data. */
+/** Tests data directories with a witness, written by the last version that supported witnesses. Nodes 1 and 2 have data. */
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
@@ -35,7 +35,7 @@ function readTree(directory: string): readonly (readonly string[])[] {
 }
 
 describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', (name) => {
-  test('is refused with the remedy by each of its nodes', () => {
+  test('is rejected by each of its nodes, with the remedy', () => {
     const directory = unpack(name);
     const check = (id: number) => () => refuseWitnesses(new NodeFileSystem(), join(directory, `node-${id}`));
     for (const id of [1, 2]) expect(check(id)).toThrow(/node 3 of its cluster is a witness.*member remove 3/);

@@ -1,4 +1,4 @@
-/** Warnings of certificates that expire. */
+/** Tests the warnings about expiring certificates. */
 import { expect, test } from 'vitest';
 import { expiryProblem } from '../../src/net/cert-expiry.ts';
 import { EXPIRED, NODE } from '../support/certificates.ts';

@@ -6,7 +6,7 @@ import { packFrame } from '../../src/net/msgpack.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { type TransportRig, describeTransport, numberOf, numbered } from '../conformance/transport.ts';
 
-/** A life of a node. */
+/** One run of a node. */
 class Life {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
   readonly transport: ChannelTransport;
@@ -45,7 +45,7 @@ async function openRig(): Promise<TransportRig> {
 
 describeTransport('ChannelTransport', openRig);
 
-/** A port whose frames go nowhere by themselves. */
+/** A port that delivers frames only when the test says so. */
 class FakePort implements FramePort {
   readonly posted: Uint8Array[] = [];
   isClosed = false;
@@ -69,18 +69,18 @@ class FakePort implements FramePort {
     this.#listener?.(frame);
   }
 
-  /** The other side is gone. */
+  /** Simulates that the other end has closed. */
   end(): void {
     this.#onClose?.();
   }
 }
 
-/** Node 1 with a fake port to node 2. */
+/** Creates node 1 with a fake port to node 2. */
 function fake(): {
   readonly port: FakePort;
   readonly transport: ChannelTransport;
   readonly received: number[];
-  /** Peers that are gone. */
+  /** The peers that were reported as disconnected. */
   readonly lost: number[];
 } {
   const received: number[] = [];
@@ -95,7 +95,7 @@ function fake(): {
 }
 
 describe('ChannelTransport', () => {
-  test('tells once that the other side of the port in use is gone, and of no other', () => {
+  test('reports once that the current port has closed, and ignores replaced ports', () => {
     const { port, transport, lost } = fake();
     const next = new FakePort();
     transport.connect(2, next);
@@ -114,7 +114,7 @@ describe('ChannelTransport', () => {
   });
 });
 
-describe('ChannelTransport and frames that are none', () => {
+describe('ChannelTransport with malformed frames', () => {
   test.each<readonly [string, unknown]>([
     ['text', 'hello'],
     ['nothing', undefined],
@@ -128,14 +128,14 @@ describe('ChannelTransport and frames that are none', () => {
     expect(received).toEqual([5]);
   });
 
-  test('ignores a frame cut anywhere, whole', () => {
+  test('ignores the whole of a frame that is truncated at any offset', () => {
     const { port, received } = fake();
     const frame = packFrame([numbered(1), numbered(2)]);
     for (let end = 0; end < frame.length; end++) port.hear(frame.subarray(0, end));
     expect(received).toEqual([]);
   });
 
-  test('hears nothing more from a port that was replaced', () => {
+  test('receives nothing more from a port that was replaced', () => {
     const { port, transport, received } = fake();
     transport.connect(2, new FakePort());
     port.hear(packFrame([numbered(1)]));

@@ -1,4 +1,4 @@
-/** The messages of clients and nodes of different processes. */
+/** Tests the messages between clients and nodes in different processes. */
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { ERROR_CODES } from '../../src/lib/errors.ts';
@@ -18,7 +18,7 @@ import { MessageSplitter, PREFIX_BYTES } from '../../src/net/grpc-frames.ts';
 import { failed } from '../../src/net/protocol.ts';
 import { getOf } from '../support/requests.ts';
 
-/** What arrives, message by message. */
+/** Decodes the messages, and returns the items of each. */
 function sent<T>(messages: readonly Uint8Array[], decode: (message: Uint8Array) => readonly T[]): T[][] {
   const all: T[][] = [];
   const splitter = new MessageSplitter(2 ** 31, (message) => all.push([...decode(message)]));
@@ -26,7 +26,7 @@ function sent<T>(messages: readonly Uint8Array[], decode: (message: Uint8Array) 
   return all;
 }
 
-test('what clients and nodes send arrives as it is, in one message', () => {
+test('the items of clients and nodes round-trip in one message', () => {
   const items: readonly ClientItem[] = [
     { kind: 'request', id: 0, request: getOf('a') },
     { kind: 'request', id: 1, request: { kind: 'status' } },
@@ -43,7 +43,7 @@ test('what clients and nodes send arrives as it is, in one message', () => {
   expect(sent(encodeNodeItems(answers), decodeNodeItems)).toEqual([answers]);
 });
 
-test('a long list goes in several messages, in order', () => {
+test('a long list is split into several messages, in order', () => {
   const requests = Array.from({ length: 40 }, (_, id): ClientItem => {
     const request = getOf('k'.repeat(id % 2 === 0 ? 65_536 : 1));
     return { kind: 'request', id, request };
@@ -57,7 +57,7 @@ test('a long list goes in several messages, in order', () => {
   ]);
 });
 
-test('an error code of a later version is unknown to an earlier client', () => {
+test('an older client decodes an error code of a later version as unknown', () => {
   const code = at(ERROR_CODES, ERROR_CODES.length - 1);
   const [message] = encodeNodeItems([{ kind: 'reply', id: 0, reply: failed(code, '') }]);
   const later = message?.slice(PREFIX_BYTES) ?? expect.fail();
@@ -67,12 +67,15 @@ test('an error code of a later version is unknown to an earlier client', () => {
   expect(decodeNodeItems(later)).toMatchObject([{ reply: { kind: 'error', code: 'unknown' } }]);
 });
 
-test.each(['test', 'Zürich\n', '\ud800', ''])('a client of cluster %j is at home there alone', (cluster) => {
-  const valueIn = (name: string): string | undefined =>
-    new FieldReader().read(callFields(cluster)).find((field) => field.name === name)?.value;
-  expect([acceptsCluster(cluster, valueIn), acceptsCluster('other', valueIn)]).toEqual([true, false]);
-  expect(acceptsCluster(cluster, () => undefined)).toBe(true);
-});
+test.each(['test', 'Zürich\n', '\ud800', ''])(
+  'a client of cluster %j is accepted only by that cluster',
+  (cluster) => {
+    const valueIn = (name: string): string | undefined =>
+      new FieldReader().read(callFields(cluster)).find((field) => field.name === name)?.value;
+    expect([acceptsCluster(cluster, valueIn), acceptsCluster('other', valueIn)]).toEqual([true, false]);
+    expect(acceptsCluster(cluster, () => undefined)).toBe(true);
+  },
+);
 
 test('a call has all pseudo-header fields that HTTP/2 servers require', () => {
   const names = new FieldReader().read(callFields('a')).map(({ name }) => name);

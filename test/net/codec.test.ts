@@ -269,10 +269,10 @@ function addition(node: number, address: string): Request {
   return { kind: 'changeMembers', changes: [{ kind: 'add', node, address }] };
 }
 
-/** A number, a text, bytes, or how many items follow. */
+/** A raw field is a number, a string, bytes, or the length of a list. */
 type Raw = number | string | Uint8Array | { readonly count: number };
 
-/** A frame of one envelope with these fields, as a careless or hostile peer would make it. */
+/** Encodes a frame of one envelope from raw fields, as a careless or hostile peer would. */
 function frameOf(...fields: readonly Raw[]): Uint8Array {
   const writer = new BinaryWriter();
   writer.byte(KIND);
@@ -286,7 +286,7 @@ function frameOf(...fields: readonly Raw[]): Uint8Array {
   return writer.finish();
 }
 
-/** Envelopes with entries that compare by what they say, not by where they lie. */
+/** Converts entries to plain objects, so that they compare by content and not by their offset in a buffer. */
 function plain(envelopes: readonly Envelope[] | undefined): unknown {
   return envelopes?.map((envelope) => {
     if (envelope.kind !== 'raft' || envelope.message.kind !== 'append') return envelope;
@@ -298,13 +298,13 @@ function plain(envelopes: readonly Envelope[] | undefined): unknown {
 const read = (frame: Uint8Array): unknown => plain(ENVELOPES.decodeIfValid(frame));
 
 describe('ENVELOPES', () => {
-  it('round-trip every envelope, alone and together', () => {
+  it('round-trips every envelope, alone and in one frame', () => {
     for (const envelope of SENT) expect(read(ENVELOPES.encode([envelope]))).toEqual(plain([envelope]));
     expect(read(ENVELOPES.encode(SENT))).toEqual(plain(SENT));
     expect(ENVELOPES.decodeIfValid(ENVELOPES.encode([]))).toEqual([]);
   });
 
-  it('round-trip out of the middle of a larger buffer, and out of a Buffer', () => {
+  it('decodes from the middle of a larger buffer, and from a Buffer', () => {
     const frame = ENVELOPES.encode(SENT);
     const whole = new Uint8Array(frame.length + 20).fill(0xee);
     whole.set(frame, 7);
@@ -316,7 +316,7 @@ describe('ENVELOPES', () => {
     ).toHaveLength(MESSAGES.length);
   });
 
-  it('keep NaN out and infinity in', () => {
+  it('rejects NaN and accepts Infinity', () => {
     const raft = { ...STATUS.raft, deadlineMs: Number.NaN };
     const reply: Reply = { kind: 'status', status: { ...STATUS, raft } };
     expect(ENVELOPES.decodeIfValid(ENVELOPES.encode([{ kind: 'forwarded', id: 1, reply }]))).toBeUndefined();
@@ -324,13 +324,13 @@ describe('ENVELOPES', () => {
 });
 
 describe('FROM_CLIENT', () => {
-  it('round-trip all that a client sends', () => {
+  it('round-trips every item that a client sends', () => {
     expect(FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode(REQUEST_ITEMS))).toEqual(REQUEST_ITEMS);
     for (const item of REQUEST_ITEMS)
       expect(FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([item]))).toEqual([item]);
   });
 
-  it('round-trip the largest key and value', () => {
+  it('round-trips the largest key and value', () => {
     const key = new Uint8Array(LIMITS.keyBytesMax).fill(1);
     const value = new Uint8Array(LIMITS.requestBytesMax - LIMITS.keyBytesMax).fill(2);
     const request = writeOf(putOf(latin1(key), latin1(value)));
@@ -352,7 +352,7 @@ describe('FROM_CLIENT', () => {
         changes: Array.from({ length: LIMITS.memberChangesMax + 1 }, () => ({ kind: 'remove', node: 1 })),
       },
     ],
-  ])('refuse %s over its limit, and the frame with it', (_, request) => {
+  ])('rejects the whole frame if %s exceeds its limit', (_, request) => {
     const good: ClientItem = { kind: 'request', id: 1, request: { kind: 'status' } };
     expect(FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([good]))).toEqual([good]);
     expect(
@@ -362,12 +362,12 @@ describe('FROM_CLIENT', () => {
 });
 
 describe('FROM_NODE', () => {
-  it('round-trip all that a node sends', () => {
+  it('round-trips every item that a node sends', () => {
     expect(FROM_NODE.decodeIfValid(FROM_NODE.encode(REPLY_ITEMS))).toEqual(REPLY_ITEMS);
     for (const item of REPLY_ITEMS) expect(FROM_NODE.decodeIfValid(FROM_NODE.encode([item]))).toEqual([item]);
   });
 
-  it('carry the configuration of the largest cluster with the longest addresses', () => {
+  it('carries the configuration of the largest cluster with the longest addresses', () => {
     const ids = Array.from({ length: MEMBERS_MAX }, (_, i) => i + 1);
     const addresses = new Map(ids.map((id) => [id, 'x'.repeat(LIMITS.addressCharsMax)]));
     const config = { ...bootstrapConfig(ids), addresses };
@@ -377,7 +377,7 @@ describe('FROM_NODE', () => {
     ]);
   });
 
-  it('cut an error message that is too long, so that the reply still arrives', () => {
+  it('truncates an error message that is too long, so that the reply still arrives', () => {
     const reply: Reply = { kind: 'error', code: 'unknown', message: 'x'.repeat(TEXT_CHARS_MAX + 1) };
     const message = 'x'.repeat(TEXT_CHARS_MAX);
     expect(FROM_NODE.decodeIfValid(FROM_NODE.encode([{ kind: 'reply', id: 1, reply }]))).toEqual([
@@ -387,7 +387,7 @@ describe('FROM_NODE', () => {
 });
 
 describe('an encoded frame', () => {
-  it('owns exactly its memory', () => {
+  it('fills its own ArrayBuffer exactly', () => {
     for (const frame of [
       ENVELOPES.encode(SENT),
       FROM_CLIENT.encode(REQUEST_ITEMS),
@@ -406,13 +406,13 @@ describe('an encoded frame', () => {
     expect(Buffer.from(frame).toString('hex')).toBe(before);
   });
 
-  it('is refused as a frame of another kind', () => {
+  it('is rejected by the decoder of another kind of frame', () => {
     expect(ENVELOPES.decodeIfValid(FROM_CLIENT.encode(REQUEST_ITEMS))).toBeUndefined();
     expect(FROM_CLIENT.decodeIfValid(FROM_NODE.encode(REPLY_ITEMS))).toBeUndefined();
     expect(FROM_NODE.decodeIfValid(ENVELOPES.encode(SENT))).toBeUndefined();
   });
 
-  it('is refused cut short, and with bytes behind it', () => {
+  it('is rejected when it is truncated or has trailing bytes', () => {
     for (const envelope of SENT) {
       const part = ENVELOPES.encode([envelope]);
       for (let length = 0; length < part.length; length++) {
@@ -439,7 +439,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['text that is too long', { ...HELLO, client: 'x'.repeat(TEXT_CHARS_MAX + 1) }],
     ['founder 0', { ...HELLO, founders: [1, 0] }],
     ['more founders than any cluster has', { ...HELLO, founders: Array<number>(1001).fill(1) }],
-  ])('refuses %s', (_, odd) => {
+  ])('rejects %s', (_, odd) => {
     expect(ENVELOPES.decodeIfValid(ENVELOPES.encode([odd]))).toBeUndefined();
   });
 
@@ -462,11 +462,11 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['an unknown end of a transfer', [8, 5, 3, 4]],
     ['more founders than it names', [2, 'c', { count: 3 }, 1, 2]],
     ['a list of four billion', [2, 'c', { count: 0xffff_ffff }, 1, 2]],
-  ])('refuses %s', (_, fields) => {
+  ])('rejects %s', (_, fields) => {
     expect(ENVELOPES.decodeIfValid(frameOf(...fields))).toBeUndefined();
   });
 
-  it('takes such frames without what is odd', () => {
+  it('accepts the same frames without the invalid field', () => {
     expect(ENVELOPES.decode(frameOf(1, 6, 0, 1, 2, 5, 9, 4))).toHaveLength(1);
     expect(ENVELOPES.decode(frameOf(1, 2, 1, 2, 5, 1, 1))).toHaveLength(1);
     expect(ENVELOPES.decode(frameOf(1, 3, 1, 2, 5, 10, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3))).toHaveLength(1);
@@ -485,17 +485,17 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['a number in a longer form than it needs', [KIND, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3]],
     ['a number without an end', [KIND, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3]],
     ['an unsafe integer', [KIND, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3]],
-  ])('refuses %s', (_, raw) => {
+  ])('rejects %s', (_, raw) => {
     expect(ENVELOPES.decode(Uint8Array.of(KIND, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
     expect(ENVELOPES.decodeIfValid(Uint8Array.from(raw))).toBeUndefined();
   });
 
-  it('refuses what is no byte string', () => {
+  it('rejects input that is not a byte array', () => {
     for (const odd of [undefined, null, 'text', [0x21, 0, 0, 0, 0], new ArrayBuffer(5)])
       expect(ENVELOPES.decodeIfValid(odd)).toBeUndefined();
   });
 
-  it('refuses an unknown role', () => {
+  it('rejects an unknown role', () => {
     const [follower, leader] = (['follower', 'leader'] as const).map((role) => {
       const reply: Reply = { kind: 'status', status: { ...STATUS, raft: { ...STATUS.raft, role } } };
       return FROM_NODE.encode([{ kind: 'reply', id: 1, reply }]);
@@ -508,7 +508,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
     expect(isAccepted).toEqual([true, true, true, true, false, false]);
   });
 
-  it('gives byte strings as views of the frame', () => {
+  it('returns byte strings as views of the frame', () => {
     const frame = ENVELOPES.encode([PART]);
     const [part] = ENVELOPES.decode(frame);
     expect(part?.kind === 'snapshotPart' && part.bytes.buffer === frame.buffer).toBe(true);
@@ -516,7 +516,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
 });
 
 describe('every decoder', () => {
-  it('refuses, or takes for what can be encoded again, mutated and random frames', () => {
+  it('rejects mutated and random frames, or decodes them to values that can be encoded again', () => {
     const random = new Random('frame fuzz');
     const codecs = [
       codecOf(SENT, ENVELOPES.encode, ENVELOPES.decodeIfValid),
@@ -535,8 +535,8 @@ describe('every decoder', () => {
 });
 
 /**
- * `acceptsMutated` decodes one mutated frame. When it is accepted, encoding and decoding the result again must give the
- * same: so no field can have a type or a value that the encoder would not have written.
+ * `acceptsMutated` decodes one mutated frame. If the frame is accepted, its value must survive a round trip. This shows that no
+ * field has a type or a value that the encoder would not have written.
  */
 function codecOf<T>(
   items: readonly T[],

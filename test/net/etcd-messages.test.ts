@@ -1,4 +1,4 @@
-/** etcd's messages in Protobuf and JSON: as etcd has them, there and back, and against whatever a stranger may send. */
+/** Tests that etcd's messages have etcd's Protobuf and JSON encodings, survive a round trip, and withstand hostile input. */
 import { describe, expect, test } from 'vitest';
 import { OxideError } from '../../src/lib/errors.ts';
 import type { Declaration } from '../../src/lib/codec/declaration.ts';
@@ -27,7 +27,7 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const unhex = (digits: string): Uint8Array => Buffer.from(digits.replaceAll(' ', ''), 'hex');
 
 describe('in Protobuf', () => {
-  test('fields have the numbers and forms of etcd', () => {
+  test('fields have etcd’s numbers and wire types', () => {
     const put = { key: 'foo', value: 'bar', lease: -2n, prev_kv: true };
     expect(hex(PutRequest.encode(put))).toBe('0a03666f6f120362617218feffffffffffffffff012001');
     expect(hex(Compare.encode({ target: 'VALUE', range_end: 'b' }))).toBe('100382040162');
@@ -36,7 +36,7 @@ describe('in Protobuf', () => {
     );
   });
 
-  test('room is left in front of a message, and what was written before stays', () => {
+  test('space is reserved in front of a message, and earlier messages are not overwritten', () => {
     const parts = Array.from({ length: 2_000 }, (_, i) => PutRequest.encode({ key: `key ${i}` }, 5));
     for (const [i, part] of parts.entries()) {
       expect(hex(part.subarray(0, 5))).toBe('0000000000');
@@ -47,14 +47,14 @@ describe('in Protobuf', () => {
     expect(value === large).toBe(true);
   });
 
-  test('missing fields are zero, unknown ones are skipped, and the last one counts', () => {
+  test('missing fields are zero, unknown fields are skipped, and the last duplicate wins', () => {
     const zero = { TTL: 0, ID: 0n };
     expect(LeaseGrantRequest.decode(unhex(''))).toEqual(zero);
     expect(LeaseGrantRequest.decode(unhex('1801 21 0102030405060708 2a03010203 35 01020304'))).toEqual(zero);
     expect(LeaseGrantRequest.decode(unhex('0801 0802'))).toEqual({ TTL: 2, ID: 0n });
   });
 
-  test('a list of numbers comes packed or one by one, and may have new ones', () => {
+  test('a repeated enum may be packed or unpacked, and may have unknown values', () => {
     for (const bytes of ['2a03 00 01 07', '2800 2801 2807', '2800 2a02 01 07'])
       expect(WatchCreateRequest.decode(unhex(bytes)).filters).toEqual(['NOPUT', 'NODELETE', 7]);
     expect(RangeRequest.decode(unhex('2809')).sort_order).toBe(9);
@@ -62,7 +62,7 @@ describe('in Protobuf', () => {
     expect(hex(RangeRequest.encode({ sort_order: large }))).toBe('2809');
   });
 
-  test('an integer that is not safe becomes the nearest that is, an id keeps its bits', () => {
+  test('an unsafe integer is clamped to the safe range, while an id keeps all its bits', () => {
     const most = 'ffffffffffffffff7f';
     expect(LeaseGrantRequest.decode(unhex(`08${most} 10${most}`))).toEqual({
       TTL: Number.MAX_SAFE_INTEGER,
@@ -73,7 +73,7 @@ describe('in Protobuf', () => {
 });
 
 describe('in JSON', () => {
-  test('64-bit integers are strings, bytes are base64, names are names, zeros are left out', () => {
+  test('64-bit integers are strings, bytes are base64, enums are names, and zeros are omitted', () => {
     expect(HashKVResponse.toJson({ hash: 7, compact_revision: -1, header: { revision: 0 } })).toEqual({
       header: {},
       hash: 7,
@@ -87,7 +87,7 @@ describe('in JSON', () => {
     });
   });
 
-  test('a field is known by either name, an integer with or without quotes, a name by its number', () => {
+  test('accepts both spellings of a field, integers with or without quotes, and enums by number', () => {
     const wanted = RangeRequest.decode(
       RangeRequest.encode({ range_end: 'b', limit: 5, sort_order: 'DESCEND' }),
     );
@@ -104,7 +104,7 @@ describe('in JSON', () => {
     [{ TTL: '' }, 'TTL is "", expected an integer, in quotes if it is above 2^53'],
     [[], 'the message is a list, expected an object'],
     [null, 'the message is null, expected an object'],
-  ])('%j is refused', (json, why) => {
+  ])('%j is rejected', (json, why) => {
     expect(() => LeaseGrantRequest.fromJson(json)).toThrow(new OxideError('bad_request', why));
   });
 
@@ -112,12 +112,12 @@ describe('in JSON', () => {
     expect(PutRequest.fromJson({ value: 'YW\r\nFh\nYQ==\n' })).toMatchObject({ value: 'aaaa' });
   });
 
-  test.each(['a', 'Y Q=', 'YQ==YQ==', 'ä'])('%j is no base64', (value) => {
+  test.each(['a', 'Y Q=', 'YQ==YQ==', 'ä'])('%j is not valid base64', (value) => {
     expect(() => PutRequest.fromJson({ value })).toThrow('expected base64');
   });
 });
 
-/** Tries a value by chance of a message by chance. */
+/** Runs a check on random values of random messages. */
 function tryOften(
   seed: string,
   most: number,
@@ -130,7 +130,7 @@ function tryOften(
   }
 }
 
-/** What `read` makes of broken input; undefined if it refuses it. Any other error would end the node's thread. */
+/** Returns the result of `read`, or undefined if it rejects the input. Any other error would end the node's thread. */
 function readOrRefuse(read: () => unknown): unknown {
   try {
     return read();
@@ -140,8 +140,8 @@ function readOrRefuse(read: () => unknown): unknown {
   }
 }
 
-describe('by chance', () => {
-  test('every message comes back from Protobuf and from JSON as it was', () => {
+describe('with random values', () => {
+  test('every message survives a round trip through Protobuf and JSON', () => {
     tryOften('round trip', 10_000, (message, value) => {
       const bytes = message.encode(value);
       expect(message.decode(bytes)).toEqual(value);
@@ -150,8 +150,8 @@ describe('by chance', () => {
     });
   });
 
-  /* Each value is broken in ten ways. */
-  test('broken Protobuf is refused, or means something that has a form', () => {
+  /* Each value is corrupted in ten ways. */
+  test('corrupted Protobuf is rejected, or decodes to a value that can be encoded', () => {
     tryOften('broken bytes', 25_000, (message, value, random) => {
       const whole = message.encode(value);
       for (let way = 0; way < 10; way++) {
@@ -164,7 +164,7 @@ describe('by chance', () => {
     });
   });
 
-  test('broken JSON is refused, or means something that has a form', () => {
+  test('corrupted JSON is rejected, or decodes to a value that can be encoded', () => {
     tryOften('broken JSON', 25_000, (message, value, random) => {
       const whole = message.toJson(value);
       for (let way = 0; way < 10; way++) {
@@ -175,7 +175,7 @@ describe('by chance', () => {
     });
   });
 
-  test('nothing is nested without end', () => {
+  test('the depth of nesting is limited', () => {
     let bytes = new Uint8Array(0);
     let json: unknown = {};
     for (let depth = 0; depth < 2_000; depth++) {
@@ -220,7 +220,7 @@ const STRANGE: readonly unknown[] = [
   '__proto__',
 ];
 
-/** The same with something strange in some places. */
+/** Returns a copy of `json` in which some values are replaced by unexpected ones. */
 function broken(json: unknown, random: Random): unknown {
   if (random.chance(0.15)) return random.pick(STRANGE);
   if (Array.isArray(json)) return json.map((each) => broken(each, random));

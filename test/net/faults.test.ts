@@ -1,4 +1,7 @@
-/** The table of link faults: each direction by itself, shared between threads, decided by one stream of chance. */
+/**
+ * Tests the table of link faults, which treats each direction separately, is shared between threads, and is deterministic for a
+ * seed.
+ */
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -18,7 +21,7 @@ describe('LinkTable', () => {
     }
   });
 
-  test('keeps every directed link apart', () => {
+  test('keeps the faults of each directed link separate', () => {
     const links = new LinkTable();
     const random = new Random(1);
     for (let from = 1; from <= NODES_MAX; from++) {
@@ -35,7 +38,7 @@ describe('LinkTable', () => {
     ]);
   });
 
-  test('a cut wins over a delay, and repair undoes all', () => {
+  test('a cut takes precedence over a delay, and a repair removes both', () => {
     const links = new LinkTable();
     const random = new Random(1);
     links.set(1, 2, { blocked: true, loss: 0.5, delayMs: 9 });
@@ -44,7 +47,7 @@ describe('LinkTable', () => {
     for (let i = 0; i < 100; i++) expect(links.delayMs(1, 2, random)).toBe(0);
   });
 
-  test.each([0, 0.001, 0.3, 0.999, 1])('loses a share of %d', (loss) => {
+  test.each([0, 0.001, 0.3, 0.999, 1])('loses frames with probability %d', (loss) => {
     const links = new LinkTable();
     const random = new Random(7);
     links.set(1, 2, { ...HEALTHY, loss });
@@ -55,7 +58,7 @@ describe('LinkTable', () => {
     expect(Math.abs(lost - count * loss)).toBeLessThanOrEqual(spread);
   });
 
-  test('decides the same for the same chance', () => {
+  test('makes the same decisions for the same seed', () => {
     const links = new LinkTable();
     links.set(1, 2, { ...HEALTHY, loss: 0.5 });
     const draw = (): readonly number[] => {
@@ -65,7 +68,7 @@ describe('LinkTable', () => {
     expect(draw()).toEqual(draw());
   });
 
-  test('is seen at once through another table on the same memory', () => {
+  test('shows changes at once in another table on the same buffer', () => {
     const links = new LinkTable();
     const shared = new LinkTable(links.buffer);
     links.set(3, 4, { ...HEALTHY, blocked: true });
@@ -85,7 +88,7 @@ describe('LinkTable', () => {
     expect(() => links.isBlocked(from, to)).toThrow(AssertionError);
   });
 
-  test.each([{ loss: -0.1 }, { loss: 1.1 }, { loss: NaN }, { delayMs: -1 }])('refuses %o', (faults) => {
+  test.each([{ loss: -0.1 }, { loss: 1.1 }, { loss: NaN }, { delayMs: -1 }])('rejects %o', (faults) => {
     expect(() => new LinkTable().set(1, 2, { ...HEALTHY, ...faults })).toThrow(AssertionError);
   });
 });

@@ -1,4 +1,4 @@
-/** Frames through real MessagePorts: large ones are handed over, and what arrives is what was sent. */
+/** Tests that frames arrive intact through real MessagePorts, and that large ones are transferred instead of copied. */
 import { MessageChannel } from 'node:worker_threads';
 import { expect, test } from 'vitest';
 import { packFrame } from '../../src/net/msgpack.ts';
@@ -20,7 +20,7 @@ test.each([
   port1.close();
 });
 
-test('what is laid out as a frame can be handed over: it has memory of its own', () => {
+test('an encoded frame has its own ArrayBuffer, so it can be transferred', () => {
   const value = new Uint8Array(50_000).fill(7);
   const frame = packFrame([
     {

@@ -1,16 +1,16 @@
-/** Says whether what a decoder made of any bytes is of the types that it promises, as far as numbers go. */
+/** Checks that the numbers in a decoded value have the types that the decoder promises. */
 import { makeEntry } from '../../src/raft/entry.ts';
 
-/** Names of number fields that may be any number; all others are safe non-negative integers. */
+/** These fields may hold any number. All other number fields are safe non-negative integers. */
 const ANY_NUMBER = new Set(['deadlineMs', 'leaseUntilMs']);
-/** Those of queries and their results may be negative: the store judges them. */
+/** These fields of queries and results may be negative, because the store validates them. */
 const SIGNED = /revision$|^(?:version|count|limit|deleted|remainingMs|ttlSeconds|grantedTtlSeconds)$/i;
 
 const ENTRY_PROTOTYPE: unknown = Object.getPrototypeOf(
   makeEntry({ term: 1, index: 1, kind: 'noop', payload: new Uint8Array(0) }),
 );
 
-/** What is wrong with the types in a decoded value, if anything. */
+/** Describes the first type error in a decoded value, if there is one. */
 export function illTyped(value: unknown, name = ''): string | undefined {
   if (typeof value === 'number') {
     const isRight = ANY_NUMBER.has(name)

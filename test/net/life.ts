@@ -1,4 +1,4 @@
-/** A node's transport over TCP with what it has heard, and two of them for the conformance suite. */
+/** A TCP transport that records what it receives, and a connected pair of them for the conformance suite. */
 import { expect } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { type SocketPeer, SocketTransport } from '../../src/net/socket.ts';
@@ -7,21 +7,21 @@ import { freePorts } from '../support/ports.ts';
 
 export const HOST = '127.0.0.1';
 
-/** A peer on this machine. */
+/** Creates the address of a peer on this machine. */
 export function at(id: number, port: number): SocketPeer {
   return { id, address: { host: HOST, port } };
 }
 
 let nextRun = 1;
-/** A node that is not believed, as one of another cluster. */
+/** The id of a node whose `hello` is never accepted, as if it belonged to another cluster. */
 export const STRANGER = 66;
 
-/** A life of a node with one peer. */
+/** One run of a node that has one peer. */
 export class Life {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
   readonly connected: number[] = [];
   readonly disconnected: number[];
-  /** What those had who called without the secret. */
+  /** What each caller without the right secret had instead. */
   readonly strangers: string[];
   readonly transport: SocketTransport;
 
@@ -49,7 +49,7 @@ export class Life {
       readonly greetingMs?: number;
       readonly pingMs?: number;
       readonly secret?: Uint8Array | undefined;
-      /** On each new connection, as nodes do. */
+      /** Whether to send a `hello` on each new connection, as real nodes do. */
       readonly saysHello?: boolean;
     } = {},
   ): Promise<Life> {
@@ -88,7 +88,7 @@ function isProbe({ envelope }: { readonly envelope: Envelope }): boolean {
   return envelope.kind === 'hello';
 }
 
-/** Two nodes that are connected. */
+/** Starts two nodes and connects them. */
 export async function openRig(secret?: Uint8Array): Promise<TransportRig> {
   const ports = { 1: await freePorts(1), 2: await freePorts(1) };
   const open = (id: 1 | 2): Promise<Life> => {
@@ -96,14 +96,14 @@ export async function openRig(secret?: Uint8Array): Promise<TransportRig> {
     return Life.open(id, ports[id], { id: peer, port: ports[peer] }, { secret, saysHello: true });
   };
   const lives = { 1: await open(1), 2: await open(2) };
-  /** Both connections stand when something gets through each; what gets through is taken out again. */
+  /** Waits until a probe gets through in each direction, and then removes the probes from the received messages. */
   const settle = async (): Promise<void> => {
     await eventually(() => {
       lives[1].transport.send(2, [HELLO]);
       lives[2].transport.send(1, [HELLO]);
       expect([lives[1].received.some(isProbe), lives[2].received.some(isProbe)]).toEqual([true, true]);
     });
-    // The last probes are behind all others.
+    // The final probes arrive after all earlier ones.
     for (const [from, to] of [
       [1, 2],
       [2, 1],

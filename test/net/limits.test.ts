@@ -1,4 +1,7 @@
-/** What a client may ask is what a node can read: a frame with one request over a limit would be refused whole. */
+/**
+ * Tests that a node can decode every request that a client may send. One request over a limit would make it reject the whole
+ * frame.
+ */
 import { getOf } from '../support/requests.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
 import { casOf, deletionOf, putOf } from '../../src/kv/operation.ts';
@@ -104,7 +107,7 @@ const CASES: readonly {
   })),
 ];
 
-/** Whether a node can read it. A number that is not natural has no form. */
+/** Returns whether a node can decode the request. A number that is not a natural number cannot even be encoded. */
 function isRead(request: LeaderRequest): boolean {
   try {
     return FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([{ kind: 'request', id: 1, request }])) !== undefined;
@@ -121,22 +124,22 @@ describe('refusalOf()', () => {
     else expect(refusal).toMatchObject({ code: 'too_large', message: expect.stringContaining(says) });
   });
 
-  // Operations and queries in a frame are measured by refusalOf() alone.
+  // Only refusalOf() checks the size of operations and queries, not the decoder of the frame.
   test.each(CASES.filter(({ request }) => request.kind !== 'write' && request.kind !== 'query'))(
-    '$name: a node reads it exactly when it is within the limits',
+    '$name: a node decodes it exactly when it is within the limits',
     ({ request }) => {
       expect(isRead(request)).toBe(refusalOf(request) === undefined);
     },
   );
 });
 
-describe('a write that a node takes', () => {
-  test('does not set the clock of leases: that would end all of them', () => {
+describe('a write that a node accepts', () => {
+  test('cannot set the lease clock, which would expire all leases', () => {
     const operation = { kind: 'leaseClock', clockMs: 2 ** 50, applied: 1 } as const;
     expect(refusalOf(writeOf(operation))).toMatchObject({ code: 'bad_request' });
   });
 
-  test('can be applied by every replica, whatever bytes came', () => {
+  test('can be applied by every replica, whatever bytes were received', () => {
     const random = new Random('writes from outside');
     const session = { id: 1, seq: 1, ackedBelow: 0 };
     const seeds = [

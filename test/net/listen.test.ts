@@ -12,7 +12,7 @@ test('listenOn() says why a port cannot be opened, whether the system or Node.js
   await expect(listenOn(next, { host: HOST, port })).rejects.toMatchObject(refusal);
   const beyond = listenOn(createServer(), { host: HOST, port: 65_536 });
   await expect(beyond).rejects.toThrow(`Cannot listen on ${HOST}:65536: the highest port is 65535`);
-  // The next one takes over when the port is released.
+  // The second server can listen once the port is released.
   await promisify(server.close.bind(server))();
   expect(await listenOn(next, { host: HOST, port })).toBe(port);
   next.close();

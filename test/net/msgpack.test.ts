@@ -1,4 +1,7 @@
-/** The MessagePack frames between threads: every kind of message comes back as it was, and nothing malformed is accepted. */
+/**
+ * Tests the MessagePack frames between threads. Every kind of message must survive a round trip, and nothing malformed may be
+ * accepted.
+ */
 import { Packr } from 'msgpackr/pack';
 import { describe, expect, test } from 'vitest';
 import { assert, defined } from '../../src/lib/assert.ts';
@@ -38,7 +41,7 @@ function* mutate(tuple: unknown): Generator {
 }
 
 describe('a frame', () => {
-  test('brings back every kind of message', () => {
+  test('round-trips every kind of message', () => {
     // 11 Raft messages, 7 requests, 7 replies, and 7 other envelopes.
     expect(BY_KIND.size).toBe(32);
     for (const sent of SAMPLES) {
@@ -81,13 +84,13 @@ describe('a frame', () => {
 describe.each([...BY_KIND])('a hostile frame of the kind %s', (_, sent) => {
   const frame = packFrame([sent]);
 
-  test('is refused when it is cut short or has trailing bytes', () => {
+  test('is rejected when it is truncated or has trailing bytes', () => {
     for (let length = 0; length < frame.length; length++)
       expect(unpackFrame(frame.subarray(0, length))).toBeUndefined();
     expect(unpackFrame(Uint8Array.of(...frame, 0))).toBeUndefined();
   });
 
-  test('is accepted only if the binary form accepts its message, and nothing in it is ignored', () => {
+  test('is accepted only if the binary codec accepts its message, and nothing in it is ignored', () => {
     for (const tuple of mutate(plain.unpack(frame))) {
       const hostile = pack(tuple);
       const arrived = unpackFrame(hostile);
@@ -142,7 +145,7 @@ test.each<[string, unknown]>([
   ['a reference to an earlier value', parseHex('92 d6 69 00000001 94 07 01 02 03 d6 70 00000001')],
   ['a timestamp', pack([[7, 1, 2, new Date(0)]])],
   ['an unknown extension', parseHex('91 d4 10 00')],
-])('a frame is refused for %s', (_, frame) => {
+])('a frame is rejected for %s', (_, frame) => {
   expect(unpackFrame(frame)).toBeUndefined();
   expect(unpackFrame(packFrame([ACK]))).toEqual([ACK]);
 });

@@ -1,4 +1,4 @@
-/** What another node says, or somebody in its place: no exception comes out of a call, since it would end the node's thread. */
+/** Fuzzes the input from a peer or an impostor. A call must never throw, since an exception would end the node's thread. */
 import { Duplex } from 'node:stream';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../src/lib/crc32.ts';
@@ -16,10 +16,10 @@ import { often, tryMore } from '../support/often.ts';
 tryMore();
 
 const OWN = { protocol: 5, id: 1, run: 5, version: '0.9.0' };
-/** The tag of the checksum, and its five bytes. */
+/** The checksum takes one byte for its tag and five for its value. */
 const CHECKSUM_BYTES = 6;
 
-/** Gives a damaged message the checksum that it should have. */
+/** Recomputes the checksum of a damaged message. */
 function mend(message: Uint8Array): Uint8Array {
   const start = PREFIX_BYTES + CHECKSUM_BYTES;
   let rest = crc32(message, start);
@@ -33,7 +33,7 @@ function damage(random: Random, bytes: Uint8Array, start: number): void {
     bytes[random.int(start, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
 }
 
-/** Has one end of a call hear a broken conversation. @returns how many batches it took */
+/** Feeds corrupted input to one end of a call, and returns the number of batches that it accepted. */
 function converse(random: Random, role: 'server' | 'client', words: readonly Uint8Array[]): number {
   const wire = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   let heardCount = 0;
@@ -76,7 +76,7 @@ function converse(random: Random, role: 'server' | 'client', words: readonly Uin
 }
 
 describe('PeerCall', () => {
-  test.each(['server', 'client'] as const)('a %s throws at no broken conversation', async (role) => {
+  test.each(['server', 'client'] as const)('a %s never throws on corrupted input', async (role) => {
     const random = new Random(`broken calls of a ${role}`);
     const words = Array.from({ length: 200 }, () => encodeBatch([anyValueOf(envelope, random)])).filter(
       ({ length }) => length < 5_000,
@@ -85,7 +85,7 @@ describe('PeerCall', () => {
     let heardCount = 0;
     for (let round = 0; round < rounds; round++) {
       heardCount += converse(random, role, [random.pick(words), random.pick(words), random.pick(words)]);
-      // What was put off until later happens, too.
+      // Deferred callbacks must get a chance to run too.
       if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
     }
     expect(heardCount).toBeGreaterThan(rounds / 2);
@@ -94,7 +94,7 @@ describe('PeerCall', () => {
 });
 
 describe('a batch', () => {
-  test('brings what was sent, and nothing that was damaged on the way', () => {
+  test('decodes to what was sent, and is rejected if it was damaged', () => {
     const random = new Random('batches');
     for (let left = often(5_000); left > 0; left--) {
       const envelopes = [anyValueOf(envelope, random), anyValueOf(envelope, random)];
@@ -107,7 +107,7 @@ describe('a batch', () => {
     }
   });
 
-  test('of nothing is a question, with or without a checksum', () => {
+  test('without envelopes is a valid ping, with or without a checksum', () => {
     expect(decodeBatch(encodeBatch([]).subarray(PREFIX_BYTES))).toEqual([]);
     expect(decodeBatch(new Uint8Array(0))).toEqual([]);
   });

@@ -1,4 +1,4 @@
-/** The messages between nodes in Protobuf, against another reader, which knows them by their text alone. */
+/** Tests the Protobuf messages between nodes against an independent implementation that knows only their .proto file. */
 import protobuf from 'protobufjs';
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
@@ -15,8 +15,8 @@ import { often } from '../support/often.ts';
 const ours = protobufOf(envelope);
 const theirs = protobuf.parse(protobufText('oxide_kv', 'Envelope', envelope)).root.lookupType('Envelope');
 
-describe('the text of the messages between nodes', () => {
-  test('tells another reader what we write', () => {
+describe('the .proto file of the messages between nodes', () => {
+  test('lets protobufjs decode what we encode', () => {
     const sent: Envelope = {
       kind: 'raft',
       message: { kind: 'vote', from: 1, to: 2, term: 2 ** 40, pre: true, last: { index: 7, term: 0 } },
@@ -27,13 +27,13 @@ describe('the text of the messages between nodes', () => {
     });
   });
 
-  test('is enough for it to write all that we read', () => {
+  test('lets protobufjs encode everything that we decode', () => {
     const random = new Random('protobufjs');
     const kinds = new Set<unknown>();
     for (let left = often(10_000); left > 0; left--) {
       const value = anyValueOf(envelope, random);
       kinds.add(value.kind);
-      // By way of an object: it has nothing that the text does not name.
+      // Converting to a plain object drops any field that the .proto file does not declare.
       const read = theirs.toObject(theirs.decode(ours.encode(value)));
       const written = theirs.encode(theirs.fromObject(read)).finish();
       expect(latin1(ENVELOPES.encode([ours.decode(written)]))).toBe(latin1(ENVELOPES.encode([value])));
@@ -42,7 +42,7 @@ describe('the text of the messages between nodes', () => {
   });
 });
 
-test('a broken message is refused, and nothing worse', () => {
+test('a corrupted message is rejected without any other error', () => {
   const random = new Random('broken envelopes');
   for (let left = often(10_000); left > 0; left--) {
     const whole = ours.encode(anyValueOf(envelope, random));

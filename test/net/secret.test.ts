@@ -1,4 +1,4 @@
-/** Nodes under a secret: they talk as others do, and nobody without it gets anywhere. */
+/** Tests that nodes with a shared secret communicate normally, and that nobody without the secret can connect. */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { type Socket, connect, createServer } from 'node:net';
@@ -16,14 +16,13 @@ const OTHER = new Uint8Array(32).fill(8);
 
 describeTransport('SocketTransport with a secret', () => openRig(SECRET));
 
-/** What to close after each test. */
 const closers: (() => Promise<unknown>)[] = [];
 
 afterEach(async () => {
   await Promise.all(closers.splice(0).map((close) => close()));
 });
 
-/** Nodes 1 and 2, which dial each other, each with a secret of its own, or none. */
+/** Starts nodes 1 and 2, which dial each other. Each has its own secret, or none. */
 async function two(...secrets: readonly (Uint8Array | undefined)[]): Promise<readonly [Life, Life]> {
   const ports = [await freePorts(1), await freePorts(1)] as const;
   const first = await Life.open(1, ports[0], { id: 2, port: ports[1] }, { secret: secrets[0] });
@@ -32,7 +31,7 @@ async function two(...secrets: readonly (Uint8Array | undefined)[]): Promise<rea
   return [first, second];
 }
 
-/** Connects node 2 to node 1 by way of a third, who writes down what node 2 says until node 1 has heard a message of it. */
+/** Connects node 2 to node 1 through a proxy, and records the bytes from node 2 until node 1 has received a message. */
 async function recorded(callee: Life, port: number): Promise<Buffer> {
   const parts: Buffer[] = [];
   const proxyPort = await freePorts(1);
@@ -54,7 +53,7 @@ async function recorded(callee: Life, port: number): Promise<Buffer> {
   return Buffer.concat(parts);
 }
 
-/** Says something to a port and hangs up, and resolves when the other end has, too. */
+/** Sends bytes to a port and closes the connection. Resolves when the other end has closed it too. */
 async function say(port: number, bytes: Uint8Array): Promise<void> {
   const socket: Socket = connect({ host: HOST, port });
   socket.on('error', () => socket.destroy());
@@ -85,7 +84,7 @@ describe('a secret', () => {
     expect([first.connected, first.received, second.received]).toEqual([[], [], []]);
   });
 
-  test('hides what nodes say, and a recording of it is worth nothing', async () => {
+  test('encrypts the traffic, and makes replaying it useless', async () => {
     const port = await freePorts(1);
     const callee = await Life.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());
@@ -96,7 +95,7 @@ describe('a secret', () => {
     expect(callee.strangers).toEqual(['another secret']);
   });
 
-  test('lets nodes in, however many there are that say nothing, or only begin', async () => {
+  test('admits nodes, however many other connections are silent or stall in the handshake', async () => {
     const port = await freePorts(1);
     const callee = await Life.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());
@@ -115,7 +114,7 @@ describe('a secret', () => {
     });
   });
 
-  test('a broken handshake ends its connection, and nothing else', async () => {
+  test('a corrupted handshake closes only its own connection', async () => {
     const port = await freePorts(1);
     const callee = await Life.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());

@@ -1,8 +1,10 @@
-/** Numbers of a session: ascending, acknowledged from below, and never far ahead of the oldest write. */
+/**
+ * Tests the sequence numbers of a session, which ascend, are acknowledged in order, and never run far ahead of the oldest write.
+ */
 import { expect, test } from 'vitest';
 import { Session } from '../../src/net/session.ts';
 
-test('Session gives ascending numbers and acknowledges below the lowest without an answer', () => {
+test('Session allocates ascending numbers, and acknowledges those below the oldest pending write', () => {
   const session = new Session(7);
   expect([session.take(), session.take(), session.take()]).toEqual([1, 2, 3]);
   expect(session.tag(3)).toEqual({ id: 7, seq: 3, ackedBelow: 1 });

@@ -15,7 +15,6 @@ import { PREFACE, frame, settings } from '../support/http2-frames.ts';
 import { freePorts } from '../support/ports.ts';
 import { HOST, Life, STRANGER, at, openRig } from './life.ts';
 
-/** What to close after each test. */
 const closers: (() => Promise<unknown>)[] = [];
 
 afterEach(async () => {
@@ -24,29 +23,29 @@ afterEach(async () => {
 
 describeTransport('SocketTransport', () => openRig());
 
-/** The first frames of one end of a connection, with these header fields. */
+/** Encodes the first frames of one end of a connection, with these header fields. */
 function headOf(fields: Readonly<Record<string, string>>): Uint8Array {
   const encoded = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
   return concatBytes([settings(), frame(Frame.headers, Flag.endHeaders, 1, encoded)]);
 }
 
-/** The beginning of a call, with a header field that says who calls. */
+/** Encodes the beginning of a call whose handshake header is `text`. */
 function callOf(text: string, path = '/oxide_kv.Peers/Talk'): Uint8Array {
   const head = { ':method': 'POST', ':scheme': 'http', ':path': path, 'oxide-kv-peer': text };
   return concatBytes([PREFACE, headOf(head)]);
 }
 
-/** The first words of a node; `protocol` is that of this version unless told otherwise. */
+/** Encodes the handshake of a node. `protocol` defaults to that of this version. */
 function greeting(id: number | string, run: number = 5, protocol: number = 6): Uint8Array {
   return callOf(`${protocol} ${id} ${run} 0.9.0`);
 }
 
-/** A message as it goes over the wire. */
+/** Encodes a message as it is sent over the wire. */
 function said(...envelopes: readonly Envelope[]): Uint8Array {
   return frame(Frame.data, 0, 1, encodeBatch(envelopes));
 }
 
-/** The beginning of a message with a length. */
+/** Encodes the prefix of a message that announces `length` bytes. */
 function promised(length: number): Uint8Array {
   const prefix = new Uint8Array(13);
   setPrefix(prefix, length);
@@ -56,7 +55,7 @@ function promised(length: number): Uint8Array {
 const GREETING = greeting(2);
 const GOOD = said(numbered(7));
 
-/** Node 1, whose peer is 2, where nobody listens. */
+/** Starts node 1, with a peer 2 at an address where nobody listens. */
 async function alone(): Promise<{ readonly life: Life; readonly port: number; readonly peerPort: number }> {
   const port = await freePorts(1);
   const peerPort = await freePorts(1);
@@ -74,10 +73,10 @@ async function call(port: number): Promise<Socket> {
   return socket;
 }
 
-/** A node that listens, and says that it is alive when it is asked. */
+/** A fake node that records what it receives, and responds to pings. */
 interface Caller {
   readonly call: PeerCall;
-  /** All greetings and messages, in order. */
+  /** All received handshakes and messages, in order. */
   readonly heard: (Greeting | readonly Envelope[] | undefined)[];
 }
 
@@ -97,7 +96,7 @@ async function callAs(port: number, id: number, run: number = 5, protocol: numbe
   return { call: peer, heard };
 }
 
-describe('SocketTransport and strangers', () => {
+describe('SocketTransport with untrusted connections', () => {
   const flipped = new Uint8Array(GOOD);
   flipped[flipped.length - 2] = (flipped.at(-2) ?? 0) ^ 1;
   const unsummed = encodeBatch([numbered(8)]).slice();
@@ -135,21 +134,21 @@ describe('SocketTransport and strangers', () => {
       ],
       [7],
     ],
-  ])('closes on %s, and takes nothing behind it', async (_name, parts, taken) => {
+  ])('closes the connection on %s, and accepts nothing after it', async (_name, parts, taken) => {
     const { life, port } = await alone();
     const socket = await call(port);
     const closed = once(socket, 'close');
     socket.write(concatBytes(parts));
     await closed;
     expect(life.received.map(({ envelope }) => numberOf(envelope))).toEqual(taken);
-    // Others are heard as before.
+    // Other connections still work.
     const friend = await call(port);
     friend.write(concatBytes([GREETING, GOOD]));
     await eventually(() => expect(life.received.length).toBe(taken.length + 1));
     expect(life.received.at(-1)?.from).toBe(2);
   });
 
-  test('closes on one that says nothing, or not all of its name', async () => {
+  test('closes a connection that sends no handshake, or an incomplete one', async () => {
     const port = await freePorts(1);
     const life = await Life.open(1, port, undefined, { greetingMs: 50 });
     closers.push(() => life.transport.close());
@@ -164,19 +163,19 @@ describe('SocketTransport and strangers', () => {
     await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([2]));
   });
 
-  test('lets a peer in, however many there are that say nothing', async () => {
+  test('admits a peer, however many connections are silent', async () => {
     const { life, port } = await alone();
     const silent = await Promise.all(Array.from({ length: 200 }, async () => await call(port)));
     const friend = await call(port);
     friend.write(concatBytes([GREETING, GOOD]));
     await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([2]));
-    // Those that came last may still say who they are.
+    // The newest connections can still send their handshake.
     silent.at(-1)?.write(concatBytes([greeting(7), GOOD]));
     await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([2, 7]));
     await eventually(() => expect(silent.filter(({ destroyed }) => destroyed).length).toBeGreaterThan(160));
   });
 
-  test('hears one that is no peer, and answers on its own connection', async () => {
+  test('accepts a node that is not a peer, and responds on that node’s connection', async () => {
     const { life, port } = await alone();
     const caller = await callAs(port, 7);
     caller.call.send([numbered(7)]);
@@ -194,14 +193,14 @@ describe('SocketTransport and strangers', () => {
     const closed = once(caller.call.socket, 'close');
     const again = await call(port);
     again.write(greeting(7));
-    // What the older connection still holds may be of an earlier life.
+    // The older connection is closed, since its unread messages may come from an earlier process.
     await closed;
     expect(life.connected).toEqual([7, 7]);
   });
 
-  test('of two processes that call as one node, the one that is there stays, and the other is told why', async () => {
+  test('of two processes with one node id, the live first one stays, and the second is told why', async () => {
     const { life, port } = await alone();
-    // It has nothing to say, but answers when it is asked whether it is there.
+    // The first process sends no messages, but responds to pings.
     const first = await callAs(port, 2);
     await eventually(() => expect(first.heard).toHaveLength(1));
     const second = await callAs(port, 2, 6);
@@ -215,7 +214,7 @@ describe('SocketTransport and strangers', () => {
     expect(first.call.socket.destroyed).toBe(false);
   });
 
-  test('one that is not believed keeps nobody out who calls as the same node', async () => {
+  test('a rejected process does not lock out another with the same node id', async () => {
     const { life, port } = await alone();
     const first = await callAs(port, STRANGER);
     const closed = once(first.call.socket, 'close');
@@ -227,7 +226,7 @@ describe('SocketTransport and strangers', () => {
     expect(second.destroyed).toBe(false);
   });
 
-  test('a node that has started again takes the place of its earlier process at once', async () => {
+  test('a restarted node replaces its earlier process at once', async () => {
     const { life, port } = await alone();
     const first = await call(port);
     first.write(GREETING);
@@ -240,7 +239,7 @@ describe('SocketTransport and strangers', () => {
     expect(performance.now() - startedMs).toBeLessThan(800);
   });
 
-  test('one whose earlier process has fallen silent takes its place after a moment', async () => {
+  test('a node whose earlier process is silent replaces it after a timeout', async () => {
     const { life, port } = await alone();
     const first = await call(port);
     const closed = once(first, 'close');
@@ -253,7 +252,7 @@ describe('SocketTransport and strangers', () => {
     await eventually(() => expect(life.received).toHaveLength(1));
   });
 
-  test('keeps a bounded number of connections of nodes that are no peers, and every peer', async () => {
+  test('keeps the connections of all peers, and a bounded number of others', async () => {
     const { life, port } = await alone();
     const friend = await call(port);
     friend.write(GREETING);
@@ -270,7 +269,7 @@ describe('SocketTransport and strangers', () => {
     await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([2]));
   });
 
-  test('a peer that hangs up in the middle of a frame has said nothing', async () => {
+  test('delivers nothing from a peer that disconnects in the middle of a frame', async () => {
     const { life, port } = await alone();
     const stream = concatBytes([GREETING, GOOD]);
     for (let end = 1; end < stream.length; end += 5) {
@@ -286,7 +285,7 @@ describe('SocketTransport and strangers', () => {
 });
 
 describe('SocketTransport', () => {
-  test('finds a peer that comes up later, and tells that the connection is new', async () => {
+  test('connects to a peer that starts later, and reports the new connection', async () => {
     const { life, port, peerPort } = await alone();
     life.transport.send(2, [numbered(1)]);
     const other = await Life.open(2, peerPort, { id: 1, port });
@@ -300,7 +299,7 @@ describe('SocketTransport', () => {
     expect(other.connected).toContain(1);
   });
 
-  test('tells that a peer is gone, once, and not that it has gone itself', async () => {
+  test('reports a disconnected peer once, and reports nothing when it closes itself', async () => {
     const { life, port, peerPort } = await alone();
     const other = await Life.open(2, peerPort, { id: 1, port });
     await eventually(() => expect(other.connected).toContain(1));
@@ -312,12 +311,12 @@ describe('SocketTransport', () => {
     await other.transport.close();
     await eventually(() => expect(life.disconnected).toEqual([2]));
     expect(other.disconnected).toEqual([]);
-    // It is dialled again and again meanwhile, in vain.
+    // Meanwhile the peer is redialled repeatedly without success.
     await new Promise((resolve) => setTimeout(resolve, 200));
     expect(life.disconnected).toEqual([2]);
   });
 
-  test('dials a node that becomes a peer, and not one that is none any more', async () => {
+  test('dials a node that becomes a peer, and stops dialling a former peer', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
     const first = await Life.open(1, ports[0], undefined);
     const second = await Life.open(2, ports[1], undefined);
@@ -326,7 +325,7 @@ describe('SocketTransport', () => {
     first.transport.setPeers([at(2, ports[1]), { id: 9, address: undefined }]);
     await eventually(() => expect(second.connected).toEqual([1]));
     first.transport.send(2, [numbered(1)]);
-    // The last words of a connection that ends still arrive.
+    // The last messages on a closing connection still arrive.
     first.transport.setPeers([at(3, ports[2])]);
     await eventually(() => expect(second.received.map(({ envelope }) => numberOf(envelope))).toEqual([1]));
     await eventually(() => expect(third.connected).toEqual([1]));
@@ -338,7 +337,7 @@ describe('SocketTransport', () => {
     expect(third.connected).toEqual([1]);
   });
 
-  test('dials a peer where it has moved to', async () => {
+  test('dials a peer at its new address', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
     const first = await Life.open(1, ports[0], { id: 2, port: ports[1] });
     const second = await Life.open(2, ports[2], undefined);
@@ -347,7 +346,7 @@ describe('SocketTransport', () => {
     await eventually(() => expect(second.connected).toEqual([1]));
   });
 
-  test('dials a peer where else it may be, until it was found where it should be', async () => {
+  test('tries a peer’s alternative address until the peer is found at its main one', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
     const first = await Life.open(1, ports[0], undefined);
     closers.push(() => first.transport.close());
@@ -360,7 +359,7 @@ describe('SocketTransport', () => {
     await eventually(() => expect(there.connected).toEqual([1]));
   });
 
-  test('answers a peer that has moved on the connection on which it calls', async () => {
+  test('responds to a peer that has moved on that peer’s own connection', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
     const first = await Life.open(1, ports[0], { id: 2, port: ports[1] });
     closers.push(() => first.transport.close());
@@ -373,7 +372,7 @@ describe('SocketTransport', () => {
     expect(first.transport.reach).toMatchObject([{ why: '' }]);
   });
 
-  test('sends large messages on the connection of the peer, too, when its own is gone for good', async () => {
+  test('sends large messages on the peer’s connection when its own is permanently gone', async () => {
     const ports = [await freePorts(1), await freePorts(1)] as const;
     const link = await LinkProxy.listen(ports[1], new Random('link'));
     const first = await Life.open(1, ports[0], { id: 2, port: link.port }, { saysHello: true });
@@ -388,13 +387,13 @@ describe('SocketTransport', () => {
     });
   });
 
-  test('notices a link that is cut though nothing was to be sent, and takes no idle one for it', async () => {
+  test('detects a cut link without traffic, and does not mistake an idle link for one', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
     const first = await Life.open(1, ports[0], undefined);
     const third = await Life.open(3, ports[2], { id: 1, port: ports[0] });
     for (const { transport } of [first, third]) closers.push(() => transport.close());
     first.transport.setPeers([at(2, ports[1]), at(3, ports[2])]);
-    // It does not answer any more.
+    // This caller does not respond to pings.
     const second = await call(ports[0]);
     second.write(GREETING);
     await eventually(() => expect(first.transport.reach.map(({ why }) => why)).toEqual(['', '']));
@@ -402,7 +401,7 @@ describe('SocketTransport', () => {
     expect(third.transport.reach).toMatchObject([{ why: '' }]);
   });
 
-  test('replaces a connection on which nothing comes, and no idle one', async () => {
+  test('replaces a silent connection, but not an idle one', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
     const accepted: Socket[] = [];
     const silent = createServer((socket) => void accepted.push(socket.resume()));
@@ -435,7 +434,7 @@ describe('SocketTransport', () => {
       utf8('{"status":"error","code":"bad_request","message":"Cannot read request"}\n'),
       /^no node answers there: is it a client port\?$/,
     ],
-  ])('says that it finds %s at the address of a peer', async (_name, answer, why) => {
+  ])('reports that it finds %s at the address of a peer', async (_name, answer, why) => {
     const { life, peerPort } = await alone();
     const server = createServer((socket) => {
       socket.on('error', () => socket.destroy());
@@ -446,7 +445,7 @@ describe('SocketTransport', () => {
     await eventually(() => expect(life.transport.reach[0]?.why).toMatch(why));
   });
 
-  test('tells its version to a caller that does not fit, before it hangs up', async () => {
+  test('sends its version to an incompatible caller before it disconnects', async () => {
     const { life, port } = await alone();
     const caller = await callAs(port, 2, 5, 7);
     const closed = once(caller.call.socket, 'close');
@@ -456,7 +455,7 @@ describe('SocketTransport', () => {
     expect(life.connected).toEqual([]);
   });
 
-  test('does not take another node for its peer', async () => {
+  test('does not mistake another node for its peer', async () => {
     const ports = [await freePorts(1), await freePorts(1)] as const;
     const first = await Life.open(1, ports[0], { id: 2, port: ports[1] });
     const third = await Life.open(3, ports[1], undefined);
@@ -464,19 +463,19 @@ describe('SocketTransport', () => {
     await eventually(() => expect(third.connected).toEqual([1]));
     third.transport.send(1, [numbered(1)]);
     await eventually(() => {
-      // Node 1 has hung up.
+      // Node 1 has closed the connection.
       third.transport.send(1, [numbered(1)]);
       expect(third.connected.length).toBeGreaterThan(1);
     });
     expect(first.received).toEqual([]);
   });
 
-  test('does not listen where somebody else does', async () => {
+  test('fails to listen on a port that is taken', async () => {
     const { port } = await alone();
     await expect(Life.open(3, port, { id: 1, port: 1 })).rejects.toMatchObject({ code: 'EADDRINUSE' });
   });
 
-  test('cuts a batch that is too long for one message', async () => {
+  test('splits a batch that is too large for one message', async () => {
     const { life, peerPort } = await alone();
     const other = await Life.open(2, peerPort, undefined);
     closers.push(() => other.transport.close());
@@ -492,7 +491,7 @@ describe('SocketTransport', () => {
     expect(numbers()).toEqual(batch.map(numberOf));
   });
 
-  test('brings all that comes with a hello, and nothing large before it', async () => {
+  test('delivers everything that accompanies a hello, and no large message before it', async () => {
     const port = await freePorts(1);
     const callee = await Life.open(2, port, undefined);
     const caller = await Life.open(1, await freePorts(1), { id: 2, port });

@@ -1,4 +1,4 @@
-/** What hostile clients do to servers of HTTP/2: each attack has a limit, and does not reach other connections. */
+/** Tests known attacks on HTTP/2 servers. Each attack must hit a limit, and must not affect other connections. */
 import { describe, expect, test } from 'vitest';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
@@ -19,10 +19,12 @@ const ping = frame(Frame.ping, 0, 0, Buffer.alloc(8));
 const widening = frame(Frame.windowUpdate, 0, 0, uint32(1));
 const ANSWER = encodeFields([{ name: ':status', value: '200' }]);
 
-/** So many frames arrive at a time. */
+/** The number of frames that arrive at a time. */
 const BATCH = 50;
 
-/** Sends a frame again and again. @returns after how many the connection was ended, and the code; at most `countMax` */
+/**
+ * Sends a frame repeatedly, at most `countMax` times. Returns how many were sent before the connection ended, and its error code.
+ */
 function flood(
   conversation: Conversation,
   countMax: number,
@@ -36,7 +38,7 @@ function flood(
   return [countMax, undefined];
 }
 
-describe('a flood has an end:', () => {
+describe('a flood closes the connection:', () => {
   test.each<[string, number, (i: number) => Buffer]>([
     ['pings (CVE-2019-9512)', 10_000, () => ping],
     ['settings (CVE-2019-9515)', 100, () => settings()],
@@ -56,12 +58,12 @@ describe('a flood has an end:', () => {
     const [sentCount, code] = flood(conversation, 50 * count, next);
     expect(code).toBe(calmDown);
     expect(sentCount).toBeGreaterThan(count * 0.9);
-    // Time allows more.
+    // The budget refills by one frame per millisecond.
     expect(sentCount).toBeLessThan(count + BATCH + performance.now() - startMs);
     expect(conversation.events).toContain('1 close');
   });
 
-  test('but all calls that have had an answer may be cancelled at once, as watches are', () => {
+  test('but all calls that have a response may be cancelled at once, as watches are', () => {
     const conversation = greeted();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
     conversation.say(...ids.map((id) => head(id)));
@@ -71,7 +73,7 @@ describe('a flood has an end:', () => {
     expect(conversation.events.at(-1)).toBe('19999 close');
   });
 
-  test('but answers allow as many frames as clients send for them', () => {
+  test('but each response earns the budget for the frames that clients send in return', () => {
     const conversation = greeted();
     const [, code] = flood(conversation, 8000, (i) => {
       if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(ANSWER);
@@ -81,25 +83,25 @@ describe('a flood has an end:', () => {
   });
 });
 
-describe('work that is begun and given up again', () => {
+describe('work that is started and then abandoned', () => {
   test.each<[string, Buffer]>([
     ['a window widened by nothing', frame(Frame.windowUpdate, 0, 1, uint32(0))],
     ['a window that is too large', frame(Frame.windowUpdate, 0, 1, uint32(2 ** 31 - 1))],
     ['data behind the end', frame(Frame.data, 0, 1, Buffer.alloc(1))],
     ['a priority that is too short', frame(Frame.priority, 0, 1, Buffer.alloc(4))],
-  ])('is no way to go round the limit of resets (CVE-2025-8671): %s', (_name, provocation) => {
-    // The server would have to reset the stream. It ends the connection.
+  ])('cannot bypass the limit of resets (CVE-2025-8671): %s', (_name, provocation) => {
+    // The server closes the connection instead of resetting the stream.
     expect(endCode(greeted().say(head(1, endStream), provocation))).toBeDefined();
   });
 
-  test('is counted, too, where a request is malformed', () => {
+  test('is also counted when a request is malformed', () => {
     const [, code] = flood(greeted(), 50_000, (i) => head(1 + 2 * i, endStream, []));
     expect(code).toBe(calmDown);
   });
 });
 
 describe('header fields', () => {
-  test('do not go on for ever (CVE-2024-27316)', () => {
+  test('cannot be continued forever (CVE-2024-27316)', () => {
     const conversation = greeted();
     conversation.say(frame(Frame.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
@@ -107,15 +109,15 @@ describe('header fields', () => {
     expect([count, code]).toEqual([2 * BATCH, calmDown]);
   });
 
-  test('do not go on for ever without a byte', () => {
+  test('cannot be continued forever with empty frames', () => {
     const conversation = greeted();
     conversation.say(frame(Frame.headers, 0, 1));
     expect(flood(conversation, 1000, () => frame(Frame.continuation, 0, 1))[1]).toBe(calmDown);
   });
 
-  test('do not grow out of small references', () => {
+  test('cannot be amplified by short references to a large field', () => {
     const conversation = greeted();
-    // A field of 4,000 bytes for the table, and then a byte for each time that it is meant.
+    // The block adds a field of 4,000 bytes to the table, and then refers to it with one byte each time.
     const large = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
     const bomb = Buffer.concat([large, Buffer.alloc(10_000, 0x80 | 62)]);
     expect(endCode(conversation.say(frame(Frame.headers, endHeaders, 1, bomb)))).toBe(calmDown);
@@ -123,7 +125,7 @@ describe('header fields', () => {
 });
 
 describe('a client that reads nothing', () => {
-  test('holds no more than its answers in memory, and is known by `unsentBytes`', () => {
+  test('holds only its responses in memory, which `unsentBytes` reports', () => {
     const conversation = greeted();
     conversation.say(settings([Setting.window, 0]), head(1, endStream));
     const stream = conversation.streams.get(1);
@@ -135,7 +137,7 @@ describe('a client that reads nothing', () => {
     expect(conversation.connection.unsentBytes).toBe(0);
   });
 
-  test('gets no more than a piece of an answer into its socket', () => {
+  test('gets at most one piece of a response into its socket', () => {
     const conversation = greeted({}, false);
     conversation.takeAll();
     conversation.say(
@@ -148,10 +150,10 @@ describe('a client that reads nothing', () => {
     expect(conversation.socket.writableLength).toBeLessThan(300_000);
   });
 
-  test('cannot let small answers pile up', () => {
+  test('cannot make small responses pile up', () => {
     const conversation = greeted({}, false);
     conversation.say(settings([Setting.window, 1_000_000]));
-    // Of each request the head is answered, which waits for no window.
+    // Each request gets response headers, which are not subject to flow control.
     const fields = encodeFields([{ name: 'a', value: 'x'.repeat(16_000) }]);
     const [, code] = flood(conversation, 2000, (i) => {
       if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(fields);
@@ -164,7 +166,7 @@ describe('a client that reads nothing', () => {
   });
 });
 
-test('more streams than allowed are refused, so that a client may try again', () => {
+test('streams above the limit get REFUSED_STREAM, so that a client may retry', () => {
   const conversation = greeted();
   conversation.say(...Array.from({ length: 10_000 }, (_, i) => head(1 + 2 * i)));
   expect(conversation.say(head(20_001))).toMatchObject([
@@ -175,11 +177,11 @@ test('more streams than allowed are refused, so that a client may try again', ()
   expect(conversation.events.at(-1)).toMatch(/^20003 open/);
 });
 
-test('a stream that does not stop when it should ends the connection', () => {
+test('a stream that exceeds its flow-control window closes the connection', () => {
   const conversation = greeted();
   conversation.say(head(1), head(3));
   conversation.streams.get(1)?.pause();
-  // A window of 4 MiB, and a byte.
+  // The client sends one byte more than the window of 4 MiB.
   const parts = Array.from({ length: 256 }, () => frame(Frame.data, 0, 1, Buffer.alloc(16_384)));
   expect(endCode(conversation.say(...parts))).toBeUndefined();
   expect(endCode(conversation.say(frame(Frame.data, 0, 1, Buffer.alloc(1))))).toBe(Http2Code.flowControl);

@@ -1,4 +1,4 @@
-/** Whatever arrives, nothing is thrown: an exception would end the node's thread. */
+/** Fuzzes the input of an HTTP/2 connection. It must never throw, since an exception would end the node's thread. */
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
 import { assert } from '../../../src/lib/assert.ts';
@@ -12,7 +12,7 @@ import { PREFACE, REQUEST, frame, head, settings, uint32 } from '../../support/h
 const { endStream, endHeaders, padded, ack } = Flag;
 const ANSWER = encodeFields([{ name: ':status', value: '200' }]);
 
-/** What a client, or a server, says in a proper conversation. */
+/** Creates the frames that a client or a server sends in a valid exchange. */
 function properFrames(random: Random, role: 'server' | 'client'): Buffer[] {
   const stream = random.pick([1, 3]);
   const fields = role === 'server' ? head(stream) : frame(Frame.headers, endHeaders, stream, ANSWER);
@@ -31,7 +31,7 @@ function properFrames(random: Random, role: 'server' | 'client'): Buffer[] {
   ];
 }
 
-/** A listener that does anything that it may at any time. */
+/** Creates a listener that makes random, but permitted, calls on its stream. */
 function moody(random: Random, stream: Http2Stream | undefined): StreamListener {
   const act = (): void => {
     if (stream === undefined) return;
@@ -59,7 +59,7 @@ function moody(random: Random, stream: Http2Stream | undefined): StreamListener 
   return { head: hear, data: hear, end: hear, close };
 }
 
-/** Has one end of a connection hear a broken conversation. @returns whether it ended the connection */
+/** Feeds corrupted frames to one end of a connection, and returns whether it closed the connection. */
 function converse(random: Random, role: 'server' | 'client'): boolean {
   const socket = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   const connection = new Http2Connection(socket, { role, open: (stream) => moody(random, stream) });
@@ -84,14 +84,14 @@ function converse(random: Random, role: 'server' | 'client'): boolean {
 }
 
 test.each(['server', 'client'] as const)(
-  'a %s throws at no broken conversation',
+  'a %s never throws on corrupted frames',
   async (role) => {
     const random = new Random(`broken ${role}`);
     const rounds = often(40_000);
     let endedCount = 0;
     for (let round = 0; round < rounds; round++) {
       if (converse(random, role)) endedCount += 1;
-      // What was put off until later happens, too.
+      // Deferred callbacks must get a chance to run too.
       if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
     }
     expect(endedCount).toBeGreaterThan(rounds / 5);

@@ -1,4 +1,4 @@
-/** HTTP/2 with clients that others have written, and with our own. */
+/** Tests the HTTP/2 server with third-party clients and with our own. */
 import { execFile } from 'node:child_process';
 import { Client, type ClientUnaryCall, credentials } from '@grpc/grpc-js';
 import { type ClientHttp2Session, type Settings, connect, constants } from 'node:http2';
@@ -17,7 +17,7 @@ const HEAD = encodeFields([
 ]);
 const TRAILERS = encodeFields([{ name: 'grpc-status', value: '0' }]);
 
-/** Answers each request with its body, and trailers. */
+/** Responds to a request with its own body, followed by trailers. */
 function echo(stream: Http2Stream): StreamListener {
   stream.head(HEAD);
   return {
@@ -59,9 +59,9 @@ afterEach(async () => {
   await new Promise((resolve) => void server.close(resolve));
 });
 
-/** @param settings what the client accepts */
+/** @param settings the HTTP/2 settings that the client announces */
 function session(settings: Settings = {}): ClientHttp2Session {
-  // In megabytes: the client counts what it sends, too.
+  // The limit is in megabytes, and it includes what the client sends.
   const client = connect(`http://127.0.0.1:${port}`, { settings, maxSessionMemory: 1000 });
   closers.push(() => client.destroy());
   return client;
@@ -83,28 +83,28 @@ async function fetch(
 }
 
 describe('node:http2', () => {
-  test('is answered, with trailers', async () => {
+  test('receives a response with trailers', async () => {
     const answer = await fetch(session(), Buffer.from('hello'));
     expect(answer.body.toString()).toBe('hello');
     expect(answer.head).toMatchObject({ ':status': 200, 'content-type': 'application/grpc' });
     expect(answer.trailers).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('may accept little: no table for header fields, small windows', async () => {
+  test('works without a dynamic header table and with small windows', async () => {
     const client = session({ headerTableSize: 0, initialWindowSize: 100, maxFrameSize: 20_000 });
     const body = Buffer.alloc(5000, 'x');
     for (const answer of await Promise.all([fetch(client, body), fetch(client, body)]))
       expect(answer.body.equals(body)).toBe(true);
   });
 
-  test('gets many large answers whole', async () => {
+  test('receives many large responses intact', async () => {
     const client = session();
     const bodies = Array.from({ length: 8 }, (_, i) => Buffer.alloc(1_500_000 + i, i));
     const answers = await Promise.all(bodies.map((body) => fetch(client, body)));
     expect(answers.map(({ body }, i) => body.equals(bodies[i] ?? body.subarray(1)))).not.toContain(false);
   });
 
-  test('may be answered before it has said all', async () => {
+  test('can receive a response before it has sent the whole request', async () => {
     open = (stream) => {
       stream.end(encodeFields([{ name: ':status', value: '413' }]));
       return whole(() => undefined);
@@ -120,7 +120,7 @@ describe('node:http2', () => {
     expect((await fetch(client, Buffer.from('next'))).body.toString()).toBe('next');
   });
 
-  test('is told that the server stops, and gets what it has asked for', async () => {
+  test('is told when the server stops, and still receives its pending responses', async () => {
     const client = session();
     const asked = new Promise<Http2Stream>((resolve) => {
       open = (stream) => {
@@ -157,14 +157,14 @@ function call(
 }
 
 describe('@grpc/grpc-js', () => {
-  test('calls, also many at a time', async () => {
+  test('makes unary calls, also concurrently', async () => {
     const client = grpcClient();
     const messages = Array.from({ length: 300 }, (_, i) => Buffer.from(`message ${i}`));
     const answers = messages.map((message) => new Promise((resolve) => call(client, message, resolve)));
     expect(await Promise.all(answers)).toEqual(messages);
   });
 
-  test('streams both ways', async () => {
+  test('streams in both directions', async () => {
     const stream = grpcClient().makeBidiStreamRequest('/Echo/Stream', same, same);
     const heard: string[] = [];
     stream.on('data', (message: Buffer) => {
@@ -177,7 +177,7 @@ describe('@grpc/grpc-js', () => {
     expect(heard).toEqual(Array.from({ length: 100 }, (_, i) => `${i}`));
   });
 
-  test('gives a call up, and the listener is told', async () => {
+  test('cancels a call, which notifies the server’s listener', async () => {
     const client = grpcClient();
     let request: ClientUnaryCall | undefined;
     const closed = new Promise<void>((resolve) => {
@@ -192,7 +192,7 @@ describe('@grpc/grpc-js', () => {
   });
 });
 
-describe('programs', () => {
+describe('command-line clients', () => {
   const run = promisify(execFile);
 
   test('curl', requirePrograms('curl'), async () => {
@@ -214,7 +214,7 @@ describe('programs', () => {
       authorities.add(fields.find(({ name }) => name === ':authority')?.value);
       return whole(() => {
         stream.head(HEAD);
-        // A message without a field.
+        // This is the prefix of an empty gRPC message.
         stream.write(Buffer.alloc(5));
         stream.end(TRAILERS);
       });
@@ -225,7 +225,7 @@ describe('programs', () => {
   });
 });
 
-/** The client's end of a connection, and its socket. */
+/** Connects our own client, and returns it with its socket. */
 async function dial(): Promise<{ readonly client: Http2Connection; readonly socket: Socket }> {
   const socket = connectSocket(port, '127.0.0.1');
   closers.push(() => socket.destroy());
@@ -234,7 +234,7 @@ async function dial(): Promise<{ readonly client: Http2Connection; readonly sock
   return { client, socket };
 }
 
-/** A request with a body. @returns what its listener was told */
+/** Sends a request with a body, and returns the events that its listener received. */
 function ask(client: Http2Connection, body: Buffer): Promise<readonly string[]> {
   return new Promise((resolve) => {
     const heard: string[] = [];
@@ -253,7 +253,7 @@ function ask(client: Http2Connection, body: Buffer): Promise<readonly string[]> 
 describe('our own client', () => {
   const ANSWERED = [':status=200,content-type=application/grpc', 'grpc-status=0'];
 
-  test('asks, and ends when it is answered', async () => {
+  test('sends a request, and closes the stream after the response', async () => {
     const { client, socket } = await dial();
     const answers = Promise.all([10, 10_000_000].map((bytes) => ask(client, Buffer.alloc(bytes))));
     client.finish();
@@ -265,7 +265,7 @@ describe('our own client', () => {
     expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
   });
 
-  test('is told of resets, and of the end of the connection', async () => {
+  test('is notified of resets, and of the end of the connection', async () => {
     open = (stream) => whole(() => stream.reset(Http2Code.refused));
     const { client, socket } = await dial();
     expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
@@ -273,7 +273,7 @@ describe('our own client', () => {
     expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
   });
 
-  test('waits for a listener that pauses, and nobody else does', async () => {
+  test('waits for a paused listener without blocking other streams', async () => {
     const paused = new Promise<{ stream: Http2Stream; bytes: () => number }>((resolve) => {
       open = (stream) => {
         let bytes = 0;

@@ -1,4 +1,4 @@
-/** Flow control gives every credit back: whatever became of earlier streams, data that somebody wants to read arrive. */
+/** Tests that flow control returns all credit, so that data reaches its reader whatever happened to earlier streams. */
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
@@ -8,7 +8,7 @@ import { Http2Connection, type Http2Stream, type StreamListener } from '../../..
 import { often } from '../../support/often.ts';
 import { REQUEST, frame, greeted, head } from '../../support/http2-frames.ts';
 
-/** More than a stream may send before it is allowed more. */
+/** This is more than the initial flow-control window of a stream. */
 const ANSWER_BYTES = 5_000_000;
 const HEAD = encodeFields([{ name: ':status', value: '200' }]);
 
@@ -18,7 +18,7 @@ function soon(random: Random, then: () => void): void {
   wait(random.int(0, 4));
 }
 
-/** Both ends of a byte stream that is slow now and then, and cuts what is written in two. */
+/** Creates both ends of a byte stream that sometimes delays writes and splits them in two. */
 function wires(random: Random): readonly [Duplex, Duplex] {
   const end = (other: () => Duplex): Duplex =>
     new Duplex({
@@ -36,7 +36,10 @@ function wires(random: Random): readonly [Duplex, Duplex] {
   return [near, far];
 }
 
-/** Reads on a stream with rests. @param wishes whether to hear more. @param answer called when all is heard */
+/**
+ * Creates a listener that pauses at random. `wishes` tells whether to keep reading, and `answer` is called at the end of the
+ * input.
+ */
 function reader(
   random: Random,
   stream: Http2Stream,
@@ -55,7 +58,7 @@ function reader(
   };
 }
 
-/** Says so many bytes in several pieces, and then no more. */
+/** Writes `bytes` bytes in several pieces, and then ends the stream. */
 function tell(random: Random, stream: Http2Stream, bytes: number): void {
   const piece = Math.min(bytes, random.int(1, 500_000));
   stream.write(Buffer.alloc(piece));
@@ -63,7 +66,7 @@ function tell(random: Random, stream: Http2Stream, bytes: number): void {
   else stream.end();
 }
 
-/** Sends a request of so many bytes, and resolves with the length of the answer when the stream is over. */
+/** Sends a request of `bytes` bytes, and resolves with the length of the response when the stream closes. */
 function ask(client: Http2Connection, random: Random, bytes: number): Promise<number> {
   return new Promise((resolve) => {
     let heardBytes = 0;
@@ -76,7 +79,7 @@ function ask(client: Http2Connection, random: Random, bytes: number): Promise<nu
   });
 }
 
-test('what is written arrives, beside any streams that rest or are given up', async () => {
+test('all data arrives, even while other streams are paused or cancelled', async () => {
   for (let seed = often(22); seed > 0; seed--) {
     const random = new Random(`flow ${seed}`);
     const [near, far] = wires(random);
@@ -95,14 +98,14 @@ test('what is written arrives, beside any streams that rest or are given up', as
       open: (stream) => reader(random, stream, wishes, () => answer(stream)),
     });
     const client = new Http2Connection(near, { role: 'client' });
-    // They begin before anything is known of the server.
+    // The requests begin before the server's settings have arrived.
     const asked = Array.from({ length: 10 }, () => ask(client, random, random.int(1, 6_000_000)));
     const answers = await Promise.all(asked);
     expect(answers.filter((bytes) => bytes === ANSWER_BYTES)).toHaveLength(10 - givenUpCount);
   }
 });
 
-test('data that nobody reads any more, and padding, do not use the connection up', () => {
+test('discarded data and padding do not exhaust the connection’s window', () => {
   const conversation = greeted();
   const padded = frame(Frame.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
   conversation.say(head(1));

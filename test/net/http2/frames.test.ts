@@ -1,4 +1,4 @@
-/** What a server answers to each kind of frame, right or wrong: the rules of RFC 9113 and 7541, by their sections. */
+/** Tests how a server responds to each kind of valid or invalid frame. The titles cite the sections of RFC 9113 and RFC 7541. */
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
@@ -23,12 +23,12 @@ const reset = (stream: number): Buffer => frame(Frame.resetStream, 0, stream, ui
 const widen = (stream: number, bytes: number): Buffer => frame(Frame.windowUpdate, 0, stream, uint32(bytes));
 const first = REQUEST.map(({ name }) => name);
 
-/** A request with other fields than usual. */
+/** Encodes a request with unusual header fields. */
 function odd(...fields: readonly HeaderField[]): Buffer {
   return head(1, endStream, [...REQUEST, ...fields]);
 }
 
-describe('goes on after', () => {
+describe('keeps the connection open after', () => {
   test.each<[string, Buffer[], string[]]>([
     ['§4.1 a frame of unknown type, with unknown flags', [frame(22, 255, 7, text('?')), head(1)], ['1 open']],
     ['§4.1 a reserved bit', [frame(Frame.ping, 0, 2 ** 31, Buffer.alloc(8)), head(1)], ['1 open']],
@@ -150,7 +150,7 @@ describe('ends the connection after', () => {
   ])('%s', (_name, parts, code) => {
     const conversation = greeted();
     expect(endCode(conversation.say(...parts))).toBe(code);
-    // What follows is not heard.
+    // Later frames are ignored.
     const before = [...conversation.events];
     expect(conversation.say(head(99))).toEqual([]);
     expect(conversation.events).toEqual(before);
@@ -159,7 +159,7 @@ describe('ends the connection after', () => {
   });
 });
 
-describe('refuses a request, and nothing else,', () => {
+describe('rejects only the request, and keeps the connection,', () => {
   const path = { name: ':path', value: '/' };
   test.each<[string, readonly HeaderField[]]>([
     ...first.map((name): [string, readonly HeaderField[]] => [
@@ -182,7 +182,7 @@ describe('refuses a request, and nothing else,', () => {
 });
 
 test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
-  'an authority is never judged, as clients of etcd send anything: %j',
+  'any authority is accepted, since etcd’s clients send arbitrary ones: %j',
   (value) => {
     const conversation = greeted();
     expect(conversation.say(odd({ name: ':authority', value }))).toEqual([]);
@@ -190,7 +190,7 @@ test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
   },
 );
 
-test('§5.1 a client may go on for a while after its answer, and nobody hears it', () => {
+test('§5.1 frames that a client sends after its response are ignored', () => {
   const conversation = greeted();
   conversation.say(head(1));
   conversation.streams.get(1)?.end();
@@ -203,19 +203,19 @@ test('§5.1 a client may go on for a while after its answer, and nobody hears it
   ]);
 });
 
-describe('§3.4 the beginning', () => {
-  test('may come byte by byte', () => {
+describe('§3.4 the connection preface', () => {
+  test('may arrive byte by byte', () => {
     const conversation = new Conversation();
     for (const byte of Buffer.concat([PREFACE, settings(), head(1, endStream)]))
       conversation.say(Buffer.of(byte));
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   });
 
-  test('is checked with its first bytes', () => {
+  test('is validated from its first bytes on', () => {
     expect(endCode(new Conversation().say(text('GET / HTTP/1.1')))).toBe(protocol);
   });
 
-  test('goes on with settings', () => {
+  test('must be followed by SETTINGS', () => {
     expect(endCode(new Conversation().say(PREFACE, head(1)))).toBe(protocol);
   });
 });
@@ -233,7 +233,7 @@ test('§6.5.3 settings and pings are acknowledged in order', () => {
   expect(frames[0]?.payload.toString()).toBe('12345678');
 });
 
-test('§6.9 data wait for the window, also for one that has shrunk below zero', () => {
+test('§6.9 data waits for the window, even one that has shrunk below zero', () => {
   const conversation = greeted();
   conversation.say(settings([Setting.window, 5]), head(1, endStream));
   const stream = conversation.streams.get(1);
@@ -253,7 +253,7 @@ test('§6.9 data wait for the window, also for one that has shrunk below zero', 
 });
 
 test.each(['write', 'end', 'reset'] as const)(
-  'a listener hears that its data have left, and may %s then',
+  'a listener is told when its data has been sent, and may then %s',
   (next) => {
     const conversation = greeted();
     conversation.say(settings([Setting.window, 5]), head(1, endStream));
@@ -298,7 +298,7 @@ test('§6.10 long header fields take several frames', () => {
   expect(Buffer.concat(frames.map(({ payload }) => payload)).equals(fields)).toBe(true);
 });
 
-test('a large answer leaves in pieces, and others in between', async () => {
+test('a large response is sent in pieces, interleaved with other responses', async () => {
   const conversation = greeted();
   conversation.say(
     settings([Setting.window, 2 ** 30]),

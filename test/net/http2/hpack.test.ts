@@ -6,18 +6,17 @@ import { huffmanDecoded } from '../../../src/net/http2/huffman.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { often } from '../../support/often.ts';
 
-/** Fields as a string for each. */
 function lines(fields: readonly HeaderField[]): readonly string[] {
   return fields.map(({ name, value }) => `${name}: ${value}`);
 }
 
-/** What the blocks of one connection mean. */
+/** Decodes the blocks in order, as one connection would. */
 function read(...blocks: readonly string[]): readonly (readonly string[])[] {
   const reader = new FieldReader();
   return blocks.map((block) => lines(reader.read(Buffer.from(block.replaceAll(' ', ''), 'hex'))));
 }
 
-/** The code with which a block ends the connection. */
+/** Returns the error code with which decoding a block fails. */
 function codeOf(block: Uint8Array): number | undefined {
   try {
     new FieldReader().read(block);
@@ -59,7 +58,7 @@ describe('FieldReader reads the examples of RFC 7541', () => {
     expect(read(...blocks)).toEqual(requests);
   });
 
-  test('C.6, with a table of 256 bytes that forgets', () => {
+  test('C.6, with evictions from a table of 256 bytes', () => {
     const blocks = [
       '3fe1 01 4882 6402 5885 aec3 771a 4b61 96d0 7abe 9410 54d4 44a8 2005 9504 0b81 66e0 82a6 2d1b ff6e 919d 29ad 1718 63c7 8f0b 97c8 e9ae 82ae 43d3',
       '4883 640e ffc1 c0bf',
@@ -90,7 +89,7 @@ describe('FieldReader', () => {
     ]);
   });
 
-  test('forgets everything when the table has no room, and for a field that is larger than the table', () => {
+  test('empties the table when its size is 0, or when a field is larger than the table', () => {
     const reader = new FieldReader();
     const kept = Buffer.from([0x40, 1, 97, 1, 98]);
     const large = Buffer.concat([Buffer.from([0x40, 1, 97, 0x7f, 0xa1, 0x1f]), Buffer.alloc(4128, 'x')]);
@@ -103,7 +102,7 @@ describe('FieldReader', () => {
     expect(() => reader.read(newest)).toThrow(Http2Error);
   });
 
-  test('remembers a block that repeats only if it means the same every time', () => {
+  test('caches a repeated block only if it always decodes to the same fields', () => {
     const [one, two, newest, fixed] = ['4001 61 01 31', '4001 61 01 32', 'be', '82 84 0001 62 01 33'];
     const fixedLines = [':method: GET', ':path: /', 'b: 3'];
     const blocks = [fixed, one, newest, fixed, two, newest, ...Array.from({ length: 9 }, () => fixed)];
@@ -135,13 +134,13 @@ describe('FieldReader', () => {
     ['a space in a name', [0x40, 3, 97, 32, 98, 0], protocol],
     ['a zero in a value', [0x41, 1, 0], protocol],
     ['fields of more than 64 KiB', Array.from({ length: 2000 }, () => 0x90), calmDown],
-  ])('refuses %s', (_name, block, code) => {
+  ])('rejects %s', (_name, block, code) => {
     expect(codeOf(Uint8Array.from(block))).toBe(code);
   });
 });
 
 test('huffmanDecoded() knows the codes of all bytes', () => {
-  // Bytes from 0 to 255, by another encoder.
+  // These are the bytes from 0 to 255, encoded by another implementation.
   const encoded = Buffer.from(
     '/8f//Y///+L///4////k///+X///5v///n///+j//+r////z///6f///q////9///+v///7P///t///+7///7////w////H///8v////v///z////T///9f///2////f///+P///5////r///+1P4/n/r/yr8f6/r+/n/f0suwAImWm3HXn7n3//IP+/8/9Q3b1/BhxY8mXNn0adWvZt3b+HHl+c/3/3//w/+f/kX/9HGSQss05unWimo9faxCbe/jz69//7/n/7/9////z//m//9L//n//6P//T//9T//1f//s//+t//9r//7f//3P//u///e///r//+////Z///b//6///4P//7v//w///i///H//+T//uf/+x//+X//2f//zf//n///v//9r//u//9P//t//+5//+j//9P//e///V//7v//vf//4f/9///3///1///s//8H//h//+D//xf//t//+H//93//7//+r//4v//j//+T//+H//y///N///H///g///4f/+v//j//8///8v//o///2f//8X///H///yf//97///v///8v//+P//+3//l//4///+b///wf//+H///n///8X//+X//k//8v///R///0////7///4////J///5f/+z///P//t//83//0//+f//0f//z//+r//6///93//+////T///X///q///p///1///+b///s///7f///P///6P///T///6v///X////3///s///9v///u///9////w///7vw==',
     'base64',
@@ -150,7 +149,7 @@ test('huffmanDecoded() knows the codes of all bytes', () => {
   expect(huffmanDecoded(encoded, 0, encoded.length)).toBe(latin1(all));
 });
 
-test('encodeFields() writes what every reader understands, at any time', () => {
+test('encodeFields() writes blocks that decode the same in any state of the reader', () => {
   const fields = [
     { name: ':status', value: '200' },
     { name: 'content-type', value: 'application/grpc' },
@@ -166,7 +165,7 @@ test('encodeFields() writes what every reader understands, at any time', () => {
   expect(reader.read(encodeFields(fields.slice(0, 2)))).toEqual(fields.slice(0, 2));
 });
 
-test('FieldReader takes broken blocks without any other exception', () => {
+test('FieldReader throws only Http2Error on corrupted blocks', () => {
   const random = new Random('header fields');
   const field = (): HeaderField => ({
     name: random.pick([':path', ':method', 'te', 'user-agent', 'x']),
@@ -179,7 +178,7 @@ test('FieldReader takes broken blocks without any other exception', () => {
   for (let round = 0; round < rounds; round++) {
     const parts = [encodeFields([field(), field()]), huffman, Buffer.of(random.int(0x80, 0xff))];
     const block = Buffer.concat(random.shuffled(parts));
-    // Literals that are kept in the table, too.
+    // This also covers literals that are added to the table.
     if (random.chance(0.5)) block[0] = (block[0] ?? 0) | 0x40;
     for (let i = random.int(0, 3); i > 0; i--) block[random.int(0, block.length - 1)] = random.int(0, 255);
     try {
@@ -194,7 +193,7 @@ test('FieldReader takes broken blocks without any other exception', () => {
   expect(refusedCount).toBeLessThan(0.95 * rounds);
 }, 60_000);
 
-test('FieldReader keeps a copy of a block that it remembers, and no view of the chunk around it', () => {
+test('FieldReader caches a copy of a block, not a view of the chunk around it', () => {
   const reader = new FieldReader();
   const chunk = Buffer.of(0x82);
   expect(lines(reader.read(chunk))).toEqual([':method: GET']);
