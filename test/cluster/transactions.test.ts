@@ -305,7 +305,7 @@ describe('transaction()', () => {
     expect(await client.scan('own/')).toHaveLength(1);
   });
 
-  test('reports operations that are left for later and would be lost', async () => {
+  test('rejects a call that comes after its function has returned, which would be lost', async () => {
     const client = cluster.client();
     let late: Promise<void> | undefined;
     await client.transaction((tx) => {

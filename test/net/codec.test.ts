@@ -316,7 +316,7 @@ describe('ENVELOPES', () => {
     ).toHaveLength(MESSAGES.length);
   });
 
-  it('rejects NaN and accepts Infinity', () => {
+  it('rejects NaN in a floating-point field', () => {
     const raft = { ...STATUS.raft, deadlineMs: Number.NaN };
     const reply: Reply = { kind: 'status', status: { ...STATUS, raft } };
     expect(ENVELOPES.decodeIfValid(ENVELOPES.encode([{ kind: 'forwarded', id: 1, reply }]))).toBeUndefined();
