@@ -6,8 +6,8 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 const ROOT = fileURLToPath(new URL('.', import.meta.url));
 
 /**
- * Tests import the sources by their names and get what the build has made of them, which Node.js loads by itself: Vitest would
- * compile them once more, and hand each module to each of its processes. Source maps lead from errors back to the sources.
+ * Redirects the tests' imports of the sources to the build, which Node.js loads by itself. Otherwise Vitest would compile the
+ * sources again, and send each module to each of its processes. Source maps lead from errors back to the sources.
  */
 const compiled = {
   name: 'compiled-sources',
@@ -21,14 +21,14 @@ const compiled = {
   },
 } as const;
 
-/** Small files that take longest: simulations, models, the ones that run others again, and recorded conversations. */
+/** Whether a file is small but slow, like simulations, models, reruns of other tests and recorded conversations. */
 function isDeep(file: TestSpecification): boolean {
   return /\/test\/(?:sim\/(?:fuzz|engine)\/|random|server\/etcd\/etcdctl|client\/sharding\/|demo\/lessons\/(?:levels|random-games))/.test(
     file.moduleId,
   );
 }
 
-/** Without the times of an earlier run Vitest begins with the largest files. */
+/** Starts the slow files first. Without the timings of an earlier run, Vitest would begin with the largest files. */
 class DeepFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     // oxlint-disable-next-line unicorn/no-array-sort -- it is no array
@@ -40,12 +40,12 @@ class DeepFirst extends BaseSequencer {
 export default defineConfig({
   plugins: [compiled],
   oxc: { jsx: { runtime: 'automatic', development: false } },
-  // The build follows the sources: it is no change of its own.
+  // A change in dist/ only follows a change in the sources, so it must not trigger another run.
   server: { watch: { ignored: [`${ROOT}dist/**`] } },
   test: {
     include: ['test/**/*.test.ts', 'test/**/*.test.tsx'],
     globalSetup: ['test/support/build.ts'],
-    // Far above what anything takes, so that a machine that is held up for seconds fails no test.
+    // The timeout is far above what any test takes, so that a machine that stalls for seconds fails no test.
     testTimeout: 60_000,
     hookTimeout: 60_000,
     expect: { poll: { interval: 10, timeout: 20_000 } },
@@ -55,15 +55,15 @@ export default defineConfig({
     // Loading the sources anew for each file would take a fifth of all the time.
     isolate: false,
     env: {
-      // React's development build is several times slower, and nobody is shown it.
+      // React's development build is several times slower, and users never get it.
       NODE_ENV: 'production',
     },
-    // Random runs and simulations make much garbage that lives for a moment.
+    // Random runs and simulations create much short-lived garbage.
     execArgv: ['--max-semi-space-size=32'],
     sequence: { sequencer: DeepFirst },
-    // Tests of real nodes wait for half of their time: four keep two cores busy.
+    // Tests of real nodes wait for half of their time, so four workers keep two cores busy.
     maxWorkers: 4,
-    // Those that run at the same time only wait.
+    // Concurrent tests mostly wait, so many can run at once.
     maxConcurrency: 20,
   },
 });

@@ -15,7 +15,10 @@ import { fileURLToPath } from 'node:url';
 const TIMEOUT_MS = 60_000;
 const BIN = join('node_modules', 'oxide-kv', 'dist', 'bin', 'oxide-kv.js');
 
-/** Runners have no terminal, and Node.js cannot create one. This makes the demo treat its pipes as one, so that it loads Ink. */
+/**
+ * CI runners have no terminal, and Node.js cannot create one. This script makes the demo treat its pipes as a terminal, so that
+ * it loads Ink.
+ */
 const PRETEND_TERMINAL = `
   const { stdin, stdout } = process;
   Object.assign(stdout, { isTTY: true, columns: 120, rows: 40 });

@@ -117,7 +117,7 @@ test('peer messages cross MessagePorts from thread to thread, as MessagePack', (
   expect(fromPeers.filter(carriesValue).flatMap(decode)).toContainEqual(append);
 });
 
-test('a crash ends the thread of that node, and no other', () => {
+test('a crash ends the thread of that node and no other thread', () => {
   expect(endedByFirstCrash).toEqual([firstThreads[0]]);
 });
 

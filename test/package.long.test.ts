@@ -1,4 +1,4 @@
-/** The types of the package in a compiler of 2024, which checks those of its dependencies as well. */
+/** Tests the types of the package, and those of its dependencies, with a compiler from 2024. */
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

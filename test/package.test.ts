@@ -1,4 +1,6 @@
-/** What is published: its contents, its dependencies, and that it installs, imports, type-checks and runs elsewhere. */
+/**
+ * Tests the contents and dependencies of the published package, and that it installs, imports, type-checks and runs elsewhere.
+ */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import {
@@ -56,7 +58,7 @@ const CONTENTS =
 /** Matches a static import of a package, and captures its name. */
 const PACKAGE_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]((?:@[\w-]+\/)?\w[\w:-]*)/gm;
 
-/** A pack of the package as it is built, without running its scripts: other tests use dist/ at this moment. */
+/** Packs the built package without running its scripts, because other tests are using dist/ at the same time. */
 function pack(folder: string): { readonly file: string; readonly names: readonly string[] } {
   const words = ['pack', '--ignore-scripts', '--json', '--loglevel=error', '--pack-destination', folder];
   const output = run('npm', words, ROOT);
@@ -78,7 +80,7 @@ function run(command: string, words: readonly string[], cwd: string): string {
   return stdout;
 }
 
-/** A program that uses the public types; `value` is what it sets a key to. */
+/** Returns a program that uses the public types to set a key to `value`. */
 function typedConsumer(value: string): string {
   return `
       import { Cluster, OxideError, type ClusterClient, type ClusterOptions, connect } from 'oxide-kv';
@@ -116,9 +118,9 @@ describe('package.json', () => {
     expect(Object.entries(versions).filter(([, version]) => !/^\d+\.\d+\.\d+$/.test(version))).toEqual([]);
   });
 
-  test('brings no install script into production but one that nothing needs', () => {
+  test('has only one install script in production, which is not needed', () => {
     const scripts = locked.filter(([, one]) => one.dev !== true && one.hasInstallScript === true);
-    // The native part of msgpackr is optional, and never loaded: "msgpackr/pack" does without.
+    // The native part of msgpackr is optional and never loaded, because "msgpackr/pack" does not use it.
     expect(scripts.map(([path]) => path)).toEqual(['node_modules/msgpackr-extract']);
     expect(scripts.filter(([, one]) => one.optional !== true)).toEqual([]);
   });
@@ -135,7 +137,7 @@ describe('package.json', () => {
 });
 
 describe('the published package', () => {
-  test('finds its files in a way that test runners have, too', () => {
+  test('does not use import.meta.resolve, which test runners lack', () => {
     const folder = join(ROOT, 'dist');
     const programs = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) =>
       /^(?:src|threads)\b.*\.js$/.test(name),
@@ -150,7 +152,7 @@ describe('the published package', () => {
   const home = join(folder, 'node_modules', 'oxide-kv');
   let names: readonly string[] = [];
 
-  // Unpacked beside links to what npm ci has installed here: needs no network and no npm cache.
+  // The package is unpacked beside links to the installed dependencies, so no network or npm cache is needed.
   beforeAll(() => {
     const packed = pack(folder);
     names = packed.names;
@@ -170,7 +172,7 @@ describe('the published package', () => {
 
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  test('holds dist/ and its papers, and no tests, sources or maps', () => {
+  test('contains dist/ and the documentation, and no tests, sources or maps', () => {
     expect(names.filter((name) => !CONTENTS.test(name))).toEqual([]);
     for (const name of [
       'dist/bin/oxide-kv.js',
@@ -255,7 +257,7 @@ describe('the published package', () => {
     expect(readdirSync(folder)).not.toContain('data');
   });
 
-  test('starts a cluster that keeps what it is told, without a native add-on', () => {
+  test('starts a cluster that stores data, without a native add-on', () => {
     const program = `
       import { Cluster } from 'oxide-kv';
       const cluster = await Cluster.start({ nodes: 1 });
@@ -307,7 +309,7 @@ describe('the published package', () => {
       Cluster.start({ nodes: 1 }).then(tell, ({ message }) => console.log(message));
     `;
     writeFileSync(input, program);
-    // As esbuild does it.
+    // esbuild replaces `import.meta` in the same way.
     const define: Record<string, string> = format === 'cjs' ? { 'import.meta': '{}' } : {};
     const bundle = await rolldown({ input, platform: 'node', logLevel: 'silent', transform: { define } });
     const dir = join(folder, 'bundle');
@@ -324,7 +326,7 @@ describe('the published package', () => {
   test.each([
     ['bundled.mjs', "import { connect } from 'oxide-kv/client'; await connect('127.0.0.1:1');"],
     ['bundled.cjs', "require('oxide-kv/client').connect('127.0.0.1:1');"],
-  ])('has a client that draws in neither threads nor a screen: %s', async (name, text) => {
+  ])('has a client that imports neither worker threads nor the terminal UI: %s', async (name, text) => {
     const input = join(folder, name);
     writeFileSync(input, text);
     const bundle = await rolldown({ input, platform: 'node' });
@@ -337,7 +339,7 @@ describe('the published package', () => {
     expect(output.flatMap((part) => (part.type === 'chunk' ? part.imports : []))).not.toContain(
       'node:worker_threads',
     );
-    // What is for an etcd alone is loaded when one is asked for.
+    // The code for a real etcd is loaded only on demand.
     const ofEtcd = output.map(
       (part) => part.type === 'chunk' && part.moduleIds.some((id) => /etcd[-/]/.test(id)),
     );
@@ -346,12 +348,12 @@ describe('the published package', () => {
   });
 
   test.each(['node16', 'nodenext', 'preserve'])(
-    'has types that a strict project compiles, and that refuse what is wrong: module %s',
+    'has types that a strict project compiles, and that reject wrong usage: module %s',
     (module) => {
       const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
       const flags = `--declaration --outDir out --strict --module ${module} --target es2023 --pretty false`;
       const words = flags.split(' ');
-      // Once is enough for the types of Node.js, and for what no consumer names.
+      // The types of Node.js and the unused declarations need to be checked only once.
       if (module !== 'nodenext') words.push('--skipLibCheck');
       for (const kind of ['mts', 'cts']) {
         writeFileSync(join(folder, `right.${kind}`), typedConsumer("new TextEncoder().encode('1')"));

@@ -1,6 +1,6 @@
 /**
- * The pitfalls P01 to P85, bugs that real systems had: each has a story among the scripts that tells it by its number, or a
- * reason why there is none. Those that a lesson shows are also broken on purpose, and must be caught in their story.
+ * The pitfalls P01 to P85 are bugs that real systems had. Each is cited by number in a script, or has a reason why it is not. The
+ * pitfalls that a lesson shows are also reintroduced on purpose, and their scripts must catch them.
  */
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import { type Catch, catchOf } from './support/breaking.ts';
 
 const PITFALLS = 85;
 
-/** Pitfalls without a story, and why. */
+/** The pitfalls without a script, each with the reason. */
 const WITHOUT_STORY: ReadonlyMap<string, string> = new Map([
   ['P21', 'a host names one number that covers all writes up to it, so that none can be done out of order'],
   ['P82', 'everything at once is no story: it is what the simulator does with every seed'],
@@ -20,7 +20,7 @@ const WITHOUT_STORY: ReadonlyMap<string, string> = new Map([
 interface Lesson {
   readonly pitfall: string;
   readonly script: string;
-  /** The rule or the duty that is broken. */
+  /** The rule or safety hook that is broken. */
   readonly broken: string;
   readonly by: Catch;
 }
@@ -97,7 +97,7 @@ const LESSONS: readonly Lesson[] = [
   lesson('P83', 'node/sessions/retry-at-the-next-leader', 'repeats-retries', 'expectation'),
 ];
 
-/** Those that the list of pitfalls marks as good lessons. */
+/** The pitfalls that the list marks as good lessons. */
 const MARKED: readonly string[] =
   'P01 P02 P09 P17 P18 P23 P25 P26 P34 P41 P42 P43 P46 P47 P48 P51 P57 P69 P81 P83'.split(' ');
 
@@ -105,7 +105,7 @@ function lesson(pitfall: string, script: string, broken: string, by: Catch): Les
   return { pitfall, script, broken, by };
 }
 
-/** The scripts that tell each pitfall, by its number. A story is what a script's comments say. */
+/** Maps the number of each pitfall to the scripts whose comments cite it. */
 function stories(): ReadonlyMap<string, ReadonlySet<string>> {
   const found = new Map<string, Set<string>>();
   for (const language of ['raft', 'node']) {
@@ -129,15 +129,15 @@ describe('pitfalls', () => {
   const told = stories();
   const all = Array.from({ length: PITFALLS }, (_, i) => `P${String(i + 1).padStart(2, '0')}`);
 
-  it.each(all)('%s has a story, or a reason for none', (pitfall) => {
+  it.each(all)('%s has a script, or a reason why it has none', (pitfall) => {
     expect(told.has(pitfall), 'told in a script').toBe(!WITHOUT_STORY.has(pitfall));
   });
 
-  it('no script tells a pitfall that is not there', () => {
+  it('no script cites an unknown pitfall', () => {
     expect([...told.keys()].filter((pitfall) => !all.includes(pitfall))).toEqual([]);
   });
 
-  it('every pitfall that makes a lesson has one, in a script that tells it', () => {
+  it('every pitfall marked as a good lesson has one, in a script that cites it', () => {
     const taught = new Set(LESSONS.map(({ pitfall }) => pitfall));
     expect(MARKED.filter((pitfall) => !taught.has(pitfall))).toEqual([]);
     for (const { pitfall, script } of LESSONS) expect([...(told.get(pitfall) ?? [])]).toContain(script);

@@ -1,4 +1,4 @@
-/** The same as random.long.test.ts for what strangers may send, in a file of its own, so that both run at once. */
+/** Does the same as random.long.test.ts for untrusted messages. It is a separate file so that both run in parallel. */
 import { tryMore } from './support/often.ts';
 
 const FILES = [

@@ -1,4 +1,4 @@
-/** Tests with random input or flipped bits once more, with more tries than in `npm test`: see support/often.ts. */
+/** Reruns the tests that use random input or flipped bits, with more iterations than in `npm test`. See support/often.ts. */
 import { tryMore } from './support/often.ts';
 
 const FILES = [

@@ -1,4 +1,4 @@
-/** Runs what the pages show and takes long: test runners, a search for a race, and programs that have to be installed first. */
+/** Runs the slow examples of the documentation: test runners, a search for a race, and programs that must be installed first. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { ROOT, anyNumbers, blocks, makeProject, pageAt, patient, run, serve } fr
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** What the page about tests has around the one store of all test files: two for Jest, one for Node.js. */
+/** The global setup files that share one store among all test files. The guide shows two for Jest and one for Node.js. */
 const globals = Array.from(
   pageAt('src/cluster/README.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
   ([, code = '']) => code,
@@ -57,7 +57,7 @@ test('Vitest passes the tests, with one store for some', async () => {
   expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 });
 
-test('the race is found, and told as its page says', () => {
+test('the race is found, and reported as the guide shows', () => {
   const [program = '', story = ''] = blocks('race');
   writeFileSync(join(folder, 'visits.mjs'), program);
   const env = { ...process.env, NODE_ENV: '' };

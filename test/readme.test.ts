@@ -1,4 +1,4 @@
-/** Runs what the pages for people show: code blocks with a mark, as `run`, `server` or `check`, must do what they say. */
+/** Runs the examples of the documentation. Code blocks marked `run`, `server`, `check` and so on must behave as documented. */
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -30,12 +30,12 @@ function steps(mark: string): readonly Step[] {
   });
 }
 
-/** The column heads of a table. */
+/** Returns the column headings of a table. */
 function headsOf(table = ''): readonly string[] {
   return table.split('\n')[0]?.split(/ +/) ?? [];
 }
 
-describe('the pages for people', () => {
+describe('the documentation', () => {
   const folder = makeProject();
   let cluster: Cluster;
   const address = (id: number): string => cluster.node(id).client;
@@ -76,7 +76,7 @@ describe('the pages for people', () => {
       const said = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
       return { start: `await import('./program-${index}.mjs');`, said: said.join('') };
     });
-    // One after the other in one process, which loads the modules once.
+    // The programs run one after the other in one process, so that the modules are loaded only once.
     const all = programs.map(({ start }) => start).join("console.log('--');");
     const printed = await run(['--input-type=module', '--eval', all], folder);
     expect(printed).toBe(programs.map(({ said }) => said).join('--\n'));
@@ -86,14 +86,14 @@ describe('the pages for people', () => {
     const servers = [1, 2].map((id) => serve(blocks('lead').join(''), folder, address(id)));
     await until('one leads', () => servers.flat().length === 1);
     const client = cluster.client();
-    // The other may still be starting: then the first one gets the lock again.
+    // If the other server is still starting, the first one gets the lock again.
     await until('the other leads', async () => {
       await client.delete('leader');
       return servers.every((lines) => lines.length > 0);
     });
   });
 
-  test('a server learns its configuration, and what becomes of it', async () => {
+  test('a server reads its configuration, and sees later changes', async () => {
     const client = cluster.client();
     await client.set('config', '{"color":"green"}');
     const lines = serve(blocks('config').join(''), folder, address(1));
@@ -109,7 +109,7 @@ describe('the pages for people', () => {
     expect(await run(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
   });
 
-  test('the script in it tells what it says', async () => {
+  test('the script prints the documented output', async () => {
     const [story = ''] = blocks('script');
     writeFileSync(join(folder, 'isolated.txt'), story);
     const options = ['--nodes', '3', '--seed', '1', '--script', join(folder, 'isolated.txt')];
@@ -125,7 +125,7 @@ describe('the pages for people', () => {
     expect(anyNumbers(await text(socket))).toBe(`${anyNumbers(output)}\n`);
   });
 
-  test('commands, in their order', async () => {
+  test('the commands work in the documented order', async () => {
     for (const { command, output } of steps('cli')) {
       expect(command).toMatch(/^npx oxide-kv /);
       const words = command.split(' ').slice(2);
@@ -142,7 +142,7 @@ describe('the pages for people', () => {
     expect(out.match(/ follower /g)).toHaveLength(2);
   });
 
-  test('the history in it is judged as it says', async () => {
+  test('the history gets the documented verdict', async () => {
     const file = join(folder, 'history.jsonl');
     writeFileSync(file, blocks('history').join(''));
     const [step] = steps('check');
@@ -178,7 +178,7 @@ describe('the pages for people', () => {
     }
   });
 
-  test('tells the limits as they are', () => {
+  test('states the actual limits', () => {
     const { keyBytesMax, requestBytesMax, scanRowsMax } = LIMITS;
     const { connectionsMax, connectionsPerAddressMax, idleMs } = SERVER_LIMITS;
     const limits = [keyBytesMax / 2 ** 10, requestBytesMax / 2 ** 20];

@@ -1,12 +1,12 @@
-/** Checks what the linter has no rules for: who imports whom, what documents itself, and what the texts may say. */
+/** Checks what the linter has no rules for: the layering of imports, the opening comments, and the content of the texts. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { describe, expect, test } from 'vitest';
 
 /**
- * The folders and files of `src`. Each imports only those before it, so whoever reads them in this order meets nothing
- * unknown, and what runs a store (up to `index.ts`) loads no simulator, demo or command.
+ * The folders and files of `src`, in layers. Each imports only those before it, so they can be read in this order. The code that
+ * runs a store (up to `index.ts`) therefore loads no simulator, demo or command.
  */
 const ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
@@ -26,11 +26,11 @@ function findLayer(path: string): number {
   return ORDER.findIndex((name) => `${path}/`.startsWith(`src/${name}/`));
 }
 
-/** The top of the repository, besides the files of git, npm and the linters. */
+/** The entries at the top of the repository, besides the files of git, npm and the linters. */
 const TOP =
   /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
-/** Where programs begin: the package, the pages that browsers load, and the build. All other files are imported. */
+/** The entry points of the package, of the browser pages, and of the build. All other files must be imported. */
 const ENTRIES: ReadonlySet<string> = new Set([
   'src/index.ts',
   'src/demo/web/main.tsx',
@@ -54,20 +54,20 @@ const pages = [
   ...paths.filter((path) => path.endsWith('.md')),
 ];
 
-/** The files that a file imports, types included. */
+/** Lists the files that a file imports, including type imports. */
 function importsOf(path: string): readonly string[] {
   const found = (sources.get(path) ?? '').matchAll(/(?:\bfrom|^import|\bimport\()\s*'(\.[^']+)'/gm);
   return Array.from(found, ([, target = '']) => posix.join(posix.dirname(path), target));
 }
 
-/** The lines of all files that match, as `path:line: text`. */
+/** Finds the matching lines of all files, as `path:line: text`. */
 function linesWith(pattern: RegExp, files: Iterable<readonly [string, string]>): readonly string[] {
   return [...files].flatMap(([path, text]) =>
     text.split('\n').flatMap((line, i) => (pattern.test(line) ? [`${path}:${i + 1}: ${line.trim()}`] : [])),
   );
 }
 
-/** The headings of a page, as links name them. */
+/** Lists the headings of a page as link anchors. */
 function headingsOf(page: string): readonly string[] {
   return Array.from(page.replaceAll(/^```[\s\S]*?^```$/gm, '').matchAll(/^#+ (.*)$/gm), ([, heading = '']) =>
     heading

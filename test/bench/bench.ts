@@ -1,6 +1,6 @@
 /**
- * `npm run bench`: durable writes through the JS client on three nodes with sync on, next to etcd if it is on
- * the PATH, in one run on one machine. It prints what it measured and judges nothing.
+ * `npm run bench` measures durable writes through the JS client on three nodes with sync enabled. If etcd is on the PATH, it is
+ * measured in the same run. The results are only printed, and never cause a failure.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { arch, cpus, platform, release, tmpdir, totalmem } from 'node:os';

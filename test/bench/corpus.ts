@@ -1,4 +1,4 @@
-/** `npm run tool -- corpus`: keeps the seeds that every run of the tests replays (test/support/corpus.ts). */
+/** `npm run tool -- corpus` maintains the seeds that every test run replays (test/support/corpus.ts). */
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -23,7 +23,7 @@ Keeps test/sim/fuzz/corpus.jsonl, the seeds that the tests replay.
 
 const FILE = join('test', 'sim', 'fuzz', 'corpus.jsonl');
 const SEEDS_MAX = 1000;
-/** Rare paths that are kept for a profile. */
+/** The maximum number of rare paths that are kept for one profile. */
 const RARE_MAX = 8;
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
@@ -50,7 +50,7 @@ function add(entry: CorpusEntry): void {
   print(corpusLine(valid));
 }
 
-/** The first seed of the profile where it shows soonest that catches it. @returns undefined when none does */
+/** Finds the first seed that catches a mutant, in the profile that catches it soonest. Returns undefined if no seed does. */
 function catching(name: string): CorpusEntry | undefined {
   const [profile = 'core'] = profilesOf(name);
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
@@ -60,12 +60,12 @@ function catching(name: string): CorpusEntry | undefined {
   return undefined;
 }
 
-/** Whether what is broken in it shows no more. */
+/** Whether the entry no longer catches its mutant. */
 function isStale({ profile, seed, broken }: CorpusEntry): boolean {
   return broken !== undefined && simulate(profile, { seed, broken }).failure === undefined;
 }
 
-/** Leaves entries that still catch, and finds another for every other name. */
+/** Keeps the entries that still catch their mutant, and finds a new entry for every other mutant. */
 function find(): void {
   const kept = read().filter((entry) => !isStale(entry));
   writeFileSync(FILE, kept.map((entry) => `${corpusLine(entry)}\n`).join(''));
@@ -96,7 +96,7 @@ function rare(profile: ProfileName, seeds: readonly number[]): void {
   for (const [seed, paths] of bySeed) add({ profile, seed, showed: paths.join('; ') });
 }
 
-/** Names of profiles are checked when an entry is read back. */
+/** The name of a profile is validated when an entry is read back. */
 function profileOf(name: string): ProfileName {
   const [entry] = parseCorpus(JSON.stringify({ profile: name, seed: 0, showed: '' }));
   return entry?.profile ?? 'core';

@@ -1,6 +1,6 @@
 /**
- * Three etcd processes on loopback, if etcd is on the PATH, written to through etcd's own JSON gateway over kept-alive
- * HTTP/1.1 connections. That costs etcd more than a gRPC client would: the bench says so where it prints the numbers.
+ * Runs three etcd processes on loopback, and writes to them through etcd's JSON gateway over HTTP/1.1 keep-alive connections. The
+ * gateway costs etcd more than a gRPC client would, and the benchmark says so next to its results.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { Agent, request } from 'node:http';
@@ -11,7 +11,7 @@ const CLIENT_PORT = 23_790;
 const PEER_PORT = 23_890;
 const START_TRIES = 100;
 
-/** The version of etcd on the PATH; undefined without one. */
+/** Returns the version of the etcd on the PATH, or undefined if there is none. */
 export function etcdVersion(): string | undefined {
   const { status, stdout } = spawnSync('etcd', ['--version'], { encoding: 'utf8' });
   return status === 0 ? /^etcd Version: (\S+)/.exec(stdout)?.[1] : undefined;
@@ -67,7 +67,7 @@ export class Etcd {
     throw new Error('etcd did not elect a leader');
   }
 
-  /** Of the leader, for clients. */
+  /** The client port of the leader. */
   get port(): number {
     return this.#leaderPort;
   }
@@ -108,7 +108,7 @@ export class Etcd {
         this.#leaderPort = CLIENT_PORT + id;
         return true;
       } catch {
-        // Not up yet: asked again.
+        // The node is not up yet, so the loop tries again.
       }
     }
     return false;

@@ -1,13 +1,13 @@
 /**
- * Hunts broken rules: breaks a rule of Raft or a duty of a node and runs simulated seeds until the checker notices. A harness
- * that misses one proves nothing by finding nothing.
+ * Searches for mutants. It breaks a rule of Raft or a safety hook of a node, and runs simulated seeds until a check fails. If the
+ * simulator missed a mutant, its passing runs would prove nothing.
  */
 import { cpus } from 'node:os';
 import { BROKEN_DUTIES } from '../../src/sim/mutants/node.ts';
 import { shrinkFailure, simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 
-/** What it took to catch one. */
+/** The effort that it took to catch one mutant. */
 export interface Catch {
   readonly name: string;
   readonly profile: ProfileName;
@@ -18,7 +18,9 @@ export interface Catch {
   readonly script: readonly string[];
 }
 
-/** Where a rule or duty shows soonest, when that is not where its kind does: what it takes is drawn there most often. */
+/**
+ * The best profiles for mutants that the default profiles catch slowly. These profiles generate the necessary faults most often.
+ */
 const OWN_PROFILES: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['snapshot-without-sessions', ['full']],
   ['welcomes-the-wiped', ['full', 'disk']],
@@ -31,19 +33,19 @@ const OWN_PROFILES: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['never-syncs', ['log']],
   ['forgets-the-directory', ['log']],
 ]);
-/** A duty is of the whole node; a rule is of the core, unless it takes more to see it. */
+/** A safety hook needs whole nodes. A rule is usually caught in the core, but some rules need the other profiles. */
 const RULE_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
 const DUTY_PROFILES: readonly ProfileName[] = ['disk', 'full'];
-/** Runs that shrinking one script may take. */
+/** The maximum number of runs that are spent on shrinking one script. */
 const SHRINK_RUNS_MAX: Readonly<Record<'core' | 'nodes', number>> = { core: 60, nodes: 12 };
 
-/** The profiles in which one is hunted, one after the other. */
+/** Returns the profiles in which to search for a mutant, in order. */
 export function profilesOf(name: string): readonly ProfileName[] {
   const isDuty = BROKEN_DUTIES.some((duty) => duty.name === name);
   return OWN_PROFILES.get(name) ?? (isDuty ? DUTY_PROFILES : RULE_PROFILES);
 }
 
-/** Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. @returns undefined when it gets away */
+/** Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. Returns undefined if the mutant survives. */
 export function hunt(name: string, budgetSeconds: number): Catch | undefined {
   let seeds = 0;
   const start = process.cpuUsage();
@@ -68,7 +70,6 @@ function cpuSecondsSince(start: NodeJS.CpuUsage): number {
   return (user + system) / 1_000_000;
 }
 
-/** What came of a hunt for several. */
 export interface HuntResult {
   readonly machine: string;
   readonly budgetSeconds: number;
@@ -78,7 +79,7 @@ export interface HuntResult {
   readonly worstCpuSeconds: number;
 }
 
-/** Hunts one after the other, and prints a table as it goes. */
+/** Searches for the mutants one after the other, and prints a table as it goes. */
 export function runHunts(
   names: readonly string[],
   budgetSeconds: number,

@@ -1,4 +1,6 @@
-/** `npm run tool -- lab`: whether the lab finds every bug, how fast, and whether it accuses a correct solution. */
+/**
+ * `npm run tool -- lab` measures whether the lab finds every bug, how fast it does, and whether it rejects a correct solution.
+ */
 import { parseArgs } from 'node:util';
 import type { LabResult } from '../../src/demo/lab/protocol.ts';
 import { BUGS, DEPARTURES } from '../demo/lab/bugs.ts';

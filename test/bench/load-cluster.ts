@@ -1,6 +1,6 @@
 /**
- * Loads many keys through three nodes on threads, and times restarts: of everything, of one node, and of a follower that
- * missed so much that it needs a snapshot.
+ * Loads many keys into three nodes on threads, and times the restart of the whole cluster, of one node, and of a follower that
+ * has missed so much that it needs a snapshot.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { join } from 'node:path';
@@ -17,11 +17,14 @@ export interface ClusterLoadOptions {
   readonly keys: number;
   readonly valueBytes: number;
   readonly inFlight: number;
-  /** As in `ClusterOptions`: long on a machine that others use too, where a thread may not run for a while. */
+  /** The election timeout should be long on a shared machine, where a thread may not run for a while. */
   readonly electionMs: number;
-  /** As in `ClusterOptions`: small enough for a follower that was down to need a snapshot. */
+  /** This must be small enough that a follower which was down needs a snapshot. */
   readonly snapshotEntries: number;
-  /** Puts a second that clients have to do while a follower catches up; 0: each puts again as soon as it is answered. */
+  /**
+   * The puts per second that clients offer while a follower catches up. With 0, each client puts again as soon as it gets a
+   * response.
+   */
   readonly offered: number;
   readonly directory: string;
 }
@@ -30,9 +33,9 @@ export interface ClusterLoadResult extends ResidentReport {
   readonly putsPerSecond: number;
   readonly elections: number;
   readonly diskMiB: number;
-  /** From no thread at all to the last key read through a new leader. */
+  /** The time from starting the threads until the last key has been read through a new leader. */
   readonly restartMs: number;
-  /** What the nodes said of their recovery. */
+  /** The recovery events that the nodes reported. */
   readonly recovery: readonly string[];
   readonly boundMiB: number;
 }
@@ -40,21 +43,21 @@ export interface ClusterLoadResult extends ResidentReport {
 export interface RestartResult extends ResidentReport {
   readonly dataMiB: number;
   readonly putsPerSecond: number;
-  /** Of one follower: from the start of its thread until it runs, and until it has applied what was committed. */
+  /** The times from the start of a follower's thread until it runs, and until it has applied all committed entries. */
   readonly nodeRunsMs: number;
   readonly nodeCurrentMs: number;
-  /** Of one that was down while as much again was written: until it has applied what was committed when it started. */
+  /** The time that a follower, which missed a second round of puts, needs to apply what was committed when it started. */
   readonly catchUpSeconds: number;
-  /** Whether that took a snapshot: without one it was the log. */
+  /** The snapshot events of the catch-up. The list is empty if the follower caught up from the log. */
   readonly snapshots: readonly string[];
-  /** With two nodes that run: the third is down. */
+  /** The rate while two nodes run and the third is down. */
   readonly putsPerSecondBefore: number;
   readonly putsPerSecondDuring: number;
-  /** With three nodes in step again: more work for the same machine than before. */
+  /** The rate once all three nodes are up to date again, which is more work for the same machine than before. */
   readonly putsPerSecondAfter: number;
-  /** During by before. */
+  /** The rate during the catch-up, divided by the rate before it. */
   readonly ratio: number;
-  /** During by after: what is left for the catching up itself. */
+  /** The rate during the catch-up, divided by the rate after it. This isolates the cost of the catch-up itself. */
   readonly ratioToAfter: number;
   readonly elections: number;
 }
@@ -62,22 +65,22 @@ export interface RestartResult extends ResidentReport {
 type ClusterSettings = ClusterOptions & { readonly dataDir: string };
 
 const NODES = 3;
-/** A thread of Node.js beside its engine: its own heap, frames under way, and the newest entries of the log. */
+/** The memory of a node's thread apart from its engine: the heap, the frames in flight, and the newest log entries. */
 const THREAD_MIB = 120;
 const POLL_MS = 20;
 const CATCH_UP_MS_MAX = 600_000;
-/** Over how long the rate before is taken, and how long the writers run before that. */
+/** How long the rate before the catch-up is measured, and how long the writers warm up first. */
 const BEFORE_MS = 30_000;
 const SETTLE_MS = 2_000;
-/** The rate after is taken over as long as the catching up took, so that compactions fall into both alike; at most this. */
+/** The later rate is measured for as long as the catch-up took, up to this limit, so that compactions affect both rates alike. */
 const AFTER_MS_MAX = 180_000;
 
-/** Puts that are late are made up for, but no more than these at once. */
+/** Writers make up for late puts, but only for this much backlog. */
 const BURST_MS = 1000;
 
 /**
- * Puts keys in a closed loop: each of `inFlight` writers sends its next put when the last one is answered, and not before its
- * turn when only so many a second are offered.
+ * Puts keys in a closed loop. Each of the `inFlight` writers sends its next put when the previous one has a response. If a rate
+ * is set, it also waits until the put is due.
  */
 class Writers {
   readonly #client: ClusterClient;
@@ -87,7 +90,7 @@ class Writers {
   #done = 0;
   #end = 0;
   #perSecond = Infinity;
-  /** When the next put has its turn. */
+  /** The time at which the next put is due. */
   #turnMs = 0;
 
   constructor(client: ClusterClient, keys: LoadKeys, inFlight: number) {
@@ -96,24 +99,24 @@ class Writers {
     this.#inFlight = inFlight;
   }
 
-  /** Puts that were acknowledged. */
+  /** The number of acknowledged puts. */
   get done(): number {
     return this.#done;
   }
 
-  /** Goes on until so many keys in all are written; beyond the last key it begins again from the first. */
+  /** Continues until `end` keys have been written in total. After the last key, it begins again with the first. */
   async until(end: number): Promise<void> {
     this.#end = end;
     await Promise.all(Array.from({ length: this.#inFlight }, () => this.#write()));
   }
 
-  /** Offers so many puts a second from now on. */
+  /** Limits the rate to `perSecond` puts from now on. */
   offer(perSecond: number): void {
     this.#perSecond = perSecond;
     this.#turnMs = performance.now();
   }
 
-  /** Ends {@link until} after the puts under way. */
+  /** Ends {@link until} once the puts in flight have completed. */
   stop(): void {
     this.#end = 0;
   }
@@ -134,7 +137,7 @@ class Writers {
   }
 }
 
-/** The most that a process with three such nodes may have. */
+/** Returns the memory limit for a process with three nodes that hold this much data. */
 export function clusterBoundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
   return NODES * (THREAD_MIB + boundMiB(engine, dataBytes, keys));
 }
@@ -179,7 +182,7 @@ export async function loadCluster(
   };
 }
 
-/** Puts all keys; restarts a follower; then lets one miss as many puts again and catch up under load. */
+/** Puts all keys and restarts a follower. Then a follower misses as many puts again, and catches up under load. */
 export async function timeRestarts(
   options: ClusterLoadOptions,
   tell: (line: string) => void,
@@ -260,7 +263,7 @@ function settingsOf(options: ClusterLoadOptions): ClusterSettings {
 interface Begun {
   readonly cluster: ClusterHandle;
   readonly client: ClusterClient;
-  /** The texts of all events of a kind so far. */
+  /** Returns the texts of all events of a kind so far. */
   readonly told: (kind: string) => readonly string[];
 }
 

@@ -1,4 +1,6 @@
-/** Loads many keys through an engine alone, driven as a node does it: no log, no threads. Then opens it again. */
+/**
+ * Loads many keys into an engine, which is driven as a node drives it but without a log or threads, and then reopens the engine.
+ */
 import { mkdirSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CheckpointStore, CheckpointWriter } from '../../src/storage/checkpoint.ts';
@@ -20,35 +22,35 @@ export interface EngineLoadOptions {
 export interface EngineLoadResult extends ResidentReport {
   readonly putsPerSecond: number;
   readonly putsPerCpuSecond: number;
-  /** Bytes of all files at the end. */
+  /** The total size of all files at the end. */
   readonly diskMiB: number;
-  /** From nothing open to the first key read. */
+  /** The time from opening the engine until the first key has been read. */
   readonly openMs: number;
   readonly boundMiB: number;
   readonly stats: EngineStats;
 }
 
 const BATCH_KEYS = 1000;
-/** Versions that a slice of a checkpoint writes are fewer than a batch puts: as many slices keep up with it. */
+/** One slice of a checkpoint writes fewer versions than a batch puts, so it takes this many slices to keep up. */
 const SLICES = 4;
 
-/** Node.js itself and its compiled code, and garbage that was not collected yet. */
+/** The memory for Node.js itself, its compiled code, and garbage that has not been collected yet. */
 const PROCESS_MIB = 160;
-/** Index and filter of a table of 8 MiB that is open. */
+/** The memory for the index and the filter of an open table of 8 MiB. */
 const OPEN_TABLE_MIB = 0.5;
-/** The memory engine holds everything: a key's own bytes and what each costs besides. */
+/** The memory engine needs this much for each key, in addition to the bytes of the key and its value. */
 const MEMORY_OVERHEAD_BYTES = 400;
 
-/** The most that a process with one such engine and so much data may have. */
+/** Returns the memory limit for a process with one engine that holds this much data. */
 export function boundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
   const data = dataBytes / 2 ** 20;
   if (engine === 'memory') {
-    // What is held, and as much again: the collector lets the heap grow before it looks.
+    // The live data count twice, because the garbage collector lets the heap grow before it runs.
     return Math.round(PROCESS_MIB + 2 * (data + (keys * MEMORY_OVERHEAD_BYTES) / 2 ** 20));
   }
   const { memtableBytesMax, cacheBytesMax, openTablesMax, tableBytesMax } = LSM_OPTIONS;
   const tables = Math.min(openTablesMax, Math.ceil((2 * dataBytes) / tableBytesMax));
-  // One that is filled up to twice its size while the one before it is written.
+  // A memtable can grow to twice its size while the previous one is being flushed.
   const memtables = (3 * memtableBytesMax) / 2 ** 20;
   return Math.round(PROCESS_MIB + memtables + cacheBytesMax / 2 ** 20 + tables * OPEN_TABLE_MIB);
 }
@@ -98,14 +100,14 @@ class Checkpoints {
     this.#store = store;
   }
 
-  /** Goes on with the one under way; begins one at `index` if it is time. */
+  /** Continues the checkpoint in progress, or begins one at `index` if it is due. */
   advance(index: number): void {
     const store = this.#store;
     if (store.isDue) this.#writer ??= store.begin({ index, term: 1 }, []);
     for (let i = 0; i < SLICES && this.#writer !== undefined; i++) {
       if (this.#writer.advance()) this.#writer = undefined;
     }
-    // As a node does, which then takes no more writes.
+    // A node also accepts no more writes until the pressure has dropped.
     while (this.#writer === undefined && store.engine.pressurePercent >= 100 && store.engine.work());
   }
 
@@ -133,7 +135,7 @@ function putOne(store: CheckpointStore, keys: LoadKeys, i: number): void {
   store.engine.put({ key, revision, sub: 0, created: revision, version: 1, lease: 0n, value });
 }
 
-/** Reads a key after opening, and that it is the right one: what serves wrongly does not serve. */
+/** Measures the time to open the engine and read a key. The value is checked, so that a wrong result cannot count. */
 function timeToOpen(engine: EngineKind, directory: string, keys: LoadKeys): number {
   const startedMs = performance.now();
   const store = openStore(engine, directory);
@@ -146,12 +148,12 @@ function timeToOpen(engine: EngineKind, directory: string, keys: LoadKeys): numb
   return openMs;
 }
 
-/** Bytes of all files below a directory. */
+/** Returns the total size of all files below a directory. */
 export function bytesBelow(directory: string): number {
   let bytes = 0;
   for (const entry of readdirSync(directory, { withFileTypes: true, recursive: true })) {
     if (!entry.isFile()) continue;
-    // A file may go while one looks: a store removes what it does not need.
+    // A file may disappear during the listing, because the store removes files that it no longer needs.
     bytes += statSync(join(entry.parentPath, entry.name), { throwIfNoEntry: false })?.size ?? 0;
   }
   return bytes;

@@ -1,14 +1,14 @@
-/** Keys and values for loading very many: made when they are needed, each key once, far from in order. */
+/** Generates keys and values on demand for large loads. Each key occurs once, in a scattered order. */
 import { Random } from '../../src/lib/random.ts';
 
 const KEY_BYTES = 16;
 const VALUE_POOL_BYTES = 2 ** 20;
-/** A prime: its multiples visit every number below a count that it does not divide, scattered. */
+/** The stride is a prime, so its multiples modulo `count` visit every number below `count`, unless it divides `count`. */
 const STRIDE = 611_953;
 
 export class LoadKeys {
   readonly count: number;
-  /** Bytes of a key with its value. */
+  /** The size of a key together with its value. */
   readonly entryBytes: number;
   readonly #valueBytes: number;
   readonly #values: Buffer;
@@ -23,13 +23,13 @@ export class LoadKeys {
     for (let i = 0; i < this.#values.length; i++) this.#values[i] = random.int(0, 255);
   }
 
-  /** The key that is written as the `i`-th. */
+  /** Returns the `i`-th key to write. */
   key(i: number): Buffer {
     const rank = (i * STRIDE) % this.count;
     return Buffer.from(`key-${String(rank).padStart(KEY_BYTES - 4, '0')}`, 'latin1');
   }
 
-  /** Noise: memory of its own, as what arrives from a client is. */
+  /** Returns random bytes in a buffer of their own, like a value that arrives from a client. */
   value(i: number): Buffer {
     const start = (i * 997) % VALUE_POOL_BYTES;
     return Buffer.from(this.#values.subarray(start, start + this.#valueBytes));

@@ -1,4 +1,4 @@
-/** `npm run tool -- load`: see the help text. */
+/** `npm run tool -- load` measures the speed and memory use of loading many keys. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

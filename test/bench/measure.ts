@@ -1,11 +1,11 @@
-/** Keeps a number of writes in flight for a while and takes their times. The same for every system that is measured. */
+/** Keeps a number of writes in flight for a while, and records their latencies. Every system is measured with this code. */
 
 export interface Measured {
   readonly writesPerSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly count: number;
-  /** CPU time of the whole process, all threads and the client among them, for each write. */
+  /** The CPU time per write of the whole process, including all threads and the client. */
   readonly cpuMicrosPerWrite: number;
 }
 
@@ -13,10 +13,10 @@ const KEYS = 10_000;
 export const KEY_BYTES = 16;
 export const VALUE_BYTES = 100;
 
-/** `write` number `i`, resolved when it is durable on a majority. */
+/** Writes one key, and resolves when the write is durable on a majority. */
 export type WriteOne = (key: Uint8Array, value: Uint8Array) => Promise<unknown>;
 
-/** Runs a closed loop: each of `inFlight` writers sends its next write when the last one is answered. */
+/** Runs a closed loop, in which each of the `inFlight` writers sends its next write when the previous one has a response. */
 export async function measure(
   write: WriteOne,
   options: { readonly inFlight: number; readonly seconds: number },

@@ -1,4 +1,4 @@
-/** `npm run tool -- mutants`: a table of every broken rule and duty, and what it took to catch it. */
+/** `npm run tool -- mutants` prints a table of all mutants, with the effort that it took to catch each. */
 import { parseArgs } from 'node:util';
 import { BREAKABLE } from '../../src/sim/mutants/index.ts';
 import { runHunts } from './hunt.ts';

@@ -1,15 +1,17 @@
-/** Watches how much memory the process has, and what it may have. */
+/** Tracks the resident memory of the process during a load. */
 import { setInterval } from 'node:timers';
 
 const MEBIBYTE = 2 ** 20;
 
 export interface ResidentReport {
   readonly residentMiBMax: number;
-  /** One every ten seconds. */
+  /** There is one sample every ten seconds. */
   readonly residentMiB: readonly number[];
 }
 
-/** Resident size of the whole process, all threads. Ask often: what is never looked at is not seen. */
+/**
+ * Samples the resident size of the whole process, including all threads. Sample often, because peaks between samples are missed.
+ */
 export class ResidentWatch {
   readonly #everyMs: number;
   readonly #tell: (line: string) => void;
@@ -25,7 +27,7 @@ export class ResidentWatch {
     this.#dueMs = this.#startedMs + everyMs;
   }
 
-  /** Looks, and prints a line when it is time. @param done what is done so far, in words */
+  /** Takes a sample, and prints a line if one is due. `done` describes the progress so far. */
   look(done: () => string): void {
     const mebibytes = Math.round(process.memoryUsage.rss() / MEBIBYTE);
     this.#max = Math.max(this.#max, mebibytes);
@@ -37,7 +39,7 @@ export class ResidentWatch {
     this.#tell(`${String(seconds).padStart(5)} s  ${done()}, ${mebibytes} MiB resident`);
   }
 
-  /** Looks by itself until {@link stop}. */
+  /** Takes samples on a timer until {@link stop} is called. */
   start(done: () => string): void {
     this.#timer = setInterval(() => this.look(done), 200);
   }

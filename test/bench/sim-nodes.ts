@@ -1,6 +1,6 @@
 /**
- * `npm run tool -- sim-nodes [version…]`: runs 500 seeds twice on this Node.js and on others, 24 unless told, and compares the hashes
- * over all that happened. A run that depends on the machine is no replay.
+ * `npm run tool -- sim-nodes [version…]` runs 500 seeds twice on this Node.js and on other versions (24 by default), and compares
+ * the hashes of all events. A run that depends on the machine could not be replayed.
  */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
@@ -15,7 +15,7 @@ const SEEDS: readonly { readonly profile: ProfileName; readonly count: number }[
 ];
 const OUTPUT_BYTES_MAX = 10_000_000;
 
-/** One line a seed: what it is, and the hashes of two runs. */
+/** Prints one line for each seed, with the hashes of two runs. */
 function printHashes(): void {
   for (const { profile, count } of SEEDS)
     for (let seed = 1; seed <= count; seed++) {

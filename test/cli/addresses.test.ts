@@ -1,4 +1,4 @@
-/** Addresses, and the ids that every node of a cluster must give alike. */
+/** Tests the parsing of addresses, and that all nodes of a cluster assign the same ids. */
 import { describe, expect, test } from 'vitest';
 import { assignIds, checkListen, isLoopback, parseAddress } from '../../src/cli/addresses.ts';
 import { UsageError } from '../../src/cli/failure.ts';
@@ -6,7 +6,7 @@ import { addressFrom, addressText } from '../../src/net/address.ts';
 
 describe('parseAddress()', () => {
   test.each(['127.0.0.1:9001', 'localhost:1', 'node-1.example:65535', '[::1]:9001', '[fe80::1%eth0]:1'])(
-    'reads %s and back',
+    'parses %s and formats it again',
     (text) => {
       expect(addressText(parseAddress(text, 'It'))).toBe(text);
     },
@@ -23,30 +23,30 @@ describe('parseAddress()', () => {
     '::1:9001',
     'a b:1',
     'http://a:1',
-  ])('refuses "%s"', (text) => {
+  ])('rejects "%s"', (text) => {
     expect(() => parseAddress(text, 'It')).toThrow(`It is "${text}", expected HOST:PORT`);
   });
 });
 
-test('addressFrom() finds a node that listens everywhere on the machine of the one that tells of it', () => {
+test('addressFrom() replaces a wildcard host with the host of the node that reported it', () => {
   expect(addressFrom('10.0.0.1:9001', '0.0.0.0:9002')).toBe('10.0.0.1:9002');
   expect(addressFrom('[fd00::1]:9001', '[::]:9002')).toBe('[fd00::1]:9002');
   expect(addressFrom('10.0.0.1:9001', '10.0.0.2:9002')).toBe('10.0.0.2:9002');
   expect(addressFrom('10.0.0.1:9001', '')).toBe('');
 });
 
-test('isLoopback() knows the hosts that stay on this machine', () => {
+test('isLoopback() recognizes the hosts that are local to this machine', () => {
   expect(['127.0.0.1', '127.9.9.9', 'localhost', '::1'].map(isLoopback)).toEqual([true, true, true, true]);
   expect(['0.0.0.0', '::', '10.0.0.1', '127.0.0.1.example', 'example'].map(isLoopback)).not.toContain(true);
 });
 
-test('checkListen() refuses the world unless it is allowed', () => {
+test('checkListen() rejects a public address unless it is allowed', () => {
   expect(() => checkListen(['127.0.0.1', '0.0.0.0'], false)).toThrow(/Refused to listen on 0.0.0.0/);
   expect(() => checkListen(['127.0.0.1', '0.0.0.0'], true)).not.toThrow();
   expect(() => checkListen(['127.0.0.1', '::1'], false)).not.toThrow();
 });
 
-/** Every node's picture of who has which id, from the same list of addresses. */
+/** Returns the ids that each node assigns when all are given the same list of addresses. */
 function pictures(addresses: readonly string[]): Map<string, number>[] {
   return addresses.map((own) => {
     const { self, peers } = assignIds(
@@ -71,16 +71,16 @@ describe('assignIds()', () => {
     for (const picture of pictures(addresses)) expect(picture).toEqual(expected);
   });
 
-  test('takes a list that holds the node itself', () => {
+  test('accepts a list that includes the node itself', () => {
     const list = ['a:1', 'b:1', 'c:1'];
     expect(assignIds('b:1', list, undefined)).toEqual(assignIds('b:1', ['a:1', 'c:1'], undefined));
   });
 
-  test('a node without peers is 1', () => {
+  test('a node without peers gets id 1', () => {
     expect(assignIds('a:1', [], undefined)).toEqual({ self: { id: 1, addr: 'a:1' }, peers: [] });
   });
 
-  test('an own id leaves the others to the peers in order', () => {
+  test('with an explicit own id, the peers get the remaining ids in order', () => {
     const { self, peers } = assignIds('z:1', ['c:1', 'a:1'], 2);
     expect(self).toEqual({ id: 2, addr: 'z:1' });
     expect(peers).toEqual([
@@ -89,7 +89,7 @@ describe('assignIds()', () => {
     ]);
   });
 
-  test('takes ids as written, also the own one from the list', () => {
+  test("uses explicit ids, including the node's own id from the list", () => {
     const list = ['7=a:1', '3=b:1', '5=c:1'];
     const expected = {
       self: { id: 3, addr: 'b:1' },
@@ -137,7 +137,7 @@ describe('assignIds()', () => {
     { why: 'ids for some only', own: 'a:1', peers: ['2=b:1', 'c:1'], id: 1, message: /has no id/ },
     { why: 'ids without an own one', own: 'a:1', peers: ['2=b:1'], id: undefined, message: /need --id/ },
     { why: 'nonsense', own: 'a:1', peers: ['b'], id: undefined, message: /A peer is "b"/ },
-  ])('refuses $why', ({ own, peers, id, message }) => {
+  ])('rejects $why', ({ own, peers, id, message }) => {
     expect(() => assignIds(own, peers, id)).toThrow(message);
     expect(() => assignIds(own, peers, id)).toThrow(UsageError);
   });

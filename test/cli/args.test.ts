@@ -1,4 +1,4 @@
-/** Reading command lines. */
+/** Tests the parser for command lines. */
 import { describe, expect, test } from 'vitest';
 import type { Syntax } from '../../src/cli/args.ts';
 import { Args, asksForHelp, readArgs, splitList, usageLine } from '../../src/cli/args.ts';
@@ -57,7 +57,7 @@ describe('readArgs()', () => {
     expect(readArgs(SYNTAX, ['k', '--timeout', '1', '--timeout', '2']).text('timeout')).toBe('2');
   });
 
-  test('tells given switches from others', () => {
+  test('reports which switches were given', () => {
     const args = readArgs(SYNTAX, ['k', '-j']);
     expect([args.has('json'), args.has('no-forward')]).toEqual([true, false]);
   });
@@ -78,7 +78,7 @@ describe('readArgs()', () => {
     { argv: ['k', '-e', '-j'], message: 'Option -e needs a value: -e HOST:PORT' },
     { argv: ['k', '--__proto__=1'], message: 'Unknown option --__proto__ for "get"' },
     { argv: ['k', '--constructor'], message: 'Unknown option --constructor for "get"' },
-  ])('refuses $argv: $message', ({ argv, message, hint }) => {
+  ])('rejects $argv: $message', ({ argv, message, hint }) => {
     const refused = refusal(argv);
     expect(refused.message).toBe(message);
     if (hint !== undefined) expect(refused.hint).toEqual(hint);
@@ -97,7 +97,7 @@ describe('Args.integer()', () => {
   });
 
   test.each(['0', '11', '-1', '1.5', '1e1', '0x5', ' 5', 'five', '9007199254740993'])(
-    'refuses "%s"',
+    'rejects "%s"',
     (text) => {
       const args = readArgs(SYNTAX, ['k', `--timeout=${text}`]);
       expect(() => args.integer('timeout', { min: 1, max: 10 }, 7)).toThrow(
@@ -106,7 +106,7 @@ describe('Args.integer()', () => {
     },
   );
 
-  test('falls back when the option is not there', () => {
+  test('returns the default when the option is absent', () => {
     expect(readArgs(SYNTAX, ['k']).integer('timeout', { min: 1, max: 10 }, undefined)).toBeUndefined();
   });
 });
@@ -122,7 +122,7 @@ test('Args.time() needs a unit', () => {
     expect(() => timeOf(text)).toThrow(`Option --wait is "${text}", expected a time such as 500ms`);
 });
 
-test('asksForHelp() sees help anywhere but after "--"', () => {
+test('asksForHelp() finds --help anywhere before "--"', () => {
   expect(asksForHelp(['a', '--bogus', '-h'])).toBe(true);
   expect(asksForHelp(['--help'])).toBe(true);
   expect(asksForHelp(['set', '--', '--help'])).toBe(false);

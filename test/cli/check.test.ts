@@ -1,4 +1,4 @@
-/** `oxide-kv check`: what it prints for histories good, bad, hard and broken, and how it ends. */
+/** Tests the output and exit code of `oxide-kv check` for linearizable, violating, hard and malformed histories. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ const STALE = script(
   '1 set k a 1000000-2500000 \n 1 set k b 3000000-4000000 \n 12 get k a 14000000-15000000',
 );
 
-/** Many swaps at once whose values come again, and a wrong answer at the end. */
+/** This history has many concurrent swaps with repeated values, and a wrong response at the end. */
 const HARD = script(
   [
     ...Array.from({ length: 32 }, (_, i) => `${i} cas k v${i % 7} v${(i * 3 + 1) % 7} done 0-100`),
@@ -44,7 +44,7 @@ const HARD = script(
 );
 
 describe('oxide-kv check', () => {
-  test('passes a history that has an order', async () => {
+  test('passes a linearizable history', async () => {
     const history = script('1 set k a 0-1 \n 2 get k a 2-3 \n 3 set k b 4-? \n 3 set k c 4-5!');
     expect(await check(history)).toEqual({
       code: 0,
@@ -60,7 +60,7 @@ describe('oxide-kv check', () => {
     });
   });
 
-  test('tells the story of one that has none', async () => {
+  test('explains the violation in a history that is not linearizable', async () => {
     expect(await check(STALE)).toEqual({
       code: 1,
       out: [
@@ -75,7 +75,7 @@ describe('oxide-kv check', () => {
     });
   });
 
-  test('tells it as JSON, with the operations as they were', async () => {
+  test('explains the violation as JSON, with the original operations', async () => {
     const { code, out, err } = await check(STALE, ['--json']);
     expect({ code, err }).toEqual({ code: 1, err: '' });
     expect(JSON.parse(out)).toEqual({
@@ -93,7 +93,7 @@ describe('oxide-kv check', () => {
     });
   });
 
-  test('makes keys and values harmless', async () => {
+  test('sanitizes keys and values', async () => {
     const history: readonly Operation[] = [
       {
         process: 1,
@@ -120,7 +120,7 @@ describe('oxide-kv check', () => {
     expect(JSON.parse(json.out)).toMatchObject({ result: 'undecided', operations: 39, keys: ['k'] });
   });
 
-  test('refuses what is not a history, with the line', async () => {
+  test('rejects a malformed history, and names the line', async () => {
     const broken = `${formatHistory(STALE)}\n{"process":1}\n`;
     const message = 'Cannot read history: line 5: outcome is missing, expected "ok", "fail" or "unknown"';
     expect(await check(broken)).toEqual({ code: 2, out: '', err: `oxide-kv: ${message}\n` });
@@ -129,7 +129,7 @@ describe('oxide-kv check', () => {
     expect(JSON.parse(out)).toEqual({ ok: false, code: 'bad_request', message });
   });
 
-  test('refuses a file that is not there', async () => {
+  test('rejects a missing file', async () => {
     expect(await runHere(['check', join(folder, 'nothing')])).toMatchObject({
       code: 2,
       err: expect.stringMatching(/^oxide-kv: Cannot read history: ENOENT: no such file/),
@@ -145,13 +145,13 @@ describe('oxide-kv check', () => {
   });
 
   test.each([['check'], ['check a b'], ['check a --budget-ms 0'], ['check a --budget']])(
-    '%s is wrong usage',
+    '%s is a usage error',
     async (line) => {
       expect(await runHere(line.split(' '))).toMatchObject({ code: 64 });
     },
   );
 
-  test('shows how far it is on a terminal, and takes it off again', async () => {
+  test('shows a progress line on a terminal, and removes it at the end', async () => {
     let nowMs = 0;
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
     try {

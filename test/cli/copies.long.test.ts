@@ -1,4 +1,6 @@
-/** Copies of data directories, with real processes: one that runs beside the original, and old ones that are put back. */
+/**
+ * Tests copied data directories with real processes. One copy runs beside its original, and outdated copies replace the original.
+ */
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
@@ -15,7 +17,7 @@ afterAll(() => {
   for (const { child } of started) child.kill('SIGKILL');
 });
 
-/** Starts a node of three; `at` is where it listens when that is not its own place. */
+/** Starts one of three nodes. It listens at the address of node `at`, which is its own by default. */
 function start(base: number, id: number, at = id): Cli {
   const address = (node: number): string => `127.0.0.1:${base + 2 * node}`;
   const peers = [1, 2, 3].filter((other) => other !== id).map((other) => `${other}=${address(other)}`);
@@ -38,14 +40,14 @@ function start(base: number, id: number, at = id): Cli {
 
 function copy(from: string, to: string): void {
   rmSync(join(directory, to), { recursive: true, force: true });
-  // As a backup has it: a socket is no file.
+  // Like a backup, the copy omits sockets.
   cpSync(join(directory, from), join(directory, to), {
     recursive: true,
     filter: (path) => !basename(path).startsWith('LOCK'),
   });
 }
 
-test('a copy is refused beside its original, an old one is refused or refilled, and the store serves on', async () => {
+test('a copy is rejected beside its original, an outdated copy is rejected or caught up, and the store keeps serving', async () => {
   const base = await freePorts(10);
   const endpoints = [1, 2, 3].map((node) => `127.0.0.1:${base + 2 * node + 1}`);
   const [first, second, third] = [start(base, 1), start(base, 2), start(base, 3)];
@@ -76,7 +78,7 @@ test('a copy is refused beside its original, an old one is refused or refilled, 
   await refilled.printed(/votes again: the lost entries are restored/);
   await refilled.stop('SIGTERM');
 
-  // Whoever has seen n2 start again knows that this is an earlier one.
+  // Every node that has seen n2 restart can tell that this copy is older.
   const again = start(base, 2);
   await again.printed(/starts with term/);
   await write('d');

@@ -1,4 +1,4 @@
-/** `oxide-etcd` in this process: etcd's command line, and the ways in which public fixtures start it. */
+/** Tests `oxide-etcd` in this process, with etcd's command line and the ways in which public test fixtures start etcd. */
 import { once } from 'node:events';
 import { existsSync, linkSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import * as http from 'node:http';
@@ -102,7 +102,7 @@ describe('flags', () => {
     ['--listen-metrics-urls https://127.0.0.1:0', 1, 'Cannot use https'],
     ['--watch-progress-notify-interval 5', 1, 'expected a time'],
     ['--time paused', 1, 'expected running or stopped'],
-  ])('%s ends with %i: %s', async (line, code, message) => {
+  ])('%s exits with %i: %s', async (line, code, message) => {
     const context = fakeContext({ env: { ETCD_LOG_LEVEL: 'warn' } });
     expect(await run(line.split(' '), context)).toBe(code);
     expect(context.errSink.text).toContain(message);
@@ -204,7 +204,7 @@ describe('a server', () => {
     await send(`${url}/do`, {}, 'run 16s');
     await send(`${url}/v3/kv/put`, {}, '{"key":"YQ=="}');
     await expect.poll(() => received).toContain('"events"');
-    // The creation, the notifications, and the event.
+    // The responses are the creation of the watch, three notifications, and the event.
     expect(received.match(/"result"/g)).toHaveLength(1 + 3 + 1);
   });
 

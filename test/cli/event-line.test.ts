@@ -1,10 +1,10 @@
-/** The lines of a server's log. */
+/** Tests the lines of a server's log. */
 import { expect, test } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { printWarnings } from '../../src/cli/event-line.ts';
 import { fakeContext } from './fake-context.ts';
 
-test('printWarnings() tells when and where a disk is full, and of the machine only what is wrong', () => {
+test("printWarnings() prints the time and node for a node's warning, and only the text for a warning about the machine", () => {
   const events: readonly ClusterEvent[] = [
     {
       atMs: 0,

@@ -1,4 +1,4 @@
-/** `oxide-kv export` and `import`: everything goes out and comes in again, as it was at one moment, and bad lines are named. */
+/** Tests that `oxide-kv export` and `import` round-trip a consistent copy of all keys, and that invalid lines are reported. */
 import { execFileSync } from 'node:child_process';
 import {
   chmodSync,
@@ -51,14 +51,14 @@ async function rows(prefix: string): Promise<readonly (readonly [string, string]
   return list.map(({ key, value }) => [latin1(key), latin1(value)] as const);
 }
 
-/** How long the keys of an export have left. */
+/** Returns the remaining time to live of each key in an export. */
 function timesIn(lines: string): readonly unknown[] {
   const list = lines.trimEnd().split('\n');
   return list.map((line): unknown => Object(JSON.parse(line)).ttlMs);
 }
 
 describe('oxide-kv export and import', () => {
-  test('what was exported comes in again, bytes included', async () => {
+  test('an import restores what was exported, including binary data', async () => {
     const text = join(folder, 'in.jsonl');
     const lines = [
       '{"key":"trip/a","value":"1"}',
@@ -91,7 +91,7 @@ describe('oxide-kv export and import', () => {
     expect(await rows('trip/')).toEqual(stored);
   });
 
-  test('many keys and large values go in batches and pages', async () => {
+  test('many keys and large values are transferred in batches and pages', async () => {
     const large = 'x'.repeat(700_000);
     const lines = Array.from({ length: 1000 }, (_, i) =>
       JSON.stringify({ key: `many/${i}`, value: `v${i}` }),
@@ -105,7 +105,7 @@ describe('oxide-kv export and import', () => {
     expect(out.trimEnd().split('\n')).toEqual(lines.toSorted());
   });
 
-  test('an export is of one moment, whatever is written meanwhile', async () => {
+  test('an export is consistent despite concurrent writes', async () => {
     const value = 'y'.repeat(600_000);
     for (let i = 0; i < 4; i++) {
       await client.set(`moment/${i}`, value);
@@ -122,10 +122,10 @@ describe('oxide-kv export and import', () => {
     expect(seen).toEqual([0, 1, 2, 3].map((i) => `moment/${i} ${value.length}`));
   });
 
-  test('keys take the time that they have left along, also from the disk of a node', async () => {
+  test('keys keep their remaining time to live, also when read from the disk of a node', async () => {
     await client.set('time/brief', '1', { ttlMs: 60_000 });
     await client.set('time/stays', '1');
-    await client.set('later', '1'); // so that what was before is known to be committed
+    await client.set('later', '1'); // This write marks the earlier writes as committed.
     const [left, none] = timesIn((await cli(['export', '-', '--prefix', 'time/'])).out);
     expect(left).toBeGreaterThan(30_000);
     expect(left).toBeLessThanOrEqual(60_000);
@@ -140,7 +140,7 @@ describe('oxide-kv export and import', () => {
     }
   });
 
-  test('bad lines are named, and nothing is set', async () => {
+  test('invalid lines are reported, and nothing is set', async () => {
     const bad = [
       '{"key":"bad/1","value":"1"}',
       '{"key":"bad/2"}',
@@ -171,7 +171,7 @@ describe('oxide-kv export and import', () => {
     expect(long.err).toContain('line 2: it is longer than 16777216 bytes');
   });
 
-  test('pipes are read once, and written into', async () => {
+  test('reads a pipe only once, and writes into a pipe directly', async () => {
     const pipe = join(folder, 'pipe');
     execFileSync('mkfifo', [pipe]);
     const lines = '{"key":"pipe/a","value":"1"}\n{"key":"pipe/b","value":"2"}\n';
@@ -195,7 +195,7 @@ describe('oxide-kv export and import', () => {
     expect((await cli(['export', folder])).err).toMatch(/^oxide-kv: Cannot write to ".*": EISDIR/);
   });
 
-  test('what stands for standard output is not replaced, and holds nothing but the keys', async () => {
+  test('an alias of standard output is not replaced, and receives only the keys', async () => {
     await client.set('standard/a', '1');
     const { code, out, err } = await cli(['export', '/dev/stdout', '--prefix', 'standard/']);
     expect({ code, out }).toEqual({ code: 0, out: '{"key":"standard/a","value":"1"}\n' });
@@ -219,7 +219,7 @@ describe('oxide-kv export and import', () => {
     }
   });
 
-  test('the new file can be read by whoever could read the old one', async () => {
+  test('the new file keeps the permissions of the old one', async () => {
     const file = join(folder, 'shared');
     writeFileSync(file, '');
     chmodSync(file, 0o640);
@@ -227,18 +227,18 @@ describe('oxide-kv export and import', () => {
     expect(lstatSync(file).mode & 0o777).toBe(0o640);
   });
 
-  test('two at a time write a whole file each, and leave nothing else', async () => {
+  test('two concurrent exports each write a complete file, and leave nothing else behind', async () => {
     const own = join(folder, 'own');
     mkdirSync(own);
     const ended = await Promise.all([1, 2].map(() => cli(['export', join(own, 'a')])));
     expect(ended.map(({ code }) => code)).toEqual([0, 0]);
-    // Its name is taken by a directory meanwhile.
+    // A directory takes the file's name in the meantime.
     mkdirSync(join(own, 'b'));
     expect((await cli(['export', `${join(own, 'b')}/`])).code).toBe(1);
     expect(readdirSync(own)).toEqual(['a', 'b']);
   });
 
-  test('what is not whole goes with the process, if that ends first', async () => {
+  test('an incomplete file is removed when the process exits', async () => {
     const context = fakeContext({});
     const own = join(folder, 'ended');
     mkdirSync(own);
@@ -251,7 +251,7 @@ describe('oxide-kv export and import', () => {
   });
 
   test.each([[['export', '-']], [['snapshot', 'save', '-']]])(
-    '%j is not done when its reader has gone',
+    '%j fails when its reader has closed the pipe',
     async (words) => {
       const context = fakeContext({ env: { OXIDE_KV_ENDPOINT: endpoint } });
       context.outSink.breakPipe();
@@ -262,7 +262,7 @@ describe('oxide-kv export and import', () => {
     },
   );
 
-  test('the empty key goes out and comes in like others, and a byte order mark is no part of the text', async () => {
+  test('the empty key is exported and imported like any other, and a byte order mark is ignored', async () => {
     await client.set('', 'of the empty key');
     const { out } = await cli(['export', '-']);
     const [first = ''] = out.split('\n');
@@ -273,7 +273,7 @@ describe('oxide-kv export and import', () => {
     await client.delete('');
   });
 
-  test('checks without writing, and takes a part', async () => {
+  test('can check a file without writing, and import only a prefix', async () => {
     const lines = '{"key":"part/a","value":"1"}\n{"key":"other/b","value":"2"}\n';
     expect((await cli(['import', '-', '--dry-run', '--prefix', 'part/'], lines)).out).toBe(
       'All 2 lines are valid; 1 key would be set\n',
@@ -283,7 +283,7 @@ describe('oxide-kv export and import', () => {
     expect(await rows('other/')).toEqual([]);
   });
 
-  test('says what the system refuses', async () => {
+  test('reports errors of the operating system', async () => {
     expect((await cli(['import', join(folder, 'nothing')])).err).toMatch(
       /^oxide-kv: Cannot import: ENOENT: no such file/,
     );
@@ -293,7 +293,7 @@ describe('oxide-kv export and import', () => {
   });
 
   test.each([['export'], ['import'], ['export a b'], ['import a --prefx x']])(
-    '%s is wrong usage',
+    '%s is a usage error',
     async (line) => {
       expect((await cli(line.split(' '))).code).toBe(64);
     },

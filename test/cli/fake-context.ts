@@ -1,11 +1,11 @@
-/** Runs commands in this process: in a context whose streams are held in memory, and which nothing stops. */
+/** Runs commands in this process, in a context that has in-memory streams and receives no signals. */
 import type { Context } from '../../src/cli/command.ts';
 import { readAll } from '../../src/cli/context.ts';
 import { run } from '../../src/cli/main.ts';
 import { CliOutput } from '../../src/cli/output.ts';
 import type { Sink } from '../../src/cli/output.ts';
 
-/** Collects what is written; `breakPipe` makes it fail as a pipe without a reader does. */
+/** Collects the output. `breakPipe` makes it fail like a pipe without a reader. */
 export class MemorySink implements Sink {
   readonly isTTY: boolean;
   readonly #parts: Buffer[] = [];
@@ -34,7 +34,7 @@ export class MemorySink implements Sink {
     return this;
   }
 
-  /** Memory is never behind. */
+  /** An in-memory sink needs no back-pressure. */
   once(): this {
     return this;
   }
@@ -55,14 +55,14 @@ export interface FakeOptions {
   readonly stdin?: string | Uint8Array;
 }
 
-/** How a command ended, and what it printed. */
+/** The exit code and the output of a command. */
 export interface Ended {
   readonly code: number;
   readonly out: string;
   readonly err: string;
 }
 
-/** Runs one command line to its end. A process of its own takes ten times as long: `processes.ts` is for what needs one. */
+/** Runs one command line to its end. A child process takes ten times as long, so use `processes.ts` only where one is needed. */
 export async function runHere(argv: readonly string[], options: FakeOptions = {}): Promise<Ended> {
   const context = fakeContext(options);
   const code = await run(argv, context);
@@ -84,7 +84,7 @@ export function fakeContext(options: FakeOptions): FakeContext {
   };
 }
 
-/** Small parts first, so that characters and lines are torn; then ever larger ones. */
+/** Yields small chunks first, so that characters and lines are split, and then ever larger chunks. */
 async function* parts(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   await Promise.resolve();
   let from = 0;

@@ -1,4 +1,4 @@
-/** `oxide-kv inspect`: what it prints for directories whole, in use and damaged, and how it ends. */
+/** Tests the output and exit code of `oxide-kv inspect` for directories that are intact, in use or damaged. */
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -29,7 +29,7 @@ async function inspect(words: readonly string[], isTty = false): Promise<Ended> 
 }
 
 describe('oxide-kv inspect', () => {
-  test('tells what is in a directory', async () => {
+  test('reports the contents of a directory', async () => {
     const path = directory('memory');
     expect(await inspect([path, '--verify'])).toEqual({
       code: 0,
@@ -53,7 +53,7 @@ describe('oxide-kv inspect', () => {
     });
   });
 
-  test('tells of a tree, and as JSON', async () => {
+  test('reports an LSM tree, as text and as JSON', async () => {
     const path = directory('lsm', 'lsm');
     const { code, out } = await inspect([path]);
     expect(code).toBe(0);
@@ -80,7 +80,7 @@ describe('oxide-kv inspect', () => {
     });
   });
 
-  test('tells each damage with file and offset, and ends with 1', async () => {
+  test('reports all damage with file and offset, and exits with 1', async () => {
     const path = directory('damaged');
     const file = join(path, 'wal', '000001.wal');
     const bytes = readFileSync(file);
@@ -98,7 +98,7 @@ describe('oxide-kv inspect', () => {
     });
   });
 
-  test('says when a process uses the directory, and that its last bytes may be on their way', async () => {
+  test('says when a process uses the directory, and that its last bytes may still be being written', async () => {
     const path = directory('used');
     writeFileSync(join(path, 'LOCK.1.local.0a1b2c3d.host'), '');
     const lock = await DirectoryLock.take(path);
@@ -125,7 +125,7 @@ describe('oxide-kv inspect', () => {
     );
   });
 
-  test('ends with 2 where there is no data directory', async () => {
+  test('exits with 2 if the path is not a data directory', async () => {
     const message = `Cannot inspect "${folder}": it has neither a node.json nor a cluster.json, so it is not a data directory`;
     expect(await inspect([folder])).toEqual({ code: 2, out: '', err: `oxide-kv: ${message}\n` });
     const { code, out } = await inspect([folder, '--json']);
@@ -137,11 +137,11 @@ describe('oxide-kv inspect', () => {
     expect(await inspect([nothing])).toEqual({ code: 2, out: '', err });
   });
 
-  test.each([['inspect'], ['inspect a b'], ['inspect a --verfy']])('%s is wrong usage', async (line) => {
+  test.each([['inspect'], ['inspect a b'], ['inspect a --verfy']])('%s is a usage error', async (line) => {
     expect(await runHere(line.split(' '))).toMatchObject({ code: 64 });
   });
 
-  test('shows a bar on a terminal, and takes it off again', async () => {
+  test('shows a progress bar on a terminal, and removes it at the end', async () => {
     let nowMs = 0;
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
     try {
@@ -154,8 +154,8 @@ describe('oxide-kv inspect', () => {
   });
 });
 
-test('inspect --keys prints the rows of one node as JSON lines', async () => {
-  // The log of the other tests holds commands that no state machine knows.
+test('inspect --keys prints the key-values of one node as JSON lines', async () => {
+  // The log of the other tests holds commands that a state machine cannot apply.
   const path = join(folder, 'keys');
   const frozen: unknown = JSON.parse(
     readFileSync(new URL('../fixtures/data/versions-lsm.json', import.meta.url), 'utf8'),
@@ -176,7 +176,7 @@ test('inspect --keys prints the rows of one node as JSON lines', async () => {
   });
   expect((await inspect([path, '--keys', 'bl', '--json'])).out).toBe('{"key":"blob","valueBase64":"AP+A"}\n');
   expect((await inspect([join(folder, 'cluster'), '--keys', ''])).code).toBe(64);
-  // Of a damaged log, what is before the damage.
+  // If the log is damaged, the keys from before the damage are printed.
   const segment = join(path, 'wal', '000001.wal');
   const bytes = readFileSync(segment);
   bytes[1400] = (bytes[1400] ?? 0) ^ 1;

@@ -1,4 +1,4 @@
-/** `oxide-kv lab`: its skeleton, its exit codes, and when it checks again. */
+/** Tests the skeleton and the exit codes of `oxide-kv lab`, and when it checks again. */
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -53,7 +53,7 @@ test('--json checks once with the given seed, also in a terminal', async () => {
   expect(JSON.parse(out)).toMatchObject({ ok: false, seed: 7, outcome: { failure: { stage: 1 } } });
 });
 
-test('NO_COLOR removes the colours, and a page that cannot be written does not cost the report', async () => {
+test('NO_COLOR removes the colours, and the report is printed even if the page cannot be written', async () => {
   const path = createNode(SKELETON.replace('this.io = io;', "io.setTimer('election', 150);"));
   mkdirSync(path.replace(/ts$/, 'failure.html'));
   const { code, out, err } = await runHere(['lab', path, '--once'], { isTty: true, env: { NO_COLOR: '1' } });

@@ -1,4 +1,4 @@
-/** `oxide-kv learn`: what it prints, and when it opens a browser. */
+/** Tests what `oxide-kv learn` prints, and when it opens a browser. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,7 +8,7 @@ import { chooseOpener } from '../../src/cli/open-browser.ts';
 import { type FakeOptions, type MemorySink, fakeContext, runHere } from './fake-context.ts';
 import { Cli } from './processes.ts';
 
-/** Runs the command in this process until the test ends. @returns its output, once it serves */
+/** Runs the command in this process until the test ends. Returns its output once it is serving. */
 async function startLearn(words: readonly string[], options: FakeOptions): Promise<MemorySink> {
   const context = fakeContext(options);
   const ended = run(['learn', '--port', '0', ...words], context);

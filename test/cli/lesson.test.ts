@@ -1,4 +1,4 @@
-/** `oxide-kv lesson`: what it prints, and how it ends. What it checks is in test/demo/lessons. */
+/** Tests the output and exit codes of `oxide-kv lesson`. Its checks are tested in test/demo/lessons. */
 import { expect, test } from 'vitest';
 import { levelIn } from '../../src/demo/lessons/level-link.ts';
 import { runHere } from './fake-context.ts';
@@ -16,7 +16,7 @@ crash n1
 run until leader n2
 `;
 
-test('check proves a level, and ends with 0', async () => {
+test('check exits with 0 for a valid level', async () => {
   const { code, out, err } = await runHere(['lesson', 'check', '-'], { stdin: LEVEL });
   expect(out).toMatch(
     /^ok {5}The solution solves the level after \d+ ms: leader n2\nok {5}Without "crash n1" \(line \d+\), the solution does not solve the level\n$/,
@@ -25,7 +25,7 @@ test('check proves a level, and ends with 0', async () => {
   expect(code).toBe(0);
 });
 
-test('check ends with 1 where an act is needless, also with --json', async () => {
+test('check exits with 1 if the solution has an unnecessary action, also with --json', async () => {
   const stdin = LEVEL.replace('crash n1', 'heal\ncrash n1');
   const { code, out } = await runHere(['lesson', 'check', '-', '--json'], { stdin });
   const rows: readonly unknown[] = out
@@ -43,13 +43,13 @@ test.each([
   ],
   [['lesson', 'check', 'no-such-file'], 'Cannot read the level: ENOENT'],
   [['lesson', 'check'], '"lesson" needs FILE'],
-])('%j says what is wrong, and ends with 64', async (argv, why) => {
+])('%j says what is wrong, and exits with 64', async (argv, why) => {
   const { code, err } = await runHere(argv, { stdin: LEVEL.replace('goal: leader', 'goal: leadr') });
   expect(err).toContain(why);
   expect(code).toBe(64);
 });
 
-test('link prints a link that contains the level, and none for a file that is no level', async () => {
+test('link prints a link that contains the level, and rejects a file that is not a level', async () => {
   const { code, out } = await runHere(['lesson', 'link', '-'], { stdin: LEVEL });
   expect(code).toBe(0);
   const [, address = ''] = out.trimEnd().split('#');

@@ -1,4 +1,4 @@
-/** The table of commands, the help, wrong usage and exit codes, as far as they need no cluster. */
+/** Tests the table of commands, the help, usage errors and exit codes, as far as they need no cluster. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import type { Args } from '../../src/cli/args.ts';
@@ -56,7 +56,7 @@ describe('help', () => {
     }
   });
 
-  test('short options are used once a command', async () => {
+  test('no command uses a short option twice', async () => {
     for (const [, , load] of CLI_COMMANDS) {
       const { options } = (await load()).command;
       const names = Object.keys(options).flatMap((option) => option.match(/(?<!\S)--?[\w-]+/g) ?? []);
@@ -66,7 +66,7 @@ describe('help', () => {
 });
 
 describe('run()', () => {
-  test('--version prints that of the package', async () => {
+  test('--version prints the version of the package', async () => {
     const manifest: unknown = JSON.parse(
       readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
     );
@@ -75,7 +75,7 @@ describe('run()', () => {
     expect(manifest).toHaveProperty('version', out.trimEnd());
   });
 
-  test('without a command prints the help and ends with 64', async () => {
+  test('without a command prints the help and exits with 64', async () => {
     const { code, out } = await runLine('');
     expect(code).toBe(64);
     expect(out).toContain('Commands:');
@@ -132,13 +132,13 @@ describe('run()', () => {
     ['node --addr 127.0.0.1:1 --heartbeat-ms 200', /too rare/],
     ['node --addr 127.0.0.1:1 --peers ', /--peers is empty/],
     ['node --addr 127.0.0.1:1 --listen 127.0.0.1:0', /--listen is "127.0.0.1:0", expected HOST or HOST:PORT/],
-  ])('%s is wrong usage', async (line, message) => {
+  ])('%s is a usage error', async (line, message) => {
     const { code, out, err } = await runLine(line);
     expect(err).toEqual(typeof message === 'string' ? message : expect.stringMatching(message));
     expect({ code, out }).toEqual({ code: 64, out: '' });
   });
 
-  test('with --json wrong usage is an object too', async () => {
+  test('with --json a usage error is printed as an object', async () => {
     const { code, out, err } = await runLine('get k --json --timout 5');
     expect({ code, err }).toEqual({ code: 64, err: '' });
     expect(JSON.parse(out)).toEqual({
@@ -164,7 +164,7 @@ describe('explain()', () => {
     expect(explain(error)).toMatchObject({ exitCode, code });
   });
 
-  test('an unknown outcome is called one, once', () => {
+  test('the message says exactly once that an outcome is unknown', () => {
     const message = 'The write may or may not have happened: no answer in time';
     expect(explain(new OxideError('unknown', message)).message).toBe(message);
     expect(explain(new OxideError('unknown', 'leader lost')).message).toBe(
@@ -172,7 +172,7 @@ describe('explain()', () => {
     );
   });
 
-  test('a failure to start is a failure, a bug at the start stays a bug', () => {
+  test('an error during startup is reported as a failure, unless it is a bug', () => {
     expect(explain(startFailure(new Error('Cannot open data directory: in use')))).toEqual({
       exitCode: 1,
       code: 'start_failed',
@@ -207,7 +207,7 @@ describe('endpoints', () => {
     );
   });
 
-  test('a refused connection is told with its remedy, anything else without', () => {
+  test('only a refused connection gets the remedy of starting a store', () => {
     const refused = Object.assign(new Error('connect'), { code: 'ECONNREFUSED' });
     const error = new OxideError('unavailable', 'Nobody there', { cause: new AggregateError([refused]) });
     expect(connectError(error)?.message).toBe('Nobody there. Start one with `oxide-kv serve`');
@@ -231,7 +231,7 @@ describe('data', () => {
     expect(readKey('AP8=', args('--base64-key'))).toEqual(new Uint8Array([0, 255]));
   });
 
-  test('standard input over the limit is refused', async () => {
+  test('standard input over the limit is rejected', async () => {
     const context = fakeContext({ stdin: new Uint8Array(11) });
     await expect(context.readStdin(10)).rejects.toMatchObject({ code: 'too_large' });
     await expect(context.readStdin(11)).resolves.toHaveLength(11);
@@ -243,7 +243,7 @@ describe('data', () => {
     );
   });
 
-  test('a terminal gets harmless text, a pipe the bytes', () => {
+  test('a terminal gets sanitized text, and a pipe gets the exact bytes', () => {
     const bytes = Buffer.from('\u001b[31mred');
     expect(shown(bytes, { base64: false, exact: false })).toBe('␛[31mred');
     expect(shown(bytes, { base64: false, exact: true })).toBe(bytes);
@@ -261,7 +261,7 @@ function planOf(line: string): SingleNodeOptions {
   return readPlan(readArgs(node, `--addr a:1 --insecure-listen ${line}`.split(' ')));
 }
 
-/** The plan of a node on this machine. */
+/** Parses the options of a node on this machine. */
 function read(...more: readonly string[]): SingleNodeOptions {
   return readPlan(readArgs(node, ['--addr', 'localhost:1', ...more]));
 }
@@ -288,7 +288,7 @@ describe('node: readPlan()', () => {
     expect(planOf('--connections-per-address 200').connectionsPerAddress).toBe(200);
   });
 
-  test('takes the name of a cluster whose nodes have ids, since addresses need not agree any more', () => {
+  test('accepts a cluster name if the nodes have explicit ids', () => {
     expect(planOf('--id 2 --peers b:1 c:1').clusterName).toBeUndefined();
     expect(planOf('--cluster blue-1 --id 2 --peers 1=b:1,3=c:1').clusterName).toBe('blue-1');
     expect(planOf('--cluster blue-1').clusterName).toBe('blue-1');
@@ -300,10 +300,10 @@ describe('node: readPlan()', () => {
     }
   });
 
-  test('reads what a node needs that joins a running cluster', () => {
+  test('parses the options of a node that joins a running cluster', () => {
     const unnamed = planOf('--join --id 4 --peers c:1 b:1 127.0.0.1:1');
     expect(unnamed).toMatchObject({ join: true, id: 4 });
-    // As the founders were numbered, without this one.
+    // The peers keep the ids of the initial members, which did not count this node.
     expect(unnamed.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual(['1 127.0.0.1:1', '2 b:1', '3 c:1']);
     expect(planOf('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([{ id: 7, addr: 'b:1' }]);
     expect(planOf('--peers b:1').join).toBe(false);
@@ -323,7 +323,7 @@ describe('node: readPlan()', () => {
     expect(plan).toMatchObject({ electionMs: 100, heartbeatMs: 20, clientAddr: '[::1]:9001' });
   });
 
-  test('a founder that was removed joins again, named among those that the cluster began with', () => {
+  test('a removed initial member rejoins when it is listed among the initial members', () => {
     expect(planOf('--join --id 1 --peers c:1 b:1 a:1')).toMatchObject({
       id: 1,
       addr: 'a:1',
@@ -344,18 +344,18 @@ describe('node: readPlan()', () => {
     '--id 2 --peers 1=b:1 2=a:1 3=c:1',
     '--no-forward',
     '--id 1',
-  ])('a founder that lost its disk joins with the options that it had: %s', (line) => {
+  ])('an initial member that lost its disk rejoins with its original options: %s', (line) => {
     const { join, ...before } = planOf(line);
     expect(join).toBe(false);
     expect(planOf(`${line} --join`)).toEqual({ ...before, join: true, wasFounder: true });
   });
 
-  test('listens where others are told to connect, or elsewhere', () => {
+  test('listens on the advertised address, unless another one is given', () => {
     expect(placesOf()).toEqual(['kv-0:8001', 'kv-0:9001']);
     expect(placesOf('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '0.0.0.0:9001']);
     expect(placesOf('--listen', '[::]:1', '--client-listen', '::1')).toEqual(['[::]:1', '[::1]:9001']);
     expect(() => placesOf('--listen', 'h:1', '--client-listen', 'h:1')).toThrow('cannot both use h:1');
-    // Nobody else reaches it there, whatever it is called.
+    // The node listens on loopback, so no other machine can reach it, whatever name it advertises.
     const inside = readArgs(node, ['--addr', 'kv-0:8001', '--listen', '127.0.0.1']);
     expect(readPlan(inside).listen).toBe('127.0.0.1:8001');
   });

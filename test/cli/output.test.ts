@@ -1,4 +1,4 @@
-/** Output: harmless on a terminal, quiet on a broken pipe. Also the nearest word. */
+/** Tests that output is safe for a terminal and stops quietly on a broken pipe. Also tests the suggestions for mistyped words. */
 import { closeSync, openSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
@@ -19,7 +19,7 @@ describe('Output', () => {
     expect(out.isClosed).toBe(true);
   });
 
-  test('what a full disk did not take is told, and the command has failed', async () => {
+  test('output lost to a full disk is reported, and fails the command', async () => {
     const descriptor = openSync('/dev/full', 'w');
     const context = { ...fakeContext({}), out: new CliOutput(new FileSink(descriptor)) };
     expect(await run(['--version'], context)).toBe(1);
@@ -27,13 +27,13 @@ describe('Output', () => {
     closeSync(descriptor);
   });
 
-  test('line() makes foreign text harmless and stays one line', () => {
+  test('line() sanitizes untrusted text and prints only one line', () => {
     const sink = new MemorySink();
     new CliOutput(sink).line('a\u001b[2Jb\nc\u202e');
     expect(sink.text).toBe('a␛[2Jb␊c⟨U+202E⟩\n');
   });
 
-  test('line() names commands as a shell finds them, if npm has started the program', () => {
+  test('line() prefixes commands with npx if npm has started the program', () => {
     const sink = new MemorySink();
     const out = new CliOutput(sink, true);
     out.line('oxide-kv: No data in /srv/oxide-kv here. Start it: oxide-kv serve, or `npx oxide-kv demo`');
@@ -59,7 +59,7 @@ describe('jsonText()', () => {
     '"\\\n',
     '\ud800',
     'é 你 😀',
-  ])('is harmless and parses back: %j', (text) => {
+  ])('is safe for a terminal and parses back: %j', (text) => {
     const json = jsonText({ text });
     // oxlint-disable-next-line no-control-regex -- control characters are what must not be there
     expect(json).not.toMatch(/[\u0000-\u001f\u007f-\u009f\u202e\u{e0041}]/u);
@@ -83,7 +83,7 @@ describe('nearest()', () => {
     expect(nearest(typed, known)).toBe(word);
   });
 
-  test('a long text is near to nothing, and that is known at once', () => {
+  test('a long text has no match, which is found quickly', () => {
     expect(nearest('x'.repeat(50_000_000), known)).toBeUndefined();
   });
 

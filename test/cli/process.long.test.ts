@@ -1,4 +1,4 @@
-/** Processes in places and at moments that are rare: other addresses, lost terminals, failed disks, impatient people. */
+/** Tests real processes in rare situations, such as changed addresses, lost terminals, failed disks and a repeated Ctrl-C. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
@@ -15,25 +15,28 @@ import { BIN, Cli } from './processes.ts';
 const directory = await mkdtemp(join(tmpdir(), 'oxide-kv-cli-'));
 afterAll(() => rm(directory, { recursive: true, force: true }));
 
-test.each(['node', 'serve'])('%s ends with an error when its disk has failed for good', async (command) => {
-  const port = await freePorts(2);
-  const data = join(directory, `failing-${command}`);
-  const isNode = command === 'node';
-  const client = `127.0.0.1:${isNode ? port + 1 : port}`;
-  const place = isNode
-    ? ['--addr', `127.0.0.1:${port}`, '--client-addr', client]
-    : ['--nodes', '1', '--client-port', String(port)];
-  const server = new Cli([command, '--json', '--data', data, ...place]);
-  await server.printed(/"event":"ready"/);
-  const env = { OXIDE_KV_ENDPOINT: client };
-  expect(await runHere(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
-  await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
-  expect(await runHere(['snapshot'], { env })).toMatchObject({ code: 1 });
-  const said = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
-  expect(await server.finished).toMatchObject({ end: 1, out: said });
-});
+test.each(['node', 'serve'])(
+  '%s exits with an error when its disk has failed permanently',
+  async (command) => {
+    const port = await freePorts(2);
+    const data = join(directory, `failing-${command}`);
+    const isNode = command === 'node';
+    const client = `127.0.0.1:${isNode ? port + 1 : port}`;
+    const place = isNode
+      ? ['--addr', `127.0.0.1:${port}`, '--client-addr', client]
+      : ['--nodes', '1', '--client-port', String(port)];
+    const server = new Cli([command, '--json', '--data', data, ...place]);
+    await server.printed(/"event":"ready"/);
+    const env = { OXIDE_KV_ENDPOINT: client };
+    expect(await runHere(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
+    await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
+    expect(await runHere(['snapshot'], { env })).toMatchObject({ code: 1 });
+    const said = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
+    expect(await server.finished).toMatchObject({ end: 1, out: said });
+  },
+);
 
-test('a server stops when the npx is killed that has started it', async () => {
+test('a server stops when the npx process that started it is killed', async () => {
   const words = [
     process.execPath,
     BIN,
@@ -44,17 +47,17 @@ test('a server stops when the npx is killed that has started it', async () => {
     '--data',
     join(directory, 'npx'),
   ];
-  // Not the last command of the shell, which would put it in its own place.
+  // The server must not be the shell's last command, or the shell would replace itself with it.
   const npx = spawn('sh', ['-c', '"$@"; exit', 'sh', ...words], {
     env: { ...process.env, npm_command: 'exec' },
   });
   await once(npx.stdout, 'data');
   npx.kill('SIGKILL');
-  // The server has it as well.
+  // The server shares this pipe, so the pipe ends only when the server has exited.
   await once(npx.stdout, 'end');
 });
 
-test('node: with --cluster an address may change, without it the data is refused there', async () => {
+test('node: an address may change with --cluster, and without it the data directory is rejected at the new address', async () => {
   const base = await freePorts(4);
   const path = join(directory, 'moved');
   const start = (port: number, ...more: readonly string[]): Cli =>
@@ -93,7 +96,7 @@ test.each([
   ['node', '--addr', 'kv-0.not-yet.invalid:8001'],
   ['serve', '--host', 'kv-0.not-yet.invalid'],
 ])(
-  '%s waits for its own name, which a container may get late, and can be stopped meanwhile',
+  '%s waits until its host name resolves, as in a new container, and can be stopped meanwhile',
   async (...words) => {
     const process = new Cli([...words, '--insecure-listen', '--data', join(directory, 'never')]);
     await until('it waits', () => process.err.includes('the name "kv-0.not-yet.invalid" can be resolved'));
@@ -101,7 +104,7 @@ test.each([
   },
 );
 
-test('node: a fourth process joins three by a name and one address, and takes the place of one of them', async () => {
+test('node: a fourth process joins with the cluster name and one address, and replaces one of the three members', async () => {
   const base = await freePorts(8);
   const addressOf = (id: number): string => `127.0.0.1:${base + id - 1}`;
   const clientOf = (id: number): string => `127.0.0.1:${base + 3 + id}`;
@@ -125,23 +128,23 @@ test('node: a fourth process joins three by a name and one address, and takes th
     await fourth.printed(/ n4 runs Oxide-KV \d+\.\d+\.\d+\n/);
     expect(await runHere(['member', 'add', '4', addressOf(4)], { env })).toMatchObject({ code: 0 });
     await fourth.printed(/the members are n1 n2 n3 n4\n/);
-    // What it was told is one address; the others stand in the log.
+    // The new node was given only one address, and finds the others in the log.
     expect((await nodes.get(1)?.stop('SIGTERM'))?.end).toBe(0);
-    // A leader that has just been elected refuses it until it has heard from those who would stay.
+    // A newly elected leader rejects the removal until it has heard from the remaining members.
     await until(
       'the leader removes it',
       async () => (await runHere(['member', 'remove', '1'], { env })).code === 0,
     );
-    // Whoever leads by now says how it knows.
+    // The wording depends on whether the new node has become the leader by now.
     await fourth.printed(/is committed: (?:the members are|a majority holds it:) n2 n3 n4\n/);
     expect(await runHere(['get', 'k'], { env: { OXIDE_KV_ENDPOINT: clientOf(4) } })).toMatchObject({
       out: 'v',
     });
-    // It comes back, and hears why nobody listens.
+    // The removed node comes back, and learns why its peers ignore it.
     const first = founder(1);
     nodes.set(1, first);
     await first.printed(/is refused by n\d: n1 is no longer a member of this cluster/);
-    // A founder that starts again, with the options that it always had, finds the newest member by its log.
+    // An initial member that restarts with its original options finds the newest member in its log.
     expect((await nodes.get(2)?.stop('SIGTERM'))?.end).toBe(0);
     const second = founder(2);
     nodes.set(2, second);
@@ -163,7 +166,7 @@ function read(name: string): string {
   return existsSync(pathOf(name)) ? readFileSync(pathOf(name), 'utf8') : '';
 }
 
-test('a server ends cleanly with its terminal, and with nohup it does not', async () => {
+test('a server stops cleanly when its terminal closes, and keeps running under nohup', async () => {
   const port = await freePorts(2);
   const pty = openPty();
   for (const [i, prefix] of ['', 'nohup '].entries()) {
@@ -177,12 +180,12 @@ test('a server ends cleanly with its terminal, and with nohup it does not', asyn
     (await runHere(['status', '--node', '-e', `127.0.0.1:${port + i}`])).code === 0;
   await until('one ends', async () => !(await isThere(0)));
   expect(read('log-0')).toMatch(/Stopping\n$/);
-  // Not at once on a busy machine, where it may answer a health check too late.
+  // The check is repeated because a busy machine may respond to a health check too late.
   await until('the other goes on', () => isThere(1));
 });
 
 describe('the temporary data of a demo', () => {
-  test('go with somebody who presses Ctrl-C twice', async () => {
+  test('are removed when Ctrl-C is pressed twice', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
     const port = String(await freePorts(1));
     const demo = new Cli(['demo', '--plain', '--nodes', '1', '--client-port', port], { env: { TMPDIR } });
@@ -190,7 +193,7 @@ describe('the temporary data of a demo', () => {
     expect(readdirSync(TMPDIR)).toHaveLength(1);
     demo.child.kill('SIGINT');
     demo.child.kill('SIGINT');
-    // The second may find a demo that has stopped already, or a process that has nothing left to do but to end.
+    // The second signal may arrive after the demo has stopped, or while the process is already exiting.
     expect([0, 130, 'SIGINT']).toContain((await demo.finished).end);
     expect(readdirSync(TMPDIR)).toEqual([]);
   });

@@ -1,4 +1,4 @@
-/** `oxide-kv` end to end: servers in processes of their own, real threads, real ports. */
+/** Tests `oxide-kv` end to end, with servers in their own processes, real threads and real ports. */
 import { execFile } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -25,7 +25,7 @@ afterAll(async () => {
 });
 
 describe('without a server', () => {
-  test('usage errors end with 64 and one hint', async () => {
+  test('usage errors exit with 64 and one hint', async () => {
     expect(await cli(['gte', 'k'])).toEqual({
       end: 64,
       out: '',
@@ -53,7 +53,7 @@ describe('without a server', () => {
     expect(status.out).toContain(`${endpoint}  connection refused`);
   });
 
-  test('a write without an answer is unknown, and says so', async () => {
+  test('a write without a response is reported as having an unknown outcome', async () => {
     const service = new FakeService();
     service.deliver = (send, request) => {
       if (request.kind === 'status' || isOpening(request)) send();
@@ -70,7 +70,7 @@ describe('without a server', () => {
     await server.close();
   });
 
-  test('an old Node is refused in one sentence', async () => {
+  test('an old Node.js is rejected in one sentence', async () => {
     const script = `
       Object.defineProperty(process.versions, 'node', { value: '20.18.3' });
       await import(${JSON.stringify(pathToFileURL(BIN).href)});
@@ -196,7 +196,7 @@ describe('serve', () => {
     expect(limited.err).toContain('there are more');
   });
 
-  test('a client that was not closed holds no program', async () => {
+  test('a client that was not closed does not keep the process alive', async () => {
     const { code, out } = await runProgram(`
       const client = await connect(${JSON.stringify(env['OXIDE_KV_ENDPOINT'])});
       await client.set('open', 'yes');
@@ -205,7 +205,7 @@ describe('serve', () => {
     expect({ code, out }).toEqual({ code: 0, out: 'yes\n' });
   });
 
-  test('a reader that goes away ends scan quietly', async () => {
+  test('scan ends quietly when its reader closes the pipe', async () => {
     const stdin = 'x'.repeat(300_000);
     for (const key of ['big/1', 'big/2', 'big/3']) {
       expect(await runHere(['set', key, '-'], { env, stdin })).toMatchObject({ code: 0 });
@@ -232,7 +232,7 @@ describe('serve', () => {
     expect(one.out.trimEnd().split('\n')).toHaveLength(5);
   });
 
-  test('a taken port: the next free block, or a refusal with --strict-ports', async () => {
+  test('moves to the next free block if a port is taken, or fails with --strict-ports', async () => {
     const strict = await runHere([
       'serve',
       '--strict-ports',
@@ -266,7 +266,7 @@ describe('serve', () => {
     expect((await again.stop()).end).toBe(0);
   });
 
-  test('a data directory in use is refused in one sentence', async () => {
+  test('a data directory in use is rejected in one sentence', async () => {
     const second = await runHere(['serve', '--data', data, '--client-port', String(await freePorts(3))]);
     expect(second).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
   });
@@ -289,7 +289,7 @@ describe('serve', () => {
   });
 });
 
-test('node: three processes are one cluster, and two of them go on without the third', async () => {
+test('node: three processes form a cluster, and two of them continue without the third', async () => {
   const base = await freePorts(6);
   const addresses = [0, 1, 2].map((i) => `127.0.0.1:${base + i}`);
   const clients = [3, 4, 5].map((i) => `127.0.0.1:${base + i}`);
@@ -303,7 +303,7 @@ test('node: three processes are one cluster, and two of them go on without the t
     );
   const nodes = [start(0, '--events'), start(1), start(2)];
   try {
-    // A node may win, lose or only hear of the election. Each way it logs that it has left term 0.
+    // A node may win, lose or only hear of the election. In each case it logs that it has left term 0.
     await nodes[0]?.printed(/^\{"event":"cluster",.*"level":1,.*"text":"[^"]*term [1-9]/m);
     await until('events are on standard error', () => /term [1-9]/.test(nodes[1]?.err ?? ''));
     for (const [i, node] of nodes.entries()) {
@@ -342,7 +342,7 @@ describe('demo without a terminal', () => {
     expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
   });
 
-  test('--json prints one object a line, and a service manager ends it without a trace of its data', async () => {
+  test('--json prints one object per line, and the data is removed when a service manager stops the demo', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
     const args = ['demo', '--json', '--nodes', '1', '--client-port', String(await freePorts(1))];
     const demo = new Cli(args, { env: { TMPDIR } });

@@ -1,9 +1,9 @@
-/** Runs the built `oxide-kv` as a child process, as a shell would. Nothing of it outlives this process. */
+/** Runs the built `oxide-kv` as a child process, as a shell would. No child outlives this process. */
 import { spawn } from 'node:child_process';
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
-/** The built command, from the compiled campaigns as from the sources. */
+/** The path of the built command. It resolves both from the compiled tools and from the sources. */
 export const BIN: string = fileURLToPath(
   new URL('dist/bin/oxide-kv.js', import.meta.resolve('oxide-kv/package.json')),
 );
@@ -15,7 +15,7 @@ process.on('exit', () => {
 });
 
 export interface Finished {
-  /** Exit code, or the signal's name. */
+  /** The exit code, or the name of the signal. */
   readonly end: number | string;
   readonly out: string;
   readonly err: string;
@@ -33,9 +33,9 @@ export class Cli {
   #wake: () => void = () => {};
 
   /**
-   * @param options.program another one than `oxide-kv`
+   * @param options.program a program to run instead of `oxide-kv`
    * @param options.filesMax how many files and connections the process may have open; needs a POSIX shell
-   * @param options.died called with the reason if it ends without {@link Cli.stop}
+   * @param options.died called with the reason if the process ends without {@link Cli.stop}
    */
   constructor(
     args: readonly string[],
@@ -58,13 +58,13 @@ export class Cli {
     this.child = spawn(program, rest, {
       ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
       env: { ...inherited, ...options.env },
-      // Out of reach of Ctrl-C: whoever started it decides when it ends.
+      // The child is detached from Ctrl-C, so that the caller decides when it ends.
       detached: true,
     });
     living.add(this.child);
     this.child.stdout.on('data', (chunk: Buffer) => this.#take(this.#out, chunk));
     this.child.stderr.on('data', (chunk: Buffer) => this.#take(this.#err, chunk));
-    this.child.stdin.on('error', () => undefined); // the child may end before it has read everything
+    this.child.stdin.on('error', () => undefined); // The child may exit before reading everything.
     this.finished = new Promise((resolve) => {
       this.child.on('close', (code, signal) => {
         living.delete(this.child);
@@ -90,7 +90,7 @@ export class Cli {
     return this.out.split('\n').slice(0, -1).slice(-LINES_MAX);
   }
 
-  /** Waits until standard output holds a match. Rejects when the process ends without one, or says nothing of it for `withinMs`. */
+  /** Waits until standard output matches `pattern`. Rejects if the process ends first, or after `withinMs`. */
   async printed(pattern: RegExp, withinMs: number = 40_000): Promise<RegExpExecArray> {
     const timer = setTimeout(() => {
       this.#isLate = true;
@@ -112,7 +112,7 @@ export class Cli {
     }
   }
 
-  /** Ends it, also if it stands still. */
+  /** Ends the process, even if it is suspended. */
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<Finished> {
     this.#isWanted = false;
     this.child.kill(signal);

@@ -1,4 +1,4 @@
-/** `replay` without a screen: the same run again, or why it cannot be. */
+/** Tests that `replay` without a terminal repeats a run, or explains why it cannot. */
 import { beforeAll, expect, test } from 'vitest';
 import { runOfText, textOfRun } from '../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
@@ -17,7 +17,7 @@ async function replay(given: string, ...options: readonly string[]): Promise<End
   return await runHere(['replay', '-', ...options], { stdin: given });
 }
 
-test('prints what happened, and that it was the same', async () => {
+test('prints the events, and confirms that the run was the same', async () => {
   const { code, out, err } = await replay(`oxide-kv replay "${text}"\n`, '--plain');
   expect(code).toBe(0);
   expect(out).toMatch(/^0\.\d{3} n\d .* ⇒ leader in term 1/m);
@@ -34,7 +34,7 @@ test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
   },
 );
 
-test('ends with 1 when it is another run, and names the version that plays it', async () => {
+test('exits with 1 if the run differs, and names the version that recorded it', async () => {
   const other = await runOfText(text);
   const position = { ...other.position, hash: '0123456789abcdef' };
   const sameVersion = await replay(await textOfRun({ ...other, position }), '--json');
@@ -50,7 +50,7 @@ test('ends with 1 when it is another run, and names the version that plays it', 
 test.each([
   ['-', 'hello', 1, /does not look like/],
   ['no such file', '', 64, /Cannot read the run: ENOENT/],
-])('a text that is none is refused: %j %j', async (given, stdin, expected, why) => {
+])('rejects a text that is not a run: %j %j', async (given, stdin, expected, why) => {
   const { code, err } = await runHere(['replay', given, '--plain'], { stdin });
   expect(code).toBe(expected);
   expect(err).toMatch(why);

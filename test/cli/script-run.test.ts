@@ -1,4 +1,4 @@
-/** `demo --script`: what it prints, and how it ends. The stories are in test/demo/lessons. */
+/** Tests the output and exit codes of `demo --script`. The scripts themselves are tested in test/demo/lessons. */
 import { expect, test } from 'vitest';
 import { type Ended, runHere } from './fake-context.ts';
 
@@ -8,14 +8,14 @@ async function play(script: string, ...options: readonly string[]): Promise<Ende
   });
 }
 
-test('a script that fails ends with 1 and names the line', async () => {
+test('a script that fails exits with 1 and names the line', async () => {
   const { code, out, err } = await play('run until leader\nexpect leader n2\ncrash n1\n');
   expect(code).toBe(1);
   expect(out).toMatch(/^run until leader\n {2}0\.\d{3} n1 .*\nexpect leader n2\n$/s);
   expect(err).toBe('oxide-kv: The script failed in line 2: Expected leader n2, found leader n1\n');
 });
 
-test('with --json commands, events and the verdict are an object each', async () => {
+test('--json prints an object for each command, each event and the result', async () => {
   const { code, out } = await play('# who leads?\nrun until leader\nexpect leader n1\n', '--json');
   const rows = out.trimEnd().split('\n');
   expect(code).toBe(0);
@@ -25,7 +25,7 @@ test('with --json commands, events and the verdict are an object each', async ()
 });
 
 test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n1'])(
-  'the line after "%s" waits until the run is made again that this changes',
+  'after a step back, the line after "%s" waits until the changed run has been recomputed',
   async (act) => {
     const script = ['run until leader n1', 'set color blue via n1', 'step', 'step', 'step back', act];
     const { code, err } = await play(
@@ -38,7 +38,7 @@ test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n
 test.each([
   ['crash n1\ncrahs n2', [], /-, line 2: There is no command "crahs": did you mean "crash"\?/],
   ['crash n1', ['--client-port', '9001'], /--script cannot be combined with --client-port/],
-])('usage errors end with 64 before anything runs: %j %j', async (script, options, why) => {
+])('usage errors exit with 64 before anything runs: %j %j', async (script, options, why) => {
   const { code, out, err } = await play(script, ...options);
   expect(code).toBe(64);
   expect(out).toBe('');

@@ -1,4 +1,4 @@
-/** `oxide-kv node --secret`, and `oxide-kv proto`. */
+/** Tests `oxide-kv node --secret` and `oxide-kv proto`. */
 import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,7 +17,7 @@ import { Cli } from './processes.ts';
 let directory = '';
 const fileOf = (name: string): string => join(directory, name);
 
-/** Where a node under a secret listens for nodes, and for clients. */
+/** Returns the addresses on which a node with a secret listens for peers and for clients. */
 function places(...more: readonly string[]): readonly unknown[] {
   const plan = readPlan(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...more]));
   return [plan.listen, plan.clientAddr, plan.clientListen];
@@ -36,14 +36,14 @@ describe('node --secret', () => {
   test.each([
     ['short', /^oxide-kv: The secret in ".*short" has 31 bytes, expected at least 32\n/],
     ['missing', /^oxide-kv: Cannot read the secret: ENOENT/],
-  ])('refuses a %s one with the command that makes one', async (name, message) => {
+  ])('rejects a %s secret, and prints the command that creates one', async (name, message) => {
     const { code, err } = await runHere(['node', '--addr', '127.0.0.1:8001', '--secret', fileOf(name)]);
     expect(code).toBe(64);
     expect(err).toMatch(message);
     expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${fileOf(name)})`);
   });
 
-  test('opens the port for nodes, and leaves that for clients on this machine', () => {
+  test('opens the peer port to other machines, and keeps the client port local', () => {
     expect(places()).toEqual(['kv-0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
     expect(places('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
     expect(places('--insecure-listen')).toEqual(['kv-0:8001', 'kv-0:9001', 'kv-0:9001']);
@@ -111,7 +111,7 @@ describe('a secret or private key', () => {
   });
 });
 
-test('proto prints what another reader understands', async () => {
+test('proto prints a schema with which another protobuf library decodes a batch', async () => {
   const { code, out } = await runHere(['proto']);
   expect(code).toBe(0);
   const { root } = protobuf.parse(out);

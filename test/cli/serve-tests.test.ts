@@ -1,10 +1,10 @@
-/** `serve --test`, in this process. */
+/** Tests `serve --test` in this process. */
 import { expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { freePorts } from '../support/ports.ts';
 import { fakeContext } from './fake-context.ts';
 
-test('serve --test answers probes where --listen-metrics-urls says, and commands at the client port', async () => {
+test('serve --test serves probes at --listen-metrics-urls, and commands at the client port', async () => {
   const port = await freePorts(2);
   const signals = new EventTarget();
   const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));

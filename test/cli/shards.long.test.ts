@@ -1,8 +1,8 @@
-/** The story of two-phase commit on real clusters. */
+/** Tests the `two-phase` walkthrough on real clusters. */
 import { expect, test } from 'vitest';
 import { runHere } from './fake-context.ts';
 
-test('two-phase tells its story on real clusters', async () => {
+test('two-phase runs all its steps on real clusters', async () => {
   const { code, out } = await runHere(['two-phase']);
   expect(code).toBe(0);
   const shown = out.split('\n').filter((line) => /lock on|record of/.test(line));

@@ -1,4 +1,4 @@
-/** Commands on several clusters, whose addresses have a `+` between them, and clusters that do not belong together. */
+/** Tests commands on several clusters, whose addresses are separated by `+`, and on clusters that do not belong together. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -68,7 +68,7 @@ describe('commands on two clusters', () => {
     expect(rows.every(({ ttlMs = 0 }) => ttlMs > 3_000_000)).toBe(true);
   });
 
-  test('import leaves out what one cluster kept for itself', async () => {
+  test('import skips the internal keys of a cluster', async () => {
     for (const key of KEYS) await cli(['set', key, key]);
     const begin = { tx_id: 't1', ops: [{ Put: { key: 'extra', value: '1' } }] };
     expect(await say(a, { BeginTx: begin })).toMatchObject({ status: 'ok' });
@@ -84,13 +84,13 @@ describe('commands on two clusters', () => {
       err: '',
     });
     expect((await cli(['scan', '--keys-only'])).out).toBe(`extra\n${KEYS.join('\n')}\n`);
-    // Within one cluster a transaction by name is not to happen twice, also after this.
+    // A named transaction must not run twice within one cluster, even after an import.
     expect((await cli(['import', file, '--json'], c)).out).toBe(
       `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );
   });
 
-  test('import names keys that no shard can have, before it sets any', async () => {
+  test('import reports keys that no shard can store, before it sets any', async () => {
     const keys = ['good', '', '\0bytes', 'k'.repeat(65_531)];
     const lines = keys.map((key) => `${JSON.stringify({ key, value: '1' })}\n`).join('');
     const rule = 'over shards a key is not empty, does not begin with \\0, and has at most 65530 bytes';
@@ -108,13 +108,13 @@ describe('commands on two clusters', () => {
     expect(await cli(['import', '-'], c, lines)).toMatchObject({ code: 0, out: 'Imported 4 keys\n' });
   });
 
-  test('del of all keys of one leaves it a shard', async () => {
+  test('a cluster remains a shard after all its keys are deleted', async () => {
     for (const key of KEYS) await cli(['set', key, key]);
     expect(await cli(['del', '--prefix', ''], a)).toMatchObject({ code: 0, out: 'Deleted 3 keys\n' });
     expect((await cli(['scan'])).out.split('\n')).toHaveLength(4);
   });
 
-  test('show the state of both, and ask for one where members are concerned', async () => {
+  test('show the status of both, and require a single cluster for administration', async () => {
     const status = await cli(['status']);
     expect(status.code).toBe(0);
     expect(status.out.match(/^NODE/gm)).toHaveLength(2);
@@ -133,7 +133,7 @@ describe('commands on two clusters', () => {
 });
 
 describe('while a cluster is down', () => {
-  test('new clients use the keys of the others, and are told which one it is', async () => {
+  test('new clients can use the keys of the other clusters, and are told which cluster is down', async () => {
     for (const key of KEYS) await cli(['set', key, key]);
     const node = at(clusters, 1).node(1);
     await node.crash();
@@ -156,7 +156,7 @@ describe('while a cluster is down', () => {
     await client.close();
   });
 
-  test('no other can take its place', async () => {
+  test('no other cluster can take its place', async () => {
     await (await connect(`${a}+${b}`)).close();
     const node = at(clusters, 2).node(1);
     await node.crash();
@@ -166,7 +166,7 @@ describe('while a cluster is down', () => {
     await client.close();
   });
 
-  test('clusters without a mark wait for it', async () => {
+  test('clusters that are not yet marked as shards cannot be used', async () => {
     await at(clusters, 1).node(1).crash();
     expect(await cli(['get', 'k1'])).toMatchObject({
       code: 69,
@@ -176,8 +176,8 @@ describe('while a cluster is down', () => {
   });
 });
 
-describe('clusters that do not belong together are refused', () => {
-  test('one with keys of its own, a missing, a foreign and a repeated one', async () => {
+describe('clusters that do not belong together are rejected', () => {
+  test('a cluster with keys of its own, and a missing, foreign or repeated cluster', async () => {
     await cli(['set', 'own', '1'], c);
     await refused(`${a}+${c}`, /cluster 2 has keys of its own: `export` them, and `import` them/);
     await (await connect(`${a}+${b}`)).close();
@@ -188,7 +188,7 @@ describe('clusters that do not belong together are refused', () => {
     await refused(`${a}+`, /"" is not an endpoint/);
   });
 
-  test('but many clients may mark new ones at the same time', async () => {
+  test('but many clients may mark new clusters as shards at the same time', async () => {
     const endpoints = [`${a}+${b}+${c}`, `${c}+${b}+${a}`, `${b}+${a}+${c}`];
     const clients = await Promise.all(endpoints.map((endpoint) => connect(endpoint)));
     await clients[0]?.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));

@@ -1,4 +1,4 @@
-/** Real processes for which something lacks: a disk that is full, and file descriptors that many connections have taken. */
+/** Tests real processes under resource exhaustion, with a full disk or with all file descriptors taken by connections. */
 import { execFileSync } from 'node:child_process';
 import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { type Socket, connect } from 'node:net';
@@ -12,7 +12,7 @@ import { requireKernel } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const KEYS = 60;
-/** Within this a write is refused, and a while later it is taken again. */
+/** A write must be rejected within the first time, and accepted again within the second. */
 const REFUSED_MS = 1000;
 const BACK_MS = 15_000;
 
@@ -23,7 +23,6 @@ beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'oxide-kv-shortage-'));
 });
 
-/** One connection to a server. */
 class Client {
   readonly socket: Socket;
 
@@ -31,7 +30,7 @@ class Client {
     this.socket = connect(port, '127.0.0.1').on('error', () => undefined);
   }
 
-  /** The answer to one request; `closed` when the server hangs up. */
+  /** Sends one request and returns the response, or `closed` if the server hangs up. */
   async ask(request: unknown): Promise<string> {
     return await new Promise((resolve) => {
       let text = '';
@@ -56,7 +55,7 @@ class Client {
   }
 }
 
-/** Writes a key until it is taken: a busy machine may elect another leader. @returns `ok`, or the last answer when it takes too long */
+/** Retries a write, because a busy machine may elect another leader. Returns `ok`, or the last response after a timeout. */
 async function written(client: Client, key: string): Promise<string> {
   const untilMs = performance.now() + BACK_MS;
   for (;;) {
@@ -67,7 +66,7 @@ async function written(client: Client, key: string): Promise<string> {
   }
 }
 
-/** Waits until a process has said something, on whichever output. */
+/** Waits until a process has printed a match on either output stream. */
 async function said(process: Cli, pattern: RegExp): Promise<void> {
   const untilMs = performance.now() + BACK_MS;
   while (!pattern.test(process.out + process.err)) {
@@ -99,7 +98,7 @@ function probeMount(): void {
   }
 }
 
-/** Takes all the room there is. */
+/** Uses up all free space on the disk. */
 function fill(path: string): void {
   const file = openSync(path, 'w');
   const block = Buffer.alloc(4096);
@@ -124,7 +123,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
   });
 
   test.each(ENGINES)(
-    'reads at every node, refuses writes at once, and writes again when there is room (%s)',
+    'serves reads at every node, rejects writes at once, and accepts them again when there is space (%s)',
     async (engine) => {
       const port = await freePorts(3);
       const data = join(directory, 'data');
@@ -136,7 +135,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       await writeAll(first);
       fill(join(directory, 'other'));
       await server.printed(/the rest is kept for|cannot write, the disk is full/);
-      // Every node has looked by then, and said so.
+      // By then, every node has checked its free space and reported it.
       await new Promise((resolve) => setTimeout(resolve, 1000));
       for (let round = 0; round < 6; round++) {
         for (const client of clients) {
@@ -164,7 +163,7 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
   });
 
   test.each(ENGINES.flatMap((engine) => [['node', engine] as const, ['serve', engine] as const]))(
-    '%s goes on reading, and does by itself what it could not (%s)',
+    '%s keeps serving reads, and later completes the failed work by itself (%s)',
     async (command, engine) => {
       const port = await freePorts(4);
       const place = ['--data', join(directory, 'data'), '--engine', engine];

@@ -1,4 +1,4 @@
-/** The command `sim` as its user sees it, on real threads: it needs the build. */
+/** Tests the command `sim` on real threads, which needs the build. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ async function runWords(...argv: readonly string[]): Promise<Ended> {
   return await runHere(['sim', ...argv]);
 }
 
-/** Without how long it took. */
+/** Removes the timings from the output. */
 function timeless(text: string): string {
   return text.replace(/ in \S+ s \(\d+ ×\)/, '');
 }
@@ -63,14 +63,14 @@ describe('sim', () => {
     expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
   }, 120_000);
 
-  test('tells what it has found at once when it is stopped, without shortening the script', async () => {
+  test('reports its findings at once when it is stopped, without shrinking the script', async () => {
     const ending = new AbortController();
     const stopped = new Promise<void>((resolve) => {
       ending.signal.addEventListener('abort', () => resolve());
     });
     const context = {
       ...fakeContext({}),
-      // Ctrl-C comes when the first catch has just ended the run.
+      // Ctrl-C arrives just after the first violation has ended the run.
       watchSignals: () => ({ stopped, isStopped: false, release: () => ending.abort() }),
     };
     const words = ['sim', '--broken', 'lets-match-go-back', '--seeds', '1..2000', '--jobs', '1'];
@@ -99,7 +99,7 @@ describe('sim', () => {
     [['--seeds', '1..9', '--omit', '3'], 'Option --omit needs --seed N'],
     [['--seed', '1', '--omit', 'x'], '"x" is not a list of numbers'],
     [['--jobs', '0'], 'Option --jobs is "0"'],
-  ])('%j is wrong usage', async (words, message) => {
+  ])('%j is a usage error', async (words, message) => {
     const { code, err } = await runWords(...words);
     expect(code).toBe(64);
     expect(err).toContain(message);

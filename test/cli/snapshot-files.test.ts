@@ -1,4 +1,4 @@
-/** `oxide-kv snapshot save` and `restore`: out of a running cluster, into a new one that has all of it. */
+/** Tests that `oxide-kv snapshot save` and `restore` copy all data from a running cluster into a new one. */
 import { execFileSync } from 'node:child_process';
 import {
   mkdirSync,
@@ -148,7 +148,7 @@ describe('oxide-kv snapshot', () => {
     await cluster.stop();
   });
 
-  test('two restored clusters are strangers', async () => {
+  test('two clusters restored from one backup have different identities', async () => {
     const names: unknown[] = [];
     for (const name of ['one', 'two']) {
       const words = ['snapshot', 'restore', file, '--data', join(folder, name), '--nodes', '1', '--json'];
@@ -159,7 +159,7 @@ describe('oxide-kv snapshot', () => {
     expect(names[0]).not.toBe(names[1]);
   });
 
-  test('restore gives the cluster the name that was asked for, if it can be one', async () => {
+  test('restore gives the cluster the requested name, if it is valid', async () => {
     const words = ['snapshot', 'restore', file, '--nodes', '1', '--data'];
     const named = await cli([...words, join(folder, 'named'), '--cluster', 'blue', '--json']);
     expect(JSON.parse(named.out)).toMatchObject({ ok: true, cluster: 'blue' });
@@ -185,12 +185,12 @@ describe('oxide-kv snapshot', () => {
     const piped = await runHere(words, { stdin: readFileSync(file) });
     expect(piped.out).toMatch(/^Restored 3 keys /);
     expect(piped.out).toMatch(/ --id 1 --cluster \S+ --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT\n$/);
-    // The command has to be right for an empty directory, too, with --join.
+    // The command must also work for an empty directory, with --join.
     const tree = await cli(['snapshot', 'restore', file, '--data', join(folder, 'tree'), '--engine', 'lsm']);
     expect(tree.out).toMatch(/ --id 1 --cluster \S+ --engine lsm --addr HOST:PORT /);
   });
 
-  test('restore refuses to begin before the time of the backup: locks would get tokens that they had', async () => {
+  test('restore rejects a clock that is behind the backup, because lock tokens would repeat', async () => {
     const later = join(folder, 'later.snapshot');
     writeFileSync(later, readFileSync(file));
     const tomorrowSeconds = Date.now() / 1000 + 86_400;
@@ -201,7 +201,7 @@ describe('oxide-kv snapshot', () => {
     });
   });
 
-  test('restore refuses what is there, and a damaged file, and leaves nothing behind', async () => {
+  test('restore rejects an existing directory and a damaged file, and leaves nothing behind', async () => {
     const taken = join(folder, 'taken');
     mkdirSync(taken);
     writeFileSync(join(taken, 'mine'), '');
@@ -225,7 +225,7 @@ describe('oxide-kv snapshot', () => {
   });
 
   test.each([['snapshot keep'], ['snapshot save'], ['snapshot restore x'], ['snapshot restore x --nodes 0']])(
-    '%s is wrong usage',
+    '%s is a usage error',
     async (line) => {
       expect((await cli(line.split(' '))).code).toBe(64);
     },

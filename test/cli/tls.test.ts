@@ -1,4 +1,4 @@
-/** A store that speaks TLS alone, and the commands that use it. */
+/** Tests the commands against a store that requires TLS. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
@@ -51,19 +51,19 @@ test('commands take the certificates from the environment or as options', async 
   expect(status).toMatchObject({ end: 0, out: expect.stringContaining('leader') });
 });
 
-/** What a command without a certificate is told, behind its exit code, which is never that of a key that is not there. */
+/** Runs `get` without a certificate, and returns its exit code and message. The code must differ from that of a missing key. */
 async function get(...words: readonly string[]): Promise<string> {
   const { end, err } = await cli(['get', 'a', '-e', endpoint, ...words]);
   return `${end} ${err}`;
 }
 
-test('a command that lacks them is told so', async () => {
+test('a command without certificates explains what is missing', async () => {
   expect(await get()).toMatch(/^69 .*This port requires TLS/);
   expect(await get('--ca', file('ca.pem'))).toMatch(/^69 .*it requires a client certificate/);
   expect(await get('--ca', file('none.pem'))).toMatch(/^64 .*Cannot use TLS: .*none\.pem/);
 });
 
-test('a server warns of a certificate that clients refuse, and tells it as long as it runs', async () => {
+test('a server warns of an expired certificate, and keeps reporting it while it runs', async () => {
   writeFileSync(file('old.pem'), EXPIRED.cert);
   const old = ['--cert', file('old.pem'), '--key', file('other.key')];
   const server = new Cli(['serve', '-n', '1', '--client-port', '0', '--data', file('old'), ...old]);
@@ -72,7 +72,7 @@ test('a server warns of a certificate that clients refuse, and tells it as long 
   const problem =
     'Its certificate for clients has expired at 2020-01-02T00:00:00.000Z, and clients refuse it';
   expect(server.err).toContain(`Warning: ${problem}: renew it, and start the node again`);
-  // Prometheus can be told not to mind.
+  // Prometheus can also be configured to skip the verification.
   const answer = await new Promise<IncomingMessage>((resolve, reject) => {
     const options = { rejectUnauthorized: false, agent: false };
     request(`https://${at}/metrics`, options, resolve).on('error', reject).end();
@@ -91,7 +91,7 @@ test.each([
   expect([end, err]).toEqual([expect.toSatisfy((code) => code !== 0), expect.stringContaining(why)]);
 });
 
-test('node takes clients of other machines if they must show a certificate; other nodes are another matter', () => {
+test('--client-ca lets a node open its client port to other machines, but not its peer port', () => {
   const tls = ['--cert', file('node.pem'), '--key', file('node.key')];
   const plan = (addr: string, ...words: readonly string[]): SingleNodeOptions =>
     readPlan(readArgs(node, ['--addr', addr, '--client-addr', '10.0.0.1:9001', ...tls, ...words]));

@@ -1,4 +1,4 @@
-/** `--transport` in `serve` and `demo`, in this process. */
+/** Tests `--transport` in `serve` and `demo`, in this process. */
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { EXIT } from '../../src/cli/failure.ts';

@@ -1,4 +1,4 @@
-/** What client commands say when they have to wait: the reason, after a second, and nothing on standard output. */
+/** Tests that a waiting client command reports the reason after a second, and prints nothing on standard output. */
 import { expect, test } from 'vitest';
 import { run as runCommand } from '../../src/cli/main.ts';
 import { failed } from '../../src/net/protocol.ts';
@@ -10,11 +10,11 @@ interface Server {
   readonly service: FakeService;
   readonly port: number;
   readonly run: (...argv: readonly string[]) => Promise<Ended>;
-  /** Whether a command has said that it waits, and has gone on to wait for a while. */
+  /** Whether a command has reported that it is waiting, and has kept waiting for a while. */
   readonly hasWaited: () => boolean;
 }
 
-/** One for each test: they wait at the same time. */
+/** Starts a server for one test, so that the tests can wait concurrently. */
 async function serving(use: (server: Server) => Promise<void>): Promise<void> {
   const service = new FakeService();
   service.status = { ...STATUS, members: [] };
@@ -76,10 +76,10 @@ const saysSo = (...argv: readonly string[]): Promise<void> =>
 
 test.concurrent.each(COMMANDS)('%s %s says after a second that there is no leader', saysSo);
 
-// Alone: within its first second it has to hear from the node.
+// This test runs alone, because the command must hear from the node within its first second.
 test('status --wait says after a second that there is no leader', () => saysSo('status', '--wait', '10s'));
 
-test.concurrent('a change of members waits for the one under way, and says so', () =>
+test.concurrent('a membership change waits for the one in progress, and says so', () =>
   serving(async ({ service, run, hasWaited }) => {
     const pending = failed('change_pending', 'The membership change at index 7 is not complete yet');
     service.intercept = ({ kind }) => (kind === 'changeMembers' && !hasWaited() ? pending : undefined);
@@ -98,7 +98,7 @@ test.concurrent('a change of members waits for the one under way, and says so', 
     });
   }));
 
-test.concurrent('a node that is to be added and is a member already may have moved', () =>
+test.concurrent('adding an existing member suggests that the node may have moved', () =>
   serving(async ({ service, run }) => {
     service.status = STATUS;
     service.intercept = ({ kind }) =>

@@ -1,4 +1,4 @@
-/** Disks like network drives and shared folders: they cannot sync directories, and take no sockets. */
+/** Tests disks such as network drives and shared folders, which cannot sync directories or hold sockets. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ import { requireLinux } from '../support/requirements.ts';
 const WARNING =
   /^Warning: The disk of "[^"]+" cannot sync directories, .* a power cut may lose new files, and acknowledged writes with them$/gm;
 
-/** Loaded before the C library, it answers in place of the disk. */
+/** This library is preloaded before the C library, and fails the calls that such a disk does not support. */
 const WEAK = `
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -30,7 +30,7 @@ int bind(int fd, const struct sockaddr *address, socklen_t length) {
 `;
 
 test(
-  'a weak disk is used with a warning, and its lock is never guessed away',
+  'a weak disk is used with a warning, and its lock is never assumed to be stale',
   requireLinux('cc'),
   async () => {
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-weak-'));
@@ -49,7 +49,7 @@ test(
       const first = new Cli(command, { env });
       onTestFinished(() => void first.child.kill('SIGKILL'));
       await first.printed(/leader in term \d/);
-      // One for all nodes and syncs.
+      // There is one warning for all nodes and syncs.
       expect(first.err.match(WARNING), first.err).toHaveLength(1);
       expect(first.out).not.toContain('cannot sync');
       expect(await cli(command, { env })).toMatchObject({

@@ -1,4 +1,4 @@
-/** Reads all rows of a small store through a node. */
+/** Reads all key-values of a small store through a node. */
 import { keysWith } from '../../src/lib/key-range.ts';
 import { type KeyValue, PAGE_ROWS_MAX } from '../../src/kv/operation.ts';
 import type { ReadRequest, Reply } from '../../src/net/protocol.ts';
@@ -8,7 +8,7 @@ export const READ_ALL: ReadRequest = {
   query: { kind: 'page', range: keysWith(''), revision: 0, limit: PAGE_ROWS_MAX },
 };
 
-/** The rows in the answer to {@link READ_ALL}; undefined for any other answer. */
+/** Returns the key-values in the response to {@link READ_ALL}, or undefined for any other response. */
 export function rowsIn(reply: Reply | undefined): readonly KeyValue[] | undefined {
   const result = reply?.kind === 'read' ? reply.result : undefined;
   return result?.kind === 'page' && !result.more ? result.rows : undefined;

@@ -1,4 +1,4 @@
-/** Values by chance for whatever layout.ts declares: every declaration is data, so no test needs to know its fields. */
+/** Generates random values for any schema of layout.ts. A schema is data, so no test needs to know its fields. */
 import { type Declaration, type Fields, compilerOf } from '../../src/lib/codec/declaration.ts';
 import type { Layout } from '../../src/lib/codec/schema.ts';
 import type { Random } from '../../src/lib/random.ts';
@@ -7,7 +7,7 @@ import { bootstrapConfig } from '../../src/raft/membership.ts';
 
 type Draw = (random: Random, depth: number) => unknown;
 
-/** Deeper there are no items and no optional fields: a transaction would contain others without end. */
+/** Below this depth, lists are empty and optional fields are absent. Otherwise transactions would nest without end. */
 const DEPTH_MAX = 6;
 const TRIES_MAX = 50;
 const NUMBERS = [
@@ -31,14 +31,14 @@ const isNone = (random: Random, depth: number): boolean => depth > DEPTH_MAX || 
 function bytesOf(random: Random): Uint8Array {
   return Uint8Array.from({ length: random.pick([0, 1, 3, 127, 128, 300]) }, () => random.int(0, 255));
 }
-/** What chance does not find: bytes that mean something. */
+/** Structured values that random generation would never produce. */
 const HARD: readonly unknown[] = [
   '0123456789abcdef',
   bootstrapConfig([1, 2, 3]),
   [1, 2, 3].map((index) => makeEntry({ index, term: 1, kind: 'command', payload: Uint8Array.of(index) })),
 ];
 
-/** The first value that fits of some by chance; else one of those above. */
+/** Returns the first random value that fits, or a fitting value from `HARD` if none does. */
 function fitting(draw: () => unknown, fits: (value: unknown) => boolean, random: Random): unknown {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const value = draw();
@@ -47,7 +47,7 @@ function fitting(draw: () => unknown, fits: (value: unknown) => boolean, random:
   return random.pick(HARD.filter((value) => isTrue(() => fits(value))));
 }
 
-/** False, too, if the value is of another type. */
+/** Returns false if the test throws, as it does for a value of another type. */
 function isTrue(test: () => boolean): boolean {
   try {
     return test();
@@ -135,7 +135,7 @@ function objectOf(fields: Fields, random: Random, depth: number): object {
   return Object.fromEntries(drawn);
 }
 
-/** A value that the layout has a form for. */
+/** Generates a random value that the schema can encode. */
 export function anyValueOf<T>(layout: Layout<T>, random: Random): T;
 export function anyValueOf(layout: Declaration, random: Random): unknown {
   return drawOf(layout)(random, 0);

@@ -1,4 +1,4 @@
-/** Runs scripts of both languages with something broken, and says what caught it. */
+/** Runs a core script or a node script against a mutant, and reports what caught the mutant. */
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { breaker } from '../../src/sim/mutants/index.ts';
@@ -8,14 +8,14 @@ import { ExpectationFailure } from '../../src/sim/engine/selectors.ts';
 import { commandsOf } from './words.ts';
 import { raftScript } from './raft-script.ts';
 
-/** `expectation`: no invariant is broken, but something in the script ends otherwise or never. */
+/** `expectation` means that no invariant was violated, but something in the script ended differently or not at all. */
 export type Catch = InvariantName | 'expectation';
 
 /**
- * Runs a script of the core (`raft/…`) or of whole nodes (`node/…`), by its path below `scripts`.
+ * Runs a script of the core (`raft/…`) or of whole nodes (`node/…`), given by its path below `scripts`.
  *
- * @param broken name of a rule or a duty; undefined for the sound system
- * @returns what caught it; undefined when nothing did. Any other error is thrown
+ * @param broken the name of the rule or safety hook to break, or undefined for the correct system
+ * @returns what caught the mutant, or undefined if nothing did. Any other error is thrown.
  */
 export function catchOf(script: string, broken: string | undefined): Catch | undefined {
   const twin = breaker(broken);
@@ -32,7 +32,7 @@ export function catchOf(script: string, broken: string | undefined): Catch | und
   return undefined;
 }
 
-/** The names of what a twin does in another way than the sound one. */
+/** Lists the members in which a mutant differs from the correct implementation. */
 export function differing(twin: object, sound: object): readonly string[] {
   const kept = new Map<string, unknown>(Object.entries(sound));
   return Object.entries(twin).flatMap(([name, value]) => (kept.get(name) === value ? [] : [name]));

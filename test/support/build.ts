@@ -1,10 +1,10 @@
-/** Builds dist/ before the tests, which run what is in it: the threads of nodes, and all that they import from src/. */
+/** Builds dist/ before the tests, because they run the built worker threads and the built modules of src/. */
 import { execSync } from 'node:child_process';
 import type { TestProject } from 'vitest/node';
 
 export default function setup(project: TestProject): void {
   build();
-  // While somebody watches.
+  // In watch mode, every rerun builds again.
   project.onTestsRerun(build);
 }
 

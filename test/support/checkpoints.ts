@@ -1,4 +1,4 @@
-/** Checkpoints for tests: how they are written, sent, lost and found, by any store. */
+/** Helps tests to write, transfer and compare the checkpoints of any store. */
 import { expect } from 'vitest';
 
 import { utf8 } from '../../src/lib/bytes.ts';
@@ -15,13 +15,12 @@ import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
 import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { type VersionWriter, answersOf } from './version-model.ts';
 
-/** Where the stores of these tests lie. */
 export const DIRECTORY = 'data/checkpoints';
 
-/** Opens a store as at the start of a process. @param random chooses sizes and whatever else may differ */
+/** Opens a store as at the start of a process. `random` chooses sizes and other settings that may vary. */
 export type StoreFactory = (fs: CrashFileSystem, directory: string, random: Random) => CheckpointStore;
 
-/** All that a store answers; equal stores give equal texts. */
+/** Everything that can be read from a store. Equal stores give equal texts. */
 export interface Contents {
   readonly newest: Checkpoint | undefined;
   readonly answers: readonly string[];
@@ -35,12 +34,10 @@ export function newDisk(): CrashFileSystem {
   return fs;
 }
 
-/** Writes all of a checkpoint that has begun. */
 export function finishCheckpoint(writer: CheckpointWriter): void {
   while (!writer.advance());
 }
 
-/** Every file below {@link DIRECTORY}. */
 export function filesOf(fs: CrashFileSystem, directory: string = DIRECTORY): readonly string[] {
   return fs.list(directory).flatMap((name) => {
     const path = `${directory}/${name}`;
@@ -52,7 +49,7 @@ export function filesOf(fs: CrashFileSystem, directory: string = DIRECTORY): rea
   });
 }
 
-/** Another disk with the same files. */
+/** Creates another disk with the same files. */
 export function copyOf(fs: CrashFileSystem): CrashFileSystem {
   const copy = newDisk();
   for (const path of filesOf(fs)) {
@@ -62,12 +59,12 @@ export function copyOf(fs: CrashFileSystem): CrashFileSystem {
   return copy;
 }
 
-/** @param horizon from which revision on */
+/** `horizon` is the oldest revision to include. */
 export function contentsOf(store: CheckpointStore, horizon = 0): Contents {
   return { newest: store.newest, answers: answersOf(store.engine, horizon) };
 }
 
-/** Writes a checkpoint to its end. @returns the number of steps */
+/** Writes a whole checkpoint, and returns the number of steps. */
 export function save(
   store: CheckpointStore,
   meta: SnapshotFields,
@@ -83,7 +80,7 @@ export function save(
   return expect.fail('The checkpoint never ends');
 }
 
-/** Some puts and deletes over a few dozen keys. */
+/** Writes random puts and deletes over a few dozen keys. */
 export function scribble(writer: VersionWriter, random: Random, count: number): void {
   for (let i = 0; i < count; i++) {
     writer.next();
@@ -93,7 +90,7 @@ export function scribble(writer: VersionWriter, random: Random, count: number): 
   }
 }
 
-/** Opens the newest checkpoint of a store to be sent, ready to be read. */
+/** Opens the newest checkpoint of a store for sending, and prepares it for reading. */
 export function openSource(store: CheckpointStore): SnapshotSource {
   const source = store.openSource();
   for (let steps = 0; !source.check(); steps++) if (steps > 100_000) expect.fail('The source is never ready');
@@ -105,7 +102,7 @@ export function identityOf(store: CheckpointStore, source: SnapshotSource): Snap
   return { index, term, totalBytes: source.totalBytes, crc32: source.crc32 };
 }
 
-/** All parts of a source with their offsets, in order. */
+/** Reads all parts of a source with their offsets, in order. */
 export function partsOf(source: SnapshotSource): readonly (readonly [number, Uint8Array])[] {
   const parts: (readonly [number, Uint8Array])[] = [];
   for (let offset = 0; offset < source.totalBytes;) {
@@ -117,7 +114,7 @@ export function partsOf(source: SnapshotSource): readonly (readonly [number, Uin
   return parts;
 }
 
-/** Brings parts in, some of them lost, some twice and some too early. @param stopAt ends it when so many bytes have come */
+/** Delivers parts, of which some are lost, duplicated or early. Stops once `stopAt` bytes have arrived. */
 export function deliver(
   incoming: IncomingCheckpoint,
   parts: readonly (readonly [number, Uint8Array])[],
@@ -137,7 +134,7 @@ export function deliver(
   }
 }
 
-/** Verifies a complete one to its end. */
+/** Verifies a completely received checkpoint, and returns the result. */
 export function verdictOf(incoming: IncomingCheckpoint): string {
   for (let steps = 0; steps < 100_000; steps++) {
     const verdict = incoming.verify();
@@ -146,7 +143,7 @@ export function verdictOf(incoming: IncomingCheckpoint): string {
   return expect.fail('The verdict never comes');
 }
 
-/** Sends the newest checkpoint of one store to another, verified and not yet installed. */
+/** Sends the newest checkpoint of one store to another, where it is verified but not yet installed. */
 export function transfer(from: CheckpointStore, to: CheckpointStore, random: Random): IncomingCheckpoint {
   const source = openSource(from);
   const incoming = to.receive(identityOf(from, source));

@@ -8,7 +8,7 @@ import { skipBecause } from './requirements.ts';
 
 const NAMES = ['chromium', 'chromium-browser', 'google-chrome', 'chrome'];
 
-/** Where Chromium is; undefined on a machine without one. */
+/** The path of Chromium, or undefined if it is not installed. */
 const CHROMIUM: string | undefined = (process.env['PATH'] ?? '')
   .split(delimiter)
   .flatMap((folder) => NAMES.map((name) => join(folder, name)))
@@ -34,7 +34,7 @@ export interface Screen {
 
 /** One page in a browser of its own. */
 export class Chromium {
-  /** What went wrong in the page: exceptions, refused requests, and what it has logged. */
+  /** The page's exceptions, failed requests and log messages. */
   readonly problems: string[] = [];
   /** The addresses that the page has asked for. */
   readonly requests: string[] = [];

@@ -1,7 +1,7 @@
 /**
- * Seeds that are replayed by every run of the tests: one line of JSON each, in test/sim/fuzz/corpus.jsonl. An entry outlives
- * changes of what a seed draws as far as it can: one with a broken rule must be caught, by whatever invariant and if need be
- * by a seed soon after it; one without must hold, whatever it meets.
+ * Reads the seeds that every test run replays, one line of JSON each in test/sim/fuzz/corpus.jsonl. The entries tolerate changes
+ * in what a seed generates. A mutant must be caught, but by any invariant, and if necessary by one of the next seeds. An entry
+ * without a mutant must pass, whatever its seed generates.
  */
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import { PROFILES, type ProfileName } from '../../src/sim/fuzz/report.ts';
@@ -11,13 +11,13 @@ export interface CorpusEntry {
   readonly profile: ProfileName;
   readonly seed: number;
   readonly omit?: readonly number[];
-  /** The rule or duty that is broken in it, and must be caught. */
+  /** The rule or safety hook that is broken in this run, and must be caught. */
   readonly broken?: string;
-  /** What was seen when it was added: an invariant, or rare paths. */
+  /** The invariant or the rare paths that the seed hit when it was added. */
   readonly showed: string;
 }
 
-/** Replays an entry. @returns what it finds; undefined for nothing */
+/** Replays an entry, and returns its failure, if it has one. */
 export function failureOf({ profile, seed, omit, broken }: CorpusEntry): string | undefined {
   const { failure } = simulate(profile, {
     seed,
@@ -37,7 +37,7 @@ export function parseCorpus(text: string): readonly CorpusEntry[] {
   });
 }
 
-/** The line of an entry, without its end. */
+/** Formats an entry as a line, without the newline. */
 export function corpusLine(entry: CorpusEntry): string {
   return JSON.stringify(entry);
 }

@@ -1,6 +1,6 @@
 /**
- * A cluster without nodes: a `ClusterHandle` whose pictures are made by hand. It obeys crash, restart, freeze, links and
- * writes well enough for the screen, repeats itself exactly, and moves only when `advance` is called.
+ * A `ClusterHandle` without real nodes, whose views are made by hand. It imitates crashes, restarts, freezes, links and writes
+ * well enough for tests of the screen. It is deterministic, and its time moves only when `advance` is called.
  */
 import { PagedScan } from '../../src/client/scan.ts';
 import type { AddNodeOptions, ClusterHandle, ClusterNode } from '../../src/cluster/api.ts';
@@ -25,7 +25,7 @@ import { STATUS } from '../server/fake-service.ts';
 const HEARTBEAT_MS = 50;
 const ELECTION_MS = 300;
 
-/** A tree in the middle of its work. */
+/** The statistics of a busy LSM tree. */
 export const TREE: Extract<EngineStats, { readonly kind: 'lsm' }> = {
   kind: 'lsm',
   memtableBytes: 21 * 2 ** 20,
@@ -61,17 +61,17 @@ interface FakeNode {
   storage: NodeStatus['storage'];
 }
 
-/** Calls made on the handle, as words: `crash 3`. */
+/** Records the calls made on the handle as text, such as `crash 3`. */
 export class FakeCluster implements ClusterHandle {
   readonly dataDir = 'nowhere';
   readonly calls: string[] = [];
   /** When set, the next request of a client fails with this. */
   failure: Error | undefined;
-  /** What the leader tells of itself. */
+  /** The target of the leadership transfer that the leader reports. */
   transferTo = 0;
-  /** What node 1 says is wrong with it. */
+  /** The problems that node 1 reports. */
   problems: readonly string[] = [];
-  /** Changes of members and of the leader wait for this. */
+  /** Membership changes and leadership transfers wait for this promise. */
   changing: Promise<void> = Promise.resolve();
   #nodes: FakeNode[];
   #links: LinkView[] = [];
@@ -99,7 +99,7 @@ export class FakeCluster implements ClusterHandle {
     }
   }
 
-  /** Lets time pass: views go out every 100 ms. */
+  /** Lets time pass, and publishes a view every 100 ms. */
   advance(ms: number): void {
     for (let passed = 0; passed < ms; passed += 100) {
       this.#atMs += Math.min(100, ms - passed);
@@ -127,7 +127,7 @@ export class FakeCluster implements ClusterHandle {
     for (const listener of this.#eventListeners) listener(event);
   }
 
-  /** The situation of the golden frames: one node down with a tail of its own, one behind, one frozen when there are five. */
+  /** Sets up the golden frames. One node is down with a diverged log, one is behind, and with five nodes one is frozen. */
   stage(): void {
     const n = (id: number): FakeNode => at(this.#nodes, id - 1);
     n(1).keys = [
@@ -180,7 +180,7 @@ export class FakeCluster implements ClusterHandle {
     return this.#nodeHandle(this.#find(id));
   }
 
-  /** What a node's engine tells of itself from now on, and its disk. */
+  /** Sets the engine statistics and the disk state that a node reports. */
   setStorage(id: number, engine: EngineStats, storage: NodeStatus['storage'] = 'ok'): void {
     const node = this.#find(id);
     node.engine = engine;
@@ -188,7 +188,6 @@ export class FakeCluster implements ClusterHandle {
     this.publish();
   }
 
-  /** What a node is to the cluster from now on. */
   setMemberRole(id: number, memberRole: NodeMemberRole): void {
     this.#find(id).memberRole = memberRole;
     this.publish();
@@ -309,7 +308,7 @@ export class FakeCluster implements ClusterHandle {
     };
   }
 
-  /** A write that everyone who runs takes at once. */
+  /** Performs a write that every running node applies at once. */
   write(key: string, value: string): void {
     this.#append(this.#term, `${key}=${value}`);
     for (const node of this.#nodes) {
@@ -372,7 +371,7 @@ export class FakeCluster implements ClusterHandle {
     );
   }
 
-  /** Waits as long as the test wants, then fails if it wants that. */
+  /** Waits for `changing`, and then throws if the test has set a failure. */
   async #change(): Promise<void> {
     await this.changing;
     const { failure } = this;

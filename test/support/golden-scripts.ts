@@ -1,10 +1,13 @@
-/** Makes a test of every script below a folder: it does what is written in it. `npx vitest run <folder> -u` rewrites; read the diff. */
+/**
+ * Creates a test for every script below a folder, which checks that the script produces its recorded output. `npx vitest run
+ * <folder> -u` rewrites the output. Review the diff afterwards.
+ */
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, it } from 'vitest';
 
-/** @param run gives back the script with what happened */
+/** `run` returns the script together with its actual output. */
 export function testScripts(folder: URL, run: (script: string) => string | Promise<string>): void {
   const root = fileURLToPath(folder);
   const names = readdirSync(root, { recursive: true, encoding: 'utf8' });

@@ -1,7 +1,6 @@
 /** Converts whole histories to and from JSON lines. */
 import { HistoryReader, type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
 
-/** The history as JSON lines. */
 export function formatHistory(history: Iterable<Operation>): string {
   let lines = '';
   for (const operation of history) lines += `${formatOperation(operation)}\n`;

@@ -1,4 +1,4 @@
-/** Frames of HTTP/2, right and wrong ones, and a connection in one thread that takes them. */
+/** Builds valid and invalid HTTP/2 frames, and feeds them to an in-process server connection. */
 import { Duplex } from 'node:stream';
 import { FieldReader, encodeFields } from '../../src/net/http2/hpack.ts';
 import { Http2Connection, type Http2Options, type Http2Stream } from '../../src/net/http2/connection.ts';
@@ -6,7 +6,6 @@ import { type HeaderField, Flag, Frame } from '../../src/net/http2/frames.ts';
 
 export const PREFACE: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
-/** A frame with any content. */
 export function frame(
   type: number,
   flags: number,
@@ -21,14 +20,13 @@ export function frame(
   return Buffer.concat([prefix, payload]);
 }
 
-/** A number as the payload of a frame. */
 export function uint32(value: number): Buffer {
   const bytes = Buffer.alloc(4);
   bytes.writeUInt32BE(value);
   return bytes;
 }
 
-/** A frame of settings, given by number and value. */
+/** Builds a SETTINGS frame from pairs of identifier and value. */
 export function settings(...pairs: readonly (readonly [number, number])[]): Buffer {
   const payload = Buffer.alloc(6 * pairs.length);
   for (const [i, [name, value]] of pairs.entries()) {
@@ -44,7 +42,7 @@ export const REQUEST: readonly HeaderField[] = [
   { name: ':path', value: '/etcdserverpb.KV/Put' },
 ];
 
-/** The head of a request. @param more flags besides the end of the fields */
+/** Builds the HEADERS frame of a request. `more` holds the flags to set in addition to END_HEADERS. */
 export function head(stream: number, more = 0, fields: readonly HeaderField[] = REQUEST): Buffer {
   return frame(Frame.headers, Flag.endHeaders | more, stream, encodeFields(fields));
 }
@@ -72,10 +70,10 @@ export function framesIn(bytes: Buffer): readonly ReceivedFrame[] {
   return frames;
 }
 
-/** A server's end of a connection whose other end is the test: what it says is heard at once. */
+/** The server side of a connection whose client is the test. The server handles input synchronously. */
 export class Conversation {
   readonly connection: Http2Connection;
-  /** What happened at the server, in order. */
+  /** The events at the server, in order. */
   readonly events: string[] = [];
   readonly streams: Map<number, Http2Stream> = new Map();
   readonly socket: Duplex;
@@ -83,7 +81,7 @@ export class Conversation {
   readonly #written: Buffer[] = [];
   readonly #release: (() => void)[] = [];
 
-  /** @param readsAnswers whether the other end takes what is written; else it stays in the socket */
+  /** @param readsAnswers whether the client reads what the server writes. Otherwise the data stay in the socket. */
   constructor(options: Partial<Http2Options> = {}, readsAnswers = true) {
     this.socket = new Duplex({
       read: () => undefined,
@@ -114,7 +112,7 @@ export class Conversation {
     this.events.push(`${stream.id} ${what}`);
   }
 
-  /** Says something, and @returns the frames that were written since the last time. */
+  /** Sends bytes to the server, and returns the frames that it has written since the last call. */
   say(...parts: readonly Buffer[]): readonly ReceivedFrame[] {
     this.socket.emit('data', Buffer.concat(parts));
     return this.read();
@@ -125,25 +123,25 @@ export class Conversation {
     return framesIn(Buffer.concat(this.#written.splice(0)));
   }
 
-  /** The other end reads all that has been written. */
+  /** Lets the client read everything that the server has written. */
   takeAll(): void {
     for (const done of this.#release.splice(0)) done();
   }
 }
 
-/** A conversation behind its greetings. */
+/** Opens a connection that has completed its handshake. */
 export function greeted(options: Partial<Http2Options> = {}, readsAnswers = true): Conversation {
   const conversation = new Conversation(options, readsAnswers);
   conversation.say(PREFACE, settings());
   return conversation;
 }
 
-/** The code with which a connection was ended; undefined while it goes on. */
+/** Returns the error code with which the connection was ended, or undefined if it is still open. */
 export function endCode(frames: readonly ReceivedFrame[]): number | undefined {
   return frames.find(({ type }) => type === Frame.goAway)?.payload.readUInt32BE(4);
 }
 
-/** The fields of the only frame of headers. */
+/** Decodes the fields of the only HEADERS frame. */
 export function fieldsOf(frames: readonly ReceivedFrame[]): readonly HeaderField[] {
   return frames
     .filter(({ type }) => type === Frame.headers)

@@ -1,4 +1,4 @@
-/** Operations and queries drawn from few keys, values, leases and revisions, so that all cases meet. */
+/** Generates operations and queries over few keys, values, leases and revisions, so that they often collide. */
 import type {
   Compare,
   CompareResult,
@@ -20,7 +20,6 @@ const TARGETS: readonly SortTarget[] = ['key', 'version', 'createRevision', 'mod
 const ORDERS: readonly SortOrder[] = ['none', 'ascending', 'descending'];
 const RESULTS: readonly CompareResult[] = ['equal', 'notEqual', 'greater', 'less'];
 
-/** One of `list`. */
 export function pick<T>(random: Random, list: readonly T[]): T {
   return at(list, random.int(0, list.length - 1));
 }
@@ -67,7 +66,7 @@ export function drawPut(random: Random): Put {
   };
 }
 
-/** A value that a key may have; undefined: none. */
+/** Generates a value that a key may have, or undefined for an absent key. */
 function drawExpected(random: Random): string | undefined {
   return random.chance(0.3) ? undefined : pick(random, ['', '1', '10']);
 }
@@ -103,7 +102,7 @@ export function drawTxn(random: Random, revision: number, depth = 0): Txn {
   };
 }
 
-/** @param revision of the store, about */
+/** `revision` is the approximate revision of the store. */
 export function drawOperation(random: Random, revision: number): Operation {
   const kind = random.int(0, 99);
   const id = BigInt(random.int(1, 4) - 6);

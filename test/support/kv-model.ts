@@ -1,6 +1,6 @@
 /**
- * The naive model of the state machine: a whole copy of the map for every revision, and each operation written down as plainly
- * as it can be. Slow, and obviously right.
+ * A naive model of the state machine. It keeps a whole copy of the map for every revision, and implements each operation as
+ * plainly as possible, so it is slow but obviously correct.
  */
 import type {
   Compare,
@@ -21,7 +21,7 @@ import type { KeyRange } from '../../src/lib/key-range.ts';
 
 type Rows = ReadonlyMap<string, KeyValue>;
 
-/** What became of one key at one revision; `row` undefined: it was deleted. */
+/** The change to one key at one revision. `row` is undefined if the key was deleted. */
 export interface LedgerEvent {
   readonly revision: number;
   readonly key: string;
@@ -31,7 +31,7 @@ export interface LedgerEvent {
 
 interface ModelLease {
   readonly ttlSeconds: number;
-  /** The entry that granted or renewed it, until a note of the clock covers that. */
+  /** The index of the entry that granted or renewed the lease, until a clock entry covers it. */
   begunAt: number;
 }
 
@@ -45,13 +45,13 @@ class Refused extends Error {
 }
 
 export class KvModel {
-  /** The rows at each revision, from 1 on. */
+  /** The key-values at each revision, starting at 1. */
   readonly #states: Rows[] = [new Map(), new Map()];
   readonly leases = new Map<bigint, ModelLease>();
   readonly ledger: LedgerEvent[] = [];
   compactedRevision = 0;
   #isCompactedAtZero = false;
-  /** Of the entry that is applied. */
+  /** The index of the entry that is being applied. */
   #index = 0;
   #clockMs = 0;
   #rows = new Map<string, KeyValue>();
@@ -73,7 +73,7 @@ export class KvModel {
       return result;
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
-      // Whatever was done is undone: that nothing had been written is what the machine has to show.
+      // The model undoes its changes, because the real state machine must not have written anything.
       this.#rows = new Map(at(this.#states, this.revision));
       this.#events = [];
       const { revision, compactedRevision } = this;
@@ -90,7 +90,7 @@ export class KvModel {
     let kept = query.countOnly ? [] : all.filter((row) => isWanted(row, query));
     const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = query;
     const filters = [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision];
-    // Without an order and a filter, etcd sorts no more than it has read: one row more than the limit.
+    // Without a sort order or a filter, etcd sorts only what it has read, which is one key more than the limit.
     if (query.sortOrder === 'none' && query.limit > 0 && filters.every((it) => it === 0))
       kept = kept.slice(0, query.limit + 1);
     kept = kept.toSorted((a, b) => {
@@ -168,7 +168,7 @@ export class KvModel {
     if (!isMet(put, before)) return { kind: 'put', revision: this.#writing(), previous, isUnmet: true };
     const lease = before && before.lease < -(2n ** 62n) ? this.leases.get(before.lease) : undefined;
     if (put.ignoreValue && ttlMsIn(put.lease) !== undefined && lease !== undefined) {
-      // It only renews.
+      // This put only renews the lease.
       lease.begunAt = this.#index;
       return { kind: 'put', revision: this.#writing(), previous };
     }
@@ -185,7 +185,7 @@ export class KvModel {
     return { kind: 'put', revision: this.revision + 1, previous };
   }
 
-  /** That of the put, or a new one for this key alone. */
+  /** Returns the lease of the put, or a new lease for this key alone. */
   #leaseOf({ lease }: Put): bigint {
     const ttlMs = ttlMsIn(lease);
     if (ttlMs === undefined) return lease;
@@ -210,7 +210,7 @@ export class KvModel {
     this.#events.push({ revision: this.revision + 1, key: row.key, row: undefined, previous: row });
   }
 
-  /** The steps that will be done, nested transactions as plans of their own. */
+  /** Chooses the steps to execute. A nested transaction becomes a plan of its own. */
   #plan(txn: Txn): Plan {
     const succeeded = txn.compares.every((compare) => this.#holds(compare));
     const steps = succeeded ? txn.success : txn.failure;
@@ -279,7 +279,7 @@ interface Plan {
   readonly steps: readonly (Exclude<TxnStep, Txn> | Plan)[];
 }
 
-/** What a branch may put and delete; refuses a key that could be changed twice. */
+/** Collects the keys that a branch may put and delete. Rejects a branch that could change a key twice. */
 function writtenBy(branch: readonly TxnStep[]): { puts: string[]; deletes: KeyRange[] } {
   const written = branch.map((step) => {
     if (step.kind === 'put') return { puts: [step.key], deletes: [] };
@@ -337,7 +337,7 @@ function compareBy({ sortTarget }: RangeQuery, a: KeyValue, b: KeyValue): number
   return left === right ? 0 : left < right ? -1 : 1;
 }
 
-/** Whether the key has the value that a put is conditional on, if it is. */
+/** Whether the condition of a put holds. An unconditional put always passes. */
 function isMet({ onlyIf }: Put, row: KeyValue | undefined): boolean {
   return onlyIf === undefined || onlyIf.value === (row && latin1(row.value));
 }

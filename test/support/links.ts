@@ -1,4 +1,6 @@
-/** The ways from a client to a store: what holds over one has to hold over all. src/client/README.md lists the differences of an etcd. */
+/**
+ * Lists the transports from a client to a store, which must all behave alike. src/client/README.md lists where an etcd differs.
+ */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,12 +10,12 @@ import { Cli } from '../cli/processes.ts';
 import { freePorts } from './ports.ts';
 import { requirePrograms } from './requirements.ts';
 
-/** Its name, and how to open a client. */
+/** The name of a transport, and a function that opens a client over it. */
 export type NamedLink = [string, () => Promise<ClusterClient>];
 
 const needsEtcd = requirePrograms('etcd');
 
-/** The links to a cluster, and to a real etcd if there is one on PATH. @param clusterOf is called when a link is opened */
+/** Lists the transports to a cluster, and to a real etcd if one is on PATH. `clusterOf` is called when a client is opened. */
 export function linksTo(clusterOf: () => Cluster): readonly NamedLink[] {
   const hasEtcd = needsEtcd.skip !== true;
   // oxlint-disable-next-line vitest/no-conditional-tests -- this skipped placeholder reports that a link is missing
@@ -27,7 +29,7 @@ export function linksTo(clusterOf: () => Cluster): readonly NamedLink[] {
   ];
 }
 
-/** An etcd of one member, which begins when a test needs it and ends with the test file. */
+/** Provides a single-member etcd, which starts when a test needs it and stops with the test file. */
 function realEtcd(): NamedLink {
   let endpoint: Promise<string> | undefined;
   const directory = join(tmpdir(), `oxide-kv-etcd-${process.pid}-${Math.random()}`);

@@ -1,4 +1,6 @@
-/** The plainest engine with versions: a list, searched from end to end. The reference for tests of what stands above an engine. */
+/**
+ * The simplest versioned engine, which scans a list from end to end. It is the reference for tests of the layers above an engine.
+ */
 import { EVERYTHING, type KeyRange } from '../../src/lib/key-range.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 
@@ -45,7 +47,6 @@ export class ModelEngine implements VersionEngine {
       .values();
   }
 
-  /** @param horizon the last one of {@link compact} */
   *history(): Generator<undefined, History> {
     const versions = this.#versions;
     const keys = Array.from(this.scan(EVERYTHING, Infinity)).length;
@@ -53,7 +54,7 @@ export class ModelEngine implements VersionEngine {
     return { keys, versions: () => versions.values(), close: () => undefined };
   }
 
-  /** Drops at once whatever may go. */
+  /** Immediately drops every version that the compaction allows. */
   compact(revision: number): void {
     this.#compactTo = Math.max(this.#compactTo, revision);
     this.#versions = this.#versions.filter((version) => {

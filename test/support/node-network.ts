@@ -35,7 +35,7 @@ export interface NodeNetworkOptions extends Partial<Omit<NodePlan, 'id' | 'seed'
 export interface Submission {
   readonly node: NodeId;
   readonly request: Request;
-  /** Undefined before the answer; `lost`: the node crashed first. */
+  /** The outcome is undefined until the response arrives, and `lost` if the node crashed first. */
   outcome: Answer | undefined;
 }
 
@@ -46,7 +46,7 @@ const QUALITY: LinkQuality = {
   ...FAULTLESS,
   framesMax: Infinity,
 };
-/** Nodes that can be added later. */
+/** The number of nodes that can be added later. */
 const SPARES = 4;
 const DEFAULTS: Omit<NodePlan, 'id' | 'voters' | 'seed' | 'raft'> = {
   cluster: 'simulation',
@@ -63,9 +63,9 @@ const DEFAULTS: Omit<NodePlan, 'id' | 'voters' | 'seed' | 'raft'> = {
 /** A node with its disk, running or not. */
 export class TestNode {
   readonly id: NodeId;
-  /** Why it went down. */
+  /** The reason why the node went down. */
   reason = 'was never started';
-  /** Until then a call of its disk blocks it. */
+  /** The time until which a disk call blocks the node. */
   stalledUntilMs = 0;
   /** The events since the last {@link takeEvents}. */
   readonly events: NodeEvent[] = [];
@@ -84,12 +84,11 @@ export class TestNode {
     return this.#sim.node !== undefined;
   }
 
-  /** The running node. */
   get running(): Node {
     return defined(this.#sim.node, `running node ${this.id} (it ${this.reason})`);
   }
 
-  /** All rows of the running node as one text: equal stores have equal ones. */
+  /** All key-values of the running node as one text, which is equal for equal stores. */
   get rows(): string {
     return this.#sim.rows;
   }
@@ -99,7 +98,7 @@ export class TestNode {
   }
 }
 
-/** A cluster. Time passes only in {@link NodeNetwork.run} and methods that use it. */
+/** Time passes only in {@link NodeNetwork.run} and the methods that use it. */
 export class NodeNetwork {
   readonly #hosts: readonly TestNode[];
   readonly #places: InProcessHost;
@@ -108,7 +107,7 @@ export class NodeNetwork {
   readonly #answers: Answers = new Answers();
   #isJudged = true;
   #count: number;
-  /** Requests without an answer. */
+  /** The requests that have no response yet. */
   readonly #open: InFlight<Submission> = new InFlight();
   #isStarting = false;
   #down: Extract<HostResult, { readonly kind: 'down' }> | undefined;
@@ -188,7 +187,7 @@ export class NodeNetwork {
     return leader === 0 ? undefined : this.host(leader);
   }
 
-  /** What a disk keeps after a power cut during a call. */
+  /** Sets what a disk keeps after a power cut during a call. */
   set crashMode(mode: CrashMode) {
     for (const { id } of this.#hosts) this.#places.node(id).crashMode = mode;
   }
@@ -202,7 +201,7 @@ export class NodeNetwork {
     return defined(this.leader, 'leader');
   }
 
-  /** Starts another node, which waits to be added. @returns its id */
+  /** Starts another node, which waits to be added, and returns its id. */
   join(): NodeId {
     assert(this.#count < this.#hosts.length, `No more than ${SPARES} nodes can join`);
     this.#count += 1;
@@ -210,7 +209,7 @@ export class NodeNetwork {
     return this.#count;
   }
 
-  /** Sets the quality of a link in one direction; by default it has no faults. */
+  /** Sets the quality of a link in one direction. By default a link has no faults. */
   link(from: NodeId, to: NodeId, quality: Partial<LinkQuality> & { readonly isCut?: boolean }): void {
     const { network } = this.#scheduler;
     const { isCut = false, ...rest } = quality;
@@ -241,8 +240,8 @@ export class NodeNetwork {
   /**
    * Starts a node from its disk.
    *
-   * @returns whether it runs; false when the disk failed or lost power meanwhile
-   * @throws CorruptionError when its disk is damaged
+   * @returns whether the node runs, which it does not if the disk failed or lost power during the start
+   * @throws CorruptionError if the disk is damaged
    */
   start(id: NodeId): boolean {
     this.#isStarting = true;
@@ -252,12 +251,12 @@ export class NodeNetwork {
     return isUp;
   }
 
-  /** Ends the process of a node: its memory is lost, its disk stays as it is. */
+  /** Ends the process of a node. Its memory is lost, and its disk stays as it is. */
   crash(id: NodeId): void {
     this.#scheduler.crash(id);
   }
 
-  /** Cuts the power of a node: its memory and unsynced writes are lost. */
+  /** Cuts the power of a node, which loses its memory and its unsynced writes. */
   cutPower(id: NodeId, mode: CrashMode = 'any'): void {
     this.#scheduler.cutPower(id, mode);
   }
@@ -289,13 +288,13 @@ export class NodeNetwork {
     this.#scheduler.tamper(id, { kind: 'swap' });
   }
 
-  /** Stops a node until a time. Its input waits. `isInTurn`: see {@link Scheduler.stall}. */
+  /** Pauses a node until `untilMs`, while its input is queued. For `isInTurn`, see {@link Scheduler.stall}. */
   freeze(id: NodeId, untilMs: number, isInTurn = false): void {
     if (isInTurn) this.#scheduler.stall(id, untilMs - this.nowMs);
     else this.#scheduler.pause(id, untilMs - this.nowMs);
   }
 
-  /** To be called during a call of a node's disk, which then lasts until that time. */
+  /** Makes the current disk call of a node last until `untilMs`. Must be called during that call. */
   stall(id: NodeId, untilMs: number): void {
     this.host(id).stalledUntilMs = untilMs;
     this.#places.node(id).disk.busyMs += untilMs - this.nowMs;
@@ -309,7 +308,7 @@ export class NodeNetwork {
     return submission;
   }
 
-  /** Sends a request to a node and runs until it is answered. */
+  /** Sends a request to a node and runs until the response arrives. */
   ask(id: NodeId, request: Request, withinMs = 20_000): Reply {
     const submission = this.submit(id, request);
     this.runUntil(() => submission.outcome !== undefined, withinMs);
@@ -323,12 +322,12 @@ export class NodeNetwork {
     this.#scheduler.run(untilMs);
   }
 
-  /** Runs until `isDone` holds after an event. @returns false when it does not within `withinMs` */
+  /** Runs until `isDone` holds after an event. Returns false if that takes longer than `withinMs`. */
   runUntil(isDone: () => boolean, withinMs: number): boolean {
     return isDone() || this.#scheduler.run(this.nowMs + withinMs, isDone);
   }
 
-  /** Called when the answer leaves the node: scripts do not wait until it reaches a client. */
+  /** Called when the response leaves the node, because scripts do not wait until it reaches a client. */
   #settle(id: number, answer: Answer): void {
     const submission = this.#open.get(id);
     if (submission !== undefined) submission.outcome = answer;

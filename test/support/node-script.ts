@@ -1,27 +1,27 @@
 /**
- * Scripts for whole nodes in virtual time, with disks that forget: what only they can do, beside the commands in script.ts. Time
- * runs while a command does.
+ * The script commands for whole nodes, in addition to those in script.ts. The nodes run in virtual time, on disks that can lose
+ * unsynced writes. Time passes while a command runs.
  *
  *   cluster … [snapshotEntries=20] [trailingEntries=5] [segmentBytesMax=500] [requestTimeoutMs=2000]
  *   join                        another node starts and waits to be added
- *   put 1 a=1 [s#2]             asks n1 and waits for the answer; with the second number of session s
+ *   put 1 a=1 [s#2]             sends to n1 and waits for the response; s#2 is sequence number 2 of session s
  *   get 1 a · delete 1 a [s#3] · session 1 s · compact 1 · transfer 1 2 · change 1 add=4 remove=2
- *   send w put 1 b=2            asks and goes on: the answer of w is told when it comes;  await w
- *   fill 1 30 [bytes=100] [keys=7]   so many writes of different values, without telling
+ *   send w put 1 b=2            sends without waiting; the response to w is printed when it arrives;  await w
+ *   fill 1 30 [bytes=100] [keys=7]   writes that many different values, without output
  *   power-cut 2 [worst|best|any] · wipe 2 · freeze 2 300ms [in-turn]
- *   back-up 2 · put-back 2      copies its disk as it is now · puts the copy in the place of the disk of a node that is down
- *   fail 2 sync [EIO|ENOSPC|EMFILE|dropPages|powerCut [best|any]] [path=wal] [nth=3]   such a call of its disk, the next by default;
+ *   back-up 2 · put-back 2      copies its disk as it is now · replaces the disk of a stopped node with the copy
+ *   fail 2 sync [EIO|ENOSPC|EMFILE|dropPages|powerCut [best|any]] [path=wal] [nth=3]   fails such a disk call, by default the next;
  *                               fail 2 all EIO   every call from now on
- *   stall 2 5s                  its next sync takes so long
+ *   stall 2 5s                  its next sync takes that long
  *   corrupt 2 wal a=1           flips a bit in the file below data/wal that holds these bytes
- *   tear 2 wal 5                cuts so many bytes off the end of the last record there
- *   slow 1>2 40ms               that link is whole, and takes up to so long, until `heal`
+ *   tear 2 wal 5                cuts that many bytes off the end of the last record there
+ *   slow 1>2 40ms               the link delays messages by up to that long, until `heal`
  *   copy SEL                    keeps a copy of what matches from now on;  held  lists what is kept
- *   release [reversed]          hands over what is held, the last first
+ *   release [reversed]          delivers the held messages; reversed: the last first
  *   data [1…] · files 1 wal|snapshots
  *
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
- *   · `w ok|value|none|unknown|lost|pending|<code>` · `told 2 some words`: so many events had these words
+ *   · `w ok|value|none|unknown|lost|pending|<code>` · `told 2 some words`: that many events contained these words
  */
 import { getOf } from './requests.ts';
 import { putOf, deletionOf } from '../../src/kv/operation.ts';
@@ -52,13 +52,13 @@ import { type Cast, type Commands, RUN_MS_MAX, Script, type Words } from './scri
 import { scanSegment, segmentNumber } from '../../src/storage/wal/segment.ts';
 import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
 
-/** What is not told unless it is asked for. */
+/** The kinds of events that the output omits unless a script asks for them. */
 const HIDDEN: readonly string[] = ['commit', 'quiesce', 'drop', 'reject'];
 
-/** Rules and duties that the nodes of a script break. */
+/** The broken rules and safety hooks with which the nodes of a script run. */
 type Broken = { readonly rules?: Rules; readonly duties?: Duties };
 
-/** A script that tells of whole nodes. @param broken by default they are sound */
+/** Creates a script runner for whole nodes. Without `broken`, the nodes are correct. */
 export function nodeScript(broken: Broken = {}): Script<InFlightMessage> {
   return new Script((script) => new Nodes(script, broken));
 }
@@ -110,7 +110,7 @@ class Nodes implements Cast<InFlightMessage> {
     tear: ([node, directory = '', count]) => {
       const { fs } = this.#host(node);
       const { path, bytes } = fileAt(fs, directory, '');
-      // The file of a log is longer than its records.
+      // A log file is longer than its records.
       const { end } = scanSegment(bytes, segmentNumber(path.replace(/.*\//, '')) ?? 0);
       fs.poke(path, bytes.subarray(0, end - Number(count)));
       this.#nodes.stopJudging();
@@ -129,11 +129,11 @@ class Nodes implements Cast<InFlightMessage> {
   readonly #broken: Broken;
   #told: string[] = [];
   #requests: Map<string, Submission> = new Map();
-  /** Requests whose answers are still to be told, by the words that tell them. */
+  /** The requests whose responses have not been printed yet, each with its label. */
   #open: Map<Submission, string> = new Map();
   #sessions: Map<string, number> = new Map();
   #filled = 0;
-  /** What a node says behind a call of its disk that is not over yet. */
+  /** The output that a node produces after a disk call which has not completed yet. */
   #later: { readonly atMs: number; readonly text: string }[] = [];
 
   constructor(script: Script<InFlightMessage>, broken: Broken) {
@@ -250,7 +250,7 @@ class Nodes implements Cast<InFlightMessage> {
     this.#intercept(node, args[1] ?? '', option(args, 'path') ?? '', () => (--left === 0 ? fault : 'later'));
   }
 
-  /** Lets `what` happen at the next call of this kind whose path has `path` in it, and again as long as it says `later`. */
+  /** Injects `what` at the next call of this kind whose path contains `path`, and tries again as long as it returns `later`. */
   #intercept(node: NodeId, kind: string, path: string, what: () => Fault | 'later' | undefined): void {
     assert(isCallKind(kind), `Not a call of a disk: ${kind}`);
     const { fs } = this.#host(node);

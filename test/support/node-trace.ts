@@ -1,4 +1,4 @@
-/** How scripts of whole nodes print what they see, and compare it with what they expect: answers, status, rows, files. */
+/** Formats the responses, status, data and files that node scripts print, and compares them with expectations. */
 import { valueIn } from './requests.ts';
 import { unreachable } from '../../src/lib/assert.ts';
 import { fromLatin1, latin1, textOf } from '../../src/lib/bytes.ts';
@@ -9,7 +9,6 @@ import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts'
 import { envelopeWord } from '../../src/sim/engine/selectors.ts';
 import { fieldsOf, mismatchOf } from './words.ts';
 
-/** An answer in words. */
 export function replyText(outcome: Reply | 'lost'): string {
   if (outcome === 'lost') return 'lost with the node';
   switch (outcome.kind) {
@@ -37,7 +36,6 @@ export function replyText(outcome: Reply | 'lost'): string {
   }
 }
 
-/** An envelope on its way. */
 export function envelopeText({ from, to, envelope }: InFlightMessage): string {
   const link = `n${from} → n${to} ${envelopeWord(envelope)}`;
   if (envelope.kind !== 'snapshotPart') return link;
@@ -46,7 +44,7 @@ export function envelopeText({ from, to, envelope }: InFlightMessage): string {
   return `${link} of ${position.index}: ${part} of ${totalBytes}`;
 }
 
-/** An answer in the one word that expectations say. */
+/** Returns the single word by which expectations refer to a response. */
 export function replyWord(outcome: Reply | 'lost' | undefined): string {
   if (outcome === undefined) return 'pending';
   if (outcome === 'lost') return 'lost';
@@ -55,7 +53,7 @@ export function replyWord(outcome: Reply | 'lost' | undefined): string {
   return outcome.kind === 'error' ? outcome.code : outcome.kind;
 }
 
-/** What conditions may ask about a running node. */
+/** Returns the fields of a running node that conditions can test. */
 function fieldsOfNode(host: TestNode): ReadonlyMap<string, string> {
   const { raft, snapshotIndex, storage, members, revision } = host.running.status();
   return fieldsOf(raft, {
@@ -75,18 +73,18 @@ export function statusText(host: TestNode): string {
   return `n${host.id} ${found.get('role')} ${words.map((word) => `${word}=${found.get(word)}`).join(' ')}`;
 }
 
-/** All rows of a running node's store. */
+/** Formats all key-values in the store of a running node. */
 export function dataText(host: TestNode): string {
   return host.isUp ? host.rows : 'is down';
 }
 
-/** The files in one directory of a node, with their sizes. */
+/** Lists the files in one directory of a node, with their sizes. */
 export function filesOf(host: TestNode, directory: string): readonly string[] {
   const path = `data/${directory}`;
   return host.fs.list(path).map((name) => `${name} ${host.fs.peek(`${path}/${name}`).length}`);
 }
 
-/** The first file below `data/<directory>` that holds `text`, and where; the last file for an empty one. */
+/** Finds the first file below `data/<directory>` that contains `text`, and the offset. An empty `text` selects the last file. */
 export function fileAt(
   fs: CrashFileSystem,
   directory: string,
@@ -102,12 +100,12 @@ export function fileAt(
   throw new Error(`No file in ${path} holds "${text}"`);
 }
 
-/** @returns what was found instead of what was wanted; undefined when they are the same */
+/** Returns what was found if it differs from what was wanted, and otherwise undefined. */
 export function differs(found: string, wanted: string): string | undefined {
   return found === wanted ? undefined : found;
 }
 
-/** There is a leader, no change of members is under way, and all that run on a good disk have applied all that it has. */
+/** Whether there is a leader, no membership change is in progress, and all running nodes with a good disk have caught up. */
 export function isEqual(hosts: readonly TestNode[]): boolean {
   const members = hosts
     .map(({ running }) => ({ running, ...running.observe() }))
@@ -124,12 +122,14 @@ export function isEqual(hosts: readonly TestNode[]): boolean {
   );
 }
 
-/** The hash of the rows, without the number of sessions: a node may have lost some, and a story wants to show what follows. */
+/**
+ * Returns the hash of the data without the session count, since a script may show what happens after a node has lost sessions.
+ */
 function rowsOf(node: TestNode['running']): string {
   return node.stateHash.split('/')[0] ?? '';
 }
 
-/** Compares a node with `field=value` pairs, or `down`. @returns what was found instead */
+/** Compares a node with `field=value` pairs, or `down`. Returns what was found if it differs. */
 export function mismatch(host: TestNode, wanted: readonly string[]): string | undefined {
   const isDownWanted = wanted[0] === 'down';
   if (!host.isUp) return isDownWanted ? undefined : 'a node that is down';

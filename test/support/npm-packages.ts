@@ -1,11 +1,14 @@
-/** Gets what only some tests need from npm, into node_modules/.cache: other versions of Node.js, as the `node` package gets them. */
+/**
+ * Installs packages that only some tests need into node_modules/.cache. Other versions of Node.js come from the same packages
+ * that the `node` package uses.
+ */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 
 const INSTALL_TIMEOUT_MS = 300_000;
 
-/** The folder of a package, installed if it is not there yet. */
+/** Returns the folder of a package, after installing it if necessary. */
 export function packageOf(name: string, version: string): string {
   const prefix = resolve('node_modules', '.cache', `${name}@${version}`);
   const folder = join(prefix, 'node_modules', name);
@@ -20,7 +23,7 @@ export function packageOf(name: string, version: string): string {
   return folder;
 }
 
-/** The binary of a version for this platform. @param version as `24` or `24.1.0` */
+/** Returns the Node.js binary for this platform, after installing it if necessary. `version` is like `24` or `24.1.0`. */
 export function nodeOf(version: string): string {
   const system = process.platform === 'win32' ? 'win' : process.platform;
   const binary = system === 'win' ? 'node.exe' : 'node';

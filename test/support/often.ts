@@ -1,24 +1,24 @@
 /**
- * How often tests try that take random input, or flip one bit after the other: one time in 23 in `npm test`, one in
- * seven in `*.long.test.ts`, and every time there with `EVERYTHING=1` in the environment. Ask within a test.
+ * Scales the iterations of tests that use random input or flip bits. They run one in 23 of their iterations in `npm test`, one in
+ * seven in `*.long.test.ts`, and all of them there with `EVERYTHING=1` in the environment. Call these functions inside a test.
  */
 import { afterAll, beforeAll } from 'vitest';
 
-/** Odd, so that steps of it meet every bit of a byte. */
+/** The stride is odd, so that its multiples hit every bit of a byte. */
 const STRIDE = 23;
 let current = STRIDE;
 
-/** From one place to the next that is tried. */
+/** Returns the distance between two positions that a test tries. */
 export function stride(): number {
   return current;
 }
 
-/** How many of `most` tries to make. */
+/** Returns how many of `most` iterations to run. */
 export function often(most: number): number {
   return Math.ceil(most / current);
 }
 
-/** All tests of this file try more. */
+/** Makes all tests of the calling file run more iterations. */
 export function tryMore(): void {
   beforeAll(() => {
     current = process.env['EVERYTHING'] === '1' ? 1 : 7;

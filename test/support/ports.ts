@@ -1,18 +1,18 @@
-/** Ports for processes and clusters that tests start. */
+/** Allocates ports for the processes and clusters that tests start. */
 import { createServer } from 'node:net';
 
 const BLOCK_PORTS = 16;
 /**
- * Each worker of Vitest has blocks of its own. While a node of one test is down, its port is free, and its peers still call there: they
- * must not find a node of another test.
+ * Each Vitest worker has its own blocks of ports. While a node of one test is down, its port is free and its peers still dial it,
+ * so a node of another test must not listen there.
  */
 const WORKERS = 8;
 const BLOCKS = 125;
 const worker = Number(process.env['VITEST_POOL_ID'] ?? 0) % WORKERS;
-/** The last one that was given: nobody in this process gets it again soon. */
+/** The block that was allocated last. This process will not reuse it soon. */
 let block = Math.floor(Math.random() * BLOCKS);
 
-/** The first of `count` consecutive ports that are free now, below the range that systems hand out by themselves. */
+/** Returns the first of `count` consecutive free ports, below the range of ephemeral ports. */
 export async function freePorts(count: number): Promise<number> {
   for (let attempt = 0; attempt < 100; attempt++) {
     block = (block + 1) % BLOCKS;

@@ -1,20 +1,19 @@
 /**
- * A shell in a real terminal: under tmux on a server of its own, or under `script` with an emulator behind it where
- * there is no tmux (or OXIDE_KV_PTY=script asks for it).
+ * Runs a shell in a real terminal, under a private tmux server. Without tmux, or with OXIDE_KV_PTY=script, it uses `script` and a
+ * terminal emulator.
  */
 import { execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import headless from '@xterm/headless';
 
-/** The shell's prompt. */
 export const PROMPT = 'ready$';
-/** As a user has it: npx, by which tests may run, has not started what runs in it. */
+/** `npm_command` is removed because the tests may run under npx, while a user's shell does not. */
 const SHELL = `env -u npm_command PS1='${PROMPT} ' NODE_ENV=production bash --norc --noprofile`;
 const SIZE = { columns: 120, rows: 40 };
 const WAIT_MS = 15_000;
-/** Each look at tmux is a process, whose start takes the longer the more memory this one has. */
+/** Each poll of tmux spawns a process, which takes longer the more memory this process uses. */
 const LOOK_EVERY_MS = 200;
 
-/** What the terminal itself is set to, whatever it shows. */
+/** The modes of the terminal itself, independent of what it shows. */
 export interface TerminalFlags {
   readonly isAlternate: boolean;
   readonly isCursorShown: boolean;
@@ -25,16 +24,16 @@ export interface TerminalFlags {
 export interface Pty {
   /** Types text, or the names Enter, Space, Escape, and C- with a letter. */
   keys(...names: readonly string[]): void;
-  /** What is on the screen. */
+  /** Returns the text on the screen. */
   screen(): string;
-  /** What is on the screen and has scrolled off it. */
+  /** Returns the text on the screen together with the scrollback. */
   history(): string;
   flags(): TerminalFlags;
   resize(columns: number, rows: number): void;
   close(): void;
 }
 
-/** Opens a terminal of 120 by 40. Throws when this machine has none to offer. */
+/** Opens a terminal of 120 columns and 40 rows. Throws if this machine cannot provide one. */
 export function openPty(): Pty {
   const wantsScript = process.env['OXIDE_KV_PTY'] === 'script';
   if (!wantsScript && spawnSync('tmux', ['-V']).error === undefined) return new TmuxPty();
@@ -42,7 +41,7 @@ export function openPty(): Pty {
   throw new Error('Cannot open a terminal: neither tmux nor script is installed');
 }
 
-/** Looks at the screen again and again until it is as it should be. Rejects with the last one when that takes too long. */
+/** Polls the screen until `isSo` holds. Rejects with the last screen after a timeout. */
 export async function untilScreen(pty: Pty, what: string, isSo: (screen: string) => boolean): Promise<void> {
   const deadline = Date.now() + WAIT_MS;
   for (;;) {
@@ -167,12 +166,12 @@ class ScriptPty implements Pty {
   }
 
   close(): void {
-    // Without its shell, script ends by itself.
+    // `script` exits by itself once its shell is gone.
     for (const pid of this.#shell('pid')) process.kill(Number(pid), 'SIGKILL');
     this.#terminal.dispose();
   }
 
-  /** A column of `ps` for the shell that script started. */
+  /** Reads a column of `ps` for the shell that `script` started. */
   #shell(column: 'pid' | 'tty'): readonly string[] {
     const found = spawnSync('ps', ['-o', `${column}=`, '--ppid', `${this.#child.pid}`], { encoding: 'utf8' });
     return found.stdout

@@ -1,7 +1,7 @@
 /**
- * Simulated Raft cores for scripts and tests, in which nothing happens by itself: the caller delivers, drops, copies and
- * reorders each message, lets time pass, and completes the writes of disks. They are the same `CoreCluster` as in seeded runs, with
- * the same invariants.
+ * Simulates Raft cores for scripts and tests. Nothing happens by itself. The caller delivers, drops, duplicates and reorders each
+ * message, lets time pass, and completes disk writes. The cores are the same `CoreCluster` as in seeded runs, with the same
+ * invariants.
  */
 import { assert, at, defined, unreachable } from '../../src/lib/assert.ts';
 import { utf8 } from '../../src/lib/bytes.ts';
@@ -30,7 +30,7 @@ export type Teller = (
 
 /** The contents of a disk before the first start. */
 export interface InitialDisk {
-  /** At least the last term of the log. */
+  /** The term must be at least the last term of the log. */
   readonly term?: Term;
   /** The term of each entry. Entries with the same index and term have the same command. */
   readonly terms?: readonly Term[];
@@ -40,12 +40,12 @@ export interface NetworkOptions {
   readonly nodes: number;
   readonly seed: number | string;
   readonly config?: Partial<RaftConfig>;
-  /** Speed of each node's clock; 1 by default. */
+  /** The speed of each node's clock, 1 by default. */
   readonly rates?: ReadonlyMap<NodeId, number>;
-  /** By node; by default that of `config`. */
+  /** The election timeout offset of each node. The default comes from `config`. */
   readonly timeoutOffsets?: ReadonlyMap<NodeId, number>;
   readonly rules?: Rules;
-  /** Number of first voters; all nodes by default. */
+  /** The number of initial voters. By default all nodes are voters. */
   readonly voters?: number;
   readonly disks?: ReadonlyMap<NodeId, InitialDisk>;
   readonly tell?: Teller;
@@ -54,7 +54,7 @@ export interface NetworkOptions {
 const STEPS_PER_SETTLE_MAX = 100_000;
 
 export class RaftNetwork {
-  /** All packets are in hand: none arrives by itself. Consecutive packets to the same node arrive in one turn. */
+  /** The caller controls all packets, and none arrives by itself. Consecutive packets to the same node arrive in one turn. */
   readonly messages: MessageControl<Packet> = new MessageControl<Packet>({
     seize: () => [],
     deliver: (packets) => this.#deliver(packets),
@@ -63,7 +63,7 @@ export class RaftNetwork {
   readonly #tell: Teller | undefined;
   /** Applied entries by index. */
   readonly #history: Entry[] = [];
-  /** Names of requests by their numbers, and numbers by names. */
+  /** These map the number of each request to its name, and the name to its number. */
   readonly #names: Map<number, string> = new Map();
   readonly #ids: Map<string, number> = new Map();
 
@@ -108,7 +108,7 @@ export class RaftNetwork {
     return this.#history.slice(1, node.applied + 1);
   }
 
-  /** Gives a running node inputs in one turn: several steps, then all output. */
+  /** Steps a running node with all inputs in one turn, and then handles all its output. */
   step(id: NodeId, ...inputs: readonly Input[]): void {
     this.#cluster.hand(this.node(id), inputs);
   }
@@ -140,7 +140,7 @@ export class RaftNetwork {
     this.messages.loseNothing();
   }
 
-  /** When the timer of a running node fires, on the clock of the network. */
+  /** Returns the time at which the timer of a running node fires, on the clock of the network. */
   deadlineMs(node: Replica): number {
     return node.clock.whenItShows(node.core.deadlineMs);
   }
@@ -167,7 +167,7 @@ export class RaftNetwork {
     this.advance(untilMs, () => this.settle());
   }
 
-  /** The same until `isDone` holds after a timer. @returns false when it does not within `withinMs` */
+  /** Like {@link run}, but stops when `isDone` holds after a timer. Returns false if that takes longer than `withinMs`. */
   runUntil(isDone: () => boolean, withinMs: number): boolean {
     const limitMs = this.nowMs + withinMs;
     this.settle();
@@ -203,7 +203,7 @@ export class RaftNetwork {
     this.step(id, { kind: 'read', ids: names.map((name) => this.#request(id, 'read', name)), mode });
   }
 
-  /** Asks a node to transfer its leadership to another; 0 for any voter. */
+  /** Asks a node to transfer its leadership to node `to`, or to any voter if `to` is 0. */
   transfer(id: NodeId, name: string, to: NodeId): void {
     this.step(id, { kind: 'transfer', id: this.#request(id, 'transfer', name), to });
   }
@@ -254,7 +254,7 @@ export class RaftNetwork {
     this.#cluster.start(this.node(id));
   }
 
-  /** Gives a removed node an empty disk: it waits to be added. */
+  /** Gives a removed node an empty disk, so that it waits to be added. */
   wipe(id: NodeId): void {
     assert(this.#cluster.wipe(this.node(id)), 'The removal is not committed');
   }
@@ -345,7 +345,7 @@ function prepare({ id, clock, disk }: Replica, { disks, rates }: NetworkOptions)
   disk.hard = { term: Math.max(term, terms.at(-1) ?? 0), vote: 0, commit: 0 };
 }
 
-/** A plan without randomness. */
+/** Builds a plan without randomness. */
 function planOf({ nodes, seed, config, timeoutOffsets, voters = nodes }: NetworkOptions): CorePlan {
   const own = (id: NodeId): number => timeoutOffsets?.get(id) ?? config?.timeoutOffset ?? 0;
   return {

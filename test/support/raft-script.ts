@@ -1,14 +1,14 @@
 /**
- * Scripts for a network of Raft cores: what only they can do, beside the commands in script.ts. Nothing arrives before it is
- * handed over, and no timer fires before time passes.
+ * The script commands for a network of Raft cores, in addition to those in script.ts. No message arrives until the script
+ * delivers it, and no timer fires until the script lets time pass.
  *
  *   cluster … [n1=1,1,2] [t1=3] [offset2=1] [clock2=0.9]   the terms of a log, a node's durable term, its timeout offset, how
  *                              fast its clock runs
- *   campaign 1                 stands for election now
+ *   campaign 1                 starts an election now
  *   propose 1 x [y…]           commands, each name once;  read 1 r [s…]  linearizable reads;  lease 1 r [s…]  by lease
- *   transfer 1 t 2|best        hands leadership over
+ *   transfer 1 t 2|best        transfers leadership
  *   change 1 c add=4 learner=5 promote=5 remove=2   changes the members, all of it at once, under the name c
- *   deliver [SEL]              hands over what is not held, to each node in one turn;  settle [SEL]  the same until nothing is left
+ *   deliver [SEL]              delivers what is not held, to each node in one turn;  settle [SEL]  the same until nothing is left
  *   tick 50ms                  lets time pass and timers fire; delivers nothing
  *   wait 300ms                 lets time pass and fires no timer: every thread is stopped
  *   run 500ms                  lets time pass and delivers at once
@@ -18,12 +18,12 @@
  *   wipe 2                     a removed node gets an empty disk, and waits to be added
  *   crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
  *   sync 2 held|auto           writes wait for `persist 2 [count]` / persist at once;  fail 2  the disk fails
- *   short 2 on|off             it lacks what it needs to write, such as room on its disk;  compact 1 5  snapshot up to 5
- *   awaited 2 on|off           somebody waits there for entries to be applied
- *   hide heartbeat             this alone from now on, with its replies;  log [1…] · packets
+ *   short 2 on|off             it runs out of a resource for writing, such as disk space;  compact 1 5  snapshot up to 5
+ *   awaited 2 on|off           a client waits there for entries to be applied
+ *   hide heartbeat             hides only this kind from now on, with its replies;  log [1…] · packets
  *
  * CONDITION: `1 role=leader commit=3 term=2 last=4@2 …` · `applied 1 x y` · `committed 5` · `x committed|pending|refused|unknown`
- *   · `r readable` · `x`: it has an answer
+ *   · `r readable` · `x`: it has a response
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import type { Entry, NodeId } from '../../src/raft/entry.ts';
@@ -37,7 +37,7 @@ import { at as position, outcomeText } from '../../src/sim/fuzz/core/trace.ts';
 import { type Packet, logText, packetLine, packetWord, statusLines, text } from './raft-trace.ts';
 import { type Cast, type Commands, Script, type Words } from './script.ts';
 
-/** A script that tells of cores. @param rules for every cluster of the script; those of Raft by default */
+/** Creates a script runner for Raft cores. Every cluster of the script uses `rules`, which default to those of Raft. */
 export function raftScript(rules?: Rules): Script<Packet> {
   return new Script((script) => new Cores(script, rules));
 }

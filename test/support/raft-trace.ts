@@ -16,11 +16,11 @@ export type Packet = {
 } & (
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'snapshot'; readonly term: Term; readonly snapshot: ModelSnapshot }
-  /** `life`: the start of the receiver that sent the snapshot; after a restart the report is ignored. */
+  /** `life` is the boot id of the node that sent the snapshot. That node ignores the report if it has restarted since. */
   | { readonly kind: 'report'; readonly ok: boolean; readonly life: number }
 );
 
-/** A packet with an arrow: `→` sent, `⇥` lost. */
+/** Formats a packet with an arrow, which is `→` for sent and `⇥` for lost. */
 export function packetLine(packet: Packet, arrow: string): string {
   const { from, to } = packet;
   switch (packet.kind) {
@@ -35,12 +35,12 @@ export function packetLine(packet: Packet, arrow: string): string {
   }
 }
 
-/** The kind of a packet in selectors. */
+/** Returns the word by which selectors refer to the kind of a packet. */
 export function packetWord(packet: Packet): string {
   return packet.kind === 'message' ? wordOf(packet.message) : packet.kind;
 }
 
-/** A node's log: `(..3@1) 4@1=x 5@2=no-op ¦ 6@2=y`, what stands before `¦` is committed. */
+/** Formats a node's log, as in `(..3@1) 4@1=x 5@2=no-op ¦ 6@2=y`. The entries before `¦` are committed. */
 export function logText(node: Replica): string {
   const { log } = node.disk;
   const { baseIndex, baseTerm, entries } = node.raft === undefined ? log : node.memory;
@@ -52,7 +52,7 @@ export function logText(node: Replica): string {
   return parts.length === 0 ? 'empty' : parts.join(' ');
 }
 
-/** A node's state on one line, and one more for each follower of a leader. */
+/** Formats a node's state as one line, followed by a line for each follower if the node leads. */
 export function statusLines(node: Replica): readonly string[] {
   const { status } = node;
   if (status === undefined) return [`n${node.id} down`];
@@ -68,7 +68,6 @@ function entryText(entry: Entry): string {
   return `${at(entry)}=${text(entry)}`;
 }
 
-/** What a write changes. */
 export function writeText(write: Write): string {
   const parts: string[] = [];
   if (write.snapshot !== undefined)
@@ -79,7 +78,6 @@ export function writeText(write: Write): string {
   return parts.join(', ');
 }
 
-/** The command of an entry as text. */
 export function text(entry: Entry): string {
   if (entry.kind === 'noop') return 'no-op';
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;

@@ -1,4 +1,4 @@
-/** What the pages for people show, and a project in which it can be tried. */
+/** Extracts the examples from the documentation, and creates a project in which they can run. */
 import { execFile, spawn } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,7 +24,6 @@ const FOLDERS = [
   'sim/script',
 ];
 
-/** A page by its path in the repository. */
 export function pageAt(path: string): string {
   return readFileSync(join(ROOT, path), 'utf8');
 }
@@ -35,13 +34,13 @@ export const PAGES: readonly string[] = [
   ...FOLDERS.map((folder) => pageAt(`src/${folder}/README.md`)),
 ];
 
-/** The code blocks whose opening line ends in `mark`, of all pages or of one. */
+/** Returns the code blocks whose opening line ends in `mark`, from one page or from all. */
 export function blocks(mark: string, page = PAGES.join('\n')): readonly string[] {
   const pattern = new RegExp(`^\`\`\`\\w+ ${mark}\\n(.*?)^\`\`\`$`, 'gms');
   return Array.from(page.matchAll(pattern), (match) => match[1] ?? '');
 }
 
-/** A program of a page, as a function of what it imports and of the globals that are given. Of two functions with one name the last counts. */
+/** Compiles an example into a function of its imports and the given globals. If two functions share a name, the last one wins. */
 export function programOf(code: string): (given: Readonly<Record<string, unknown>>) => unknown {
   return (given) => {
     const body = `return (async () => {\n${code.replaceAll(/^import .*\n/gm, '')}\n})();`;
@@ -51,7 +50,10 @@ export function programOf(code: string): (given: Readonly<Record<string, unknown
   };
 }
 
-/** A folder where Vitest and `oxide-kv` are installed; runners treat a link as sources. It belongs to the caller. */
+/**
+ * Creates a folder in which Vitest and `oxide-kv` are installed. Test runners treat a linked package as sources. The caller must
+ * remove the folder.
+ */
 export function makeProject(): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-readme-'));
   const modules = join(folder, 'node_modules');
@@ -68,7 +70,7 @@ export function makeProject(): string {
   return folder;
 }
 
-/** Runs a program to its end. @returns what it prints */
+/** Runs a program to its end, and returns its output. */
 export async function run(
   words: readonly string[],
   cwd: string,
@@ -85,7 +87,7 @@ export async function run(
   return stdout;
 }
 
-/** Runs a program that goes on as a server does, until the test ends. @returns the lines that it prints, as they come */
+/** Runs a server program until the test ends. Returns an array that grows with the lines that the program prints. */
 export function serve(code: string, cwd: string, endpoint: string): readonly string[] {
   const child = spawn(process.execPath, ['--input-type=module', '--eval', code], {
     cwd,
@@ -98,12 +100,12 @@ export function serve(code: string, cwd: string, endpoint: string): readonly str
   return lines;
 }
 
-/** A simulation that has tried everything passes on a busy machine, too. Without a limit it says after 4.5 s how much it has tried. */
+/** Raises the time limit of a simulation, which by default stops after 4.5 s, so that it also completes on a busy machine. */
 export function patient(program: string): string {
   return program.replaceAll('simulate({}', 'simulate({ timeoutMs: 60_000 }');
 }
 
-/** Where a cluster happens to put a write, and who leads it, differs from run to run. */
+/** Masks the numbers in a line, because the index of a write and the leader differ from run to run. */
 export function anyNumbers(line: string): string {
   return line.replaceAll(/\d+/g, 'N');
 }

@@ -1,20 +1,18 @@
-/** Requests to nodes and commands in the log, in few words, and the values in replies. */
+/** Provides shorthands for node requests, log commands, and the responses to them. */
 import type { Command, CommandSession } from '../../src/kv/command.ts';
 import type { KeyValue, Operation } from '../../src/kv/operation.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
 import type { ReadRequest, Reply } from '../../src/net/protocol.ts';
 
-/** Reads the row of a key. */
 export function getOf(key: string): ReadRequest {
   return { kind: 'query', query: { kind: 'row', key } };
 }
 
-/** An operation as the log has it. */
 export function commandOf(operation: Operation, session?: CommandSession): Command {
   return { kind: 'operation', operation, session };
 }
 
-/** The value in the answer to {@link getOf}, in latin-1, or `absent`; of other replies their kind or code. */
+/** Returns the latin-1 value in the response to {@link getOf}, or `absent`. For other responses, returns their kind or code. */
 export function valueIn(reply: Reply | undefined): string {
   if (reply === undefined) return 'no answer';
   if (reply.kind === 'read' && reply.result.kind === 'row')
@@ -22,29 +20,28 @@ export function valueIn(reply: Reply | undefined): string {
   return reply.kind === 'error' ? reply.code : reply.kind;
 }
 
-/** The answer to a put. */
 export function wrote(index: number, revision: number = index): Reply {
   return { kind: 'done', index, result: { kind: 'put', revision, previous: undefined } };
 }
 
-/** The answer to a deletion of one key. */
+/** Creates the response to the deletion of one key. */
 export function deleted(index: number, existed: boolean, revision: number = index): Reply {
   const result = { kind: 'deleteRange', revision, deleted: existed ? 1 : 0, previous: [] } as const;
   return { kind: 'done', index, result };
 }
 
-/** The answer to a compare-and-set that found something else. */
+/** Creates the response to a compare-and-set that found a different value. */
 export function unmet(index: number, actual?: Uint8Array): Reply {
   const previous = actual && rowOf('', actual);
   return { kind: 'done', index, result: { kind: 'put', revision: index, previous, isUnmet: true } };
 }
 
-/** The answer to {@link getOf}. */
+/** Creates the response to {@link getOf}. */
 export function found(value: Uint8Array | undefined, index = 1): Reply {
   return { kind: 'read', index, result: { kind: 'row', revision: 1, row: value && rowOf('', value) } };
 }
 
-/** A row that was set once. */
+/** Creates a key-value that has been set once. */
 export function rowOf(key: string, value: Uint8Array): KeyValue {
   return { key, createRevision: 2, modRevision: 2, version: 1, lease: 0n, value };
 }

@@ -1,20 +1,20 @@
 /**
- * Scripts: commands, `---`, and what happened. A script is a story that is also a test. This runs what is common to all; what
- * only cores or only whole nodes can do is in raft-script.ts and node-script.ts, with the conditions of their own.
+ * Runs test scripts, which consist of commands, `---`, and the expected output. This file has the common commands. The commands
+ * and conditions for Raft cores are in raft-script.ts, and those for whole nodes are in node-script.ts.
  *
- *   cluster nodes=3 [voters=1,2,3] [seed=1] [<RaftConfig field>=<number>|on]   begins the story
+ *   cluster nodes=3 [voters=1,2,3] [seed=1] [<RaftConfig field>=<number>|on]   creates the cluster
  *   crash 2 · restart 2
- *   elect 1                    makes it the leader, and does not tell how
+ *   elect 1                    makes it the leader, without printing the election
  *   partition 1 2 | 3          cuts every link between the groups
- *   cut SEL · lose SEL         loses what matches when it is sent;  heal  ends this and every partition
- *   hold SEL · release         keeps back what matches, now and later · lets it go again
- *   deliver|drop|duplicate|reverse SEL   what is on its way now: arrives, is lost, is there twice, changes its order
+ *   cut SEL · lose SEL         drops matching messages when they are sent;  heal  ends this and every partition
+ *   hold SEL · release         holds back matching messages, now and later · releases them
+ *   deliver|drop|duplicate|reverse SEL   acts on the matching messages that are in flight now
  *   run 500ms · run until CONDITION [within 5s]
  *   expect CONDITION
- *   hide commit · show [commit]   kinds that the trace leaves out
+ *   hide commit · show [commit]   hides or shows a kind of event in the trace
  *   status [1…]
  *
- * SEL: as `selectorOf` reads it, `1>2 append`, `>2`, `first votes from 1`.
+ * SEL is a selector for `selectorOf`, such as `1>2 append`, `>2`, `first votes from 1`.
  * CONDITION: `leader` · `leader 1` · `no leader` · `equal`
  */
 import { defined } from '../../src/lib/assert.ts';
@@ -30,10 +30,10 @@ import {
 } from '../../src/sim/engine/selectors.ts';
 import { id, milliseconds, option } from './words.ts';
 
-/** Simulated time after which a `run until` without `within`, and any wait for an answer, gives up. */
+/** The simulated time after which a `run until` without `within`, or any wait for a response, gives up. */
 export const RUN_MS_MAX = 20_000;
 
-/** What stands behind the first word of a command, or a condition. */
+/** The arguments of a command, or the words of a condition. */
 export type Words = readonly string[];
 export type Commands = Readonly<Record<string, (args: Words) => void>>;
 
@@ -46,31 +46,31 @@ interface Network<M> {
   partition(groups: Groups): void;
   heal(): void;
   run(untilMs: number): void;
-  /** @returns false when it is not by `withinMs` from now */
+  /** Returns false if `isDone` does not hold within `withinMs`. */
   runUntil(isDone: () => boolean, withinMs: number): boolean;
 }
 
-/** The cluster of a script, and what only a cluster of its kind can do. */
+/** The cluster of a script, with the commands and conditions that are specific to its kind. */
 export interface Cast<M> {
-  /** Undefined before the first `cluster`. */
+  /** The network is undefined until the first `cluster` command. */
   readonly network: Network<M> | undefined;
   readonly nodeIds: readonly NodeId[];
-  /** By their first word: beside the common commands, or in their place. */
+  /** Maps the first word of each command to its handler. These extend or override the common commands. */
   readonly commands: Commands;
   readonly kindOf: (message: M) => string;
   readonly statusOf: (node: NodeId) => readonly string[];
   readonly elect: (node: NodeId) => void;
-  /** A condition that only it knows. @returns what was found instead; undefined when it holds */
+  /** Tests a condition that is specific to this kind of cluster. Returns what was found instead, or undefined if it holds. */
   readonly mismatch: (condition: Words) => string | undefined;
-  /** A command is over: tells what came of it by the way. */
+  /** Called after each command, to print its side effects. */
   readonly end?: () => void;
 }
 
 /** One run of a script. */
 export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
-  /** What the present command has shown so far. */
+  /** The output of the current command so far. */
   readonly lines: string[] = [];
-  /** Kinds that the trace leaves out. */
+  /** The kinds of events that the trace omits. */
   readonly hidden: Set<string> = new Set();
   readonly #cast: Cast<M>;
   readonly #commands: Commands;
@@ -80,7 +80,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     this.#commands = { ...this.#common(this.#cast), ...this.#cast.commands };
   }
 
-  /** Carries out one command. @returns what happened, a line each @throws ExpectationFailure or InvariantViolation */
+  /** Runs one command, and returns its output. @throws ExpectationFailure or InvariantViolation */
   run(command: string): string {
     this.lines.length = 0;
     const [verb = '', ...args] = command.trim().split(/\s+/);
@@ -89,13 +89,13 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     return this.lines.join('\n');
   }
 
-  /** What a selector means. */
+  /** Parses a selector into a predicate for messages. */
   choiceOf(args: Words): Choice<M> {
     const wanted = selector(args);
     return (message) => selects(wanted, message.from, message.to, this.#cast.kindOf(message));
   }
 
-  /** Takes messages in hand. Naming one that is not on its way is a mistake in the script. */
+  /** Selects messages in flight. A selector that matches none is a mistake in the script. */
   pick(args: Words, isFree: Choice<M> = () => true): readonly M[] {
     const matches = this.choiceOf(args);
     const found = this.#messages.pick((message) => matches(message) && isFree(message), selector(args).which);
@@ -103,7 +103,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     return found;
   }
 
-  /** The nodes that are named, or all. */
+  /** Returns the nodes that `args` names, or all nodes if it names none. */
   nodes(args: Words): readonly NodeId[] {
     return args.length === 0 ? this.#cast.nodeIds : args.map(id);
   }
@@ -149,7 +149,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     };
   }
 
-  /** @returns what was found instead; undefined when the condition holds */
+  /** Returns what was found instead, or undefined if the condition holds. */
   #mismatch(condition: Words): string | undefined {
     const [first, second] = condition;
     if (first !== 'leader' && first !== 'no') return this.#cast.mismatch(condition);

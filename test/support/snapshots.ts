@@ -1,4 +1,4 @@
-/** Snapshot files for tests: their bytes, and their arrival at a store without a network. */
+/** Builds snapshot files for tests, and delivers them to a store without a network. */
 import { crc32 } from '../../src/lib/crc32.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import type { IncomingCheckpoint } from '../../src/storage/checkpoint.ts';
@@ -9,7 +9,7 @@ import {
   encodeSnapshot,
 } from '../../src/storage/snapshot-file.ts';
 
-/** The bytes of a snapshot file without versions. */
+/** Encodes a snapshot file without versions. */
 export function snapshotBytes(meta: SnapshotFields, state: readonly string[]): Uint8Array {
   return Buffer.concat([...encodeSnapshot(meta, state)]);
 }
@@ -18,7 +18,7 @@ export function identityOf({ index, term }: LogPosition, bytes: Uint8Array): Sna
   return { index, term, totalBytes: bytes.length, crc32: crc32(bytes) };
 }
 
-/** Slices of `bytes` with their offsets. */
+/** Splits `bytes` into slices, each with its offset. */
 export function slicesOf(bytes: Uint8Array): readonly (readonly [number, Uint8Array])[] {
   const slices: (readonly [number, Uint8Array])[] = [];
   for (let offset = 0; offset < bytes.length; offset += SNAPSHOT_SLICE_BYTES)
@@ -26,12 +26,11 @@ export function slicesOf(bytes: Uint8Array): readonly (readonly [number, Uint8Ar
   return slices;
 }
 
-/** A store at which snapshots arrive. */
 interface Receiver<I> {
   receive(identity: SnapshotIdentity): I;
 }
 
-/** Brings a whole snapshot to a store, verified and not yet installed. */
+/** Delivers a whole snapshot to a store, where it is verified but not yet installed. */
 export function bring<I extends IncomingCheckpoint>(
   store: Receiver<I>,
   position: LogPosition,

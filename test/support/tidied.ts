@@ -1,7 +1,7 @@
-/** Stores as a node has them. */
+/** Prepares a store in the same way as a starting node. */
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 
-/** Rid of leftovers, as a node does when the log fits. Closed when that fails. */
+/** Removes leftover files, as a node does once its log matches the store. Closes the store if that fails. */
 export function tidied<Store extends CheckpointStore>(store: Store): Store {
   try {
     store.tidy();

@@ -1,6 +1,6 @@
 /**
- * The obviously right engine of versions, and random stories that two engines are told at once: whatever is asked, both
- * give the same answer.
+ * An obviously correct versioned engine, and random scenarios that run against two engines at once. Both engines must give the
+ * same result for every query.
  */
 import { fromLatin1, latin1 } from '../../src/lib/bytes.ts';
 import { expect } from 'vitest';
@@ -9,21 +9,21 @@ import { EVERYTHING, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 
-/** Above every revision. */
+/** This is higher than every revision. */
 export const NOW: number = Number.MAX_SAFE_INTEGER;
 
 /** An engine under test. */
 export interface EngineSubject {
   readonly engine: VersionEngine;
-  /** Something on which no answer may depend: a flush, a slice of a checkpoint, a job that ends. */
+  /** Does background work that must not affect any result, such as a flush, a slice of a checkpoint, or the end of a job. */
   readonly disturb: () => void;
   readonly close: () => void;
 }
 
-/** @param random chooses sizes and whatever else may differ */
+/** `random` chooses sizes and other settings that may vary. */
 export type EngineFactory = (random: Random) => EngineSubject;
 
-/** All versions ever put, in the order of their revisions. Forgets nothing. */
+/** Keeps every version that was ever put, in the order of their revisions. */
 export class ModelEngine implements VersionEngine {
   readonly pressurePercent: number = 0;
   readonly all: Version[] = [];
@@ -74,7 +74,7 @@ function byKey(a: Version, b: Version): number {
   return a.key < b.key ? -1 : 1;
 }
 
-/** A version in one line: equal ones have equal lines. */
+/** Formats a version as one line, which is equal for equal versions. */
 export function shown(version: Version | undefined): string {
   if (version === undefined) return 'nothing';
   const { key, revision, sub, created, value, lease } = version;
@@ -82,7 +82,7 @@ export function shown(version: Version | undefined): string {
   return `${name}@${revision}.${sub} created ${created} version ${version.version} lease ${lease} value ${value.length}:${crc32(fromLatin1(value))}`;
 }
 
-/** All that an engine answers from `horizon` on. */
+/** Collects everything that can be read from an engine, from `horizon` on. */
 export function answersOf(engine: VersionEngine, horizon = 0): readonly string[] {
   return [
     ...Array.from(engine.scan(EVERYTHING, horizon), (version) => `at ${horizon}: ${shown(version)}`),
@@ -92,7 +92,7 @@ export function answersOf(engine: VersionEngine, horizon = 0): readonly string[]
   ];
 }
 
-/** All of a history, which is read twice. */
+/** Reads the whole history, twice. */
 export function historyOf(engine: VersionEngine, horizon: number): readonly string[] {
   const steps = engine.history(horizon);
   for (;;) {
@@ -105,13 +105,13 @@ export function historyOf(engine: VersionEngine, horizon: number): readonly stri
   }
 }
 
-/** Works until nothing is left that {@link VersionEngine.work} can do. @returns the number of slices */
+/** Calls {@link VersionEngine.work} until nothing is left to do, and returns the number of slices. */
 export function workOut(engine: VersionEngine): number {
   for (let slices = 1; slices < 1_000_000; slices++) if (!engine.work()) return slices;
   return expect.fail('work() never ends');
 }
 
-/** Writes as a state machine does: it knows how each key came to be. */
+/** Writes versions as a state machine does, keeping track of the history of each key. */
 export class VersionWriter {
   readonly #alive: Map<string, { readonly created: number; readonly version: number }> = new Map();
   readonly #engines: readonly VersionEngine[];
@@ -153,14 +153,13 @@ const FIRST_REVISIONS = [0, 0, 0, 2 ** 31 - 50, 2 ** 32 - 50, 2 ** 53 - 100_000]
 const ALPHABETS = ['\0\xff', '\0a\xff', 'ab', '0123456789', '\x7f\x80'].map((text) => text.split(''));
 const HELD_MAX = 6;
 
-/** Two iterators that must go the same way, opened at a revision that stays readable for them. */
+/** Two iterators that must yield the same versions. They are opened at a revision that stays readable for them. */
 interface HeldPair {
   readonly what: string;
   readonly a: IterableIterator<Version>;
   readonly b: IterableIterator<Version>;
 }
 
-/** One random story. */
 export class Story {
   readonly #a: EngineSubject;
   readonly #b: EngineSubject;
@@ -195,7 +194,7 @@ export class Story {
     this.#writer = new VersionWriter([a.engine, b.engine], first);
   }
 
-  /** Tells it, and fails at the first answer that differs. @returns the number of answers compared */
+  /** Runs the scenario, and fails at the first result that differs. Returns the number of results compared. */
   run(steps: number): number {
     let answers = 0;
     for (let step = 0; step < steps; step++) {
@@ -331,11 +330,11 @@ export class Story {
     return pick(this.#random, this.#keys);
   }
 
-  /** One that may be read. */
+  /** Picks a revision that may be read. */
   #revision(): number {
     const now = this.#writer.revision;
     if (this.#random.chance(0.4)) return now;
-    // Most revisions lie far behind the first story's beginning otherwise.
+    // The revision stays close to the present, because most older ones precede the first write of the scenario.
     return Math.max(this.#horizon, now - this.#random.int(0, 200));
   }
 

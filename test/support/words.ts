@@ -1,4 +1,4 @@
-/** The words of scripts that only tests run: blocks of commands, options, faults of disks, changes of members. */
+/** Parses the parts of test scripts: blocks of commands, options, disk faults and membership changes. */
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
@@ -8,7 +8,7 @@ import type { CallKind, CrashMode, Fault } from '../../src/sim/engine/disk.ts';
 import { durationOf } from '../../src/lib/duration.ts';
 import { nodeOf } from '../../src/sim/engine/selectors.ts';
 
-/** A block of a script: its comments and commands as they stand, and the commands alone. */
+/** A block of a script. It has the original text with its comments, and the commands alone. */
 interface Block {
   readonly input: string;
   readonly commands: readonly string[];
@@ -25,7 +25,7 @@ function blocksOf(script: string): readonly Block[] {
     });
 }
 
-/** The block with what its commands have shown. */
+/** Formats a block together with the output of its commands. */
 function told({ input, commands }: Block, shown: readonly string[]): string {
   if (commands.length === 0) return input;
   const output = shown.filter((text) => text !== '').join('\n');
@@ -38,7 +38,7 @@ export function replay(script: string, run: (command: string) => string): string
   return `${done.join('\n\n')}\n`;
 }
 
-/** The same with commands that take their time, one after the other. @param begin called before each block with commands */
+/** Like {@link replay}, for asynchronous commands, which run in order. `begin` is called before each block that has commands. */
 export async function play(
   script: string,
   run: (command: string) => Promise<string>,
@@ -54,7 +54,6 @@ export async function play(
   return `${done.join('\n\n')}\n`;
 }
 
-/** The commands of a script, in order. */
 export function commandsOf(script: string): readonly string[] {
   const commands: string[] = [];
   replay(script, (command) => {
@@ -64,7 +63,7 @@ export function commandsOf(script: string): readonly string[] {
   return commands;
 }
 
-/** What a call of a disk does instead of working. */
+/** Parses the fault that a disk call suffers. */
 export function faultOf(args: readonly string[]): Fault {
   const [name = 'EIO'] = args.filter((arg) => !arg.includes('='));
   if (name === 'powerCut') return { kind: 'powerCut' };
@@ -73,7 +72,7 @@ export function faultOf(args: readonly string[]): Fault {
   return { kind: 'error', errno: name };
 }
 
-/** Whether a disk has such a call that scripts let fail. */
+/** Whether scripts can make this kind of disk call fail. */
 export function isCallKind(kind: string): kind is CallKind {
   return [
     'create',
@@ -88,23 +87,22 @@ export function isCallKind(kind: string): kind is CallKind {
   ].includes(kind);
 }
 
-/** What a power cut keeps. */
+/** Parses the mode that decides what a power cut keeps. */
 export function crashMode(mode: string): CrashMode {
   assert(mode === 'worst' || mode === 'best' || mode === 'any', `Not a way to lose power: ${mode}`);
   return mode;
 }
 
-/** The value of `name=value`. */
+/** Returns the value of `name=value`. */
 export function option(args: readonly string[], name: string): string | undefined {
   return args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1);
 }
 
-/** The node that a word must name. */
 export function id(arg: string | undefined): NodeId {
   return defined(nodeOf(arg ?? ''), `node called "${arg}"`);
 }
 
-/** A change of members: `add=4`. */
+/** Parses a membership change such as `add=4`. */
 export function change(arg: string): MemberChange {
   const [kind = '', node] = arg.split('=');
   switch (kind) {
@@ -121,12 +119,11 @@ export function change(arg: string): MemberChange {
   }
 }
 
-/** The time that a word must name. */
 export function milliseconds(arg: string | undefined): number {
   return defined(durationOf(arg ?? ''), `time called "${arg}"`);
 }
 
-/** The fields of the core's configuration that are named, as `electionMs=300` or `leaseReads=on`. */
+/** Parses fields of the core's configuration, such as `electionMs=300` or `leaseReads=on`. */
 export function raftConfigOf(args: readonly string[]): Partial<RaftConfig> {
   const config: { -readonly [K in keyof RaftConfig]?: RaftConfig[K] } = {};
   const names = Object.keys(RAFT_CONFIG).filter((name): name is keyof RaftConfig => name in RAFT_CONFIG);
@@ -148,7 +145,7 @@ export function raftConfigOf(args: readonly string[]): Partial<RaftConfig> {
 
 type Fields = Readonly<Record<string, string | number | boolean | readonly (string | number)[]>>;
 
-/** What conditions may ask about the core of a node, and what else its cluster knows. */
+/** Returns the fields that conditions can test, from the status of a core and from `more`. */
 export function fieldsOf(raft: RaftStatus, more: Fields): ReadonlyMap<string, string> {
   const { role, term, vote, leader, first, commit, applied, durable, config } = raft;
   const { voters, outgoing, learners } = config;
@@ -158,7 +155,7 @@ export function fieldsOf(raft: RaftStatus, more: Fields): ReadonlyMap<string, st
   return new Map(Object.entries(fields).map(([name, value]) => [name, String(value)]));
 }
 
-/** Compares fields with `field=value` pairs. @returns what was found instead */
+/** Compares fields with `field=value` pairs. Returns what was found if they differ. */
 export function mismatchOf(
   found: ReadonlyMap<string, string>,
   wanted: readonly string[],

@@ -1,10 +1,10 @@
-/** What something costs the processor, in a process that other tests share. */
+/** Measures processor time in a process that other tests share. */
 
 const TRIES_MAX = 10;
 
 /**
- * The processor time of what `prepare` returns, in milliseconds: the least of some tries, which end with the first below `limitMs`. In the
- * others garbage may have been collected that earlier tests have left.
+ * Measures the processor time of the function that `prepare` returns, in milliseconds. It takes the minimum of several tries, and
+ * stops at the first one below `limitMs`. A slower try may have collected the garbage of earlier tests.
  */
 export function leastWorkMs(limitMs: number, prepare: () => () => void): number {
   let leastMs = Infinity;

@@ -1,6 +1,6 @@
 /**
- * Data directories that earlier programs wrote, kept as they were: every program from now on must find in them exactly
- * what was stored. A new format gets a new file here; the old ones never change.
+ * Tests data directories that earlier versions wrote. Every later version must find exactly the stored data in them. A new format
+ * gets a new fixture, and the old fixtures never change.
  */
 import { type Txn, isOlder, putOf, txnOf } from '../../../src/kv/operation.ts';
 import { keysWith } from '../../../src/lib/key-range.ts';
@@ -21,7 +21,7 @@ const FOLDER = new URL('../../fixtures/data/', import.meta.url);
 const DIRECTORY = 'data';
 
 interface Frozen {
-  /** As latin-1 strings, in key order. */
+  /** The keys and values as latin-1 strings, in key order. */
   readonly rows: readonly (readonly [string, string])[];
   readonly files: ReadonlyMap<string, Uint8Array>;
 }
@@ -68,14 +68,14 @@ function diskWith({ files }: Frozen, directory: string): CrashFileSystem {
 
 const NAMES = readdirSync(FOLDER).filter((name) => name.startsWith('versions-'));
 
-test('there is one of each engine', () => {
+test('there is a fixture for each engine', () => {
   expect(NAMES).toEqual(['versions-lsm.json', 'versions-memory.json']);
 });
 
 describe.each(NAMES)('the frozen directory %s', (name) => {
   const frozen = thaw(name);
 
-  test('is sound, and reading it changes nothing', () => {
+  test('is valid, and reading it changes nothing', () => {
     const fs = diskWith(frozen, 'data/node-1');
     const before = imageOf(fs);
     const report = reportOn(fs, true);
@@ -87,12 +87,12 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     expect(imageOf(fs)).toEqual(before);
   });
 
-  test('shows its rows without a node, and without a change', () => {
+  test('can have its keys read without a node, and without any change', () => {
     const fs = diskWith(frozen, 'data/node-1');
     const before = imageOf(fs);
     const { identity, log } = reportOn(fs, false);
     const stored = openRows({ fs, path: 'data/node-1', engine: identity?.engine ?? 'memory', prefix: '' });
-    // The last write was answered, and its commit was not written down any more.
+    // The last write was acknowledged, but its commit index was not persisted.
     expect(stored.index).toBe(log?.lastIndex);
     expect(stored.committed).toBe(log?.hardState?.commit);
     expect(stored.committed).toBe(stored.index - 1);
@@ -102,7 +102,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     expect(fs.openFiles).toBe(0);
   });
 
-  test('opens, and a node that runs on it has exactly the known rows, before and after its next start', () => {
+  test('opens in a node, which has exactly the known keys before and after a restart', () => {
     const fs = diskWith(frozen, DIRECTORY);
     const directory = openDataDirectory({
       fs,
@@ -173,7 +173,7 @@ test('entries without a budget are replayed without a limit, and the same reques
   expect(rejected).toMatchObject([{ result: { kind: 'refused', reason: 'tooManyVisits' } }]);
 });
 
-test('the frozen directory of a member has its vote, its log and its peers, and goes on with them', () => {
+test('a node recovers its vote, log and peers from the frozen directory of a member, and continues with them', () => {
   const frozen = thaw('member-memory.json');
   const fs = diskWith(frozen, DIRECTORY);
   const { incarnation } = openDataDirectory({
@@ -186,7 +186,7 @@ test('the frozen directory of a member has its vote, its log and its peers, and 
   const solo = new Solo({ fs, cluster: 'frozen', incarnation });
   const { raft } = solo.node.status();
   expect(raft).toMatchObject({ term: 1, vote: 1, commit: 8, last: { index: 9, term: 1 } });
-  // The one that it knows, and one that has lost its directory since.
+  // Node 2 is the peer that the directory knows, and node 3 has lost its own directory since.
   const known = { ...helloOf(2), cluster: 'frozen', incarnation: '48e4103f-7b20-4771-acc3-b70eb08636c4' };
   solo.hear(2, { ...known, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
   solo.hear(3, { ...helloOf(3), cluster: 'frozen' });

@@ -1,4 +1,4 @@
-/** What inspect tells of data directories: whole, torn, damaged at any byte, in use, and of later formats. */
+/** Tests `inspect` on data directories that are intact, torn, damaged at any byte, in use, or in a later format. */
 import { describe, expect, test } from 'vitest';
 import { inspect, nodeDirectories } from '../../../src/cli/offline/inspect.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -21,7 +21,7 @@ function refuse(): never {
   throw new Error('Somebody writes');
 }
 
-/** A disk on which every attempt to change anything fails. */
+/** Wraps a file system so that every attempt to change anything fails. */
 function readOnly(fs: FileSystem): FileSystem {
   return {
     open: (path, mode) => (mode === 'read' ? fs.open(path, mode) : refuse()),
@@ -36,7 +36,7 @@ function readOnly(fs: FileSystem): FileSystem {
 }
 
 describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine %s', (kind) => {
-  test('tells owner, log and checkpoint, and changes nothing', () => {
+  test('reports the owner, log and checkpoint, and changes nothing', () => {
     const fs = directoryOf(kind);
     const before = imageOf(fs);
     for (const verify of [false, true]) {
@@ -68,12 +68,12 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     expect(fs.openFiles).toBe(0);
   });
 
-  test('sees a byte that was changed, wherever it is', () => {
+  test('detects a changed byte at any position', () => {
     const whole = directoryOf(kind);
     const paths = filesBelow(whole, DIRECTORY);
     expect(paths.length).toBeGreaterThan(4);
     for (const path of paths) {
-      // A manifest ends with a mark that nothing vouches for: it may be torn.
+      // A manifest ends with a marker that no later record confirms, so damage there looks like a torn write.
       const spare = path.includes('MANIFEST') ? RECORD_HEADER_BYTES : 0;
       const length = whole.peek(path).length - spare;
       const unseen: number[] = [];
@@ -88,12 +88,12 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     }
   });
 
-  test('sees every file that is missing or cut short', () => {
+  test('detects every missing or truncated file', () => {
     const files = filesBelow(directoryOf(kind), DIRECTORY);
     for (const path of files) {
       const missing = directoryOf(kind);
       missing.remove(path);
-      // Nobody can see that the last segment was there, nor what peers.json said of founders.
+      // Nothing else records that the last segment existed, or which initial members peers.json listed.
       if (path === SEGMENT_2 || path.endsWith('peers.json') || path.endsWith('.jsonl')) continue;
       const report = path.endsWith('node.json') ? undefined : reportOn(missing, false);
       if (report === undefined) expect(nodeDirectories(DIRECTORY, missing)).toEqual([]);
@@ -101,7 +101,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     }
     for (const path of files) {
       const cut = directoryOf(kind);
-      // An edit without the mark behind it may have been torn by a stop.
+      // An edit without a marker after it may have been torn by a crash.
       if (path.includes('MANIFEST')) continue;
       cut.poke(path, cut.peek(path).slice(0, -1));
       const { findings, log } = reportOn(cut, false);
@@ -110,7 +110,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     }
   });
 
-  test('tells all of several damages, each with its file', () => {
+  test('reports damage in several files at once', () => {
     const fs = directoryOf(kind);
     const [first = ''] = filesBelow(fs, `${DIRECTORY}/wal`);
     const last = filesBelow(fs, DIRECTORY).find((path) => /\.(?:jsonl|sst)$/.test(path)) ?? '';
@@ -146,12 +146,12 @@ describe('inspect()', () => {
     expect(tree?.checkpoint).toMatchObject({ index: 4, term: 1, verified: true });
   });
 
-  test('counts the rows of a snapshot', () => {
+  test('counts the versions in a snapshot', () => {
     const { snapshots } = reportOn(directoryOf('memory'), false);
     expect(snapshots).toMatchObject([{ index: 4, term: 1, versions: 3, format: 2, verified: false }]);
   });
 
-  test('tells a torn tail from damage', () => {
+  test('distinguishes a torn tail from damage', () => {
     const fs = directoryOf('memory');
     fs.poke(SEGMENT_2, Buffer.concat([fs.peek(SEGMENT_2), Buffer.from('half a record')]));
     const { log, findings } = reportOn(fs, true);
@@ -160,7 +160,7 @@ describe('inspect()', () => {
     expect(log?.lastIndex).toBe(10);
   });
 
-  test('lists what is left over, and refuses what does not belong there', () => {
+  test('lists leftover files, and reports files that do not belong there', () => {
     const fs = directoryOf('lsm');
     for (const path of ['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp'])
       fs.poke(`${DIRECTORY}/${path}`, new Uint8Array(3));
@@ -201,7 +201,7 @@ describe('inspect()', () => {
     ]);
   });
 
-  test('bytes at random in place of any file end in findings, never in another error', () => {
+  test('random bytes in place of any file cause findings, and never an exception', () => {
     const random = new Random(20_261_123);
     for (let run = 0; run < 200; run++) {
       const fs = directoryOf(random.chance(0.5) ? 'memory' : 'lsm');

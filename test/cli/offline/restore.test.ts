@@ -1,4 +1,4 @@
-/** Backups: what is saved is restored by either engine, with revisions and leases; what is damaged is refused. */
+/** Tests that both engines restore a backup with its revisions and leases, and that a damaged backup is rejected. */
 import { createHash } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
@@ -38,7 +38,7 @@ function row(key: string, value: string, modRevision: number, more: Partial<KeyV
   };
 }
 
-/** Two keys of one revision, bytes that are no text, a lease that is known and one that is not. */
+/** These include two keys with the same revision, binary data, a known lease and a missing lease. */
 const ROWS = [
   row('apple', 'red', 7, { createRevision: 3, version: 4 }),
   row('pear', 'green', 5, { lease: -7n }),
@@ -46,7 +46,7 @@ const ROWS = [
   row('\xff', '', 2),
 ];
 
-/** A file of `snapshot save`, with earlier versions and a deleted key. */
+/** Builds a file like that of `snapshot save`, with earlier versions and a deleted key. */
 function etcdBackupOf(rows: readonly KeyValue[]): Uint8Array {
   const old = { sub: 0, lease: 0n, value: 'old' };
   const versions: Version[] = [
@@ -139,7 +139,7 @@ function ask(solo: Solo, query: Query): QueryResult {
   return reply.result;
 }
 
-/** The last that a watch of everything after a revision hears. */
+/** Returns the last event of a watch on all keys after a revision. */
 function watch(solo: Solo, after: number): WatchEvent | undefined {
   const heard: WatchEvent[] = [];
   const request = { range: EVERYTHING.range, after, prevKv: false };
@@ -149,7 +149,7 @@ function watch(solo: Solo, after: number): WatchEvent | undefined {
 }
 
 describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (engine) => {
-  test('has all rows, their revisions and leases, and goes on from there', () => {
+  test('has all keys with their revisions and leases, and continues from there', () => {
     const fs = diskWith(etcdBackupOf(ROWS));
     restore(fs, engine);
     expect(fs.openFiles).toBe(0);
@@ -172,7 +172,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     ROWS[3] = row('\xff', '', 2);
   });
 
-  test('takes keys with a time to live, which end in the next life of their node', () => {
+  test('accepts keys with a time to live, which expire after their node restarts', () => {
     const fs = diskWith(etcdBackupOf(ROWS));
     restore(fs, engine);
     const solo = start(fs, engine);
@@ -202,7 +202,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
   });
 });
 
-test('a snapshot restored twice gives no revision twice, and a watch of one store is refused by the other', () => {
+test('two restores of a snapshot share no revision, and each store rejects a watch from the other', () => {
   const [first, second] = [NOON_MS, NOON_MS + 2].map((epochMs) => {
     const fs = diskWith(etcdBackupOf(ROWS));
     restore(fs, 'memory', epochMs);
@@ -219,12 +219,12 @@ test('a snapshot restored twice gives no revision twice, and a watch of one stor
   expect(watch(first, before)).toMatchObject({ kind: 'refused', reason: 'futureRevision' });
 });
 
-test('a clock that went back does not bring revisions back', () => {
+test('revisions do not go back when the clock does', () => {
   const saved = revisionOfRestore(9, NOON_MS) + 1000;
   expect(revisionOfRestore(saved, 0)).toBeGreaterThan(saved + 1_000_000);
 });
 
-test('a backup is refused when any byte was changed, or it was cut anywhere', () => {
+test('a backup is rejected if any byte was changed, or if it was truncated anywhere', () => {
   const bytes = etcdBackupOf(ROWS);
   expect(verify(diskWith(bytes))).toEqual({ revision: 9, keys: 4, leases: 1, hadUsers: true });
   for (let i = 0; i < bytes.length; i += 97) {
@@ -279,7 +279,7 @@ describe('the database file of an etcd', () => {
     [/revision \d+ is out of range/, withRow({ modRevision: Number.MAX_SAFE_INTEGER })],
     [/out of order/, withRow({ modRevision: 3, createRevision: 3 })],
     [/its lease is missing/, withRow({ lease: 99n })],
-  ])('is refused with the reason %s', (reason, bytes) => {
+  ])('is rejected with the reason %s', (reason, bytes) => {
     expect(() => verify(diskWith(bytes))).toThrow(reason);
   });
 
@@ -290,7 +290,7 @@ describe('the database file of an etcd', () => {
     expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ rows: [{ key: 'apple' }, { key }] });
   });
 
-  test('with random changes is either refused as corrupt, or gives a store that starts', () => {
+  test('with random changes is either rejected as corrupt, or gives a store that starts', () => {
     const random = new Random('mutations');
     const used = [...database.keys()].filter((i) => database.subarray(i, i + 8).some((byte) => byte !== 0));
     const outcomes = new Set<string>();

@@ -1,4 +1,4 @@
-/** Data directories for the tools that read them without a node: small, and of both engines. */
+/** Builds small data directories of both engines, for the tools that read them without a node. */
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { RESTART, WRITE, encodeRestart, encodeWrite } from '../../../src/node/log-replay.ts';
 import { PeerBook } from '../../../src/node/peer-store.ts';
@@ -19,14 +19,14 @@ import { VersionWriter } from '../../support/version-model.ts';
 export const DIRECTORY = 'data/node-1';
 const CONFIG = bootstrapConfig([1, 2, 3]);
 
-/** A directory of node 1 with a log of ten entries in two segments, and a checkpoint of three keys at index 4. */
+/** Creates a directory of node 1 with a log of ten entries in two segments, and a checkpoint of three keys at index 4. */
 export function directoryOf(kind: 'memory' | 'lsm'): CrashFileSystem {
   const fs = new CrashFileSystem();
   fillDirectory(fs, DIRECTORY, kind);
   return fs;
 }
 
-/** {@link directoryOf} on any disk. */
+/** Writes the contents of {@link directoryOf} to any file system. */
 export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'lsm'): void {
   openDataDirectory({
     fs,
@@ -47,7 +47,6 @@ export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'ls
   writeCheckpoint(openStore(fs, path, kind));
 }
 
-/** The store in a directory of {@link directoryOf}. */
 export function openStore(fs: FileSystem, path: string, kind: 'memory' | 'lsm'): CheckpointStore {
   return kind === 'memory'
     ? new MemoryStore({ fs, directory: `${path}/snapshots` })
@@ -67,7 +66,7 @@ function writeLog(fs: FileSystem, path: string): void {
   wal.close();
 }
 
-/** Appends entries as a node does. The second is a configuration, all others are commands. */
+/** Appends entries as a node does. The second entry is a configuration, and all others are commands. */
 export function append(wal: Wal, hard: HardState, after: number, indexes: readonly number[]): void {
   const entries = indexes.map((index) => {
     const kind: EntryKind = index === 2 ? 'config' : 'command';
@@ -93,7 +92,7 @@ function writeCheckpoint(store: CheckpointStore): void {
   store.close();
 }
 
-/** Every file below a directory, by its path. */
+/** Lists the paths of all files below a directory. */
 export function filesBelow(fs: FileSystem, directory: string): readonly string[] {
   return fs.list(directory).flatMap((name) => {
     const path = `${directory}/${name}`;
@@ -101,14 +100,13 @@ export function filesBelow(fs: FileSystem, directory: string): readonly string[]
   });
 }
 
-/** All bytes of all files, to see whether anything changed. */
+/** Reads the contents of all files, so that a test can see whether anything changed. */
 export function imageOf(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(
     filesBelow(fs, DIRECTORY).map((path) => [path, Buffer.from(fs.peek(path)).toString('latin1')]),
   );
 }
 
-/** The report on {@link DIRECTORY}. */
 export function reportOn(fs: FileSystem, verify: boolean): NodeReport {
   const work = inspect({ fs, path: DIRECTORY, verify });
   for (;;) {
