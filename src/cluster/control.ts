@@ -1,7 +1,4 @@
-/**
- * The control plane between the supervisor and a node's thread. It consists of a few rare calls over comlink, while all other
- * data uses separate ports.
- */
+/** The control plane between the supervisor and a node's thread. Its few calls use comlink; all data uses other ports. */
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
 import type { SocketPeer } from '../net/socket.ts';
@@ -64,9 +61,7 @@ export interface NodeAddresses {
   readonly peer: Address | undefined;
 }
 
-/**
- * The first messages on the reports port. They announce that the client port is about to open, and then the result of the start.
- */
+/** The first messages on the reports port announce that the client port will open, and then the result of the start. */
 export type Started =
   | { readonly kind: 'opening' }
   | ({ readonly kind: 'started' } & NodeAddresses)

@@ -27,9 +27,7 @@ import { NodeFileSystem } from '../storage/fs.ts';
 import { mountIdOf } from './disk-kind.ts';
 import { type HolderAnswer, listenAt, probe, withShortPath } from './lock-socket.ts';
 
-/**
- * How long to retry while a process listens without confirming that it holds the lock. It may be exiting, or about to withdraw.
- */
+/** How long to retry while a process listens without confirming the lock. It may be exiting, or about to withdraw. */
 const PATIENCE_MS = 3000;
 /** The interval at which the holder checks that its lock file still exists. */
 const CHECK_MS = 100;
@@ -100,10 +98,7 @@ export class DirectoryLock {
     return new DirectoryLock(directory, await contend(directory), onReturn);
   }
 
-  /**
-   * Locks the directory of a node, like {@link take}.
-   * @throws StorageError also when the directory contains unrelated files
-   */
+  /** Locks the directory of a node, like {@link take}. It also throws if the directory contains unrelated files. */
   static async takeOfNode(directory: string, onReturn?: () => void): Promise<DirectoryLock> {
     if (fs.exists(directory)) checkContents(fs, directory);
     return DirectoryLock.take(directory, onReturn);
@@ -131,9 +126,7 @@ export class DirectoryLock {
     setTimeout(() => void check(), CHECK_MS).unref();
   }
 
-  /**
-   * Restores the lock file, unless the directory was replaced or emptied, because a node must not restart on an empty directory.
-   */
+  /** Restores the lock file, unless the directory was replaced or emptied. A node must not restart without its data. */
   async #restore(): Promise<void> {
     if (statSync(this.#directory).ino !== this.#inode || fs.list(this.#directory).length === 0) return;
     const claim = await contend(this.#directory);
@@ -259,9 +252,7 @@ function lockFilesIn(directory: string): readonly LockFile[] {
   });
 }
 
-/**
- * Removes the sockets of contenders that died before naming them. A contender that is still alive retries, and finds this holder.
- */
+/** Removes the sockets of contenders that died before naming them. A live contender retries, and finds this holder. */
 function removeUnnamed(directory: string): void {
   for (const name of fs.list(directory)) {
     if (name.startsWith(LOCK_PREFIX) && name.endsWith(TEMPORARY_SUFFIX))
@@ -269,9 +260,7 @@ function removeUnnamed(directory: string): void {
   }
 }
 
-/**
- * On Windows the lock is a named pipe, which has one owner at a time and disappears with it. Other machines do not see the pipe.
- */
+/** On Windows the lock is a named pipe, which has one owner and ends with it. Other machines do not see the pipe. */
 async function contendForPipe(directory: string, untilMs: number): Promise<Claim> {
   const path = realpathSync.native(directory);
   if (path.startsWith('\\\\'))

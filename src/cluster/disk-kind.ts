@@ -7,10 +7,7 @@ import { syncDirectory } from '../storage/fs.ts';
 /** The mount id for a disk that only one kernel can mount at a time. It survives a reboot. */
 const LOCAL = 'local';
 
-/**
- * The statfs(2) types of file systems that only one Linux kernel mounts at a time. Others, such as NFS, SMB or Ceph, may be
- * shared.
- */
+/** The statfs(2) types of file systems that only one Linux kernel mounts at a time. Others, such as NFS, may be shared. */
 const LOCAL_TYPES: ReadonlySet<number> = new Set([
   0xef53, // ext2, ext3, ext4
   0x5846_5342, // XFS

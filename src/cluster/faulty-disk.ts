@@ -31,9 +31,7 @@ class FaultyFile implements File {
   readonly #file: File;
   readonly #path: string;
   readonly #hardware: SharedHardware;
-  /**
-   * Space is allocated up to this offset, so overwriting works on a full disk. A hole that `truncate` appends is not allocated.
-   */
+  /** Space is allocated up to this offset, so overwriting works on a full disk. `truncate` allocates no space. */
   #allocatedBytes: number;
 
   constructor(file: File, path: string, hardware: SharedHardware) {

@@ -129,9 +129,7 @@ export class ClusterIdentity {
     return Array.from({ length: this.#record.nodes }, (_, i) => i + 1);
   }
 
-  /**
-   * The ids of the nodes to start. These are the initial members and later nodes with a directory here, unless they were removed.
-   */
+  /** The nodes to start are the initial members and later nodes with a directory here, unless they were removed. */
   get ids(): readonly number[] {
     const { removed } = this.#record;
     const ids = new Set(this.founders);

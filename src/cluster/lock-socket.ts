@@ -5,10 +5,7 @@ import { resolve } from 'node:path';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 
-/**
- * The longest socket path that all systems accept (macOS allows 104 bytes with the final zero, Linux 108). Node.js truncates
- * longer ones.
- */
+/** The longest portable socket path (macOS allows 104 bytes with the final zero, Linux 108). Node.js truncates the rest. */
 const PATH_BYTES_MAX = 103;
 /**
  * How long a live process may take to respond. Retrying instead would fill the backlog of a stopped process, and macOS then

@@ -1,7 +1,4 @@
-/**
- * Changes the membership of a cluster in one process, one change at a time. After a lost reply it finds out whether the change
- * was made.
- */
+/** Changes the membership of a cluster, one change at a time. After a lost reply it finds out whether the change was made. */
 import { type Clock, pause } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
@@ -203,10 +200,7 @@ class Change {
     }
   }
 
-  /**
-   * Waits for two rounds, in each of which the learner must reach the leader's last index at the start of the round (thesis
-   * §4.2.1).
-   */
+  /** Waits for two rounds, in each of which the learner must reach the leader's last index at its start (thesis §4.2.1). */
   async caughtUp(id: number): Promise<void> {
     for (let round = 0; round < 2; round++) {
       const { last } = (await this.status()).raft;

@@ -92,10 +92,7 @@ export function noNode(id: unknown): OxideError {
   );
 }
 
-/**
- * Validates the options and returns a copy.
- * @throws OxideError `bad_request`
- */
+/** Validates the options and returns a copy. Invalid options throw `bad_request`. */
 export function checkClusterOptions(passed: ClusterOptions): ClusterOptions {
   const options = checkOptions('Cluster.start()', passed, CLUSTER);
   const { clientPorts } = options;

@@ -1,6 +1,4 @@
-/**
- * Connects a node to its peers. Within a process it uses MessagePorts or loopback sockets, and between processes it uses sockets.
- */
+/** Connects a node to its peers, by MessagePorts or loopback sockets within a process, and by sockets between processes. */
 import { setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
 import { Random } from '../lib/random.ts';

@@ -30,10 +30,7 @@ export class ClientPorts {
     this.note = note;
   }
 
-  /**
-   * Reserves a port for each id up to `nodeCount`.
-   * @throws OxideError `unavailable` if no ports can be found or, with `strict`, if one is taken
-   */
+  /** Reserves a port for each id up to `nodeCount`. Throws `unavailable` if it cannot or, with `strict`, if one is taken. */
   static async reserve(clientPorts: true | ClientPortOptions, nodeCount: number): Promise<ClientPorts> {
     const options = clientPorts === true ? {} : clientPorts;
     const { basePort = 0, host = HOST, strict = false, forward = true } = options;
@@ -58,9 +55,7 @@ export class ClientPorts {
     return this.#ports.get(id);
   }
 
-  /**
-   * Reserves the port that belongs to the id of an added node. If that port is taken, it reserves any port and returns a note.
-   */
+  /** Reserves the port of an added node. If that port is taken, it reserves any port and returns a note. */
   async add(id: number): Promise<string | undefined> {
     const refusal = await this.#hold(id, this.#portOf(id));
     if (refusal === undefined) return undefined;

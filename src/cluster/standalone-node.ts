@@ -36,10 +36,7 @@ export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'e
    * same on all nodes.
    */
   readonly clusterName?: string | undefined;
-  /**
-   * Whether the node waits to be added to a running cluster, instead of being an initial member. It matters only for a new data
-   * directory.
-   */
+  /** Whether a node with a new data directory waits to be added to a cluster, instead of being an initial member. */
   readonly join?: boolean;
   /** With `join`, tells that this node was an initial member, was removed, and is now returning. */
   readonly wasFounder?: boolean;
@@ -48,10 +45,7 @@ export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'e
   /** As in {@link ClientPortOptions}. */
   readonly connectionsPerAddress?: number;
   readonly tls?: Certificates;
-  /**
-   * The `host:port` at which the node serves health, readiness and metrics over plain HTTP. By default only the client port
-   * serves them.
-   */
+  /** A `host:port` that serves health, readiness and metrics over plain HTTP. By default only the client port does. */
   readonly probes?: string;
 }
 

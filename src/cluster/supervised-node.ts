@@ -270,10 +270,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#worker?.transfer(port, (control, moved) => control.attachClient(moved)).catch(() => undefined);
   }
 
-  /**
-   * The promise never rejects, because a node that stops has no watches. A frozen node gets the fault when it thaws, and is not
-   * awaited.
-   */
+  /** Never rejects, since a stopping node has no watches. A frozen node gets the fault when it thaws, and is not awaited. */
   async injectWatchFault(fault: WatchFault, compactedRevision: number): Promise<void> {
     const call = this.#worker?.call((control) => control.injectWatchFault(fault, compactedRevision));
     const settled = call?.catch(() => undefined);
@@ -286,10 +283,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#worker?.call((control) => control.readKeyspace(query), READ_TIMEOUT_MS);
   }
 
-  /**
-   * Returns the view of the node. The cluster adds `isIsolated` and `group` from the network, and `memberRole` from the
-   * configuration.
-   */
+  /** Returns the view of the node, without the fields that the cluster adds from the network and the configuration. */
   view(nowMs: number): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     return {
       id: this.id,

@@ -1,6 +1,4 @@
-/**
- * Creates temporary directories that are removed when the process ends. After a kill or a power cut, leftovers.ts removes them.
- */
+/** Creates temporary directories that are removed at exit. After a kill or a power cut, leftovers.ts removes them. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';

@@ -10,10 +10,7 @@ import { openPool } from './thread-pool.ts';
 /** An idle thread ends after this long. */
 const IDLE_MS = 30_000;
 
-/**
- * The input of the compaction thread. `hardware` is the memory of the node's `SharedHardware`, or undefined for a disk without
- * faults.
- */
+/** `hardware` is the memory of the node's `SharedHardware`, or undefined for a disk without faults. */
 export interface CompactionTask {
   readonly job: CompactionJob;
   readonly hardware: SharedArrayBuffer | undefined;

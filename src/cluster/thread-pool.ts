@@ -2,9 +2,7 @@
 import type { Piscina } from 'piscina';
 import { packageFile } from './package-files.ts';
 
-/**
- * Starts a pool. Piscina is loaded on demand, because loading it would slow down the start of every node, and most need no pool.
- */
+/** Starts a pool. Piscina is loaded on demand, because it would slow down every node's start, and most need no pool. */
 export async function openPool<Job, Answer>(
   worker: 'compaction' | 'seeds',
   options: { readonly minThreads: number; readonly maxThreads: number; readonly idleTimeout?: number },

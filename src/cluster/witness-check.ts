@@ -56,9 +56,7 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
   return latin1(withFile(fs, newest, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
 }
 
-/**
- * Finds the last configuration in the log before any damage. Unless `isNeeded`, a log that mentions no witness is not decoded.
- */
+/** Finds the last configuration in the log before any damage. Unless `isNeeded`, a log without a witness is not decoded. */
 function findNewestConfig(fs: FileSystem, wal: string, isNeeded: boolean): Entry | undefined {
   const numbers = fs.exists(wal) ? segmentNumbers(fs, wal) : [];
   const read = (number: number): Uint8Array => readFile(fs, `${wal}/${segmentName(number)}`);

@@ -1,7 +1,4 @@
-/**
- * A handle to one thread of a node, from start to exit. Calls reject when the thread exits, whereas comlink alone would leave
- * them pending.
- */
+/** A handle to one thread of a node. Calls reject when the thread exits, whereas comlink would leave them pending. */
 import * as comlink from 'comlink';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from 'node:worker_threads';
@@ -31,10 +28,7 @@ export class WorkerHandle {
   readonly #freeze: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
   readonly #control: comlink.Remote<Control>;
   readonly #ports: readonly MessagePort[];
-  /**
-   * The functions that reject the pending calls. Racing each call with {@link exited} would keep every result in memory until the
-   * thread ends.
-   */
+  /** These functions reject the pending calls. A race with {@link exited} would retain every result until the thread ends. */
   readonly #pendingCalls = new Set<(error: OxideError) => void>();
   #reason = '';
   #hasExited = false;
@@ -119,10 +113,7 @@ export class WorkerHandle {
     Atomics.notify(this.#freeze, 0);
   }
 
-  /**
-   * Calls the thread.
-   * @throws OxideError `closed` when the thread exits first, `unavailable` when it does not respond in time
-   */
+  /** Calls the thread. Rejects with `closed` if the thread exits first, and with `unavailable` after the timeout. */
   async call<T>(
     run: (control: comlink.Remote<Control>) => Promise<T>,
     timeoutMs: number = CALL_TIMEOUT_MS,

@@ -78,9 +78,7 @@ const UNREACHED: ReadonlyMap<string, string> = new Map([
   ['ETIMEDOUT', 'no answer'],
 ]);
 
-/**
- * Describes why a connection failed, following the error's chain of causes. Returns undefined if it is not a connection error.
- */
+/** Describes why a connection failed, following the error's causes. Returns undefined for any other kind of error. */
 export function connectFailure(error: unknown): string | undefined {
   let link: unknown = error;
   for (let depth = 0; depth < 8 && link instanceof Error; depth++) {

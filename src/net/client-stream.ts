@@ -54,10 +54,7 @@ export function encodeNodeItems(items: readonly NodeItem<RemoteReply>[]): readon
   return framed(NODE_ITEMS, items);
 }
 
-/**
- * Decodes a client's message, given without its prefix. The caller must not modify the bytes afterwards.
- * @throws OxideError `bad_request`
- */
+/** Decodes a client's message without its prefix, or throws `bad_request`. The bytes must not be modified afterwards. */
 export function decodeClientItems(message: Uint8Array): readonly ClientItem[] {
   return CLIENT_ITEMS.decode(message);
 }
@@ -96,10 +93,7 @@ export function refusalFields({ code, message }: ErrorReply): readonly HeaderFie
   return [...endFields(REFUSED, message), { name: CODE, value: code }];
 }
 
-/**
- * Parses why a node has rejected a call. Returns undefined if the call was not rejected, or if the server is not an Oxide-KV
- * node.
- */
+/** Parses why a node has rejected a call. Returns undefined if it has not, or if the server is not an Oxide-KV node. */
 export function refusalIn(fields: readonly HeaderField[]): ErrorReply | undefined {
   const code = fields.find(({ name }) => name === CODE)?.value;
   return isErrorCode(code) ? failed(code, endIn(fields)?.message ?? '') : undefined;

@@ -1,7 +1,4 @@
-/**
- * The errors of etcd's API, shared by server and client. Each has a gRPC status code and a message that clients compare
- * literally.
- */
+/** The errors of etcd's API, for server and client. Each has a gRPC status and a message that clients compare literally. */
 import { BUDGET_MESSAGES } from '../kv/budget.ts';
 import type { RefusalReason } from '../kv/operation.ts';
 

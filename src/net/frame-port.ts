@@ -14,9 +14,7 @@ export interface FramePort {
 /** Smaller frames are copied, which is faster than a transfer. */
 const TRANSFERRED_BYTES_MIN = 16 * 1024;
 
-/**
- * Sends a frame, which must fill its whole ArrayBuffer. Ownership passes to the receiver, so the caller must not read it again.
- */
+/** Sends a frame, which must fill its whole ArrayBuffer. The receiver then owns it, so the caller must not read it again. */
 export function postFrame(port: Pick<FramePort, 'postMessage'>, frame: OwnBytes): void {
   if (frame.length < TRANSFERRED_BYTES_MIN) port.postMessage(frame);
   else port.postMessage(frame, [frame.buffer]);

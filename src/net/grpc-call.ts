@@ -5,9 +5,7 @@ import { CODES } from './etcd-errors.ts';
 import { MessageSplitter, PREFIX_BYTES, endIn, setPrefix } from './grpc-frames.ts';
 import type { Http2Connection } from './http2/connection.ts';
 
-/**
- * The outcome of a call. An `unsent` call was never sent, so it had no effect. A `lost` call was sent, but no response will come.
- */
+/** An `unsent` call was never sent, so it had no effect. A `lost` call was sent, but no response will come. */
 export type CallEnd =
   | { readonly kind: 'answered'; readonly message: Uint8Array }
   | Failure

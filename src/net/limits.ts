@@ -17,10 +17,7 @@ export function refusalOf(request: Request): ErrorReply | undefined {
   }
 }
 
-/**
- * Describes the limit that a request exceeds, if any.
- * @throws CorruptionError for a command that no client may send
- */
+/** Describes the limit that a request exceeds, if any. Throws a CorruptionError for a command that no client may send. */
 function excessOf(request: Request): string | undefined {
   const { memberChangesMax } = LIMITS;
   switch (request.kind) {

@@ -24,10 +24,7 @@ export const batch: Layout<Batch> = named(
 const BATCH = protobufOf(batch);
 /** The field number and wire type of the checksum. */
 const CHECKSUM_TAG = 0x08;
-/**
- * The checksum takes a tag and a varint that is padded to five bytes, so that its space can be reserved before its value is
- * known.
- */
+/** The checksum is a tag and a varint padded to five bytes, so that its space can be reserved before its value is known. */
 const CHECKSUM_BYTES = 6;
 
 /** Encodes a message with its gRPC prefix. A short message shares its ArrayBuffer with other messages. */

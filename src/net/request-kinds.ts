@@ -1,6 +1,4 @@
-/**
- * Classifies requests for clients and nodes, by whether they have an effect, whether they may be retried, and how they may fail.
- */
+/** Classifies requests by whether they have an effect, whether they may be retried, and how they may fail. */
 import { unreachable } from '../lib/assert.ts';
 import { decodeCommand, encodeCommand, hasSession, isDeletion, opensSession } from '../kv/command-codec.ts';
 import type { Command, CommandSession } from '../kv/command.ts';

@@ -11,15 +11,10 @@ import { assert } from '../lib/assert.ts';
 import { codeOf } from '../lib/errors.ts';
 import type { Address } from './address.ts';
 
-/**
- * A shorter secret might be guessed, because an attacker that poses as a node can test keys offline against the other end's
- * response.
- */
+/** A shorter secret might be guessed, because an attacker that poses as a node can test keys offline against a response. */
 export const SECRET_BYTES_MIN = 32;
 
-/**
- * Session tickets are disabled, because a resumed session skips the key exchange, and a stolen ticket key would decrypt it later.
- */
+/** Session tickets are off, because a resumed session skips the key exchange, and a stolen ticket key would decrypt it. */
 const TLS = {
   secureOptions: constants.SSL_OP_NO_TICKET,
   ciphers: 'ECDHE-PSK-CHACHA20-POLY1305',

@@ -1,7 +1,4 @@
-/**
- * The sending side of a session (thesis §6.3), at a client or at a node. It numbers the writes and tracks which of them have
- * ended.
- */
+/** The sending side of a session (thesis §6.3), at a client or a node. It numbers the writes and tracks which have ended. */
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { CommandSession } from '../kv/command.ts';
@@ -50,10 +47,7 @@ export class Session {
     return { id: this.id, seq, ackedBelow: this.#ackedBelow };
   }
 
-  /**
-   * Ends a write that got its reply or was abandoned. The store rejects a delayed attempt once a later write has acknowledged
-   * this one.
-   */
+  /** Ends a completed or abandoned write. The store rejects a delayed attempt once a later write has acknowledged it. */
   end(seq: number): void {
     assert(seq >= this.#ackedBelow && this.#inUse[seq % WINDOW] === true, 'A write ends once');
     this.#inUse[seq % WINDOW] = false;

@@ -115,10 +115,7 @@ export class Http2Connection {
     return isBegun || this.#state === 'preface' || this.#state === 'settings' ? this.#frameCount : undefined;
   }
 
-  /**
-   * Begins a request at a client. `head` comes from `encodeFields`. If the connection accepts no more streams, the result is
-   * already closed.
-   */
+  /** Begins a request with headers from `encodeFields`. The stream is already closed if the connection accepts no more. */
   request(head: Uint8Array, listener: StreamListener): Http2Stream {
     const stream = new Http2Stream(this.#host, this.#lastId + 2, this.#windowBytes, false);
     stream.listen(listener);
@@ -297,9 +294,7 @@ export class Http2Connection {
     this.#endIfDone();
   }
 
-  /**
-   * Returns the stream of a frame, or undefined if the stream is closed. The peer may not know that yet, so the frame is ignored.
-   */
+  /** Returns undefined for a closed stream. The peer may not know yet that it is closed, so the frame is ignored. */
   #streamAt(id: number): Http2Stream | undefined {
     demand(id % 2 === 1 && id <= this.#lastId, Http2Code.protocol, 'Frame on an idle stream');
     return this.#streams.get(id >>> 1);

@@ -41,9 +41,7 @@ export class FieldReader {
   #tableBytes = 0;
   #tableBytesMax = TABLE_BYTES_MAX;
   #block: Uint8Array = new Uint8Array(0);
-  /**
-   * Caches blocks that do not use the dynamic table, and so always decode to the same fields. Clients repeat a few such blocks.
-   */
+  /** Caches blocks that do not use the dynamic table, and so always decode alike. Clients repeat a few such blocks. */
   readonly #known: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
   /** Whether the current block has not used the dynamic table. */
   #isFixed = true;
@@ -100,9 +98,7 @@ export class FieldReader {
     return field;
   }
 
-  /**
-   * Reads a literal field, whose name may be indexed. Its characters are validated once here, and not at each later reference.
-   */
+  /** Reads a literal field, whose name may be indexed. Its characters are validated here, not at each later reference. */
   #literal(isForTable: boolean): HeaderField {
     const index = this.#integer(isForTable ? 6 : 4);
     const name = index === 0 ? this.#string() : this.#fieldAt(index).name;

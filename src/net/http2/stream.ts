@@ -174,9 +174,7 @@ export class Http2Stream {
     this.#listener?.close();
   }
 
-  /**
-   * Copies the rest of a mostly sent message, so that a peer that withholds its window cannot keep the whole message in memory.
-   */
+  /** Copies the rest of a mostly sent message, so that a peer that withholds its window cannot pin all of it in memory. */
   #shrinkFirst(): void {
     const [first] = this.#unsent;
     if (first !== undefined && first.byteOffset > first.length) this.#unsent[0] = new Uint8Array(first);

@@ -29,9 +29,7 @@ export interface SendingStream {
 export class FrameWriter {
   /** The connection's flow-control window for sending. */
   #windowBytes: number = WINDOW_BYTES;
-  /**
-   * Whether the peer has lowered SETTINGS_HEADER_TABLE_SIZE: the next field block must begin with a dynamic table size update.
-   */
+  /** Whether the peer has lowered SETTINGS_HEADER_TABLE_SIZE, so the next block must begin with a table size update. */
   mustShrinkTable = false;
   /** DATA and HEADERS frames sent so far. */
   messageFrameCount = 0;
@@ -40,10 +38,7 @@ export class FrameWriter {
   /** Streams with queued data and an open flow-control window, in round-robin order. */
   readonly waiting: Set<SendingStream> = new Set();
   readonly #socket: Duplex;
-  /**
-   * A buffer that serves several writes. Pending frames are in `#slab[#start..#end)`. Bytes passed to the socket are never
-   * overwritten.
-   */
+  /** Pending frames are in `#slab[#start..#end)`. Several writes share the buffer, so earlier bytes are never overwritten. */
   #slab: Buffer = Buffer.alloc(0);
   #start = 0;
   #end = 0;
@@ -141,10 +136,7 @@ export class FrameWriter {
     if (this.#socket.writable) this.#socket.write(bytes, this.#continueSoon);
   };
 
-  /**
-   * Sends one piece per turn of the event loop. With a fast reader every write succeeds at once, which would starve the thread's
-   * other work.
-   */
+  /** Sends one piece per turn. With a fast reader every write succeeds at once, which would starve other work. */
   readonly #continueSoon = (): void => {
     if (this.waiting.size === 0 || this.#isSending) return;
     this.#isSending = true;
