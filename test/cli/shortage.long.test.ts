@@ -12,7 +12,7 @@ import { requireKernel } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const KEYS = 60;
-/** A write must be rejected within the first time, and accepted again within the second. */
+/** The time limits for rejecting a write while a resource is exhausted, and for accepting writes again afterwards. */
 const REFUSED_MS = 1000;
 const BACK_MS = 15_000;
 
