@@ -1,4 +1,4 @@
-/** What learners' browsers report to the classroom server, and the counts that the teacher sees. Pure. */
+/** The progress that learners' browsers report to the classroom server, and the counts that the teacher sees. */
 import { FREE, PLACES } from './address.ts';
 
 /** The progress of one learner. Steps of the tour and levels are identified by their names in links. */
@@ -6,14 +6,14 @@ export interface Report {
   /** The step or level that is open, or {@link FREE} for anything else. */
   readonly place: string;
   readonly solved: readonly string[];
-  /** The key of the chosen answer, by the name of the question's step. */
+  /** Maps the name of each step that has a question to the key of the answer that the learner chose. */
   readonly answers: ReadonlyMap<string, string>;
 }
 
-/** Numbers of learners. A missing key means none. */
+/** Maps a key to a number of learners. A missing key means zero. */
 export type Counts = Record<string, number>;
 
-/** What the teacher sees of a class. It identifies no learner. */
+/** The summary of a class that the teacher sees. It identifies no learner. */
 export interface ClassSummary {
   readonly learnerCount: number;
   readonly places: Counts;
@@ -22,10 +22,10 @@ export interface ClassSummary {
   readonly votes: Record<string, Counts>;
 }
 
-/** A class of this size needs a few megabytes at most. */
+/** This limit keeps the memory of a class within a few megabytes. */
 export const LEARNERS_MAX = 1000;
 
-/** Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. It leaves out what is not built in. */
+/** Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. Only built-in steps and levels are included. */
 export function encodeReport({ place, solved, answers }: Report): string {
   const query = new URLSearchParams({ place: PLACES.has(place) ? place : FREE });
   for (const name of solved) if (PLACES.has(name)) query.append('solved', name);
@@ -51,7 +51,9 @@ function isChoice(name: string, key: string): boolean {
   return PLACES.get(name)?.question?.choices.has(key) ?? false;
 }
 
-/** The learners who have joined. They stay when they close the page, so that a phone that goes to sleep keeps its votes. */
+/**
+ * Holds the reports of all learners. A learner who closes the page is kept, so that a phone that goes to sleep keeps its votes.
+ */
 export class Classroom {
   /** The learners by their random ids, in the order in which they joined. `source` is the IP address. */
   readonly #learners: Map<string, Report & { readonly source: string }> = new Map();
@@ -78,7 +80,10 @@ export class Classroom {
     return summary;
   }
 
-  /** Forgets the newest learner of the address that has the most, so that a machine that invents learners displaces only its own. */
+  /**
+   * Removes the newest learner of the IP address that has the most learners, so that a machine that registers fake learners
+   * evicts only its own.
+   */
   #evict(): void {
     const counts: Counts = {};
     let [newest, most] = ['', 0];

@@ -1,6 +1,6 @@
 /**
- * The data types of lessons: the tour and the levels. A position is one page of the tour, or one level. Each starts a run of
- * its own, so its text may name nodes, and tests can check what it says.
+ * The data types of lessons. A lesson is one page of the tour, or one level. Each lesson starts its own deterministic run, so its
+ * text may name specific nodes, and tests can check what the text says.
  */
 import type { Beginning } from '../../sim/time-travel/api.ts';
 import { defined } from '../../lib/assert.ts';
@@ -10,39 +10,38 @@ import { type Condition, parseCondition } from '../../sim/script/conditions.ts';
 import { nextLineAfter } from '../../sim/script/script.ts';
 import type { Stage } from '../../sim/script/executor.ts';
 
-/** Asks for a prediction. The run then shows which answer is right. */
+/** A question that asks the learner for a prediction. The run then shows which answer is right. */
 export interface Question {
   readonly text: string;
   /** The answers, by their keys. */
   readonly choices: ReadonlyMap<string, string>;
-  /** The key of the right one. */
+  /** The key of the right answer. */
   readonly right: string;
 }
 
-/** A task or a page: a state of a cluster, with goals to reach from there. */
+/** A page of the tour or a level. It describes an initial state of a cluster, and the goals to reach from that state. */
 export interface Position extends Beginning {
-  /** Its name in links, such as `tour-7` or `figure-8`. */
+  /** The name of the lesson in links, such as `tour-7` or `figure-8`. */
   readonly name: string;
-  /** The heading, which names the topic. */
   readonly title: string;
-  /** Time runs at the start. Default: it is stopped. */
+  /** Whether time runs when the lesson opens. By default, time is stopped. */
   readonly isRunning?: true;
-  /** The prelude: lines of a script that run before the learner can act. */
+  /** The prelude, which consists of the script lines that run before the learner can act. */
   readonly before: readonly string[];
   /** The text beside the picture, of at most 320 characters. It may contain `code` and **bold** terms. */
   readonly text: string;
   readonly question?: Question;
-  /** Conditions, in script syntax. The position is solved as soon as all of them hold. */
+  /** The goals are conditions in script syntax. The lesson is solved as soon as all of them hold. */
   readonly goals: readonly string[];
-  /** Each says more than the one before. */
+  /** Each hint reveals more than the previous one. */
   readonly hints: readonly string[];
-  /** The explanation, shown once it is solved. */
+  /** The explanation that is shown once the lesson is solved. */
   readonly why: string;
-  /** Lines of a script that reach the goals. In the tour at most one of them is an act; the others let time run. */
+  /** The script lines that reach the goals. In the tour, at most one line is an action, and the others let time run. */
   readonly solution: readonly string[];
 }
 
-/** Ends the right answer to a question. */
+/** Matches the suffix that marks the right answer to a question. */
 export const RIGHT_MARK: RegExp = / \(right\)$/;
 
 /** Creates a question whose choices have the keys 1, 2, and so on. One of them ends with `(right)`. */
@@ -54,7 +53,7 @@ export function createQuestion(text: string, ...choices: readonly string[]): Que
   };
 }
 
-/** Starts the run of a position, and plays its prelude. `perform` carries out those acts, which cannot be undone. */
+/** Starts the run of a lesson, and plays its prelude. `perform` executes the actions of the prelude, which cannot be undone. */
 export async function takePosition(
   position: Position,
   stage: Stage,
@@ -68,7 +67,6 @@ export async function takePosition(
   }
 }
 
-/** The goals of a position, parsed. */
 export function goalsOf({ goals }: Pick<Position, 'goals'>): readonly Condition[] {
   return goals.map((goal) => defined(parseCondition(goal), `condition "${goal}"`));
 }

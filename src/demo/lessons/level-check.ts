@@ -1,6 +1,6 @@
 /**
- * Tests a level by playing it. The solution must solve it, must need each of its actions, and must fail if all rules are on. The
- * common first tries must not solve it. A finding names the line or the goal that has failed.
+ * Tests a level by playing it. The solution must solve the level, must need each of its actions, and must fail if all rules are
+ * on. The typical wrong attempts (`# try`) must not solve the level. A finding names the line or the goal that has failed.
  */
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -23,7 +23,7 @@ const HINT_CHARACTERS_MAX = 160;
 /** A request or a change that the cluster keeps rejecting is retried for less than this. */
 const RETRY_MS_MAX = 40_000;
 
-/** Checks a level. Yields each finding at once, since every play takes a moment. */
+/** Checks a level. Each finding is yielded as soon as it is known, because playing the level takes a noticeable time. */
 export async function* checkLevel(level: Level, stage: Stage): AsyncGenerator<LevelFinding> {
   const { lineNumbers, before, solution, tries } = level;
   yield* checkLengths(level);
@@ -39,7 +39,7 @@ export async function* checkLevel(level: Level, stage: Stage): AsyncGenerator<Le
       ...unmetGoals,
     ];
     for (const problem of problems) yield { isGood: false, text: `The solution fails: ${problem}` };
-    // The variants of a solution that does not work would prove nothing.
+    // If the solution itself does not work, checking its variants would prove nothing.
     if (solution.length > 0 && problems.length === 0) {
       yield { isGood: true, text: `The solution ${describeOutcome(played)}` };
       yield* checkVariants(level, stage);
@@ -77,13 +77,17 @@ async function* checkTry(
   yield* checkTools(level, acts, lines);
   const played = await playLevel(level, acts, stage);
   const outcomes = played.outcomes.slice(level.before.length);
-  // A try may well send a request that gets no response, so only its changes are followed to their end.
+  // A wrong attempt may send a request that never gets a response, so the outcomes are awaited only if it contains a `change`
+  // action.
   if (acts.some((text) => actIn(text).kind === 'change')) await waitForOutcomes(outcomes, stage);
   for (const text of describeFailures(outcomes, acts, lines)) yield { isGood: false, text };
   yield expectUnsolved(`The try "${acts.join('; ')}" (line ${line})`, played);
 }
 
-/** A rejection is final only when the client gives up, which may be long after the play has ended. */
+/**
+ * Lets time run until no outcome is pending. A rejection is final only when the client stops retrying, which may be long after
+ * the last line.
+ */
 async function waitForOutcomes(outcomes: Played['outcomes'], { time }: Stage): Promise<void> {
   const isDone = (): boolean => !outcomes.some(({ isPending }) => isPending);
   if (!isDone()) await time.runFor(RETRY_MS_MAX, isDone);

@@ -1,4 +1,4 @@
-/** A level in a link: after `#`, `level=` and its compressed text. */
+/** Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. */
 import { type Level, CHARACTERS_MAX, readLevel } from './level.ts';
 import { textOf, utf8 } from '../../lib/bytes.ts';
 import { messageOf, refuse } from '../../lib/errors.ts';
@@ -10,17 +10,20 @@ const BYTES_MAX = 3 * CHARACTERS_MAX;
 /** Deflate hardly makes a text longer, and base64 takes four characters for three bytes. */
 const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
-/** @param source of a valid level */
+/** Returns the URL fragment, without the `#`, that contains the text of a valid level. */
 export async function levelAddress(source: string): Promise<string> {
   return MARK + (await packed(utf8(source)));
 }
 
-/** Whether an address contains a level, instead of naming a position. */
+/** Whether a URL fragment contains a level, rather than the name of a built-in lesson. */
 export function isLevelAddress(address: string): boolean {
   return address.startsWith(MARK);
 }
 
-/** The level in an address, which may come from anywhere. @throws OxideError with the first wrong line */
+/**
+ * Parses the level in an untrusted URL fragment.
+ * @throws OxideError that names the first invalid line
+ */
 export async function levelIn(address: string): Promise<Level> {
   const text = address.slice(MARK.length);
   const isPacked = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);

@@ -1,4 +1,4 @@
-/** Plays a level on a cluster in virtual time. Every play starts a new run, so one cluster can serve many. */
+/** Plays a level on a cluster in virtual time. Each call starts a new run, so one cluster can be reused for many levels. */
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../../sim/engine/selectors.ts';
 import { type Act, actText, atNode, performAct } from '../../sim/script/action.ts';
@@ -8,28 +8,33 @@ import { nextLineAfter } from '../../sim/script/script.ts';
 import { actIn, goalsOf, takePosition } from './lesson.ts';
 import type { Level } from './level.ts';
 
-/** The time that is left for the effects of the last act. */
+/** Time keeps running for this long after the last action, so that the action can take effect. */
 const AFTER_MS = 3000;
 
-/** The result of a play. */
 export interface Played {
-  /** The proof of each goal, or undefined if the level was not solved. */
+  /** The evidence that each goal was met, or undefined if the level was not solved. */
   readonly evidence: readonly string[] | undefined;
-  /** The time since the start of the learner's part. */
+  /** The virtual time that has passed since the end of the prelude. */
   readonly tookMs: number;
-  /** What has become of each line of the prelude, and then of each line that was played. Later responses still change it. */
+  /**
+   * The outcome of each line of the prelude, followed by that of each played line. A response that arrives later still updates
+   * its outcome.
+   */
   readonly outcomes: readonly Outcome[];
 }
 
 interface Outcome {
   isPending: boolean;
-  /** Why the line did not take effect. */
+  /** The reason why the line did not take effect. */
   failure?: string | undefined;
 }
 
-/** Plays these lines of a script until the level is solved or they end. The play goes on after a failed line, as it does for a learner. */
+/**
+ * Plays script lines until the level is solved or the lines end. A failed line does not stop the run, just as it would not stop a
+ * learner.
+ */
 export async function playLevel(level: Level, lines: readonly string[], stage: Stage): Promise<Played> {
-  // A script that waits for a rejection, or a level that has one as its goal, sends such a request on purpose.
+  // If a script waits for a rejection, or a level has one as its goal, a rejected request is intended and is not a failure.
   const mayReject = [...level.goals, ...level.before, ...lines].some((text) =>
     /^(?:run until )?refused\b/.test(text),
   );
@@ -76,7 +81,9 @@ async function wait({ ms, until }: Act<'runFor'>, goals: readonly Condition[], s
     throw new ExpectationFailure(`after ${ms} ms, ${explainMismatch(until, stage)}`);
 }
 
-/** Carries out an act to its end. Returns the reason if it fails. A request whose outcome is unknown has not failed. */
+/**
+ * Executes an action and waits for its end. Returns the reason if it fails. A request whose outcome is unknown has not failed.
+ */
 async function attempt(
   act: Act,
   stage: Stage,
@@ -84,7 +91,8 @@ async function attempt(
   mayReject: boolean,
 ): Promise<string | undefined> {
   const { leader, nodes } = stage.cluster.view();
-  // A value may look like the name of a node, and a wait may be for a node that is still being added.
+  // In a request, only `via` names a node, because a value may look like a node's name. A wait may name a node that is still
+  // being added.
   const names = actText(act).match(act.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
   const missing = names?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
   if (missing !== undefined && act.kind !== 'runFor') return `there is no ${missing}`;

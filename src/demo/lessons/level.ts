@@ -1,6 +1,6 @@
 /**
- * Parses levels. A level is a text: headers `# name: value`, the commands of the prelude, `# you`, and the commands of the solution. Since
- * scripts have the same commands, a level also runs as a script.
+ * Parses levels. The text of a level consists of headers (`# name: value`), the commands of the prelude, the line `# you`, and
+ * the commands of the solution. Scripts use the same commands, so a level also runs as a script.
  */
 import { at } from '../../lib/assert.ts';
 import { nearest } from '../../lib/nearest.ts';
@@ -12,18 +12,18 @@ import { EXTENSIONS } from '../../sim/time-travel/api.ts';
 import { type Position, type Question, RIGHT_MARK, actIn, createQuestion } from './lesson.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';
 
-/** A position that is solved with a few acts. A rule of Raft may be switched off in it. */
+/** A lesson that the learner solves with a few actions. A level may switch off one rule of Raft. */
 export interface Level extends Position {
-  /** It is empty for a teacher's level. */
+  /** The chapter of a built-in level. It is empty for a level that a teacher has written. */
   readonly chapter: string;
-  /** The section of the paper. */
+  /** The section of the Raft paper that the level is about. */
   readonly rule: string;
-  /** The commands that the level offers, in their order. */
+  /** The commands that the level offers to the learner, in the order in which it lists them. */
   readonly tools: readonly StageCommand[];
-  /** Common first tries, none of which solves the level. */
+  /** Typical wrong attempts, none of which solves the level. */
   readonly tries: readonly FirstTry[];
   readonly nearMisses: readonly NearMiss[];
-  /** The line in the level's text of each command, goal and try. */
+  /** The line number of each command, goal and wrong attempt in the text of the level. */
   readonly lineNumbers: Readonly<Record<'before' | 'solution' | 'goals' | 'tries', readonly number[]>>;
 }
 
@@ -31,14 +31,14 @@ export interface Level extends Position {
 export interface NearMiss {
   /** Conditions in script syntax, all of which hold in that state. */
   readonly conditions: readonly string[];
-  /** Says what is still missing. */
+  /** The feedback that tells the learner what is still missing. */
   readonly text: string;
 }
 
 export interface FirstTry {
-  /** Lines of a script. */
+  /** The script lines of the attempt. */
   readonly acts: readonly string[];
-  /** The feedback, shown if these acts have not reached the goal. */
+  /** The feedback that is shown if these actions have not reached the goal. */
   readonly answer: string;
 }
 
@@ -48,7 +48,6 @@ interface Line {
   readonly line: number;
 }
 
-/** The required headers. */
 const NEEDED = ['cluster', 'tools', 'text', 'goal', 'hint', 'why', 'you'] as const;
 const OPTIONAL = [
   'broken',
@@ -67,17 +66,22 @@ type Part = HeaderName | 'before' | 'solution';
 
 /** The size limit of a level, which may come from a link. */
 export const CHARACTERS_MAX = 20_000;
-/** The longest prelude. Under a load it takes about twenty seconds, for which the learner waits. */
+/**
+ * The limit on the virtual time of a prelude. Under a write load, simulating it makes the learner wait for about twenty seconds.
+ */
 const BEFORE_MS_MAX = 600_000;
 const NODES_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
 const ANSWERS_MAX = 6;
 
-/** Parses a level. @throws ScriptFailure with the first wrong line and the nearest valid word */
+/**
+ * Parses the text of a level.
+ * @throws ScriptFailure that names the first invalid line and, for a misspelling, the closest valid word
+ */
 export function readLevel(source: string): Level {
   if (source.length > CHARACTERS_MAX)
     throw new ScriptFailure(1, `A level has at most ${CHARACTERS_MAX} characters`);
-  // From here on it has no control characters.
+  // After this step, the lines contain no control characters.
   const lines = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
   const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
   if (title === undefined) throw new ScriptFailure(1, 'Begin with the title, such as: # Two kings');
@@ -133,7 +137,7 @@ export function readLevel(source: string): Level {
   return level;
 }
 
-/** Sorts the lines after the title by their header, and the commands into prelude and solution. */
+/** Groups the lines after the title by their header, and divides the commands into prelude and solution. */
 function sortLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]> {
   const parts = new Map<Part, readonly Line[]>();
   for (const [i, text] of lines.entries()) {
@@ -152,16 +156,16 @@ function sortLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]>
   return parts;
 }
 
-/** @throws ScriptFailure if the prelude exceeds a limit */
+/** Throws a `ScriptFailure` if the prelude has too many nodes or lasts too long. */
 function checkPrelude({ nodes, before }: Level, line: number): void {
   if (nodes + before.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
     throw new ScriptFailure(line, `At most ${NODES_MAX} nodes, with those that are added before "# you"`);
-  // A `run until` counts in full, since its condition may never hold.
+  // A `run until` counts with its full timeout, because its condition may never hold.
   const beforeMs = before.map(actIn).reduce((sum, act) => sum + (act.kind === 'runFor' ? act.ms : 0), 0);
   if (beforeMs > BEFORE_MS_MAX) throw new ScriptFailure(line, 'At most ten minutes may pass before "# you"');
 }
 
-/** `Schroedinger's write` is `schroedingers-write`. */
+/** Converts a title to a name for links. For example, `Schroedinger's write` becomes `schroedingers-write`. */
 function createName(title: string): string {
   const letters = title
     .normalize('NFD')
@@ -170,17 +174,16 @@ function createName(title: string): string {
   return letters.trim().replaceAll(/[\s-]+/g, '-');
 }
 
-/** Whether a position of a lesson is a level. */
 export function isLevel(position: Position): position is Level {
   return 'tools' in position;
 }
 
-/** Whether a line is an act. Others only let time run. */
+/** Whether a script line acts on the cluster, rather than only letting time run. */
 export function isAct(line: string): boolean {
   return actIn(line).kind !== 'runFor';
 }
 
-/** The number of acts of the solution; 0 for a level without one. */
+/** Counts the actions in the solution of a level. Returns 0 for a level without a solution. */
 export function parOf({ solution }: Pick<Level, 'solution'>): number {
   return solution.filter(isAct).length;
 }
@@ -196,7 +199,7 @@ function readCluster({ value, line }: Line): Pick<Level, 'nodes' | 'seed' | 'eag
   return { nodes, seed, eager };
 }
 
-/** Parses the prediction of a level, if it has one. */
+/** Parses the question of a level, if it has one. */
 function readQuestion(questions: readonly Line[], answers: readonly Line[]): Question | undefined {
   const first = questions[0] ?? answers[0];
   if (first === undefined) return undefined;
@@ -210,7 +213,10 @@ function readQuestion(questions: readonly Line[], answers: readonly Line[]): Que
   );
 }
 
-/** A tool is the beginning of a command's form: `heal` means all links, and `heal n1>n2` a single one. */
+/**
+ * Parses a tool, which is named by a prefix of a command's syntax. For example, `heal` heals all links, and `heal n1>n2` a single
+ * one.
+ */
 function readTool(tool: Line): StageCommand {
   const names = new Set(COMMANDS.flatMap(({ form }) => [form, form.split(' ')[0] ?? form]));
   return findCommand(tool.value) ?? rejectWord(tool, 'command', [...names]);

@@ -1,4 +1,4 @@
-/** The levels, read from their texts. */
+/** Parses the texts of the built-in levels, and groups them into chapters. */
 import { type Level, readLevel } from './level.ts';
 import { FINAL_LEVEL } from './levels/complete-algorithm.ts';
 import { EXTENSION_LEVELS } from './levels/extensions.ts';

@@ -1,6 +1,6 @@
 /**
- * "Replay with the rule on": repeats the moves that solved a level on servers that follow all rules, and finds the objection, which is
- * the first thing that the rule prevents. It compares the traces of both runs, and explains the difference in the terms of the paper.
+ * Implements "Replay with the rule on". The moves that solved a level are repeated on servers that follow all rules. Comparing
+ * the traces of both runs reveals the first step that the rule prevents, which is then explained in the terms of the Raft paper.
  */
 import { majority } from '../../raft/quorum.ts';
 import type { Stage } from '../../sim/script/executor.ts';
@@ -11,7 +11,7 @@ import type { Frame, LogEntry, ServerState, Trace } from '../../sim/time-travel/
 import { actIn, takePosition } from './lesson.ts';
 import type { Level } from './level.ts';
 
-/** What the rule did, and when. */
+/** Describes the first step that the rule prevented, and when that happened. */
 export interface Objection {
   readonly atMs: number;
   /** A sentence or two of lesson markup. It may contain keys and values that the learner chose. */
@@ -20,7 +20,10 @@ export interface Objection {
 
 /** Once a rule has had an effect, the same messages may take this much longer in one run than in the other. */
 const SETTLE_MS = 15;
-/** This is shorter than the time between any two events, so that a move follows the event that led to it. */
+/**
+ * This delay is shorter than the time between any two events, and makes a repeated move come just after the event that preceded
+ * it.
+ */
 const JUST_MS = 1e-6;
 
 /** A step of a server that a rule might prevent. */
@@ -29,12 +32,12 @@ interface Step {
   /** The same step has the same key in both runs. */
   readonly key: string;
   readonly atMs: number;
-  /** Says why the step does not happen, given the other run up to then. It returns undefined if no rule stands in the way. */
+  /** Explains why the step does not happen in the run that has the rule on. Returns undefined if no rule prevents the step. */
   readonly explain: (server: ServerState, frame: Frame, trace: Trace) => string | undefined;
 }
 
 /**
- * Repeats the learner's moves with the rule on. This replaces the run of the stage, which must be the one that solved the level.
+ * Repeats the learner's moves with the rule on. The executor must hold the run that solved the level, and that run is replaced.
  *
  * @returns undefined when the rule makes no difference to these moves
  */
@@ -65,7 +68,7 @@ async function runTo(atMs: number, { time }: Stage): Promise<void> {
   if (ms > 0) await time.runFor(ms, () => false);
 }
 
-/** Finds the first of the steps that a rule keeps out of `trace`. */
+/** Finds the first of `steps` that is missing from `trace` because a rule prevented it. */
 function findPrevented(steps: readonly Step[], trace: Trace): Objection | undefined {
   const ownSteps = listSteps(trace);
   for (const { serverId, key, atMs: stepMs, explain } of steps) {
@@ -76,7 +79,8 @@ function findPrevented(steps: readonly Step[], trace: Trace): Objection | undefi
     )
       continue;
     const past = trace.filter(({ atMs }) => atMs <= stepMs + SETTLE_MS);
-    // The step's moment may have several frames: the learner's next move, such as a crash, can follow at the same time.
+    // Several frames may have the time of the step, because the learner's next move, such as a crash, can follow at the same
+    // instant.
     const moment = past.filter(
       ({ atMs }, i) =>
         atMs <= stepMs + 2 * JUST_MS && (atMs >= stepMs || (past[i + 1]?.atMs ?? Infinity) > stepMs),

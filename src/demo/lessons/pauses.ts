@@ -1,4 +1,7 @@
-/** Stops time in a level when the learner may want to act, so that no level needs quick reactions, and comments on the moves so far. */
+/**
+ * Stops time in a level when the learner may want to act, so that no level needs quick reactions. It also chooses the feedback on
+ * the learner's moves.
+ */
 import { at } from '../../lib/assert.ts';
 import { actText } from '../../sim/script/action.ts';
 import type { ConditionResult } from '../../sim/script/conditions.ts';
@@ -13,15 +16,21 @@ type Moves = readonly TimedCommand[];
 
 /** Moves with less time between them count as simultaneous. */
 const TOGETHER_MS = 100;
-/** This is longer than two election timeouts, so a candidate that needs a second attempt gets it. */
+/**
+ * The cluster counts as quiet after this long without a change. This exceeds two election timeouts, so a candidate gets a second
+ * attempt.
+ */
 const QUIET_MS = 1500;
-/** Under a load the logs never stop changing, and a client may wait for a long time. */
+/**
+ * Time stops after this long in any case, because under a write load the logs never stop changing, and a client may wait for a
+ * long time.
+ */
 const RUN_MS_MAX = 6000;
 
 /** The reason for a pause when nothing will change until the learner acts. */
 export const QUIET = 'Nothing more happens by itself.';
 
-/** Ends the reason for a pause at which the solution makes its next move. */
+/** This sentence is appended to the reason for a pause if the solution would make its next move now. */
 const GOOD_MOMENT = 'This may be a good moment to act.';
 
 /** The reason for a pause after a request has ended, by the state of the latest request. The page shows the response beside it. */
@@ -32,7 +41,10 @@ const RESPONSES: Readonly<Record<ConditionResult, string>> = {
   waiting: 'An earlier request has ended.',
 };
 
-/** Watches one stretch of running time. The result says why time has to stop now, in lesson markup, or is undefined if it goes on. */
+/**
+ * Returns a function to call while time runs. That function returns the reason to pause now, in lesson markup, or undefined if
+ * time should keep running.
+ */
 export function watchForPause(level: Level, stage: Stage, moves: Moves): () => string | undefined {
   const getServers = (): readonly ServerState[] => stage.time.trace().at(-1)?.servers ?? [];
   const [startMs, answerCount] = [stage.clock.nowMs(), stage.answerCount];
@@ -66,7 +78,7 @@ export function watchForPause(level: Level, stage: Stage, moves: Moves): () => s
   };
 }
 
-/** Returns what a pause should say: what the level has to say about the moves, or else the plain reason. */
+/** Returns the text to show at a pause. The level's feedback on the moves takes precedence over the generic `reason`. */
 export function commentOnPause(level: Level, stage: Stage, moves: Moves, reason: string): string {
   const answer = reason === '' ? undefined : level.tries.find(({ acts }) => isTry(acts, moves))?.answer;
   // A wrong attempt can have the same moves as the solution. Then only its end shows that it has failed.
@@ -95,7 +107,10 @@ export function findNearMiss({ nearMisses }: Level, stage: Stage): string | unde
   )?.text;
 }
 
-/** Whether the moves are those of a try. Time must have run between the same moves, since otherwise their effects may differ. */
+/**
+ * Whether the moves match the lines of a wrong attempt. Time must have run between the same moves in both, because otherwise
+ * their effects may differ.
+ */
 function isTry(lines: readonly string[], moves: Moves): boolean {
   const acts = lines.flatMap((line, i) =>
     isAct(line) ? { line, isApart: !isAct(lines[i - 1] ?? line) } : [],
@@ -130,8 +145,8 @@ function findNextStep({ solution }: Level, moves: Moves, stage: Stage): 'move' |
 }
 
 /**
- * Whether a move matches a line. If the line names no node, the request may have gone to any node without earlier moves. `next` may be
- * missing on either side.
+ * Whether a move matches a script line. A request whose line names no node matches any node that no earlier move has named. The
+ * word `next` is ignored on both sides.
  */
 function isSame(moves: Moves, index: number, line: string): boolean {
   const { text = '' } = moves[index] ?? {};

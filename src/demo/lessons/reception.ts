@@ -1,4 +1,4 @@
-/** Explains what a server will do with a message: the checks of Figure 2 of the paper, with the actual numbers. */
+/** Explains what a server will do with a message, by listing the checks of Figure 2 of the Raft paper with the actual numbers. */
 import { unreachable } from '../../lib/assert.ts';
 import { majority } from '../../raft/quorum.ts';
 import { RULES, type Rules } from '../../raft/rules.ts';
@@ -14,14 +14,17 @@ export interface ReceptionContext {
   readonly extensions?: readonly string[] | undefined;
 }
 
-/** The receiver's checks of one message. Each function below returns what the receiver will do, such as `grant its vote`. */
+/**
+ * The context in which the receiver checks one message. The functions that take it return what the receiver will do, such as
+ * `grant its vote`.
+ */
 interface Delivery {
   readonly message: Message;
   readonly server: ServerState;
   readonly frame: Frame;
   readonly rules: Rules;
   readonly isSticky: boolean;
-  /** Adds a check, and returns whether the receiver goes on. `passes` differs from `holds` if the rule is switched off. */
+  /** Records a check, and returns whether the receiver continues. `passes` differs from `holds` if the rule is switched off. */
   readonly check: (holds: boolean, yes: string, no: string, passes?: boolean) => boolean;
 }
 
@@ -95,7 +98,7 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
       )
     : checkTerm(message, server, check, 'candidate');
   if (!isTimely) return refusal;
-  // A pre-vote always looks for a live leader (thesis §9.6).
+  // The receiver of a PreVote checks for a live leader even if leader stickiness is off (thesis §9.6).
   if ((isSticky || isPre) && term > currentTerm && !message.fields.some(({ name }) => name === 'transfer')) {
     const hasLeader = server.role === 'leader' || frame.atMs < trustsLeaderUntilMs;
     const isRuleOn = rules.hasLiveLeader === RULES.hasLiveLeader;

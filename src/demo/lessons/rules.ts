@@ -1,7 +1,7 @@
 /** The safety properties of Raft, and the rules that a level can switch off, in the words of the paper. */
 import type { SafetyProperty } from '../../sim/time-travel/trace.ts';
 
-/** A rule or a property. `section` is one of the paper, unless it names Ongaro's thesis. `text` is lesson markup. */
+/** A rule or a safety property. `section` refers to the Raft paper, unless it names Ongaro's thesis. `text` is lesson markup. */
 export interface Rule {
   readonly name: string;
   readonly section: string;
@@ -33,7 +33,10 @@ const PROPERTIES: Readonly<Record<SafetyProperty, readonly [section: string, tex
   ],
 };
 
-/** Each rule takes two lines: `the mutants that break it | name | section`, and what the rule demands. */
+/**
+ * Each rule takes two lines. The first is `the mutants that break it | name | section`, and the second says what the rule
+ * demands.
+ */
 const TABLE = `
 votes-for-everyone | one vote per term | §5.2
   A server votes for at most one candidate in a given term.

@@ -1,4 +1,6 @@
-/** Reduces a trace to what happened in it. Moments are positions of frames, because a trace need not have a real clock. */
+/**
+ * Extracts the events and message deliveries from a trace. Times are frame indexes, because a trace need not have a real clock.
+ */
 import type { LogEntry, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 
 /** A message that arrived, with the frames in which it was sent and received. */
@@ -8,7 +10,7 @@ export interface Delivery {
   readonly receivedAt: number;
 }
 
-/** One server after one frame. */
+/** The state of one server in the frame with the index `at`. */
 export interface Moment {
   readonly at: number;
   readonly server: ServerState;
@@ -37,7 +39,7 @@ export function readHistory(trace: Trace): History {
   for (const [at, { servers, sent, received }] of trace.entries()) {
     for (const { id } of sent) sendings.set(id, at);
     for (const message of received) {
-      // A duplicate that the network made has no sending of its own.
+      // A duplicate that the network created was never sent, so it gets the send time of its original.
       const sentAt = sendings.get(message.id) ?? findSending(trace, message, at);
       if (sentAt >= 0) deliveries.push({ message, sentAt, receivedAt: at });
     }

@@ -1,6 +1,7 @@
 /**
- * The steps of which stories are made. Each `tell` function says what one server did, and returns no step if the trace does not
- * show it. Its text is a predicate, such as "crashes.": `narrate` adds the subject once the order of the steps is known.
+ * Builds the steps of a story (see story.ts). Each function that returns steps describes what one server did, and returns no step
+ * if the trace does not show it. The text of a step has no subject, as in "crashes.", because `narrate` adds the subject once the
+ * order of the steps is known.
  */
 import type { LogEntry, ServerState } from '../../sim/time-travel/trace.ts';
 import {
@@ -19,22 +20,24 @@ import {
   listReplies,
 } from './run-history.ts';
 
-/** One lettered step of a story. */
+/** One step of a story. The diagram marks it with a letter. */
 export interface Step extends Moment {
   /** The entry that the step is about. */
   readonly entry?: LogEntry | undefined;
   /** A few plain words for the diagram. */
   readonly label: string;
-  /** The character that marks the step in the diagram. Default: its letter. */
+  /** The character that marks the step in the diagram. The default is the letter of the step. */
   readonly symbol?: string;
-  /** Lesson markup. */
+  /** The description of the step, in lesson markup. */
   readonly text: string;
   readonly deliveries?: readonly Delivery[];
   /** Whether the trace shows that the server did here what Raft forbids. */
   readonly isFaulty?: boolean;
 }
 
-/** Marks a text as code. It may come from a learner, so it must not end the markup. */
+/**
+ * Formats a text as inline code. Backticks are replaced, because the text may come from a learner and must not break the markup.
+ */
 export function quote(text: string): string {
   return `\`${text.replaceAll('`', "'")}\``;
 }
@@ -46,8 +49,8 @@ export function formatServers(ids: readonly number[], conjunction = 'and'): stri
 }
 
 /**
- * Completes the sentences of steps that are in time order. A step also tells of its server's election or crash, but only if that
- * lies between the step and its neighbour, so that the story never goes back in time.
+ * Adds the subject to the text of each step. The steps must be in time order. A step also mentions the election or crash of its
+ * server, but only if that lies between the step and its neighbour, so that the story never goes back in time.
  */
 export function narrate(history: History, steps: readonly Step[]): readonly Step[] {
   return steps.map((step, i) => {
@@ -63,7 +66,7 @@ export function narrate(history: History, steps: readonly Step[]): readonly Step
     const text =
       hasCrashed && next?.server.id !== server.id ? `${step.text} Then ${name} crashes.` : step.text;
     const election = findElection(history, server);
-    // In the frame of its election, a server is leader only when it appends or commits.
+    // Within the frame of its election, a server counts as the leader only for a step that appends or commits an entry.
     const isElected =
       election !== undefined && (election.at < at || (election.at === at && step.entry !== undefined));
     if (!isElected || !isLeading(server)) return { ...step, text: `${name} ${text}` };
@@ -81,7 +84,10 @@ export function narrate(history: History, steps: readonly Step[]): readonly Step
   });
 }
 
-/** Returns words such as `only 2 of 5 servers` if a count is no majority. It cannot tell while the membership changes. */
+/**
+ * Returns a phrase such as `only 2 of 5 servers` if `count` is not a majority. Returns undefined if it is one, or if the
+ * membership changes during the run.
+ */
 function describeMinority({ trace }: History, count: number): string | undefined {
   const size = trace[0]?.servers.length ?? 0;
   const isFixed = trace.every(
@@ -97,13 +103,13 @@ function listVotes(history: History, election: Moment): readonly Delivery[] {
   return listReplies(history, 'RequestVote', election).flatMap((reply) => addRequest(history, reply));
 }
 
-/** Returns the position of the last entry, which may be in the snapshot. */
+/** Returns the index and term of the last entry, which may be in the snapshot. */
 function findLast(server: ServerState | undefined): Omit<LogEntry, 'command'> {
   const { lastIncludedIndex: index = 0, lastIncludedTerm: term = 0 } = server?.snapshot ?? {};
   return server?.log.at(-1) ?? { index, term };
 }
 
-/** Tells how a leader was elected in its current term, and what was wrong with its votes. */
+/** Describes how a leader was elected in its current term, and what was wrong with its votes. */
 export function tellElection(history: History, leader: ServerState): readonly Step[] {
   const election = findElection(history, leader);
   if (election === undefined) return [];
@@ -129,7 +135,7 @@ export function tellElection(history: History, leader: ServerState): readonly St
   return [{ ...step, text: voters.every(({ term }) => term < own.term) ? byTerm : `${votes}.` }];
 }
 
-/** Tells of the latest election if nobody has won it, as after a split vote. */
+/** Describes the latest election if nobody has won it, as after a split vote. */
 export function tellOpenElection({ trace, events, deliveries }: History): readonly Step[] {
   const term = Math.max(0, ...(trace.at(-1)?.servers ?? []).map(({ currentTerm }) => currentTerm));
   if (events.some(({ kind, server }) => kind === 'elected' && server.currentTerm === term)) return [];
@@ -143,7 +149,7 @@ export function tellOpenElection({ trace, events, deliveries }: History): readon
   return [{ ...first, label: `election of term ${term}`, text, deliveries: votes }];
 }
 
-/** Tells where an entry comes from, and how far its leader replicated it. */
+/** Describes which server first appended an entry, and to which servers its leader replicated it. */
 export function tellOrigin(history: History, entry: LogEntry): readonly Step[] {
   const [origin, ...later] = listEvents(history, 'appended', entry);
   if (origin === undefined) return [];
@@ -161,7 +167,7 @@ export function tellOrigin(history: History, entry: LogEntry): readonly Step[] {
   return [{ ...step, text, deliveries: copies.flatMap((copy) => listCauses(history, copy)) }];
 }
 
-/** Tells how an entry was first committed. */
+/** Describes how an entry was first committed. */
 export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
   const [commit] = listEvents(history, 'committed', entry);
   if (commit === undefined) return [];
@@ -176,7 +182,7 @@ export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
   const deliveries = followers
     .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
     .flatMap((reply) => addRequest(history, reply));
-  // The step of an entry's origin tells only of the copies that were made in the entry's own term.
+  // `tellOrigin` mentions only the copies that were made in the entry's own term, so this step mentions the later ones.
   const copiers = listEvents(history, 'appended', entry)
     .filter((copy) => copy.at <= commit.at && copy.server.currentTerm > entry.term)
     .filter((copy) => copy.server.currentTerm === server.currentTerm)
@@ -189,7 +195,7 @@ export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
   return [{ ...step, text, deliveries, isFaulty: minority !== undefined || isOldTerm }];
 }
 
-/** Tells how servers lost an entry although no other entry took its place. */
+/** Describes how servers lost an entry although no other entry replaced it. */
 export function tellLoss(history: History, entry: LogEntry): readonly Step[] {
   const [loss, ...others] = listEvents(history, 'removed', entry).filter(
     ({ server }) => findEntry(server, entry.index) === undefined,
@@ -220,7 +226,7 @@ function tellAt({ trace }: History, at: number, id: number, step: Omit<Step, key
   return server === undefined ? [] : [{ ...step, at, server }];
 }
 
-/** Tells of a server whose vote counted twice in the elections of one term: for both leaders, or twice for one. */
+/** Describes a server whose vote counted twice in one term, either once for each leader or twice for the same one. */
 export function tellDoubleVote(history: History, elections: readonly Moment[]): readonly Step[] {
   const replies = elections
     .flatMap((election) => listReplies(history, 'RequestVote', election))
@@ -260,7 +266,6 @@ export function tellDoubleVote(history: History, elections: readonly Moment[]): 
   ];
 }
 
-/** Tells that a server applied an entry. */
 export function tellApply(history: History, event: RunEvent | undefined): readonly Step[] {
   if (event?.entry === undefined) return [];
   const { server, entry } = event;
@@ -271,7 +276,7 @@ export function tellApply(history: History, event: RunEvent | undefined): readon
   ];
 }
 
-/** Tells of the latest InstallSnapshot request that arrived. */
+/** Describes the latest InstallSnapshot request that arrived. */
 export function tellSnapshot(history: History): readonly Step[] {
   const delivery = history.deliveries.findLast(
     ({ message }) => message.rpc === 'InstallSnapshot' && message.kind === 'request',

@@ -1,4 +1,7 @@
-/** Explains a run in at most four steps. It reads only the trace, so the run may be that of any implementation of Raft. */
+/**
+ * Builds a story, which explains a run in at most four steps. Only the trace is read, so the run may come from any implementation
+ * of Raft.
+ */
 import type { LogEntry, SafetyProperty, ServerState, Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { type Rule, describeProperty, describeRule } from './rules.ts';
 import {
@@ -32,15 +35,15 @@ import {
 /** The letters of the steps, which also limit their number. */
 export const STEP_LETTERS = 'abcd';
 
-/** What the space-time diagram draws and says. */
+/** The content of the space-time diagram and of the text beside it. */
 export interface Story {
   readonly title: string;
-  /** In time order. If a property is violated, the last step is the violating one. */
+  /** The steps in time order. If a property is violated, the last step is the one that violates it. */
   readonly steps: readonly Step[];
-  /** The run up to the end of the story, and the position of the first frame that matters. */
+  /** `history` covers the run up to the end of the story. `startAt` is the index of the first relevant frame. */
   readonly history: History;
   readonly startAt: number;
-  /** The messages and the entries that matter. */
+  /** The messages and the entries that are relevant to the story. */
   readonly deliveries: readonly Delivery[];
   readonly entries: readonly LogEntry[];
   /** The log indexes that show the violation. */
@@ -50,10 +53,10 @@ export interface Story {
   readonly cause?: Rule | undefined;
 }
 
-/** The part of a story that depends on the property. */
+/** The part of a story that depends on which property was violated. */
 interface Plot {
   readonly title: string;
-  /** The entries that show the violation. The story tells where they come from. */
+  /** The entries that show the violation. The story also gets a step for the origin of each. */
   readonly entries: readonly LogEntry[];
   /** The other steps, the least important first. */
   readonly steps: readonly Step[];
@@ -62,11 +65,14 @@ interface Plot {
   readonly label?: string;
 }
 
-/** Returns undefined if the trace does not show how the violation came about. `servers` are those of the violation. */
+/**
+ * Analyzes the violation of one property. `servers` are the servers that the violation names. Returns undefined if the trace does
+ * not show how the violation came about.
+ */
 type Plotter = (history: History, servers: readonly ServerState[], violation: Violation) => Plot | undefined;
 
 /**
- * Tells how a run came to violate a property or, without a violation, what happened last.
+ * Builds the story of how a run came to violate a property. Without a violation, the story describes the latest events.
  *
  * @param ruleOff the name of the mutant that ran, such as `any-log-wins`
  */
@@ -82,7 +88,7 @@ export function tellStory(trace: Trace, violation: Violation | undefined, ruleOf
     .slice(0, 1)
     .map((server) => ({ at, server, label: 'violation', text }));
   if (plot !== undefined && last !== undefined) {
-    // A plot may tell an entry's origin in its own words.
+    // The origin of an entry is left out if the analysis already has a step with the same label.
     const origins = entries.flatMap((each) => tellOrigin(history, each));
     const earlier = [
       ...origins.filter(({ label }) => plot.steps.every((step) => step.label !== label)),
@@ -125,7 +131,7 @@ function createStory(
   };
 }
 
-/** Tells of the latest elections, crashes, new entries and snapshots. */
+/** Builds a story from the latest elections, crashes, new entries and snapshots. */
 function tellRecentEvents(history: History): Story {
   const recent = history.events
     .filter(({ kind, server, entry }) =>
@@ -226,11 +232,11 @@ const plotDivergedStates: Plotter = (history, [server], { entry }) => {
   };
 };
 
-/** A client's request, as the step in which it is answered. An acknowledged write has an `entry`. */
+/** A client's request, represented by the step in which it gets its response. An acknowledged write has an `entry`. */
 interface Operation extends Step {
   readonly id: number;
   readonly command: string;
-  /** The frame of its first attempt. */
+  /** The index of the frame in which the request was first sent. */
   readonly sentAt: number;
 }
 

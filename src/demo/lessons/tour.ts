@@ -1,7 +1,7 @@
 /** The opening and the guided tour. A test plays each page, and compares what its texts say with the servers' state. */
 import { createQuestion, type Position } from './lesson.ts';
 
-/** Without goals, a page only shows a state. */
+/** A page without goals only shows a state. */
 const NO_TASK = { goals: [], hints: [], why: '', solution: [] } as const;
 /** n1 has the shortest election timeout, and n2 the next. */
 const CLUSTER = { ...NO_TASK, nodes: 5, seed: 27, eager: [1, 2], extensions: [] } as const;
@@ -174,7 +174,7 @@ const PAGES: readonly Omit<Position, 'name'>[] = [
 /** The guided tour, which introduces the terms of the paper. */
 export const TOUR: readonly Position[] = PAGES.map((page, i) => ({ name: `tour-${i + 1}`, ...page }));
 
-/** What a visitor sees first: a running cluster, and an invitation to disturb it. */
+/** The first thing that a visitor sees is this running cluster, with an invitation to crash its leader. */
 export const OPENING: Position = {
   ...CLUSTER,
   name: 'opening',

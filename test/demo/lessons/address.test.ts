@@ -4,7 +4,7 @@ import { PLACES } from '../../../src/demo/lessons/address.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
 
-test('each position has a name of its own that an address can hold', () => {
+test('each lesson has a unique name that is valid in a URL fragment', () => {
   for (const name of PLACES.keys()) expect(name).toMatch(/^[a-z][a-z\d-]*$/);
   expect(PLACES.size).toBe([OPENING, ...TOUR, ...LEVELS].length);
 });

@@ -36,7 +36,7 @@ test.each([
     'with forced timeouts',
     'crash n1; timeout n5; run 20ms; set x 9 via n5; run 5ms; crash n5; restart n1; run 60ms; timeout n1; run 20ms; timeout n1; run 100ms; restart n5; crash n1',
   ],
-])('steps (b) to (d) solve it %s, with the terms of the paper', async (_, moves) => {
+])('steps (b) to (d) solve the level %s, with the term numbers of the paper', async (_, moves) => {
   const { evidence } = await playLevel(LEVEL, moves.split('; '), stage);
   expect(evidence).toEqual([
     expect.stringMatching(/^n5 .* term 5 .* of term 2 at index 2, .* n1 committed in term 4/),
@@ -58,7 +58,7 @@ test.each([
   [`${B}; crash n5; restart n1; run until leader n1; ${D}`, 'was never committed'],
   [`${B}; ${C}`, 'That is (c)'],
   [B, 'That is (b)'],
-])('"%s" does not solve it, and the level says why', async (moves, reason) => {
+])('"%s" does not solve the level, and the feedback says why', async (moves, reason) => {
   const { evidence } = await playLevel(LEVEL, moves.split('; '), stage);
   expect(evidence).toBeUndefined();
   expect(findNearMiss(LEVEL, stage)).toContain(reason);

@@ -44,7 +44,7 @@ async function findProblems(text: string): Promise<readonly string[]> {
   return problems;
 }
 
-test('reads the extensions and the prediction, and needs no seed', () => {
+test('parses the extensions and the question of a level, and does not require a seed', () => {
   const question = {
     text: 'Who leads term 2?',
     choices: new Map([
@@ -72,7 +72,7 @@ test.each([
   [' (right)', '', 'line 9: A prediction needs'],
   ['answer: n1', 'answer: n1 (right)', 'line 9: A prediction needs'],
   ['# question: Who leads term 2?', '', 'line 10: A prediction needs'],
-])('rejects %j as %j', (right, wrong, why) => {
+])('rejects a level in which %j is replaced by %j', (right, wrong, why) => {
   expect(() => readLevel(TEXT.replace(right, wrong))).toThrow(why);
 });
 
@@ -123,6 +123,6 @@ test.each([
   ['try: crash n3', 'try: run until candidate within 1s', 'line 7: "run until candidate within 1s": after'],
   ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
   ['try: crash n3', 'try: timeout n2', 'The try "timeout n2" (line 7) solves the level'],
-])('names what fails with %j as %j', async (right, wrong, why) => {
+])('reports the problem of a level in which %j is replaced by %j', async (right, wrong, why) => {
   expect(await findProblems(TEXT.replace(right, wrong))).toContainEqual(expect.stringContaining(why));
 });

@@ -1,4 +1,4 @@
-/** Levels in links: what strangers put into them is read like a file, within limits, and shown as text. */
+/** A level in a link is untrusted. It is parsed like a file, within size limits, and is shown only as text. */
 import { deflateRawSync } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { readLevel } from '../../../src/demo/lessons/level.ts';
@@ -17,12 +17,12 @@ crash n1
 run until leader n2
 `;
 
-/** As somebody could make one who does not use this program. */
+/** Builds the link for a level without this program's encoder, as an attacker could. */
 function forged(source: string): string {
   return `level=${deflateRawSync(source).toString('base64url')}`;
 }
 
-test('a level comes out of its link as it went in', async () => {
+test('a level is unchanged after it is encoded in a link and parsed again', async () => {
   const address = await levelAddress(LEVEL);
   expect(address).toMatch(/^level=[\w-]{200,300}$/);
   expect(await levelIn(address)).toEqual(readLevel(LEVEL));
@@ -41,17 +41,17 @@ test.each([
     'ten minutes',
   ],
   ['more nodes than fit', LEVEL.replace('# you', `${'add\n'.repeat(9)}# you`), 'At most 9 nodes'],
-])('a link with %s says so', async (_, source, why) => {
+])('a link with %s is rejected with the reason', async (_, source, why) => {
   await expect(levelIn(forged(source))).rejects.toThrow(new RegExp(why));
 });
 
-test('a link that was cut on its way says so', async () => {
+test('a truncated link is rejected with the reason', async () => {
   const address = await levelAddress(LEVEL);
   for (const cut of [address.slice(0, -20), 'level=', 'level=%00', `${address}!`])
     await expect(levelIn(cut)).rejects.toThrow('is incomplete or too long');
 });
 
-test('the texts of a level cannot act on a terminal or reverse the text around them', () => {
+test('the texts of a level cannot control a terminal or reverse the direction of the surrounding text', () => {
   const level = readLevel(
     LEVEL.replace('Away with n1', 'Two kings \u001b]0;x\u0007 👑').replace('Who', '\u202eWho'),
   );

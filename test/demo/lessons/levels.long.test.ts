@@ -1,4 +1,7 @@
-/** Proves every level: its solution solves it, harms no sound store, and needs each act; what people try first does not solve it. */
+/**
+ * Checks every level. Its solution must solve it, must need each of its actions, and must fail against a correct store. The
+ * typical wrong attempts must not solve it.
+ */
 import { expect, onTestFinished, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
@@ -16,7 +19,7 @@ async function openStage(): Promise<Stage> {
   return stage;
 }
 
-test('no check of any level fails, and each rule objects to the acts that have won without it', async () => {
+test('every level passes its checks, and switching its rule back on prevents a step of the solution', async () => {
   const stage = await openStage();
   const bad: string[] = [];
   const objections: [string, string | undefined][] = [];
@@ -25,7 +28,7 @@ test('no check of any level fails, and each rule objects to the acts that have w
     for await (const { isGood, text } of checkLevel(level, stage)) {
       count += 1;
       if (!isGood) bad.push(`${level.name}: ${text}`);
-      // At this finding the stage still has the run of the solution, so it need not be played again.
+      // At this finding, the executor still holds the run of the solution, so the solution need not be played again.
       if (level.broken !== undefined && text.startsWith('The solution solves'))
         objections.push([level.name, (await findObjection(level, stage.time.commands(), stage))?.text]);
     }

@@ -1,4 +1,4 @@
-/** The format of levels, and a few solutions. levels.long.test.ts proves every level. */
+/** Tests the format of levels, and a few solutions. levels.long.test.ts checks every level. */
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { checkLevel, type LevelFinding } from '../../../src/demo/lessons/level-check.ts';
@@ -72,7 +72,7 @@ run until two leaders
 `;
 
 describe('readLevel()', () => {
-  test('makes a position of headers and commands', () => {
+  test('builds a level from headers and commands', () => {
     const { tools, ...level } = readLevel(TEXT);
     expect(tools.map(({ form }) => form)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
     expect(level).toEqual({
@@ -121,7 +121,7 @@ describe('readLevel()', () => {
     [' => ', ' = ', 'line 10: Write it like this: # try'],
     ['freeze n1\n', 'freeze 0\n', 'line 15: Type it like this: freeze n1'],
     ['sleeps', 'sleeps'.repeat(9999), 'line 1: A level has at most 20000 characters'],
-  ])('names the line that is wrong, and what would be right: %j as %.20j', (right, wrong, why) => {
+  ])('names the invalid line and suggests a correction when %j is replaced by %.20j', (right, wrong, why) => {
     expect(() => readLevel(TEXT.replace(right, () => wrong))).toThrow(why);
   });
 });
@@ -141,7 +141,7 @@ test('the handout lists every level with its number, its sections of the paper, 
   expect(listed).toEqual(LEVELS.map(({ title, rule }, i) => [`${i + 1}. **${title}**`, findSections(rule)]));
 });
 
-test('the level of README.md is as good as it says', async () => {
+test('the example level in README.md passes all checks', async () => {
   const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
   const level = readLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
   const findings: LevelFinding[] = [];

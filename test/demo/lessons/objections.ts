@@ -1,4 +1,4 @@
-/** What each rule does when the solution of its level is replayed with the rule on. */
+/** The expected explanation for each level when its solution is replayed with the rule on. */
 
 /** The keys are the names of the levels. */
 export const OBJECTIONS: ReadonlyMap<string, RegExp> = new Map([

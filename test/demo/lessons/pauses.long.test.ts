@@ -55,7 +55,7 @@ test.each(BROKEN)('$name can be solved by acting only when time has stopped by i
     while (!isSolved(level) && !isOver()) await pressPlay(level);
   }
   expect(isSolved(level)).toBe(true);
-  // These moves have other times than those of the solution, and the rule must still be found.
+  // These moves happen at other times than those of the solution, but the step that the rule prevents must still be found.
   const objection = await findObjection(level, stage.time.commands(), stage);
   expect(objection?.text).toMatch(OBJECTIONS.get(level.name) ?? /^$/);
 });

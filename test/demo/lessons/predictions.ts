@@ -18,7 +18,7 @@ function findMatchIndex({ progress }: ServerState, { from }: Message): number | 
   return progress.find(({ id }) => id === from)?.matchIndex;
 }
 
-/** The end of each summary, and what must then be seen. */
+/** Each pattern matches the end of a predicted summary, and its function checks that the prediction came true. */
 const EFFECTS: readonly (readonly [RegExp, (step: Step, number: number) => boolean])[] = [
   [/grant (its vote|the pre-vote)$/, ({ reply }) => reply === 'accepted'],
   [/refuse (its vote|the pre-vote)$|reject it$/, ({ reply }) => reply === 'rejected'],
@@ -56,7 +56,10 @@ const EFFECTS: readonly (readonly [RegExp, (step: Step, number: number) => boole
   [/install the snapshot$/, ({ after }) => after.snapshot !== undefined],
 ];
 
-/** Returns the step of a frame in which one server has received exactly one message, and nothing else could have moved it. */
+/**
+ * Returns the step of a frame in which one server has received exactly one message, and nothing else could have changed its
+ * state.
+ */
 function findStep(previous: Frame, { atMs, received, sent, servers }: Frame): Step | undefined {
   const [message, ...others] = received;
   const before = previous.servers.find(({ id }) => id === message?.to);

@@ -1,7 +1,7 @@
-/** A few games. random-games.long.test.ts plays many. */
+/** Plays a few random games. random-games.long.test.ts plays many. */
 import { expect, test } from 'vitest';
 import { expectNoBlame } from './random-games.ts';
 
-test('the sound store is never blamed, whatever is done to it', async () => {
+test('random commands and faults cause no violation in the correct store', async () => {
   expect(await expectNoBlame(12)).toBeGreaterThan(100);
 });

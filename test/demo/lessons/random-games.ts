@@ -1,4 +1,4 @@
-/** Games by chance on the last level, where no rule is broken: whoever wins one has found a fault of the store. */
+/** Plays random commands in the last level, where all rules are on. A game that solves the level has found a bug in the store. */
 import { expect } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -11,20 +11,19 @@ import { newStage } from './new-stage.ts';
 
 const ACTS = 12;
 const PAUSES_MS = [1, 20, 100, 400];
-/** Longer than what nodes show of a value, and the same at both ends. */
+/** This value is longer than the preview that nodes report of a value, and it looks the same at both ends. */
 const LONG = `=${'long '.repeat(60)}`;
 const NEVER = ['violated'].map((text) => defined(parseCondition(text), text));
 
-/** What came of a game. */
 interface Game {
   readonly lines: readonly string[];
-  /** What the store is blamed for; undefined for nothing. */
+  /** The violation that was reported, or undefined if there was none. */
   readonly blame: string | undefined;
-  /** Requests of clients that were answered. */
+  /** The number of client requests that got a response. */
   readonly answerCount: number;
 }
 
-/** The same for the same seed. */
+/** Plays one game. The same seed gives the same game. */
 async function playGame(seed: number, stage: Stage): Promise<Game> {
   const random = new Random(`game/${seed}`);
   const level = at(LEVELS, LEVELS.length - 1);
@@ -33,7 +32,7 @@ async function playGame(seed: number, stage: Stage): Promise<Game> {
   for (let i = 0; i < ACTS; i++) lines.push(exampleOf(random.pick(level.tools).form, random));
   for (const line of lines) {
     const act = actIn(line);
-    // What is impossible now, such as to thaw a running node, is left out.
+    // A command that is impossible in the current state, such as thawing a running node, is skipped.
     await nextLineAfter(act, stage.perform(act)).catch(() => undefined);
     await stage.time.runFor(random.pick(PAUSES_MS), () => false);
     const blame = NEVER.flatMap((condition) => stage.evidence([condition]) ?? []).join('; ');
@@ -42,7 +41,7 @@ async function playGame(seed: number, stage: Stage): Promise<Game> {
   return { lines, blame: undefined, answerCount: stage.history.verdict.answerCount };
 }
 
-/** A command as the help writes it, with other nodes and another value in it. */
+/** Generates a command from its syntax in the help, with random nodes and another value. */
 function exampleOf(form: string, random: Random): string {
   const names = random.shuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
   const value = random.pick(['1', '2', `${LONG}1`, `${LONG}2`]);
@@ -51,7 +50,7 @@ function exampleOf(form: string, random: Random): string {
     .replace(/^set x 1/, () => `set x ${value}`);
 }
 
-/** Plays so many games, from seed 1. @returns how many requests were answered */
+/** Plays `gameCount` games, starting with seed 1. Returns the number of requests that got a response. */
 export async function expectNoBlame(gameCount: number): Promise<number> {
   const stage = await newStage();
   let answerCount = 0;

@@ -1,4 +1,4 @@
-/** What the story of each level's solution says is compared with the frames of its run. */
+/** Compares the story of each level's solution with the frames of its run. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
@@ -117,7 +117,7 @@ function expectOrderlyLayout(story: Story, trace: Trace): void {
   }
 }
 
-/** What the first faulty step says when a rule is off. */
+/** The expected text of the first faulty step, for each rule that can be switched off. */
 const FAULTS: Readonly<Record<string, RegExp>> = {
   'half-is-a-majority': /only 2 of 4 servers/,
   'counts-votes-twice': /receives the same vote from n\d more than once/,
@@ -146,7 +146,7 @@ describe('the solution of a level', () => {
   });
 
   test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
-    '$name is told truthfully',
+    'the story of $name agrees with its trace',
     async (level) => {
       await playLevel(level, level.solution, stage);
       const [trace, violation] = [stage.time.trace(), stage.time.violation()];

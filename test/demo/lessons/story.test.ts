@@ -1,4 +1,4 @@
-/** The stories of traces that no simulator made, and the names of the rules. */
+/** Tests the stories of handwritten traces, and the names of the rules. */
 import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
 import { tellStory } from '../../../src/demo/lessons/story.ts';
@@ -74,7 +74,7 @@ describe('a trace without a clock or messages', () => {
     return [title, ...steps.map(({ text }) => text)];
   }
 
-  test('Leader Append-Only', () => {
+  test('explains a violation of Leader Append-Only', () => {
     expect(tell([...RIVALS, [1, { log: [] }]])).toMatchInlineSnapshot(`
       [
         "A leader changed its own log",
@@ -85,7 +85,7 @@ describe('a trace without a clock or messages', () => {
     `);
   });
 
-  test('Log Matching', () => {
+  test('explains a violation of Log Matching', () => {
     expect(
       tell([...RIVALS, [2, { log: [X2, Y3] }], [1, { role: 'follower', currentTerm: 2, log: [X1, Y3] }]]),
     ).toMatchInlineSnapshot(`
@@ -98,7 +98,7 @@ describe('a trace without a clock or messages', () => {
     `);
   });
 
-  test('State Machine Safety', () => {
+  test('explains a violation of State Machine Safety', () => {
     expect(tell([...RIVALS, [2, { lastApplied: 1 }], [1, { lastApplied: 1 }]])).toMatchInlineSnapshot(`
       [
         "Two entries applied at one index",
@@ -110,7 +110,7 @@ describe('a trace without a clock or messages', () => {
     `);
   });
 
-  test('Leader Completeness, when the commit comes after the election', () => {
+  test('explains a violation of Leader Completeness when the commit comes after the election', () => {
     expect(tell([...RIVALS, [1, { commitIndex: 1 }]])).toMatchInlineSnapshot(`
       [
         "A leader lacks a committed entry",
@@ -121,7 +121,7 @@ describe('a trace without a clock or messages', () => {
     `);
   });
 
-  test('a lost write', () => {
+  test('explains a lost write', () => {
     const changes: readonly Change[] = [
       [1, { role: 'leader' }, { kind: 'request', id: 1, server: 1, text: 'set x=1' }],
       [1, { log: [X1] }],
@@ -149,7 +149,7 @@ describe('a trace without a clock or messages', () => {
     `);
   });
 
-  test('a violation that the frames do not explain is told in its own words', () => {
+  test('falls back to the text of the violation if the frames do not explain it', () => {
     const violation: Violation = {
       property: 'Election Safety',
       frameIndex: 0,
@@ -161,7 +161,7 @@ describe('a trace without a clock or messages', () => {
     expect(tell(RIVALS, violation)).toEqual(['Election Safety is violated', 'Two were elected.']);
   });
 
-  test('terms in which nothing happens share a band', () => {
+  test('draws consecutive terms in which nothing happens as one band', () => {
     const trace = createTrace([
       ...RIVALS,
       ...Array.from({ length: 500 }, (_, i): Change => [3, { currentTerm: i + 3 }]),

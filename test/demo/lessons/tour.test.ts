@@ -119,7 +119,7 @@ function expectFacts(claims: readonly string[], fromIndex: number): void {
   ).toEqual([]);
 }
 
-test.each(TOUR)('the page "$title" says what happens', async (page) => {
+test.each(TOUR)('the texts of the page "$title" agree with the state of the servers', async (page) => {
   const { start, answer, end = [] } = defined(CLAIMS[page.title], page.title);
   await takePosition(page, stage);
   const startIndex = stage.time.trace().length;

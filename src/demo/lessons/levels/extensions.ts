@@ -1,6 +1,6 @@
 /**
- * Levels on three extensions of Raft that the real store uses. They improve availability, and safety does not depend on them.
- * Each follows a level that shows the problem without it. See level.ts for the format.
+ * Levels on three extensions of Raft that the real store uses. They improve availability, and safety does not depend on them. The
+ * level on each extension follows a level that shows the problem without the extension. See level.ts for the format.
  */
 
 const N5_IS_ISOLATED = `run until leader n1
@@ -9,7 +9,6 @@ isolate n5
 set x 1 via n1
 run until ok`;
 
-/** The texts of the levels, in the order in which they are played. */
 export const EXTENSION_LEVELS: readonly string[] = [
   `# A disruptive server
 # cluster: 5 nodes, seed 27, n1 n2 first
