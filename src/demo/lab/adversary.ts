@@ -1,7 +1,8 @@
 /**
  * Plays one run against the learner's nodes. Random steps almost never reach a bug such as Figure 8 of the paper, so the
- * adversary pursues goals: it lets a node win and cuts it off, or lets a leader replicate until it commits. It knows no
- * message and no timer by name, and acts only on the role, term, log and commitIndex of the nodes.
+ * adversary pursues goals. For example, it lets a node win an election and then isolates it, or lets a leader replicate until it
+ * commits. The adversary knows no message and no timer by name, and acts only on the role, term, log and commitIndex of the
+ * nodes.
  */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
@@ -9,7 +10,10 @@ import type { PersistenceChecker } from './persistence.ts';
 import { countCommonEntries, isSameEntry } from './safety.ts';
 import type { CalmPlan, Message, Move, Step, World, WorldNode } from './world.ts';
 
-/** Each run draws its probabilities from these, so that some moves are frequent in it and others absent (swarm testing). */
+/**
+ * Each run picks its probabilities from these values, so that some moves are frequent in that run and others absent (swarm
+ * testing).
+ */
 const FREQUENCIES = [0, 0.1, 0.3, 0.6];
 const EXCHANGE_MESSAGES_MAX = 40;
 const ECHO_MESSAGES_MAX = 30;
@@ -30,7 +34,10 @@ export class Adversary {
   readonly #random: Random;
   /** The probabilities of a restart, of the delivery of old messages, and of a loss during replication. */
   readonly #odds: { readonly restart: number; readonly echo: number; readonly loss: number };
-  /** For each kind of unpersisted send, the probability of a crash. A harmless kind must not hide a harmful one. */
+  /**
+   * The probability of a crash after each kind of send with unpersisted state. The kinds are separate so that a harmless one
+   * cannot hide a harmful one.
+   */
   readonly #crashOdds = new Map<string, number>();
   #persistence: PersistenceChecker | undefined;
 
@@ -47,8 +54,8 @@ export class Adversary {
   }
 
   /**
-   * Lets rivals take the lead from each other. The first reigns are starved: their leaders get commands but reach no majority,
-   * so that logs diverge. Then `reignCount` ordinary reigns follow.
+   * Lets competing nodes take the leadership from each other. The first leaders get commands but reach no majority, so that the
+   * logs diverge. Then `reignCount` ordinary periods of leadership follow.
    */
   attack(reignCount: number): void {
     const random = this.#random;
@@ -65,7 +72,7 @@ export class Adversary {
       if (mustChange || !isLeader(leader) || random.chance(0.6)) {
         const previous = leader;
         leader = random.pick(rivals.filter((rival) => rival !== previous));
-        // Sometimes a deposed leader that has not heard of its successor simply goes on.
+        // Sometimes the election is skipped, so that a deposed leader that has not heard of its successor keeps acting as leader.
         if (mustChange || !isLeader(leader) || random.chance(0.7))
           this.#elect(leader, this.#chooseVoters(leader, isStarved));
       }
@@ -76,7 +83,7 @@ export class Adversary {
     }
   }
 
-  /** Plans the fault-free end of the run. Often the nodes with the best logs are down in it. */
+  /** Plans the fault-free phase that ends the run. Often the nodes with the most up-to-date logs stay down in that phase. */
   planCalm(): CalmPlan {
     const { nodes, majority } = this.#world;
     const isMean = this.#random.chance(0.5);
@@ -87,8 +94,9 @@ export class Adversary {
   }
 
   /**
-   * Plans a calm in which only two nodes run, if one has the later last term and the other the longer log. They elect a leader
-   * only if they compare logs as in §5.4.1, and other calms rarely leave such a pair alone.
+   * Plans a fault-free phase in which only two nodes run, one with the later last term and the other with the longer log. Such a
+   * pair elects a leader only if it compares logs as in §5.4.1, and a random plan rarely selects it. Returns undefined if there
+   * is no such pair.
    */
   planCalmOfUnlikeLogs(): CalmPlan | undefined {
     const { nodes, majority, stage } = this.#world;
@@ -129,7 +137,10 @@ export class Adversary {
       this.#take(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
   }
 
-  /** Mostly chooses just enough voters that may vote for the candidate. Sometimes they must refuse, or are one too few. */
+  /**
+   * Usually chooses just enough voters that may vote for the candidate. Sometimes it chooses voters that must reject the
+   * candidate, or one voter too few.
+   */
   #chooseVoters(candidate: WorldNode, mustWin: boolean): Nodes {
     const { majority } = this.#world;
     const backers = this.#listBackers(candidate);
@@ -138,12 +149,13 @@ export class Adversary {
     return this.#choose(isBacked ? backers : this.#listPeers(candidate), count);
   }
 
-  /** Lets a node win with these voters if it can, and stops at that moment, when nobody has heard of the result. */
+  /** Lets a node win an election with these voters if it can, and stops before any other node has heard of the result. */
   #elect(candidate: WorldNode, voters: Nodes): void {
     const hasWon = (): boolean =>
       isLeader(candidate) && voters.every(({ state }) => state.currentTerm <= candidate.state.currentTerm);
     for (let round = 0; round < 4 && !hasWon(); round++) {
-      // With pre-vote, voters stay loyal to a leader until their own timeout, and a leader until it misses its quorum.
+      // With pre-vote, a follower rejects candidates until its own election timeout elapses, and a leader does so until it loses
+      // its quorum.
       for (const voter of round === 2 ? voters : []) {
         for (let count = 0; count < 12 && (count === 0 || isLeader(voter)); count++)
           this.#take(voter, { kind: 'timer' });
@@ -154,7 +166,10 @@ export class Adversary {
     }
   }
 
-  /** If a node that lacks a committed entry could win by the paper's rule, the commit was wrong, and the election shows it. */
+  /**
+   * Elects each node that lacks a committed entry but could win under §5.4.1. If there is such a node, the commit was wrong, and
+   * the election exposes that.
+   */
   #electNodesThatLackCommit(): void {
     const { nodes, majority, safety } = this.#world;
     const position = safety.committed.length - 1;
@@ -166,8 +181,8 @@ export class Adversary {
   }
 
   /**
-   * Brings back a former leader whose entries were overwritten. The acknowledgements of its earlier term now speak of other
-   * entries, so it hears them again, while its new entries reach one follower too few.
+   * Elects a former leader whose entries were overwritten. The acknowledgements from its earlier term refer to entries that it no
+   * longer has. They are delivered again, while its new entries reach one follower too few for a majority.
    */
   #reinstateOverwrittenLeader(): void {
     const { nodes, steps, majority } = this.#world;
@@ -183,7 +198,9 @@ export class Adversary {
     this.#replicate(node, this.#choose(this.#listPeers(node), majority - 2));
   }
 
-  /** Lets a leader reach these followers, one after the other. Mostly it is cut off at the moment when it commits. */
+  /**
+   * Lets a leader replicate to these followers, one after the other. Usually the replication stops as soon as the leader commits.
+   */
   #replicate(leader: WorldNode, followers: Nodes): void {
     const { sent, nodes } = this.#world;
     const { commitIndex } = leader.state;
@@ -216,7 +233,10 @@ export class Adversary {
     if (this.#random.chance(0.3)) this.#exchange([node, this.#random.pick(this.#listPeers(node))], firstId);
   }
 
-  /** Lets one node time out unheard, or two at once, whose messages then arrive in any order. */
+  /**
+   * Lets one node time out without delivering its messages, or lets two nodes time out at once and delivers their messages in
+   * random order.
+   */
   #race(): void {
     const random = this.#random;
     const { sent, nodes } = this.#world;
@@ -230,7 +250,10 @@ export class Adversary {
     }
   }
 
-  /** Lets two nodes stand in the same term. Each hears its old messages again, and both ask the same voters. */
+  /**
+   * Makes two nodes candidates in the same term. Both ask the same voters, and a candidate that does not win gets its old
+   * messages again.
+   */
   #contestTerm(): void {
     const { sent, nodes, majority } = this.#world;
     const firstId = sent.length;
@@ -251,7 +274,10 @@ export class Adversary {
     }
   }
 
-  /** Delivers, in order, what the nodes of a group send to each other from the message `firstId` on. All else stays in flight. */
+  /**
+   * Delivers, in order, the messages between the nodes of a group, starting with the id `firstId`. All other messages stay in
+   * flight.
+   */
   #exchange(group: Nodes, firstId: number, isOver = (): boolean => false): void {
     const { sent } = this.#world;
     const ids = group.map(({ id }) => id);
@@ -286,7 +312,10 @@ export class Adversary {
     if (this.#random.chance(0.5)) this.#persistence = persistence;
   }
 
-  /** Makes the other nodes rely on what a crashed node told them in its last step, and then asks it for the opposite. */
+  /**
+   * Delivers what a crashed node sent in its last step, so that the other nodes rely on it. Then it tries to make the crashed
+   * node contradict those messages.
+   */
   #exploitLoss(victim: WorldNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#world;
     // Nodes of earlier terms must not hear of this one, because they are needed as rivals.
@@ -294,7 +323,8 @@ export class Adversary {
       if (this.#world.node(message.to).state.currentTerm >= term) this.#deliver(message);
     const behind = nodes.filter(({ state }) => state.currentTerm < term);
     if (behind.length === 0 || (victim.state.currentTerm >= term && victim.state.votedFor !== null)) return;
-    // The rival is a deposed leader that the victim would obey again, or it stands in the term that the victim has forgotten.
+    // The rival is either a deposed leader that the victim would follow again, or a candidate in the term that the victim has
+    // forgotten.
     const rival = this.#random.pick(behind);
     for (let left = 12; left > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; left--) {
       this.#take(rival, { kind: 'timer' });

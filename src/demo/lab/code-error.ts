@@ -1,4 +1,4 @@
-/** Mistakes in the learner's code that are not about Raft, and bounded texts for the learner's values. */
+/** Reports mistakes in the learner's code that are not about Raft, and formats the learner's values as bounded texts. */
 import { inspect } from 'node:util';
 import { sanitize } from '../../lib/text.ts';
 import type { CodeError } from './protocol.ts';
@@ -25,17 +25,16 @@ export class Mistake extends Error {
   }
 }
 
-/** Creates the error for a broken convention of the lab. */
 export function createConventionError(message: string, remedy: string, location?: Location): Mistake {
   return new Mistake({ kind: 'convention', message, remedy, ...(location && { location }) });
 }
 
-/** Shortens a text of the learner, and makes it safe for a terminal. */
+/** Shortens a text that comes from the learner's code, and makes it safe for a terminal. */
 export function clip(text: string): string {
   return sanitize(text.length > TEXT_CHARACTERS_MAX ? `${text.slice(0, TEXT_CHARACTERS_MAX)}…` : text);
 }
 
-/** Writes any value of the learner as a short text that is safe for a terminal. */
+/** Formats any value from the learner's code as a short text that is safe for a terminal. */
 export function formatValue(value: unknown): string {
   return clip(inspect(value, INSPECT_OPTIONS));
 }

@@ -1,4 +1,7 @@
-/** Names the cause of a violation, and the rules of Figure 2 to read again. A diagnosis is a hint: it never changes a verdict. */
+/**
+ * Finds the cause of a violation, and the rules of Figure 2 to read again. A diagnosis is only a hint, and never changes whether
+ * a run passes.
+ */
 import { at, unreachable } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
 import {
@@ -21,7 +24,7 @@ import { explainLostCommand, explainLostLeader, explainNoLeader, explainStorm } 
 import { type Finding, type Trace, createFinding, createTrace, detect } from './trace.ts';
 import type { World } from './world.ts';
 
-/** The rules that keep each property. A report lists them if no step can be blamed. */
+/** The rules that ensure each property. A report lists them if the faulty step cannot be identified. */
 const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
   'Election Safety': [RULES.vote, RULES.majority, RULES.votedFor],
   'Leader Append-Only': [RULES.appendTerm, RULES.higherTerm, RULES.command],
@@ -40,8 +43,8 @@ const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
   'No exception': [],
 };
 
-// One mistake makes later steps of correct code look wrong, so each list has causes before their consequences. A property is only
-// searched for mistakes that can break it, because a node that is still being written lacks the rules of later stages.
+// One mistake makes later steps of correct code look wrong, so each list has causes before their consequences. Only the mistakes
+// that can break the violated property are searched for, because an unfinished solution still lacks the rules of later stages.
 const ELECTION_MISTAKES = [detectLostState, detectKeptRole, detectSecondVote, detectFalseVictory];
 const LOG_MISTAKES = [
   detectLostState,

@@ -1,14 +1,14 @@
-/** Draws the steps of a failing run as a space-time diagram in text: a column for each node, and a row for each step. */
+/** Draws the steps of a failing run as a space-time diagram in text, with a column for each node and a row for each step. */
 import { unreachable } from '../../lib/assert.ts';
 import { counted } from '../../lib/units.ts';
 import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
 import type { Failure, NodeState, SentMessage, StoryStep } from './protocol.ts';
 
-/** A story of at most this many steps is told in full. */
+/** A run of at most this many steps is shown in full. */
 const FULL_STORY_STEPS_MAX = 12;
-/** An excerpt has this many steps in which something happens, and as many that change a state. */
+/** An excerpt has this many steps in which something happens, and the same number of steps that change the state of a node. */
 const EXCERPT_STEPS = 5;
-/** So few steps between two of an excerpt are shown, because leaving them out would save no room. */
+/** A gap of at most this many steps in an excerpt is shown, because leaving it out would save no lines. */
 const SHOWN_GAP_STEPS_MAX = 2;
 const PRINTED_LINES_MAX = 8;
 const LANE_COLUMNS = 4;
@@ -23,7 +23,9 @@ class Diagram {
   readonly #failure: Failure;
   readonly #width: number;
   readonly #lines: Line[] = [];
-  /** All messages by id, each with the position of the step that sent it. That of a constructor is -1. */
+  /**
+   * All messages by id, each with the position of the step that sent it. A message that a constructor sent has the position -1.
+   */
   readonly #messages = new Map<number, SentMessage & { readonly position: number }>();
 
   constructor(failure: Failure, width: number) {
@@ -59,7 +61,10 @@ class Diagram {
     return this.#lines;
   }
 
-  /** Returns the last position of an election that begins at `first`, if nothing in it matters but its result. */
+  /**
+   * Returns the last position of the election that begins at `first`, provided that only its result matters, so that it can be
+   * folded.
+   */
   #findElection(first: number): number | undefined {
     const { steps, cause } = this.#failure;
     if (steps[first]?.input.kind !== 'timer') return undefined;
@@ -127,7 +132,7 @@ class Diagram {
     if (!isComplete) this.#addRemark(this.#summarize(steps.slice(first)));
   }
 
-  /** Selects some steps from `first` on. It passes over timers that only count ticks. */
+  /** Selects the steps of an excerpt from `first` on. Timers that only count ticks are skipped. */
   #selectExcerpt(first: number): readonly number[] {
     const selected: number[] = [];
     const states = new Map(this.#failure.end.map(({ node }) => [node, this.#findStateBefore(node, first)]));

@@ -1,4 +1,7 @@
-/** A failure of the lab as an address of the page: after `#`, `lab=` and its compressed JSON. The address may come from anywhere. */
+/**
+ * Encodes a failure of the lab in a URL fragment of the page, which consists of `lab=` and compressed JSON. The fragment is
+ * untrusted input.
+ */
 import { textOf, utf8 } from '../../lib/bytes.ts';
 import { messageOf, refuse } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
@@ -6,7 +9,7 @@ import * as is from '../../lib/validate.ts';
 import { packed, unpacked } from '../../sim/time-travel/run-text.ts';
 import type { Failure, StoryStep } from './protocol.ts';
 
-/** A failure in an address. `stepCount` includes the steps that were left out at the end of `steps`. */
+/** A failure as a link contains it. `stepCount` includes the steps that were left out at the end of `steps`. */
 export interface LinkedFailure extends Failure {
   readonly stepCount: number;
 }
@@ -27,7 +30,7 @@ const pick: typeof is.objectOf = (fields) => {
   };
 };
 
-/** Checks an object whose keys are free, and keeps its first properties. */
+/** Validates an object with arbitrary keys, and keeps its first `countMax` properties. */
 function dictionary<T>(item: is.Shape<T>, countMax: number): is.Shape<Readonly<Record<string, T>>> {
   return (value, name) => {
     const entries = Object.entries(is.object(value, name)).slice(0, countMax);
@@ -39,7 +42,7 @@ function nullable<T>(shape: is.Shape<T>): is.Shape<T | null> {
   return (value, name) => (value === null ? null : shape(value, name));
 }
 
-/** Checks a list, and keeps its first items. */
+/** Validates a list, and keeps its first `ITEMS_MAX` items. */
 function firstItems<T>(item: is.Shape<T>): is.Shape<readonly T[]> {
   return (value, name) => is.listOf(item)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
 }
@@ -101,7 +104,9 @@ const FAILURE: is.Shape<LinkedFailure> = pick({
   ),
 });
 
-/** Returns the address of a failure, without the `#`. Of a very long run it keeps the first steps and the final state. */
+/**
+ * Returns the URL fragment of a failure, without the `#`. Of a very long run, only the first steps and the final state are kept.
+ */
 export async function createFailureAddress(failure: Failure): Promise<string> {
   for (let count = STEPS_MAX; count > 0; count = Math.floor(count / 2)) {
     const shortened = { ...failure, steps: failure.steps.slice(0, count), stepCount: failure.steps.length };
@@ -111,7 +116,6 @@ export async function createFailureAddress(failure: Failure): Promise<string> {
   return refuse('The state of the nodes is too large for the page');
 }
 
-/** Whether an address contains a failure of the lab. */
 export function isFailureAddress(address: string): boolean {
   return address.startsWith(PREFIX);
 }

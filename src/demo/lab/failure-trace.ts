@@ -1,4 +1,7 @@
-/** Converts a failure of the lab to what the page draws. It shows only what the lab has observed of the learner's node. */
+/**
+ * Converts a failure of the lab to a trace that the page can draw. The trace contains only what the lab has observed of the
+ * learner's nodes.
+ */
 import { isObject, parseJson } from '../../lib/validate.ts';
 import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import type { LinkedFailure } from './failure-link.ts';
@@ -16,7 +19,7 @@ export function findLastPosition({ steps, stepCount, end }: LinkedFailure): numb
   return steps.length + Number(stepCount > steps.length || goesDownLater);
 }
 
-/** Returns a frame for the start and for each step. A restart has one more before it, in which the node is down. */
+/** Returns a frame for the start and for each step. A restart is preceded by an extra frame in which the node is down. */
 export function createTrace(failure: LinkedFailure): Trace {
   const { start, steps, end } = failure;
   const lastPosition = findLastPosition(failure);
@@ -51,7 +54,7 @@ export function createTrace(failure: LinkedFailure): Trace {
   );
   for (const [i, { node, input, state, sent, atMs: timeMs }] of steps.entries()) {
     const atMs = (i + 1) * STEP_MS;
-    // Nodes go down for good when the part of the run begins that has a clock.
+    // The nodes that are down stay down from the start of the fault-free phase, which is the first step that has a time.
     if (timeMs !== undefined && steps[i - 1]?.atMs === undefined)
       for (const each of end)
         if (each.isDown) servers.set(each.node, createServer(each.node, each.state, true));
@@ -93,7 +96,10 @@ function createServer(id: number, state: NodeState, isDown = false): ServerState
   };
 }
 
-/** Keeps the learner's own name and fields. The format is free, so only the shape and colour of a message are guessed from them. */
+/**
+ * Keeps the learner's own name and fields. The learner may use any format, so only the shape and colour of a message are guessed
+ * from them.
+ */
 function describeMessage(message: SentMessage, senderTerm: number): Omit<Message, 'sentMs' | 'dueMs'> {
   const { id, from, to, type, json } = message;
   const parsed = parseJson(json);

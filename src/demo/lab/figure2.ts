@@ -1,4 +1,7 @@
-/** The places in Figure 2 of the Raft paper to which reports refer. Each names its topic, and none gives the rule away. */
+/**
+ * The parts of Figure 2 of the Raft paper to which reports refer. Each names only its topic, so that it does not reveal the
+ * solution.
+ */
 export const RULES = {
   persistent: 'State: which state is persistent, and when it is written',
   votedFor: 'State: votedFor, and the term to which a vote belongs',

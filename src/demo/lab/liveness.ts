@@ -1,6 +1,7 @@
 /**
- * Checks liveness at the end of a run, in a calm: the messages of the past are lost, all nodes share one clock, and every new message
- * between running nodes arrives. Timeouts are drawn fairly, because Raft promises progress only with high probability (§5.2).
+ * Checks liveness in a fault-free phase at the end of a run. In that phase, earlier messages are lost, all nodes share one clock,
+ * and every new message between running nodes arrives. Timeouts are random rather than adversarial, because Raft guarantees
+ * progress only with high probability (§5.2).
  */
 import { Random } from '../../lib/random.ts';
 import { measureTimeouts } from './probe.ts';
@@ -15,30 +16,33 @@ import {
   findNextTimer,
 } from './world.ts';
 
-/** The time that a message takes in the calm. */
+/** The latency of every message in the fault-free phase. */
 export const LATENCY_MS = 5;
 
-/** The lab waits for multiples of the program's longest election timeout, so a program with slow timers has the same chances. */
+/**
+ * The time limits are multiples of the program's longest election timeout, so that a program with slow timers is not at a
+ * disadvantage.
+ */
 const TIMEOUTS_TO_ELECT = 50;
 const TIMEOUTS_TO_STAY = 4;
 const TIMEOUTS_TO_REPLICATE = 20;
 const TIMEOUT_MIN_MS = 300;
 const TIMEOUT_MAX_MS = 10_000;
 
-/** It is a storm if the nodes send more than this many messages each within the window. */
+/** A message storm is reported if the nodes send more than this many messages per node within `STORM_WINDOW_MS`. */
 const STORM_MESSAGES_PER_NODE = 500;
 const STORM_WINDOW_MS = 500;
 
-/** The ids of actions in the calm begin here, far above those of the adversary. */
+/** The ids of actions in the fault-free phase begin here, far above those of the adversary. */
 const FIRST_ACTION_ID = 1_000_000;
 
-/** Takes the steps of the running nodes in the order of virtual time. */
+/** Executes the steps of the running nodes in the order of virtual time. */
 class Calm {
   readonly running: readonly WorldNode[];
   nowMs = 0;
   readonly #world: World;
   readonly #random: Random;
-  /** The messages of the calm in the order of their arrival, and the number of those that have arrived. */
+  /** The messages of this phase in the order of their arrival. The first `#arrivedCount` of them have arrived. */
   readonly #messages: { readonly message: Message; readonly dueMs: number }[] = [];
   #arrivedCount = 0;
 
@@ -100,7 +104,7 @@ class Calm {
 
 const formatSeconds = (ms: number): string => `${Math.round(ms / 1000)} s`;
 
-/** Waits for a leader whose term all running nodes share, and which keeps its office for some election timeouts. */
+/** Waits for a leader whose term all running nodes share, and which stays leader for several election timeouts. */
 function awaitLeader(calm: Calm, timeoutMs: number): WorldNode {
   const { running } = calm;
   const findLeader = (): WorldNode | undefined =>
@@ -129,9 +133,10 @@ function awaitLeader(calm: Calm, timeoutMs: number): WorldNode {
 }
 
 /**
- * Ends a run with a calm, in which a leader must be elected and stay. From stage 2 on, a command must reach all running nodes, and
- * from stage 3 on they must apply it. The steps of the calm are added to `world.steps`, and only they have an `atMs`.
- * @throws {Violation} if a property breaks, whether of liveness or of safety
+ * Ends a run with a fault-free phase, in which a stable leader must be elected. From stage 2 on, a command must reach all running
+ * nodes, and from stage 3 on they must apply it. The steps of this phase are added to `world.steps`, and are the only ones that
+ * have an `atMs`.
+ * @throws {Violation} if a liveness or safety property is violated
  */
 export function checkLiveness(world: World, plan: CalmPlan): void {
   const longestMs = measureTimeouts(world.program)?.longestMs ?? 0;

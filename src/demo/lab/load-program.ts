@@ -1,4 +1,4 @@
-/** Turns the learner's class into a {@link Program}: a function from events to effects, which reports every mistake as data. */
+/** Wraps the learner's class in a {@link Program}, which maps events to effects and returns every mistake as data. */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { messageOf } from '../../lib/errors.ts';
 import { isObject, valueAt } from '../../lib/validate.ts';
@@ -13,9 +13,9 @@ const FIELDS_MAX = 30;
 
 /** Lets a supervisor follow code that it may have to stop from outside. */
 export interface LoadObserver {
-  /** Receives the path of each file that the solution consists of, or lacks. */
+  /** Receives the path of each file of the solution, including imported files that are missing. */
   onFile(path: string): void;
-  /** Is called at every turn of a loop, except for the first few of an event. */
+  /** This callback runs at every iteration of a loop, except for the first few iterations of an event. */
   onTurn(loop: Location): void;
 }
 
@@ -84,7 +84,7 @@ class LoadedProgram implements Program {
     const io = this.#sandbox.createIo(id, peers);
     // Fields are initialized before parameter properties. This lets `size = this.io.peers.length + 1` work all the same.
     const prototype: object = NodeClass.prototype;
-    // A getter of the learner's is not enumerable, and stays as it is.
+    // If the learner's class defines `io` as a getter, that property is not enumerable and is left unchanged.
     const isLent = !('io' in prototype) || Object.keys(prototype).includes('io');
     if (isLent) Reflect.set(prototype, 'io', io);
     const object: LearnerObject = Reflect.construct(NodeClass, [

@@ -1,12 +1,15 @@
-/** Ends endless loops in the learner's code. Unlike a time limit, a count ends a loop at the same turn on every machine. */
+/**
+ * Ends endless loops in the learner's code. Unlike a time limit, an iteration limit ends a loop at the same point on every
+ * machine.
+ */
 import { at } from '../../lib/assert.ts';
 import { type Location, Mistake } from './code-error.ts';
 
-/** The turns that all loops together may make for one event. */
+/** The limit on the iterations of all loops together during one event. */
 const TURNS_MAX = 100_000;
-/** The limit for a loop that was found to be endless before, because shrinking repeats a failure hundreds of times. */
+/** A loop that was found to be endless before gets this lower limit, because shrinking repeats a failure hundreds of times. */
 const REPEATED_TURNS_MAX = 1000;
-/** Most events need fewer turns than this, and are not worth observing. */
+/** Most events need fewer iterations than this, and are not worth observing. */
 const UNOBSERVED_TURNS = 12;
 
 export interface Token {
@@ -25,7 +28,7 @@ interface Loop {
 export class LoopCounter {
   readonly #loops: Loop[] = [];
   readonly #onTurn: (location: Location) => void;
-  /** The turns of each loop in the second half of the event's allowance. */
+  /** The number of iterations of each loop since the event used up half of its limit. */
   readonly #lateTurns = new Map<Loop, number>();
   #turns = 0;
   #endless: Loop | undefined;
@@ -49,7 +52,7 @@ export class LoopCounter {
       const previous = tokens[i - 1];
       if (token.type === '(') openers.push(previous);
       const opener = token.type === ')' ? openers.pop() : undefined;
-      // These forms need not know where the body ends.
+      // These insertions work without knowing where the body of the loop ends.
       if (opener?.type === 'for') insertAfter(token, opener, ' if (COUNT); else ');
       if (previous?.type === 'while' && token.type === '(') insertAfter(token, previous, 'COUNT, ');
       if (previous?.type === '=>' && token.type === '{') insertAfter(token, previous, 'COUNT;');
@@ -63,7 +66,7 @@ export class LoopCounter {
     this.#turns = 0;
   }
 
-  /** Counts a turn of a loop, and returns a mistake once the event has used up its allowance. */
+  /** Counts an iteration of a loop, and returns a mistake once the event has reached its limit. */
   countTurn(id: number): Mistake | undefined {
     if (++this.#turns <= UNOBSERVED_TURNS) return undefined;
     const loop = at(this.#loops, id);
@@ -72,7 +75,7 @@ export class LoopCounter {
     if (this.#turns < TURNS_MAX / 2) return undefined;
     this.#lateTurns.set(loop, (this.#lateTurns.get(loop) ?? 0) + 1);
     if (this.#turns < TURNS_MAX) return undefined;
-    // The loops around the endless one have stopped turning, and those inside it turn more often than it does.
+    // The loops around the endless one no longer iterate, and the loops inside it iterate more often than it does.
     const [suspect] = [...this.#lateTurns]
       .filter(([, turns]) => turns > 1)
       .toSorted(([a, aTurns], [b, bTurns]) => Number(a.isCallback) - Number(b.isCallback) || aTurns - bTurns);

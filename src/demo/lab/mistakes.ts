@@ -1,4 +1,7 @@
-/** Detectors for the steps at which a node breaks a rule that safety depends on. The violation often shows much later, and elsewhere. */
+/**
+ * Detects the step at which a node breaks a rule that safety depends on. The resulting violation often appears much later, and on
+ * another node. The comment on each detector states the mistake that it finds.
+ */
 import { at } from '../../lib/assert.ts';
 import { clip } from './code-error.ts';
 import { RULES } from './figure2.ts';
@@ -176,7 +179,7 @@ export const detectFalseVictory: Detector = (step, trace) => {
   );
 };
 
-/** A leader or candidate takes over a later term, and keeps its role. */
+/** A leader or candidate adopts a later term, but keeps its role. */
 export const detectKeptRole: Detector = (step) => {
   const { node, before, state, received } = step;
   if (received === undefined || received.purpose === 'other') return undefined;
@@ -258,7 +261,7 @@ export const detectWrongMerge: Detector = (step) => {
   );
 };
 
-/** A leader appends a command with another term than its own, or changes its log in another way. */
+/** A leader appends a command with a term other than its own, or changes its log in some other way. */
 export const detectWrongCommand: Detector = (step) => {
   const { node, input, before, state } = step;
   const isAppended = countCommonEntries(before.log, state.log) === before.log.length;

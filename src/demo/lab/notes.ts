@@ -1,6 +1,7 @@
 /**
- * Finds departures from Figure 2 that need not break any property. Each has a small experiment, in which real messages of the
- * learner's nodes are passed between probes. An experiment that does not go as Figure 2 describes, as with pre-vote, gives no note.
+ * Finds deviations from Figure 2 that need not violate any property. Each deviation has a small experiment, which passes real
+ * messages between isolated nodes (see probe.ts). If an experiment does not go as Figure 2 describes, as with pre-vote, it
+ * produces no note.
  */
 import { RULES } from './figure2.ts';
 import { Probe } from './probe.ts';
@@ -106,7 +107,7 @@ function staysCandidate(program: Program): boolean {
   return heartbeat !== undefined && rival.state?.role === 'candidate' && rival.state.currentTerm === 1;
 }
 
-/** Returns the notes on a program. They depend on no seed. */
+/** Returns the notes on a program. The result does not depend on a seed. */
 export function findNotes(program: Program): Note[] {
   const notes: Note[] = [];
   if (resetsTimerOnRefusedVote(program)) {

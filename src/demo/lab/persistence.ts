@@ -1,7 +1,8 @@
 /**
  * Finds the moments at which a crash would do harm. Figure 2 demands that a node persists its term, vote and log before it
- * responds, so after each send the node is rebuilt from what it had persisted by then, and the copy is compared with it.
- * A difference is no verdict, because some are harmless. It only tells the adversary when to crash the node.
+ * responds. After each send, the node is therefore rebuilt from what it had persisted by then, and the copy is compared with the
+ * original. A difference is not a failure, because some differences are harmless. It only tells the adversary when to crash the
+ * node.
  */
 import type { NodeState, Note } from './protocol.ts';
 import { countCommonEntries } from './safety.ts';

@@ -3,10 +3,10 @@ import type { NodeEvent, NodeState, Program } from './protocol.ts';
 
 /** Probes keep their objects in slots above this one, so they never replace a node of a run. */
 const FIRST_SLOT = 100;
-/** The number of timer events after which a node that stays idle is taken never to start an election. */
+/** A node that is still idle after this many timer events is assumed never to start an election. */
 const TIMER_EVENTS_MAX = 5000;
 
-/** A node of a cluster of three that has a clock of its own. It does nothing more after its code has failed. */
+/** One node of a three-node cluster, with its own clock. It ignores all events once its code has failed. */
 export class Probe {
   /** The node's state, which is undefined after an error. */
   state: NodeState | undefined;
@@ -18,7 +18,9 @@ export class Probe {
   /** The last message that the node sent to each peer, until that message is taken. */
   readonly #outbox = new Map<number, string>();
 
-  /** @param dice determines the node's random numbers. It is the same in all calls, so that equal timeouts are drawn. */
+  /**
+   * @param dice determines the node's random numbers. Every event gets the same value, so that all election timeouts are equal.
+   */
   constructor(program: Program, id: number, dice = 0.5) {
     this.#program = program;
     this.#id = id;

@@ -1,6 +1,7 @@
 /**
- * The plain data that the parts of the lab exchange. A learner's node is a function from events to effects, and a result can be
- * written as JSON, so that a pipe or a link can carry either. All texts may come from the learner's code, and are never markup.
+ * The plain data that the parts of the lab exchange. A learner's node is a function from events to effects. Events, effects and
+ * results can all be encoded as JSON, so that a pipe or a link can carry them. All texts may come from the learner's code, and
+ * are never treated as markup.
  */
 
 /** A log entry. A `null` command is a no-op entry. */
@@ -14,7 +15,7 @@ export interface NodeState {
   readonly role: 'follower' | 'candidate' | 'leader';
   readonly currentTerm: number;
   readonly votedFor: number | null;
-  /** The entries without any placeholder: the entry with index 1 is first. */
+  /** The entries without any placeholder, so the entry with index 1 comes first. */
   readonly log: readonly Entry[];
   /** The number of committed entries, however the learner's code counts. */
   readonly commitIndex: number;
@@ -38,7 +39,9 @@ export type Effect =
   | { readonly kind: 'apply'; readonly command: string | null }
   | { readonly kind: 'print'; readonly text: string };
 
-/** A mistake that is not about Raft: the code does not load, throws, never returns, or breaks a convention of the lab. */
+/**
+ * A mistake that is not about Raft, such as code that does not load, throws, never returns, or breaks a convention of the lab.
+ */
 export interface CodeError {
   readonly kind: 'syntax' | 'exception' | 'convention' | 'limit';
   readonly message: string;
@@ -53,7 +56,7 @@ export type Reaction =
   | { readonly kind: 'ok'; readonly effects: readonly Effect[]; readonly state: NodeState }
   | { readonly kind: 'error'; readonly effects: readonly Effect[]; readonly error: CodeError };
 
-/** The learner's code. It keeps one object per slot. */
+/** The learner's code. A program keeps one instance of the learner's class per slot. */
 export interface Program {
   /**
    * @param node the id that the node is given, from 1
@@ -90,7 +93,7 @@ export interface StoryStep {
   readonly sent: readonly SentMessage[];
   readonly applied: readonly string[];
   readonly printed: readonly string[];
-  /** The virtual time of a step in the fault-free end of a run, where liveness is checked. Other steps have no time. */
+  /** The virtual time of a step in the fault-free phase of a run, in which liveness is checked. Other steps have no time. */
   readonly atMs?: number;
 }
 
@@ -114,14 +117,17 @@ export interface Failure {
     readonly isDown: boolean;
     readonly timers: readonly { readonly name: string; readonly remainingMs: number }[];
   }[];
-  /** The step (a position in `steps`) and node at which the mistake was made, and what was observed there. It is never a solution. */
+  /**
+   * The step (a position in `steps`) and node at which the mistake was made, and what was observed there. The text never reveals
+   * the fix.
+   */
   readonly cause?: { readonly text: string; readonly node?: number; readonly step?: number };
   /** The rules of Figure 2 to read again. */
   readonly reread: readonly string[];
   readonly error?: CodeError;
 }
 
-/** Behaviour that departs from Figure 2, but did no harm in any run. */
+/** Describes behaviour that deviates from Figure 2, but did no harm in any run. */
 export interface Note {
   readonly text: string;
   readonly reread: string;
@@ -129,7 +135,7 @@ export interface Note {
 
 export interface LabResult {
   readonly seed: number;
-  /** The stages that held, each with the number of runs and the faults that they contained. */
+  /** The stages that passed, each with the number of its runs and the faults that they contained. */
   readonly passed: readonly {
     readonly stage: Stage;
     readonly runs: number;
@@ -139,6 +145,6 @@ export interface LabResult {
   readonly outcome:
     | { readonly kind: 'passed' }
     | { readonly kind: 'failed'; readonly failure: Failure }
-    /** The code could not be run far enough to give a story. */
+    /** The code failed before the first step of a run. */
     | { readonly kind: 'error'; readonly error: CodeError };
 }

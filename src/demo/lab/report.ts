@@ -1,4 +1,7 @@
-/** Tells the result of a check in a terminal. The text depends only on the result, so a file and a seed always give the same report. */
+/**
+ * Formats the result of a check for a terminal. The text depends only on the result, so a file and a seed always give the same
+ * report.
+ */
 import { counted, tableLines } from '../../lib/units.ts';
 import { drawDiagram } from './diagram.ts';
 import type { CodeError, Failure, LabResult, Stage } from './protocol.ts';
@@ -58,7 +61,7 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
       break;
     case 'error': {
       const title: Line = { text: `✗ ${ERROR_TITLES[outcome.error.kind]}.`, style: 'failed' };
-      // A convention that is broken at a known line does not depend on the fields.
+      // The fields of the node do not help to explain a convention that is broken at a known line.
       const { error } = outcome;
       const isStatic = error.kind === 'convention' && error.location !== undefined;
       lines.push(title, BLANK, ...wrap(describeError(isStatic ? { ...error, fields: {} } : error)));

@@ -1,6 +1,6 @@
 /**
- * Checks the learner's code in a worker, and stops it if it takes too much time or memory. The worker is a process: when a thread
- * runs out of memory in one large allocation, V8 ends the whole process.
+ * Checks the learner's code in a worker, and stops the worker if it takes too much time or memory. The worker is a process rather
+ * than a thread, because V8 ends the whole process when a thread runs out of memory in one large allocation.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { resolve } from 'node:path';
@@ -14,10 +14,13 @@ import type { CodeError, LabResult } from './protocol.ts';
 import type { Progress, WorkerReport } from './worker.ts';
 
 const HEAP_MIB_MAX = 256;
-/** The limit of all memory of the worker, buffers included. A growing array reaches it before the longest array that V8 allows. */
+/**
+ * The limit on all memory of the worker, including buffers. A growing array reaches this limit before it reaches V8's maximum
+ * length.
+ */
 const MEMORY_BYTES_MAX = 512 << 20;
 const EVENT_SECONDS_MAX = 5;
-/** The first event also pays for starting the worker and compiling the code, which takes long on a busy machine. */
+/** The time of the first event includes starting the worker and compiling the code, which is slow on a busy machine. */
 const START_SECONDS_MAX = 25;
 const TOTAL_SECONDS_MAX = 300;
 const STDERR_CHARACTERS_MAX = 10_000;

@@ -1,8 +1,10 @@
-/** The properties of the lab, and the check of those that must hold after every step. It reads states, never messages. */
+/**
+ * Defines the properties that the lab checks, and checks the safety properties after every step. The checks read node states,
+ * never messages.
+ */
 import { at } from '../../lib/assert.ts';
 import type { CodeError, Entry, NodeState, Stage } from './protocol.ts';
 
-/** What each property demands. */
 export const DEFINITIONS = {
   'Election Safety': 'at most one leader is elected in a term (Figure 3)',
   'Leader Append-Only': 'a leader only appends to its log (Figure 3)',
@@ -43,19 +45,19 @@ export class Violation extends Error {
   }
 }
 
-/** Tells whether both entries exist and are equal. */
+/** Whether both entries exist and are equal. */
 export function isSameEntry(a: Entry | undefined, b: Entry | undefined): boolean {
   return a !== undefined && b !== undefined && a.term === b.term && a.command === b.command;
 }
 
-/** Returns the number of entries at the start of two logs that are equal. */
+/** Returns the length of the common prefix of two logs. */
 export function countCommonEntries(a: readonly Entry[], b: readonly Entry[]): number {
   let count = 0;
   while (isSameEntry(a[count], b[count])) count += 1;
   return count;
 }
 
-/** Writes an entry as its command with its term raised, such as `a²`. A no-op is `∅`. */
+/** Formats an entry as its command with the term as a superscript, such as `a²`. A no-op is `∅`. */
 export function formatEntry({ term, command }: Entry): string {
   return `${command ?? '∅'}${String(term).replaceAll(/\d/g, (digit) => '⁰¹²³⁴⁵⁶⁷⁸⁹'.charAt(Number(digit)))}`;
 }
@@ -65,12 +67,15 @@ interface CheckedNode {
   readonly state: NodeState;
 }
 
-/** Remembers what the nodes of one run have done, because most properties also speak of the past. */
+/** Remembers what the nodes of one run have done, because most properties also refer to earlier states. */
 export class SafetyChecker {
   /** The committed log. Each entry has the node that first committed it, and that node's term at the time. */
   readonly committed: { readonly entry: Entry; readonly by: number; readonly term: number }[] = [];
   readonly #leaderByTerm = new Map<number, number>();
-  /** For each index and term: the first log that had such an entry, and all nodes that ever had it, in that order. */
+  /**
+   * Maps an index and term to the first log that had such an entry, and to all nodes that ever had it, in the order in which they
+   * got it.
+   */
   readonly #entries = new Map<string, { readonly log: readonly Entry[]; readonly holders: number[] }>();
   readonly #nodes: readonly CheckedNode[];
   readonly #stage: Stage;
@@ -158,7 +163,7 @@ export class SafetyChecker {
     }
   }
 
-  /** It is not demanded that commitIndex only grows, because Figure 2 as it is written can lower it. */
+  /** This check allows commitIndex to decrease, because a literal implementation of Figure 2 can lower it. */
   #checkCommitIndex({ id, state: { log, commitIndex, currentTerm } }: CheckedNode): void {
     if (commitIndex > log.length) {
       const text = `n${id} has commitIndex ${commitIndex}, but its log ends at index ${log.length}.`;

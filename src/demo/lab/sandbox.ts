@@ -1,6 +1,6 @@
 /**
- * What the learner's code can call: `io`, and replacements for the globals that would make a run differ from its repetition.
- * This protects against mistakes and not against malice: the code runs with the rights of the user.
+ * Provides `io` to the learner's code, and replaces the globals that would make a run nondeterministic. This protects against
+ * mistakes but not against malice, because the code runs with the rights of the user.
  */
 import { formatWithOptions } from 'node:util';
 import { isObject } from '../../lib/validate.ts';
@@ -175,8 +175,9 @@ export class Sandbox {
   }
 
   /**
-   * The search chooses the dice to give a node a short or a long timeout. The next few numbers stay close to the dice, because a
-   * node may restart its timer twice in one event. Later numbers cover the whole range, for code that draws until it is content.
+   * The search chooses `dice` to give a node a short or a long timeout. The next few numbers stay close to that value, because a
+   * node may restart its timer twice in one event. Later numbers cover the whole range, for code that retries until it gets a
+   * suitable number.
    */
   #drawRandom(): number {
     const draw = this.#draws++;
@@ -185,7 +186,7 @@ export class Sandbox {
     return draw < SIMILAR_DRAWS ? (Math.floor(this.#dice * 10) + scattered) / 10 : scattered;
   }
 
-  /** Writes a value as JSON, and refuses what JSON would silently lose. */
+  /** Encodes a value as JSON, and rejects values that JSON would silently lose. */
   #serialize(value: unknown, subject: string): string {
     const refuse = (problem: string): never =>
       this.#refuse(
@@ -204,7 +205,7 @@ export class Sandbox {
       refuse('it contains itself or a bigint');
     }
     if (json === undefined) return refuse(`it is ${formatValue(value)}`);
-    // Visiting every member is slow, so it is done only on suspicion. JSON writes a Map or a Set as {}.
+    // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks suspicious.
     if (
       json.includes('{}') ||
       (isObject(value) && Object.values(value).some((member) => typeof member === 'function'))

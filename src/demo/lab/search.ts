@@ -1,4 +1,4 @@
-/** Takes a program through the four stages, and turns the first stage that fails into the shortest story that was found. */
+/** Checks a program in four stages, and reports the shortest failing run that it finds in the first stage that fails. */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { Adversary } from './adversary.ts';
@@ -10,17 +10,20 @@ import { DEFINITIONS } from './safety.ts';
 import { type FailedRun, type Setup, playRun, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './world.ts';
 
-/** So many failing runs are shrunk, because the length of a shrunk run depends much on the run that it came from. */
+/** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
 const FAILED_RUNS_MAX = 5;
-/** One run in so many ends with a calm. */
+/** Every run whose number is a multiple of this ends with a fault-free phase. */
 const CALM_INTERVAL = 5;
 const REIGNS_MAX = 6;
-/** Once a node was seen to send before it persisted, stage 4 makes so many times its usual runs. */
+/** Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this factor. */
 const UNPERSISTED_RUNS_FACTOR = 2;
 
 const NETWORK_FAULTS = ['partitions', 'lost, late and repeated messages'];
 
-/** For each stage, the sizes of its clusters and the runs on each. Small clusters come first, since their stories are short. */
+/**
+ * The cluster sizes of each stage, and the number of runs for each size. Small clusters come first, because their failing runs
+ * are shorter.
+ */
 const PLAN: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
   { stage: 1, sizes: [3, 4, 5], runCounts: [250, 80, 70] },
   { stage: 2, sizes: [3, 5], runCounts: [300, 100] },
@@ -30,11 +33,11 @@ const PLAN: readonly { stage: Stage; sizes: readonly number[]; runCounts: readon
 
 export interface CheckOptions {
   readonly seed: number;
-  /** It is called whenever a stage begins, with the stages that have held so far. */
+  /** This callback runs whenever a stage begins, and receives the stages that have passed so far. */
   readonly onProgress?: (progress: { readonly stage: Stage; readonly passed: LabResult['passed'] }) => void;
 }
 
-/** Plays the run with this number. The first run has no faults, so that the plainest mistakes get the plainest story. */
+/** Plays the run with this number. The first run has no faults, so that the simplest mistakes get the simplest report. */
 function playNumberedRun(
   setup: Setup,
   number: number,
@@ -49,7 +52,10 @@ function playNumberedRun(
   });
 }
 
-/** A story of safety counts as shorter than one of liveness, because it points at the mistake more exactly. */
+/**
+ * Returns the length by which runs are compared. A liveness failure gets a penalty, because a safety failure points at the
+ * mistake more exactly.
+ */
 function measure({ actions, calm }: FailedRun): number {
   return actions.length + (calm !== undefined && actions.length > 0 ? 10 : 0);
 }
@@ -130,11 +136,11 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
       }
       if (failed.length === 0) continue;
       const failure = describeFailure(replayWithPrints(findShortest(failed)));
-      // A constructor that fails at its first call leaves no story to tell.
+      // If a constructor fails at its first call, there are no steps to report.
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };
       }
-      // A departure is only known to be harmless once the elections of stage 1 have held, and if the failure is not about its rule.
+      // A deviation is known to be harmless only if stage 1 has passed, and if the failure does not concern the same rule.
       const notes = (passed.length > 0 ? findNotes(program) : []).filter(
         ({ reread }) => !failure.reread.includes(reread),
       );

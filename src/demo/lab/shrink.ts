@@ -5,7 +5,7 @@ import type { Program, Stage } from './protocol.ts';
 import { Violation } from './safety.ts';
 import { type Action, type CalmPlan, type Message, World } from './world.ts';
 
-/** The most replays for one run. A run that ends with a calm takes far longer than one that does not. */
+/** The limits on the replays that shrink one run. A run with a fault-free phase takes far longer, so it gets fewer. */
 const REPLAYS_MAX = 4000;
 const CALM_REPLAYS_MAX = 100;
 const PAIRS_LENGTH_MAX = 40;
@@ -17,10 +17,10 @@ export interface Setup {
   readonly seed: string;
 }
 
-/** A run that broke a property. Its setup, its actions and its calm repeat it. */
+/** A run that violated a property. It can be replayed from `setup`, `actions` and `calm`. */
 export interface FailedRun {
   readonly setup: Setup;
-  /** The actions before the calm. */
+  /** The actions before the fault-free phase. */
   readonly actions: readonly Action[];
   readonly calm: CalmPlan | undefined;
   readonly world: World;
@@ -29,7 +29,7 @@ export interface FailedRun {
 
 /**
  * Starts a cluster and plays a run on it. The result is undefined if all properties held.
- * @param play takes the actions, and returns the plan of the calm that is to follow, if any
+ * @param play executes the actions, and returns the plan of the fault-free phase that should follow, if any
  */
 export function playRun(setup: Setup, play: (world: World) => CalmPlan | undefined): FailedRun | undefined {
   const world = new World(setup.program, setup.size, setup.stage);
@@ -46,7 +46,10 @@ export function playRun(setup: Setup, play: (world: World) => CalmPlan | undefin
   }
 }
 
-/** Finds a message of an earlier run in this one. If the step that sent it is gone, the newest of its kind replaces it. */
+/**
+ * Finds the counterpart of a message from an earlier run. If the step that sent it was removed, the newest message of the same
+ * type on the same link is used.
+ */
 function findMessage({ sent }: World, wanted: Message): Message | undefined {
   const alike = sent.filter(
     ({ from, to, type }) => from === wanted.from && to === wanted.to && type === wanted.type,
@@ -86,7 +89,8 @@ export function shrink(run: FailedRun): FailedRun {
     const result = replay(run.setup, actions, calm);
     if (result?.violation.property === run.violation.property) best = result;
   };
-  // What breaks safety in the calm is told step by step, like any other failure.
+  // A safety violation in the fault-free phase is converted to ordinary actions, so that it is shrunk and reported like any
+  // other.
   if (run.calm !== undefined)
     tryRun(
       run.world.steps.map(({ action }) => action),
@@ -99,7 +103,7 @@ export function shrink(run: FailedRun): FailedRun {
   };
   for (let length = Infinity; best.actions.length < length;) {
     length = best.actions.length;
-    // Long stretches are removed side by side, and short ones at every position.
+    // Long ranges of actions are removed without overlap, and short ranges at every position.
     for (let count = length; count > 0; count = count > 6 ? Math.floor(count / 2) : count - 1) {
       for (let start = best.actions.length - count; start >= 0;) {
         tryActions(best.actions.toSpliced(start, count));
@@ -107,7 +111,7 @@ export function shrink(run: FailedRun): FailedRun {
       }
     }
     if (best.actions.length < length || length > PAIRS_LENGTH_MAX) continue;
-    // Two actions may only cancel each other, such as the timeouts of two rivals.
+    // Some actions can only be removed as a pair, such as the timeouts of two competing candidates.
     for (let second = length - 1; second > 0; second--) {
       for (let first = second - 1; first >= 0 && second < best.actions.length; first--) {
         tryActions(best.actions.toSpliced(second, 1).toSpliced(first, 1));

@@ -12,7 +12,8 @@ import { isObject, valueAt } from '../../lib/validate.ts';
 import { type Location, Mistake, clip, createConventionError } from './code-error.ts';
 import type { LoopCounter, Token } from './loops.ts';
 
-// Only a parser can tell a loop from the same words in a string. Sucrase does not export its own, so its version is pinned.
+// Only a parser can tell a loop from the same words in a string. Sucrase's parser is not part of its public API, so its version
+// is pinned.
 const requirePackage = createRequire(import.meta.url);
 const { parse }: typeof Parser = requirePackage('sucrase/dist/parser/index.js');
 const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/parser/tokenizer/types.js');
@@ -40,7 +41,7 @@ export class Sources {
 
   /**
    * @param globals the values that replace global variables in the learner's code
-   * @param onFile receives the path of each file that the solution consists of, or lacks
+   * @param onFile receives the path of each file of the solution, including imported files that are missing
    */
   constructor(
     entry: string,

@@ -1,4 +1,7 @@
-/** Finds out why a cluster makes no progress in the calm, from what its nodes did there and from the timers that they set. */
+/**
+ * Finds out why a cluster makes no progress in the fault-free phase, from the steps of its nodes and the timers that they set.
+ * The comment on each detector states the mistake that it finds.
+ */
 import { at } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
 import { LATENCY_MS } from './liveness.ts';
@@ -26,7 +29,10 @@ const listCalmSteps = ({ steps }: Trace): TracedStep[] => steps.filter(({ atMs }
 const countMsBetween = (first: TracedStep, second: TracedStep): number =>
   Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
 
-/** Tells whether a timeout made a node turn to its peers. With pre-vote, the node is not yet a candidate then. */
+/**
+ * Whether a timeout made a node attempt an election by sending to its peers. With pre-vote, the node is not yet a candidate at
+ * that point.
+ */
 function isBid({ input, state, sent }: TracedStep): boolean {
   return input.kind === 'timer' && state.role !== 'leader' && sent.length > 1;
 }
@@ -68,7 +74,7 @@ const detectRefusedVote: Detector = (step, trace) => {
   return createFinding(step, text, RULES.votedFor);
 };
 
-/** A candidate asks nobody, or does not start a new term. */
+/** A candidate requests no votes, or does not start a new term. */
 const detectEmptyCampaign: Detector = (step) => {
   const { node, input, before, state, sent } = step;
   if (input.kind !== 'timer' || state.role !== 'candidate') return undefined;
@@ -126,7 +132,7 @@ function findMissingTimer(trace: Trace, nodes: readonly WorldNode[]): Finding | 
   );
 }
 
-/** The election timeouts leave no candidate the time to win. */
+/** The election timeouts give no candidate enough time to win. */
 function findBadTimeouts(trace: Trace): Finding | undefined {
   const campaigns = listCalmSteps(trace).filter(isBid);
   const own = campaigns.filter(({ node }) => node === campaigns.at(-1)?.node);
@@ -147,7 +153,7 @@ function findBadTimeouts(trace: Trace): Finding | undefined {
   return createFinding(step, text, RULES.splitVote);
 }
 
-/** The node with the best log could win, but does not campaign. */
+/** The node with the most up-to-date log could win, but does not start an election. */
 function findIdleNode(trace: Trace, running: readonly WorldNode[]): Finding | undefined {
   const calm = listCalmSteps(trace);
   const best = running.find((node) => running.every((peer) => isUpToDate(node.state, peer.state)));
@@ -240,7 +246,7 @@ const detectNeedlessElection: Detector = (step, trace) => {
   return createFinding(heard.received?.origin, text + detail, RULES.heartbeat);
 };
 
-/** A candidate hears from the leader of its term, and goes on. */
+/** A candidate hears from the leader of its term, but stays a candidate. */
 const detectStubbornCandidate: Detector = (step) => {
   const { node, state, received } = step;
   if (
@@ -256,7 +262,7 @@ const detectStubbornCandidate: Detector = (step) => {
   );
 };
 
-/** Explains why the leaders of the calm lost their office. */
+/** Explains why the leaders of the fault-free phase lost their leadership. */
 export function explainLostLeader(trace: Trace): Finding | undefined {
   return detect(trace, [detectNeedlessElection, detectStubbornCandidate], listCalmSteps(trace));
 }
@@ -351,7 +357,7 @@ function explainLag(leader: WorldNode, node: WorldNode, requests: readonly Trace
   return createFinding(last?.origin, `${logs} n${leader.id} ${detail}.`, RULES.replicate);
 }
 
-/** Explains a storm by the kind of step that sends most of its requests. */
+/** Explains a message storm by the kind of step that sends most of the requests. */
 export function explainStorm(trace: Trace): Finding | undefined {
   const sending = listCalmSteps(trace).filter(({ sent }) => sent.length > 0);
   const onTimer = sending.filter(({ received }) => received === undefined);

@@ -14,7 +14,7 @@ const LOG_ENTRIES_MAX = 10_000;
 /** Returns the text of a command, or null for a no-op entry, which may also have no command or one such as `'noop'`. */
 export function readCommand(command: unknown): string | null {
   if (typeof command !== 'string') return null;
-  // The lab's own commands are short, and take the quick way.
+  // This fast path covers the lab's own commands, which are short.
   if (/^[a-z\d]{1,2}$/.test(command)) return command;
   return /^\W*(?:no[-_ ]?o?p\W*)?$/i.test(command.replaceAll('__', '')) ? null : clip(command);
 }
@@ -25,7 +25,10 @@ export class StateReader {
   /** The number of entries at the start of the log that stand for no command: 1 if there is a placeholder, and otherwise 0. */
   readonly #placeholders: number;
   readonly #placeholderTerm: unknown;
-  /** What turns an index into a number of entries. It is 1 if the first entry has index 0, which commitIndex shows by starting at -1. */
+  /**
+   * Adding this offset to an index gives a number of entries. It is 1 if the log counts from 0, which shows in an initial
+   * commitIndex of -1.
+   */
   readonly #indexOffset: number;
 
   /** @param node an object that was constructed without saved state */
@@ -46,7 +49,7 @@ export class StateReader {
     this.#checkRoleSpellings();
   }
 
-  /** @param previous the node's last state, whose log is used again as far as it is unchanged */
+  /** @param previous the node's last state, whose unchanged log entries are reused */
   read(node: LearnerObject, peers: readonly number[], previous: NodeState | undefined): NodeState {
     const { role, currentTerm, votedFor, log, commitIndex, matchIndex } = node;
     if (!isNatural(currentTerm))

@@ -1,6 +1,6 @@
 /**
- * A failing run, prepared for finding its cause. The purpose of a message is inferred from the step that sent it, so the names and
- * fields that a learner has chosen do not matter.
+ * Prepares a failing run for diagnosis. The purpose of a message is inferred from the step that sent it, so the names and fields
+ * that a learner has chosen do not matter.
  */
 import type { Entry, NodeState } from './protocol.ts';
 import { formatEntry } from './safety.ts';
@@ -19,12 +19,12 @@ export interface TracedMessage extends Message {
 
 /** A step, with the message that it delivered. */
 export interface TracedStep extends Step {
-  /** Its position in `World.steps`, which is undefined for the first start of a node. */
+  /** The position of the step in `World.steps`, or undefined for the first start of a node. */
   readonly position: number | undefined;
   readonly received: TracedMessage | undefined;
 }
 
-/** A run. Its steps begin with the first start of each node. */
+/** The trace of a run. Its steps begin with the first start of each node. */
 export interface Trace {
   readonly world: World;
   readonly steps: readonly TracedStep[];
@@ -113,7 +113,10 @@ export function listEarlierSteps({ steps }: Trace, step: TracedStep): readonly T
   return steps.slice(0, steps.indexOf(step));
 }
 
-/** Returns a field of a message that has the name it has in Figure 2. It may sharpen a hint, but must never decide a verdict. */
+/**
+ * Returns a field of a message if the learner has named it as Figure 2 does. The value may improve a hint, but must never decide
+ * whether a run passes.
+ */
 export function readField(message: Message | undefined, name: string): number | boolean | undefined {
   const body: unknown = JSON.parse(message?.json ?? 'null');
   const value: unknown = typeof body === 'object' && body !== null ? Reflect.get(body, name) : undefined;
@@ -131,12 +134,12 @@ export function isUpToDate({ log: first }: NodeState, { log: second }: NodeState
   return ((first.at(-1)?.term ?? 0) - (second.at(-1)?.term ?? 0) || first.length - second.length) >= 0;
 }
 
-/** Writes a log, or the end of a long one, such as `[a¹ b²]`. */
+/** Formats a log, or the end of a long one, such as `[a¹ b²]`. */
 export function formatLog({ log }: NodeState): string {
   return `[${log.length > 8 ? '… ' : ''}${log.slice(-8).map(formatEntry).join(' ')}]`;
 }
 
-/** Writes the ids of nodes, such as `n1 and n3`. */
+/** Formats the ids of nodes, such as `n1 and n3`. */
 export function formatNodes(ids: Iterable<number>): string {
   const names = [...ids].toSorted((a, b) => a - b).map((id) => `n${id}`);
   return names.join(', ').replace(/, (?=\w+$)/, ' and ');

@@ -8,9 +8,15 @@ import type { CodeError, LabResult, Program } from './protocol.ts';
 import { type CheckOptions, checkProgram } from './search.ts';
 
 const PULSE_INTERVAL_MS = 100;
-/** A loop that runs when its event has taken this long is probably the reason if the worker has to be stopped. */
+/**
+ * An event counts as slow after this long. If the worker has to be stopped, the loop that runs in a slow event is the probable
+ * cause.
+ */
 const SLOW_EVENT_MS = 20;
-/** Shrinking repeats an error hundreds of times. After slow errors have taken this long, the report goes without a story. */
+/**
+ * Shrinking repeats an error hundreds of times. Once slow errors have taken this long in total, the error is reported without its
+ * run.
+ */
 const SLOW_ERRORS_MS_MAX = 4000;
 
 export type Progress = Parameters<NonNullable<CheckOptions['onProgress']>>[0];
@@ -19,7 +25,10 @@ export type Progress = Parameters<NonNullable<CheckOptions['onProgress']>>[0];
 export type WorkerReport =
   | { readonly kind: 'file'; readonly path: string }
   | { readonly kind: 'progress'; readonly progress: Progress }
-  /** A pulse with a loop comes from the middle of a slow event. One without says that the last event has ended. */
+  /**
+   * A pulse is a sign of life. With a `loop`, it comes from the middle of a slow event. Without one, it says that the last event
+   * has ended.
+   */
   | { readonly kind: 'pulse'; readonly memoryBytes: number; readonly loop: Location | undefined }
   | { readonly kind: 'slowError'; readonly error: CodeError }
   | { readonly kind: 'result'; readonly result: LabResult };

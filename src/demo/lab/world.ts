@@ -1,13 +1,14 @@
 /**
- * A cluster of the learner's nodes without a common clock. Nothing happens unless an action says so, and the safety
- * properties are checked after each. Messages are opaque: a lost one is never delivered, and a repeated one twice.
+ * A cluster of the learner's nodes without a common clock. Only actions make anything happen, and the safety properties are
+ * checked after each action. Messages are opaque. Loss is simulated by never delivering a message, and duplication by delivering
+ * it twice.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { Effect, NodeEvent, NodeState, Program, SentMessage, Stage, StoryStep } from './protocol.ts';
 import { SafetyChecker, Violation } from './safety.ts';
 
-/** The most timers that fire in one step while a node only counts ticks. */
+/** At most this many timers fire in one step while a node only counts ticks. */
 const TICKS_MAX = 1000;
 /** A step keeps its last lines of output, because a node may print at every tick. */
 const PRINTED_LINES_MAX = 25;
@@ -22,10 +23,13 @@ const INITIAL_STATE: NodeState = {
 
 /** A message that has been sent. Its id is its position in `World.sent`. */
 export interface Message extends SentMessage {
-  /** The id of the action that sent it, and its position among the messages of that step. Replays find it by these. */
+  /**
+   * The id of the action that sent the message, and its position among the messages of that step. A replay identifies the message
+   * by both.
+   */
   readonly cause: number;
   readonly position: number;
-  /** What its sender had last persisted when it was sent. */
+  /** The state that the sender had last persisted when it sent the message. */
   readonly saved: string | undefined;
   deliveryCount: number;
 }
@@ -35,14 +39,14 @@ export type Move =
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'command' }
   /**
-   * If the node's last step sent messages, the crash comes right after the last of them. With `sendCount`, and directly after
-   * that step, it comes after so many messages, and the others are never sent.
+   * If the node's last step sent messages, the crash comes right after the last of them. If the restart directly follows that
+   * step and has a `sendCount`, the crash comes after that many messages, and the others are never sent.
    */
   | { readonly kind: 'restart'; readonly sendCount?: number };
 
-/** A move at a node. A list of actions repeats a run. */
+/** A move at a node. A run can be replayed from the list of its actions. */
 export interface Action {
-  /** It is unique in the run, and stays the same when other actions are removed. */
+  /** The id is unique in the run, and stays the same when other actions are removed. */
   readonly id: number;
   readonly node: number;
   readonly move: Move;
@@ -51,7 +55,7 @@ export interface Action {
   readonly atMs?: number;
 }
 
-/** An action and what came of it. */
+/** An action and its effects. */
 export interface Step extends StoryStep {
   readonly action: Action;
   readonly before: NodeState;
@@ -63,7 +67,6 @@ export interface Step extends StoryStep {
   readonly printed: string[];
 }
 
-/** A node, and what the world keeps for it. */
 export interface WorldNode {
   readonly id: number;
   readonly peers: readonly number[];
@@ -78,10 +81,10 @@ export interface WorldNode {
   savedAtCrash: string | undefined;
 }
 
-/** Describes the fault-free end of a run, in which liveness is checked. */
+/** Describes the fault-free phase at the end of a run, in which liveness is checked. */
 export interface CalmPlan {
   readonly seed: number;
-  /** The ids of the nodes that stay silent. They are a minority. */
+  /** The ids of the nodes that stay down. These nodes are a minority. */
   readonly down: readonly number[];
 }
 
@@ -237,7 +240,7 @@ export class World {
       if (effect.kind !== 'apply' || effect.command === null) continue;
       this.safety.checkApply(node.id, effect.command, node.appliedCount++);
     }
-    // The checker has taken note of a new commit, so no crash may come before the end of the step that made it.
+    // The safety checker has recorded the new commit, so a crash must not be placed before the end of the step that made it.
     const lastSent = this.safety.committed.length > committedCount ? undefined : step.sent.at(-1);
     node.savedAtCrash = lastSent === undefined ? node.saved : lastSent.saved;
     return step;

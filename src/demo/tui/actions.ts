@@ -1,7 +1,7 @@
-/** What the hotkeys and the menu do. Each action is spelled as the commands that a user could type at the prompt. */
+/** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
 import type { NodeSummary, Snapshot } from './snapshot.ts';
 
-/** What an action may depend on: the screen, and the selected node. */
+/** An action may depend on the snapshot of the screen and on the selected node. */
 export type Target = Snapshot & { readonly node: NodeSummary };
 
 export interface Action {
@@ -11,7 +11,7 @@ export interface Action {
   readonly toCommands: (target: Target) => readonly string[];
 }
 
-/** The load starts with the first of these rates, in writes per second. Its key cycles through them. */
+/** The write load starts with the first of these rates, in writes per second. Its hotkey cycles through them. */
 export const LOAD_RATES = [2, 20, 0] as const;
 
 /** The faults that are always listed on the screen. */
@@ -37,7 +37,7 @@ export const HOTKEYS: readonly Action[] = [
   }),
 ];
 
-/** The keys of a simulated cluster. */
+/** These keys are available only on a simulated cluster. */
 export const TIME_KEYS: readonly Action[] = [
   defineAction(' ', 'pause', 'stop or start time', 'run'),
   defineAction('.', 'step', 'go to the next event', 'next'),
@@ -48,7 +48,6 @@ export const TIME_KEYS: readonly Action[] = [
   defineAction('y', 'share', 'keep this run for a replay', 'share'),
 ];
 
-/** The items of the menu. */
 export const MENU: readonly Action[] = [
   defineAction('s', 'Slow links', 'its messages take 200 ms', onLinks('slow', '200ms')),
   defineAction('l', 'Lossy links', 'half of its messages are lost', onLinks('lossy', '50%')),

@@ -1,5 +1,5 @@
 /**
- * The dashboard, in three parts: a session acts on the cluster (session.ts), a snapshot holds what the screen shows as plain data
+ * The dashboard has three parts. A session acts on the cluster (session.ts), a snapshot holds what the screen shows as plain data
  * (snapshot.ts), and Ink components draw that snapshot (components/).
  */
 import { render, useInput, useStdout } from 'ink';
@@ -18,7 +18,7 @@ export interface DashboardOptions {
   readonly cluster: ShownCluster;
   /** The dashboard ends when this settles. */
   readonly stopped: Promise<void>;
-  /** A replay has the writes of its recording, and gets no load. Default false. */
+  /** Whether the run is a replay, which gets no write load because its recording has the writes. The default is false. */
   readonly isReplay?: boolean;
 }
 
@@ -36,7 +36,8 @@ export async function runDashboard(options: DashboardOptions): Promise<{ farewel
     exitOnCtrlC: false,
     isScreenReaderEnabled: false,
     incrementalRendering: true,
-    // The incremental output of Ink 6.8 begins each frame one line too low. From the top left corner it cannot go astray.
+    // The incremental output of Ink 6.8 begins each frame one line too low. Moving the cursor to the top left corner prevents
+    // that.
     onRender: () => process.stdout.write(CURSOR_HOME),
   });
   try {
@@ -65,7 +66,7 @@ function useTerminalSize(): Size {
     stdout.on('resize', onResize);
     return () => void stdout.off('resize', onResize);
   }, [stdout]);
-  // A terminal rewraps its lines when it is resized. After a write of ours, Ink draws every line again.
+  // A terminal rewraps its lines when it is resized. Writing through Ink makes it draw every line again.
   useEffect(() => write(ERASE_SCREEN + CURSOR_HOME), [size, write]);
   return size;
 }

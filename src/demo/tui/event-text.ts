@@ -4,7 +4,7 @@ import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { VoteRejection } from '../../raft/messages.ts';
 
-/** The mood of a text, which the theme turns into a colour. `action` marks what the user did. */
+/** The kind of a text, which the theme turns into a colour. `action` marks what the user did. */
 export type Tone = 'good' | 'warning' | 'bad' | 'action' | 'plain' | 'muted';
 
 export interface EventText {

@@ -1,4 +1,7 @@
-/** The keyboard: a pure function from the state of the controls and a key to their next state, and the commands to run. */
+/**
+ * Handles the keyboard with pure functions, which map the state of the controls and a key to the next state and the commands to
+ * run.
+ */
 import type { Key as InkKey } from 'ink';
 import { at } from '../../lib/assert.ts';
 import { type Action, HOTKEYS, MENU, type Target, TIME_KEYS } from './actions.ts';

@@ -1,9 +1,9 @@
 /**
- * A window of the sorted keyspace, with the value that each replica has.
+ * Reads a window of the sorted keyspace, with the value that each replica has.
  *
  * Each replica is read at the revision that the view shows for it, so the window matches the view, in the present or the past. A
- * replica that cannot answer, because it is frozen or down, is read from the history of another one: all replicas have the same
- * state at the same revision (State Machine Safety, Raft §5.4.3).
+ * replica that cannot respond, because it is frozen or down, is read from the history of another one. That is correct because all
+ * replicas have the same state at the same revision (State Machine Safety, Raft §5.4.3).
  */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { displayText, fromLatin1, latin1OfText } from '../../lib/bytes.ts';
@@ -25,7 +25,7 @@ export interface KeyspaceWindow {
   /** The position of the first row among the matching keys. An offset beyond the end shows the last rows. */
   readonly offset: number;
   readonly count: number;
-  /** A key to read whatever the filter and the offset are. */
+  /** This key is read regardless of the filter and the offset. */
   readonly pinnedKey?: string | undefined;
 }
 
@@ -34,7 +34,7 @@ export interface KeyRow {
   readonly key: string;
   /** The newest value; undefined if the key is deleted. */
   readonly value: string | undefined;
-  /** The replicas that differ, by id, with their own values. Normal lag is no difference. */
+  /** The replicas that differ, by id, with their own values. Normal replication lag does not count as a difference. */
   readonly differences: readonly { readonly node: number; readonly value: string | undefined }[];
   readonly isPinned: boolean;
 }
@@ -47,14 +47,14 @@ export interface KeyspaceView {
   readonly unreadable: readonly number[];
   /** The position of the first row among the keys that match the filter. */
   readonly offset: number;
-  /** The number of those keys, including the ones that only stale replicas have. It is a lower bound if `isCut`. */
+  /** The number of matching keys, including those that only stale replicas have. It is a lower bound if `isCut` is true. */
   readonly matchCount: number;
   readonly isCut: boolean;
 }
 
 interface Replica {
   readonly id: number;
-  /** 0 for a node that has reported no status. */
+  /** The revision is 0 for a node that has reported no status. */
   readonly revision: number;
   readonly isKeepingUp: boolean;
 }
@@ -173,7 +173,7 @@ function formatValue(value: ValuePreview | undefined): string | undefined {
   return value && makePrintable(value.text);
 }
 
-/** Whether a node is the leader, or the leader is streaming its log to it without hindrance. */
+/** Whether a node is the leader, or the leader is replicating to it over a link without faults. */
 function isKeepingUp({ id, state, status }: NodeView, view: ClusterView): boolean {
   const leader = findNode(view, view.leader)?.status?.raft;
   if (state !== 'running' || status?.storage !== 'ok' || leader === undefined) return false;

@@ -5,10 +5,8 @@ import type { NodeSummary } from './snapshot.ts';
 export type LogColumn = number | 'gap';
 
 /**
- * Returns `count` columns that end with the newest entries. If a node has fallen behind them, or the term changed before them,
- * the first columns show that place.
- *
- * @example chooseColumns(nodes, 10) // ['gap', 40, 41, 42, 'gap', 96, 97, 98, 99, 100]
+ * Returns `count` columns that end with the newest entries. If a node has fallen behind those entries, or the term changed before
+ * them, the first columns show the indexes where that happened.
  */
 export function chooseColumns(nodes: readonly NodeSummary[], count: number): readonly LogColumn[] {
   const end = Math.max(count, ...nodes.map(({ lastIndex }) => lastIndex));

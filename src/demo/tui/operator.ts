@@ -1,4 +1,4 @@
-/** What the dashboard and the screen reader share: they carry out typed commands on a cluster, and can run the tour on it. */
+/** Executes typed commands on a cluster, and runs the tour on it. The dashboard and the screen reader share this code. */
 import { hadNoEffect, messageOf } from '../../lib/errors.ts';
 import type { Act } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
@@ -9,7 +9,7 @@ import { Tour } from './tour.ts';
 /** Commands do not wait for each other, because a write may need a later command, such as `heal`, to complete. */
 const PENDING_MAX = 20;
 
-/** The act with its answer, which may be empty, or else the reason why the command has failed. */
+/** The action with its response, which may be empty, or the reason why the command has failed. */
 export type Outcome = { readonly act: Act; readonly answer: string } | { readonly failure: string };
 
 export class Operator {
@@ -22,7 +22,7 @@ export class Operator {
     this.tour = new Tour(this.stage);
   }
 
-  /** Carries out a command, and never rejects. `onWait` is called first if the answer has to wait for a commit. */
+  /** Executes a command, and never rejects. `onWait` is called first if the response has to wait for a commit. */
   async run(command: string, onWait: (act: Act) => void): Promise<Outcome> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.why };

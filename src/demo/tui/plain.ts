@@ -1,4 +1,4 @@
-/** Events as lines, for pipes, scripts and terminals that cannot place text. */
+/** Prints events as lines, for pipes, scripts and terminals that cannot position the cursor. */
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { isWorthALine } from '../../cluster/event-stream.ts';
 import { eventText, type ClusterEvent, type EventLevel } from '../../cluster/view.ts';
@@ -17,10 +17,10 @@ export interface LineOutput {
 }
 
 export interface PlainOptions {
-  /** JSON lines instead of text. */
+  /** Whether to write JSON lines instead of text. */
   readonly json: boolean;
   readonly out: LineOutput;
-  /** Events above this level are left out. Default 1; for JSON 3. */
+  /** Events above this level are left out. The default is 1 for text and 3 for JSON. */
   readonly level?: EventLevel;
 }
 
@@ -55,7 +55,7 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
   });
 }
 
-/** `12.480 n3 commit 8: acknowledged by n3 n4 n5`. Holds no control characters. */
+/** Formats an event as a line without control characters, such as `12.480 n3 commit 8: acknowledged by n3 n4 n5`. */
 export function plainLine(event: ClusterEvent): string {
   return `${(event.atMs / 1000).toFixed(3)} ${formatSubject(event)} ${sanitize(eventText(event))}`;
 }
@@ -66,7 +66,7 @@ function formatSubject(event: ClusterEvent): string {
   return event.level === 0 && !CONSEQUENCES.has(event.kind) ? 'user' : '-';
 }
 
-/** The event as JSON in ASCII: no data are lost, and no byte can control a terminal. */
+/** Formats an event as JSON that contains only ASCII, so that no data is lost and no byte can control a terminal. */
 export function jsonLine(event: ClusterEvent): string {
   return JSON.stringify(event).replace(
     /[\u007f-\uffff]/g,

@@ -1,4 +1,4 @@
-/** Questions about the view of a cluster, which the panels and the tour have in common. */
+/** Queries on the view of a cluster that both the panels and the tour use. */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { isLearner } from '../../net/protocol.ts';
 import type { LogPosition } from '../../raft/messages.ts';

@@ -60,7 +60,7 @@ export async function runScreenReader({ cluster, input, say, stopped }: ScreenRe
   const stopViews = cluster.onView(sayNewPage);
   const stopEvents = cluster.onEvent((event) => {
     const line = describeEvent(event);
-    // The user's own actions are answered by `run`.
+    // The user's own actions are skipped here, because `run` reports their results.
     if (line !== undefined && line.tone !== 'action')
       saySentence(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
   });

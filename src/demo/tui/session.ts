@@ -12,7 +12,7 @@ import { type Controls, type Snapshot, summarizeCluster, summarizeNodes } from '
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
 
-/** A frame of Ink is expensive, so the cluster alone causes at most four a second. */
+/** Drawing a frame with Ink is expensive, so changes in the cluster cause at most four frames per second. */
 const PUBLISH_EVERY_MS = 250;
 /** After these events a simulated run continues from an earlier moment. */
 const BRANCHING_EVENTS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
@@ -87,7 +87,7 @@ export class Session {
       this.farewell = `To replay this run:\noxide-kv replay "${outcome.answer}"`;
       this.#notify('The command that replays the run up to now is printed when you quit.', 'good');
     } else if ((outcome.answer !== '' && outcome.act.kind !== 'undo') || outcome.act.kind === 'workload') {
-      // The cluster reports faults and changes as events of its own. Only answers and the load are added here.
+      // The cluster reports faults and changes as events of its own. Only responses and changes of the write load are added here.
       const text = outcome.answer === '' ? command : `${command} → ${outcome.answer}`;
       this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'action' });
       if (outcome.act.kind === 'request' || outcome.act.kind === 'change') this.#notify(text, 'good');
@@ -142,7 +142,7 @@ export class Session {
     this.#publish();
   }
 
-  /** Publishes a snapshot if it differs from the last one, so that a cluster at rest costs no frames. */
+  /** Publishes a snapshot if it differs from the last one, so that nothing is drawn while the cluster is idle. */
   #publish(): void {
     if (this.#listener === undefined) return;
     const snapshot = this.#takeSnapshot();

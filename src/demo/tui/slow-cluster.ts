@@ -10,7 +10,7 @@ const DELAY_MS = 500;
  */
 const ELECTION_MS = 6 * DELAY_MS;
 
-/** Like `Cluster.start()`. The first election is already a slow one. */
+/** Starts a cluster like `Cluster.start()`. The delays already apply to the first election. */
 export async function startSlowCluster(options: ClusterOptions): Promise<Cluster> {
   const cluster = await Cluster.start({ ...options, electionMs: ELECTION_MS, heartbeatMs: DELAY_MS });
   cluster.baseDelayMs = DELAY_MS;

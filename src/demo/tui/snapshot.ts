@@ -61,7 +61,7 @@ export interface NodeSummary {
   readonly id: number;
   readonly role: Role | 'learner' | 'down';
   readonly state: NodeView['state'];
-  /** What is wrong with the node, a word or two each, the gravest first. */
+  /** The faults of the node, in a word or two each, with the most severe first. */
   readonly faults: readonly string[];
   readonly threadId: number | undefined;
   readonly term: number;
@@ -79,11 +79,11 @@ export interface NodeSummary {
 
 export interface EventLine extends EventText {
   readonly atMs: number;
-  /** The node; 0 for the user or the whole cluster. */
+  /** The id of the node, or 0 for the user or the whole cluster. */
   readonly node: number;
 }
 
-/** Summarizes a cluster, and what the clients of a stage have seen of it. */
+/** Summarizes a cluster, and what the executor's clients have seen of it. */
 export function summarizeCluster(view: ShownView, stage: Stage): Summary {
   const { leader, term, runningCount, quorum, time, atMs } = view;
   return {

@@ -1,6 +1,6 @@
 /**
- * Lends the terminal to a full-screen Ink application, and restores it however that application ends. Ink draws and reads the keys.
- * This file adds what Ink leaves to its user: the alternate screen, job control, and a terminal that disappears.
+ * Hands the terminal to a full-screen Ink application, and restores it however that application ends. Ink draws and reads the
+ * keys. This file handles what Ink does not, namely the alternate screen, job control, and a terminal that disappears.
  */
 import { isatty } from 'node:tty';
 

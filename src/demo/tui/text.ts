@@ -1,6 +1,6 @@
 /**
- * Text of known width. `makePrintable` leaves only characters that are equally wide on all terminals, so that counting cells
- * is exact and no border moves. All text from outside passes it before it reaches a component.
+ * Measures and aligns text. `makePrintable` leaves only characters that are equally wide on all terminals, so that counting cells
+ * is exact and no border moves. All untrusted text passes through `makePrintable` before it reaches a component.
  */
 import { sanitize } from '../../lib/text.ts';
 
@@ -95,7 +95,7 @@ export function wrap(text: string, width: number, linesMax: number): readonly st
   return lines.map((line) => clip(line, width));
 }
 
-/** Names a node, or no node for the id 0. */
+/** Formats the name of a node. The id 0 stands for no node. */
 export function formatNode(id: number): string {
   return id === 0 ? '–' : `n${id}`;
 }

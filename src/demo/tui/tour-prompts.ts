@@ -1,4 +1,4 @@
-/** What the steps of the tour share: questions about a view, and prompts that lead the user back to a healthy cluster. */
+/** Provides the steps of the tour with queries on a view, and with prompts that lead the user back to a healthy cluster. */
 import type { NodeView } from '../../cluster/view.ts';
 import type { Stage } from '../../sim/script/executor.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
@@ -9,7 +9,7 @@ export interface TourInput {
   readonly stage: Stage;
 }
 
-/** A request to the user or, without a command, a note on what the tour waits for. */
+/** An instruction to the user or, without a command, a note on what the tour waits for. */
 export interface Prompt {
   readonly text: string;
   readonly command?: string;
@@ -27,7 +27,7 @@ export function listRunningVoters(view: ShownView): readonly NodeView[] {
   return listVoters(view).filter(({ state }) => state === 'running');
 }
 
-/** The status of the leader, once it has committed an entry of its own term (§5.4.2) and no voter knows a later term. */
+/** Returns the status of the leader, once it has committed an entry of its own term (§5.4.2) and no voter knows a later term. */
 export function findLeader(view: ShownView): NodeView['status'] {
   const status = findNode(view, view.leader)?.status;
   if (
@@ -42,13 +42,13 @@ export function findLeader(view: ShownView): NodeView['status'] {
     : undefined;
 }
 
-/** `n1, n2 and n3`. */
+/** Formats nodes as `n1, n2 and n3`. */
 export function formatNodes(nodes: readonly NodeView[]): string {
   const names = nodes.map(({ id }) => `n${id}`);
   return names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 }
 
-/** A prompt for a hotkey that acts on the selected node. Only the nodes 1 to 9 have a digit that selects them. */
+/** Creates a prompt for a hotkey that acts on the selected node. Only the nodes 1 to 9 have a digit that selects them. */
 export function askOnNode(text: string, command: string, id: number, key: string): Prompt {
   return id > 9 ? { text, command } : { text, command, keys: `${id} to select n${id}, then ${key}` };
 }
@@ -82,7 +82,9 @@ export function checkFaults(
   return wiped && { text: `n${wiped.id} has lost its data. Replace it.`, command: `replace n${wiped.id}` };
 }
 
-/** Like {@link checkFaults}, and then waits until at least three voters, as far as they run, follow one leader. */
+/**
+ * Works like {@link checkFaults}, and then waits until there are at least three voters and the running ones follow one leader.
+ */
 export function checkHealth(input: TourInput, mayBeDown: readonly NodeView[] = []): Prompt | undefined {
   const { view } = input;
   const fault = checkFaults(input, mayBeDown);

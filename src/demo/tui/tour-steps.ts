@@ -24,10 +24,12 @@ export type Progress = { readonly pages: readonly string[] } | Prompt;
 /** A step that starts from a healthy cluster. */
 interface Experiment {
   readonly title: string;
-  /** What must happen before the action; undefined when the cluster is ready. */
+  /** Returns what must happen before the action, or undefined when the cluster is ready. */
   readonly prepare: (input: TourInput) => Prompt | undefined;
   readonly ask: (input: TourInput) => Progress;
-  /** Compares the cluster with the last view before the action; undefined while they do not show the action. */
+  /**
+   * Compares the cluster with the last view before the action. Returns undefined while the comparison does not show the action.
+   */
   readonly watch: (before: ShownView, input: TourInput) => Progress | undefined;
 }
 
@@ -37,12 +39,11 @@ interface Repair {
   readonly repair: (before: ShownView, input: TourInput) => Progress;
 }
 
-/** A view has the last 16 entries of a log. Above this load the user's entry may leave them before it is applied. */
+/** A view has the last 16 entries of a log. Above this load, the user's entry may drop out of the view before it is applied. */
 const WRITES_PER_SECOND_MAX = 5;
 /** The clock is read once for a view and once for each of its nodes. */
 const CLOCK_SLACK_MS = 50;
 
-/** The steps in order. */
 export const STEPS: readonly (Experiment | Repair)[] = [
   { title: 'The leader', prepare: checkHealth, ask: explainLeader, watch: () => undefined },
   { title: 'Write a key', prepare: checkHealth, ask: askToWrite, watch: watchWrite },

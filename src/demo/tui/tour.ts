@@ -1,4 +1,6 @@
-/** The guided tour. It never acts on the cluster, and never learns which keys were pressed: it only compares views. */
+/**
+ * The guided tour. It only compares views of the cluster. It never acts on the cluster, and never learns which keys were pressed.
+ */
 import { at } from '../../lib/assert.ts';
 import type { Stage } from '../../sim/script/executor.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
@@ -9,7 +11,7 @@ import { type Progress, STEPS } from './tour-steps.ts';
 export interface TourPage extends Prompt {
   /** For example `Tour 3/8: Crash the leader`. */
   readonly title: string;
-  /** What {@link Tour.turnPage} does: it skips a step that has not reached its explanation. */
+  /** The effect of {@link Tour.turnPage}, which skips a step that has not reached its explanation. */
   readonly next: 'skip' | 'next' | 'finish';
 }
 
@@ -71,7 +73,8 @@ export class Tour {
     if ('repair' in step) return step.repair(this.#before ?? view, input);
     const progress = this.#before && step.watch(this.#before, input);
     if (progress !== undefined) {
-      // The repair that follows compares the cluster with this view, even if the user has made it while still reading.
+      // The repair step that follows compares the cluster with this view, even if the user repaired the fault while still
+      // reading.
       if ('pages' in progress) this.#before = view;
       return progress;
     }

@@ -17,7 +17,6 @@ import { Evidence, SpaceTime } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 import { type Action, isAllowed, listMessageActions, listServerActions } from './tools.ts';
 
-/** Draws the view of a player. */
 export function App({ player }: { readonly player: Player }): ReactNode {
   const view = useSyncExternalStore(player.subscribe, () => player.view);
   const { scene, trace, nowMs, isPlaying } = view;
@@ -27,7 +26,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   useClassroom(progress);
 
   const [story, setDiagram] = useDiagram(player, view);
-  // Moving through time leaves the diagram, which does not move.
+  // Moving through time closes the diagram, because the diagram is static.
   const playOrPause = (): void => {
     setDiagram(false);
     player.setPlaying(!isPlaying);
@@ -120,7 +119,7 @@ function Picture(props: PanelProps & { frameIndex: number; toggle: ReactNode }):
   const { trace, nowMs } = view;
   const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
   const select = (next: Selection): void => {
-    // A message would be gone before its fields are read.
+    // Time is paused, because the message would otherwise be delivered before the learner has read its fields.
     if (next?.kind === 'message') player.setPlaying(false);
     setSelection(next);
   };

@@ -139,7 +139,7 @@ function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSum
   );
 }
 
-/** The votes on one question. Nothing tells the right answer until the teacher reveals it. */
+/** Shows the votes on one question. The right answer is not marked until the teacher reveals it. */
 function Poll({ step, summary }: { step: Step; summary: ClassSummary }): ReactNode {
   const { text, choices, right } = defined(step.question, 'question');
   const [isRevealed, setRevealed] = useState(false);

@@ -18,7 +18,7 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
   const request = events.find(({ id }) => id === last?.id);
   if (request === undefined) return undefined;
   const response = last?.kind === 'response' ? last : undefined;
-  // The trace has only what servers answer. The client may have given up before that.
+  // The trace has only the responses of servers. The client may have timed out before the response was sent.
   const hasTimedOut = (response?.atMs ?? nowMs) >= request.atMs + REQUEST_TIMEOUT_MS;
   const answer = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');
   const label = `The client sent ${request.text} to n${request.server}: ${answer}`;

@@ -1,4 +1,4 @@
-/** The geometry of the cluster picture: servers stand on a ring, and messages find free places along their links. */
+/** The geometry of the cluster picture. Servers are placed on a ring, and messages at free positions along their links. */
 import type { PendingMessage } from '../../sim/time-travel/trace.ts';
 import type { Point } from './glyphs.tsx';
 
@@ -11,7 +11,7 @@ export interface Ring {
   readonly places: ReadonlyMap<number, Point>;
 }
 
-/** The room that a text takes, which messages keep clear of. */
+/** The area that a text covers. Messages are kept out of it. */
 export interface Area {
   readonly centre: Point;
   readonly halfWidth: number;
@@ -22,11 +22,11 @@ export interface PlacedMessage extends PendingMessage {
   readonly point: Point;
   /** The direction towards the receiver. */
   readonly degrees: number;
-  /** Where the entries that it pulls are, relative to the message. */
+  /** The positions of the entries that are drawn behind the message, relative to the message. */
   readonly cargo: readonly Point[];
   /** The ids of further messages on a crowded link, for which this message stands. */
   readonly hiddenIds: readonly number[];
-  /** Where their number is written. */
+  /** The position of the label that counts the hidden messages. */
   readonly countPoint: Point;
 }
 
@@ -35,7 +35,7 @@ export const PITCH = 22;
 export const LINE_HEIGHT = 15;
 const MESSAGES_PER_LINK_MAX = 4;
 
-/** The places that a message tries, nearest first, as distances along its link and to the right of it. */
+/** The alternative positions of a message, nearest first, as offsets along its link and to the right of it. */
 const DETOURS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77, -22, -44, -66]
   .flatMap((aside) => Array.from({ length: 81 }, (_, i): Point => [(i - 40) * 4, aside]))
   .toSorted((a, b) => Math.abs(a[0]) + 4 * Math.abs(a[1]) - Math.abs(b[0]) - 4 * Math.abs(b[1]));
@@ -116,7 +116,7 @@ export function placeMessages(
       const [along, right] = [wanted + ahead - car * PITCH, 8 + aside];
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
-    // The first place keeps the arrowhead free, and the others are those of the message, its entries and its "+N".
+    // The first position keeps the arrowhead free, and the others are those of the message, its entries and its "+N".
     const cars = [
       -0.45,
       ...Array.from({ length: cargoCount + (each.hiddenIds.length > 0 ? 2 : 1) }, (_, car) => car),
@@ -140,8 +140,9 @@ function measureProgress({ message, status }: PendingMessage, nowMs: number | un
 }
 
 /**
- * Keeps a few messages of each link, and heartbeats last of all. The last one that is kept stands for the rest, and gives way
- * to the selected one. Held messages come first in the result, so that moving messages do not push them around.
+ * Keeps a few messages of each link, and drops heartbeats first. The last message that is kept represents the hidden ones, and is
+ * replaced by the selected message if that is hidden. Held messages come first in the result, so that moving messages do not push
+ * them around.
  */
 function thinOut(
   pending: readonly PendingMessage[],

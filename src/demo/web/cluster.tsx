@@ -194,7 +194,7 @@ function Server(props: Selector & { server: ServerState; ring: Ring; nowMs: numb
   );
 }
 
-/** A message keeps to the right of its link, points at its receiver, and pulls its entries behind it. */
+/** Draws a message on the right side of its link, pointing at its receiver, with its entries behind it. */
 function InFlight(props: Selector & { placed: PlacedMessage }): ReactNode {
   const { message, status, point, cargo, degrees, hiddenIds, countPoint } = props.placed;
   const { id, name, from, to, term, rpc, kind, entries } = message;

@@ -11,7 +11,7 @@ import type { Scene } from './scene.ts';
 
 export type DialogName = 'levels' | 'safety' | 'glossary' | 'share';
 
-/** What the header, the panels and the dialogs work with. */
+/** The props that the header, the panels and the dialogs share. */
 export interface PanelProps {
   readonly player: Player;
   readonly view: PlayerView;

@@ -110,7 +110,7 @@ export function EntryBox(props: {
   );
 }
 
-/** The shape tells the RPC. A request is filled, and a reply is outlined with ✓ or ✕. */
+/** Draws the shape that identifies an RPC. A request is filled, and a reply is outlined with ✓ or ✕. */
 export function Glyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
   const isReply = kind !== 'request';
   const paint = isReply

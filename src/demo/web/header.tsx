@@ -1,4 +1,4 @@
-/** The header: where to go, how this cluster differs from the paper, and whether the safety properties hold. */
+/** The header shows the navigation, how this cluster differs from the paper, and whether the safety properties hold. */
 import type { ReactNode } from 'react';
 import { EXTENSIONS } from '../../sim/time-travel/api.ts';
 import { FREE } from '../lessons/address.ts';
@@ -7,7 +7,6 @@ import { describeRule } from '../lessons/rules.ts';
 import type { PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
 
-/** Draws the header. */
 export function Header({ scene, view: { violation }, onDialog }: PanelProps): ReactNode {
   const number = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
   const { broken, extensions = EXTENSIONS } = scene.position;

@@ -1,4 +1,4 @@
-/** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons that lead on. */
+/** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons to continue. */
 import { type ReactNode, useEffect, useRef } from 'react';
 import { FREE } from '../lessons/address.ts';
 import { goalsOf, type Question } from '../lessons/lesson.ts';
@@ -21,7 +21,7 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
   const hasStory = story !== undefined;
   const feedback = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    // On a wide screen the lesson scrolls by itself, and news must not appear out of sight.
+    // On a wide screen the lesson has its own scrollbar, and new feedback must be scrolled into view.
     const isWide = matchMedia('(min-width: 901px)').matches;
     if (isWide && !hasStory && (notice !== '' || hintCount > 0 || isSolved))
       feedback.current?.scrollIntoView({ block: 'nearest' });
@@ -93,7 +93,7 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
   );
 }
 
-/** Offers all choices until one is taken. Then it shows that one, and at the end also the right one. */
+/** Offers all choices until the learner picks one. Then it shows that choice, and at the end also the right one. */
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isSolved } = view;
   const { text, choices, right } = question;

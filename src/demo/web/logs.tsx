@@ -28,7 +28,7 @@ export function Logs(props: LogsProps): ReactNode {
   const [isUnfolded, setUnfolded] = useState(startsUnfolded);
   const capacity = useIsPhone() ? 6 : 7;
   const frame = trace[frameIndex];
-  // A frame has only one past, so it identifies the part of the trace that is read.
+  // The frames before a frame never change, so `frame` is enough as the dependency.
   const removed = useMemo(() => findRemovedEntries(trace, frameIndex), [frame]);
   const ballots = useMemo(() => findSplitVote(trace, frameIndex), [frame]);
   if (frame === undefined) return undefined;

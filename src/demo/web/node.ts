@@ -1,7 +1,7 @@
 /** Replaces the `node:` modules in the page: the build imports this file instead. Browsers have nearly all that the store needs. */
 import { crc32 as checksumOf } from '../../lib/crc32.ts';
 
-/** `node:perf_hooks`, `node:util` and `node:timers` */
+/** These replace the exports of `node:perf_hooks`, `node:util` and `node:timers`. */
 export const { performance, TextDecoder, TextEncoder, setTimeout, clearTimeout, setInterval, clearInterval } =
   globalThis;
 
@@ -21,14 +21,14 @@ export function setImmediate(run: () => void): void {
   channel.port2.postMessage(undefined);
 }
 
-/** `node:zlib` */
+/** Replaces `crc32` of `node:zlib`. */
 export function crc32(bytes: Uint8Array, seed = 0): number {
   return checksumOf(bytes, 0, bytes.length, seed);
 }
 
 /**
- * `node:async_hooks`. Processes in virtual time run one after the other, each until its promises are done. So a stored
- * value only has to last for one turn of the event loop.
+ * Replaces the class of `node:async_hooks`. Processes in virtual time run one after the other, each until its promises have
+ * settled, so a stored value only has to last for one turn of the event loop.
  */
 export class AsyncLocalStorage<T> {
   #store: T | undefined;
@@ -50,7 +50,7 @@ export class AsyncLocalStorage<T> {
   }
 }
 
-/** Unused in a page: sockets and certificates. */
+/** The page uses neither sockets nor certificates. */
 export const [connect, isIP, types] = [undefined, undefined, undefined];
 export const [createSecureContext, createPrivateKey, X509Certificate] = [undefined, undefined, undefined];
 

@@ -1,4 +1,4 @@
-/** Decides how fast a trace is shown, and which of its frames deserve a step. */
+/** Decides how fast a trace is played, and at which of its frames single-stepping stops. */
 import type { Frame, Message, Trace } from '../../sim/time-travel/trace.ts';
 
 /** Speeds are multiples of real time. The chosen speed is that of heartbeats, and the others are relative to it. */
@@ -7,7 +7,7 @@ const EMPTY_NETWORK_FACTOR = 6;
 const QUIET_FACTOR = 20;
 /** At the default speed, any message but a heartbeat takes this much real time to cross its link. */
 const FLIGHT_MS = 700;
-/** After so long with nothing but heartbeats, time speeds up. */
+/** Time speeds up after there have been only heartbeats for this long. */
 const QUIET_AFTER_MS = 120;
 
 /** Returns the position of the last frame at or before a moment, or 0 if there is none. */

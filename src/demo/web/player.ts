@@ -44,7 +44,7 @@ export interface PlayerView {
   readonly hintCount: number;
   /** The key of the learner's prediction. */
   readonly answer: string | undefined;
-  /** Why time has stopped, why a move was refused, or what the level says about the moves so far. */
+  /** Says why time has stopped or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
   /** How the latest request or change of the learner ended. */
   readonly response: string;
@@ -52,9 +52,12 @@ export interface PlayerView {
 
 /** The page pauses after this much real time without input. */
 export const IDLE_MS = 60_000;
-/** Follows a move while time is paused, since a request, a restart or a delivery shows no effect until then. */
+/**
+ * This notice follows a move while time is paused, because a request, a restart or a delivery has no visible effect until time
+ * runs.
+ */
 export const PAUSED = 'Time is paused. Let it run to see what follows.';
-/** A replay that takes more real time than this is given up. */
+/** A replay that takes more real time than this is aborted. */
 const LOAD_MS_MAX = 30_000;
 /** A slow animation frame counts as no more real time than this. */
 const TICK_MS_MAX = 100;
@@ -109,7 +112,7 @@ export class Player {
     });
   }
 
-  /** Starts the scene again, with its own rule off. The hints and the prediction stay. */
+  /** Restarts the scene, with the level's rule switched off again. The hints and the prediction are kept. */
   reset(): Promise<void> {
     return this.#withRun(async (_, { address }) => {
       const { scene, shared } = await parseAddress(address);
@@ -213,7 +216,7 @@ export class Player {
     this.#update({ speed: Math.max(SPEED_MIN, Math.min(1, speed)) });
   };
 
-  /** Tells the player that somebody is there, which postpones the pause of an unattended page. */
+  /** Tells the player that the user is active, which postpones the pause after `IDLE_MS`. */
   noteInput(): void {
     this.#idleMs = 0;
   }
@@ -317,7 +320,7 @@ export class Player {
     );
   }
 
-  /** Prefers what the level has to say about the moves to the plain reason for a pause. */
+  /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
   #comment({ stage, moves }: Run, { position }: Scene, reason: string): string {
     if (!isLevel(position) || this.view.isSolved || moves.length === 0) return reason;
     return commentOnPause(position, stage, moves, reason);
@@ -358,7 +361,7 @@ export class Player {
     await this.#closeRun();
     this.#run = run;
     this.noteInput();
-    // A move of the tour was made by its script, which has ended then.
+    // In the tour, only the script of the page makes moves, so a run that has advanced has already finished that script.
     this.#script = scene.kind === 'tour' && played.endMs > run.startMs ? { acts: [], sinceMs: 0 } : undefined;
     this.#showPresent(run, { ...FRESH, scene, violation: undefined, ...changes });
     return run;

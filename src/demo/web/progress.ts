@@ -14,7 +14,7 @@ export function remember(name: 'progress' | 'learner' | 'teacher', value?: strin
   }
 }
 
-/** Adds the result at one place to the stored progress, and returns all of it. Damaged storage counts as no progress. */
+/** Adds the result of one lesson to the stored progress, and returns all progress. Damaged storage counts as no progress. */
 export function recordProgress(place: string, isSolved: boolean, answer: string | undefined): Report {
   const stored = parseReport(new URLSearchParams(remember('progress')));
   const solved = new Set(stored?.solved);

@@ -31,7 +31,7 @@ export class Run {
   readonly stage: Stage;
   /** The moves that took effect, oldest first. */
   moves: readonly TimedCommand[] = [];
-  /** When the prelude ended. The learner can look at earlier moments, but not act in them. */
+  /** The time at which the prelude ended. The learner can look at earlier moments, but not act in them. */
   startMs = 0;
   readonly #cluster: VirtualCluster;
 
@@ -73,7 +73,10 @@ export class Run {
     return this.stage.time.nowMs();
   }
 
-  /** Carries out a move. Its answer may take time. @throws OxideError if the move is impossible */
+  /**
+   * Executes a move. Its response may arrive later.
+   * @throws OxideError if the move is impossible
+   */
   async move(act: Act): Promise<{ readonly answered: ReturnType<Stage['perform']> }> {
     const { answered } = await this.stage.begin(act);
     await nextLineAfter(act, answered);
@@ -120,7 +123,7 @@ export class Run {
     for (const { atMs, text } of played.moves) {
       const act = parseMove(text);
       await advanceTo(atMs);
-      // A link also has the moves that were refused, and a move may be impossible once a rule is on again.
+      // A link also contains the moves that were rejected, and a move may be impossible once a rule is on again.
       await this.move(act).catch((error: unknown) => {
         if (!(error instanceof OxideError)) throw error;
       });

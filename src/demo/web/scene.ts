@@ -13,7 +13,7 @@ export interface Scene {
   readonly kind: 'opening' | 'tour' | 'level' | 'free';
   /** The name under which progress is kept. */
   readonly name: string;
-  /** The fragment that opens it again. */
+  /** The URL fragment that opens this scene. */
   readonly address: string;
   /** Whether this is the replay of a solved level, with its rule on again. */
   readonly isRuleRestored?: true;

@@ -1,6 +1,6 @@
 /**
- * Places a story on the time axis of the space-time diagram. Only the order of events is kept: each gets the room that its
- * label needs, however much or little time has passed. Lengths are in units of the SVG.
+ * Places a story on the time axis of the space-time diagram. Only the order of events is kept. Each event gets the space that its
+ * label needs, regardless of how much time has passed. Lengths are in units of the SVG.
  */
 import type { Frame, LogEntry } from '../../sim/time-travel/trace.ts';
 import { type Delivery, isLeading, listEvents } from '../lessons/run-history.ts';
@@ -19,22 +19,21 @@ export interface Mark {
   readonly at: number;
   readonly serverId: number;
   band?: Band;
-  /** The servers from which it is cut off from here on, if that changes. */
+  /** The servers to which this server's links are cut from here on. It is set only when that changes. */
   cutFrom?: readonly number[];
   readonly chips: { readonly entry: LogEntry; time: number }[];
   start: number;
   end: number;
 }
 
-/** Where everything lies. */
 export interface Layout {
   readonly length: number;
   /** The servers of the lanes, in their order. */
   readonly ids: readonly number[];
-  /** Oldest first. */
+  /** The marks in time order. */
   readonly marks: readonly Mark[];
   readonly arrows: readonly (Delivery & { readonly from: Mark; readonly to: Mark })[];
-  /** The letter of a step stands before the first lane (rail -1) or after the last (1). */
+  /** The letter of each step is drawn on a rail, which is a line before the first lane (-1) or after the last lane (1). */
   readonly pins: readonly (Step & { readonly mark: Mark; readonly rail: number })[];
 }
 
@@ -105,7 +104,8 @@ function collectMarks(
   const ids = [...bands.keys()].toSorted((a, b) => a - b);
   const pins = steps.map((step, i) => {
     const nearest = Math.sign(ids.indexOf(step.server.id) - (ids.length - 1) / 2);
-    // Steps of the middle lane take turns on the rails. So do those of one frame, which may lie at the same point.
+    // The steps of the middle lane alternate between the two rails. So do the steps of one frame, which may lie at the same
+    // point.
     const takesTurns = nearest === 0 || steps.some((other) => other !== step && other.at === step.at);
     return {
       ...step,

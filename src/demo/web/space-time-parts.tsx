@@ -13,7 +13,7 @@ export interface Canvas extends Layout {
   readonly isPhone: boolean;
   /** The distance between two lanes. */
   readonly pitch: number;
-  /** The log indexes that are shown, and the room of each on the time axis. */
+  /** The log indexes that are shown, and the length of each on the time axis. */
   readonly indexes: readonly number[];
   readonly cellLength: number;
   /** The lower right corner of the picture. */

@@ -148,7 +148,9 @@ function summarize(trace: Trace): { terms: { term: number; atMs: number }[]; mar
   return { terms, marks };
 }
 
-/** Moves a mark aside if it would cover the one before. A mark that would move too far joins the text of that one instead. */
+/**
+ * Moves a mark aside if it would cover the previous mark. A mark that would move too far is merged into the previous one instead.
+ */
 function spreadOut(marks: readonly Mark[], gapMs: number): readonly (Mark & { placeMs: number })[] {
   const placed: (Mark & { placeMs: number; text: string })[] = [];
   for (const mark of marks) {

@@ -11,7 +11,7 @@ import type { Scene } from './scene.ts';
 export interface Action {
   readonly label: string;
   readonly command: string;
-  /** The key that does the same. */
+  /** The keyboard shortcut of the button. */
   readonly key?: string | undefined;
 }
 
@@ -42,7 +42,7 @@ function listRequests(scene: Scene, moveCount: number): readonly Action[] {
   }));
 }
 
-/** Returns what can be done to a server in its present state, before {@link isAllowed} is asked. */
+/** Returns what can be done to a server in its present state. The result is not yet filtered by {@link isAllowed}. */
 export function listServerActions(
   scene: Scene,
   frame: Frame,

@@ -9,7 +9,6 @@ export interface Bug extends Fixture {
   readonly error?: CodeError['kind'];
 }
 
-/** Bugs in elections. */
 const ELECTION_BUGS: readonly Bug[] = [
   { name: 'votes twice', stage: 1, edits: [['&& isFree ', '']] },
   { name: 'vote not reset in a new term', stage: 1, edits: [['this.votedFor = null;', '']] },
@@ -209,7 +208,7 @@ const LOG_BUGS: readonly Bug[] = [
   },
 ];
 
-/** Bugs that need a crash. */
+/** These bugs show only after a crash. */
 const PERSISTENCE_BUGS: readonly Bug[] = [
   {
     name: 'vote not persisted',
@@ -275,7 +274,7 @@ export interface Departure extends Fixture {
   readonly note: RegExp;
 }
 
-/** These depart from Figure 2, but are safe, and live under fair timeouts. They pass with a note. */
+/** These nodes deviate from Figure 2, but are safe, and make progress under fair timeouts. They pass with a note. */
 export const DEPARTURES: readonly Departure[] = [
   {
     name: 'candidate ignores the leader of its term',
@@ -313,7 +312,7 @@ export const DEPARTURES: readonly Departure[] = [
   },
 ];
 
-/** These are correct Raft, but break conventions of the lab. The message must point at a line that does. */
+/** These nodes implement Raft correctly, but break conventions of the lab. The error must point at a line that breaks one. */
 export const UNCONVENTIONAL: readonly Fixture[] = [
   { name: 'course: real timers', file: 'course/raft.ts' },
   {

@@ -27,7 +27,7 @@ const SAMPLE: ReadonlySet<string> = new Set([
 
 const isTried = ({ name }: Fixture): boolean => process.env['EVERYTHING'] === '1' || SAMPLE.has(name);
 
-test('the sample names only nodes that exist', () => {
+test('the sample names only fixtures that exist', () => {
   expect([...BUGS, ...DEPARTURES, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(
     SAMPLE.size,
   );

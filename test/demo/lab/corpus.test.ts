@@ -1,4 +1,4 @@
-/** The lab from a file to its verdict, on a few nodes. `corpus.long.test.ts` and `npm run tool -- lab` try the others. */
+/** Runs the whole lab on a few fixtures. `corpus.long.test.ts` and `npm run tool -- lab` check the others. */
 import { expect, test } from 'vitest';
 import { runLab } from '../../../src/demo/lab/run-lab.ts';
 import { BUGS, DEPARTURES, UNCONVENTIONAL } from './bugs.ts';
@@ -13,12 +13,12 @@ test('an edit must apply in exactly one place', () => {
   expect(() => applyEdit('a a', ['a', ''])).toThrow('2 times');
 });
 
-test('every edit applies, and gives a node of its own', () => {
+test('the edits of every fixture apply, and no two fixtures have the same source', () => {
   const fixtures = [...SOLUTIONS, ...BUGS, ...DEPARTURES, ...UNCONVENTIONAL];
   expect(new Set(fixtures.map(readSource)).size).toBe(fixtures.length);
 });
 
-test('every explained survivor is a mutant', () => {
+test('every name in the list of surviving mutants is that of a mutant', () => {
   const names = new Set(createMutants().map(({ name }) => name));
   expect(SURVIVORS.flatMap(({ mutants }) => mutants).filter((name) => !names.has(name))).toEqual([]);
 });

@@ -43,7 +43,7 @@ test.for<[string, Edit, RegExp]>([
     ['Object.assign(this, saved);', 'this.save(); Object.assign(this, saved);'],
     /its constructor persisted/,
   ],
-])('says what it saw if %s', async ([name, edit, text]) => {
+])('describes what it observed if %s', async ([name, edit, text]) => {
   const { outcome } = await checkFixture({ name, edits: [edit] }, 1);
   expect(outcome).toMatchObject({ failure: { cause: { text: expect.stringMatching(text) } } });
 });

@@ -45,7 +45,7 @@ test.for<[string, Edit, RegExp, string]>([
 ])('names the cause if %s', async ([, edit, text, rule]) => {
   const diagnosis = await withFixture({ name: '', edits: [edit] }, (path) => {
     const world = createWorld(path);
-    // The calm begins with a split vote, so that every node has voted and a second election is needed.
+    // The fault-free phase begins with a split vote, so that every node has voted and a second election is needed.
     for (const { id } of world.nodes) world.take({ id, node: id, move: { kind: 'timer' }, dice: id / 4 });
     try {
       checkLiveness(world, { seed: 1, down: [] });

@@ -52,6 +52,6 @@ test.each([
   ['names an impossible node', write({ nodes: [1000] }), 'nodes[0] is 1000'],
   ['has an unknown input', write({ steps: [{ ...TICK, input: { kind: 'constructor' } }] }), 'input is'],
   ['has an object for a text', write({ text: {} }), 'text is an object'],
-])('refuses an address that %s', async (_, json, reason) => {
+])('rejects a URL fragment that %s', async (_, json, reason) => {
   await expect(parseFailureAddress(`lab=${await packed(utf8(json))}`)).rejects.toThrow(reason);
 });

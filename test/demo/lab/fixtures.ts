@@ -45,7 +45,9 @@ export async function withFixture<T>(fixture: Fixture, use: (path: string) => T 
   }
 }
 
-/** This is correct in itself. Some bugs are harmless as long as every message carries all missing entries. */
+/**
+ * These edits are correct in themselves. They expose bugs that are harmless as long as every message carries all missing entries.
+ */
 export const EMPTY_HEARTBEATS: readonly Edit[] = [
   ['replicate(peer: number) {', 'replicate(peer: number, hasEntries = false) {'],
   ['this.log.slice(prevLogIndex + 1)', 'hasEntries ? this.log.slice(prevLogIndex + 1) : []'],

@@ -108,7 +108,7 @@ describe('loading', () => {
     for (const id of [1, 4]) expect(readPrints(program.handle(id, TIMER, 0))).toEqual(['1']);
   });
 
-  test('random numbers differ from each other, and depend only on the dice', () => {
+  test('random numbers differ from each other, and are determined by the random value of the event', () => {
     const source = createNode(
       'for (let i = 0; i < 10; i++) console.log(Math.random() + "", this.io.random() + "");',
     );

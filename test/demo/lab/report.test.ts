@@ -108,7 +108,7 @@ test('a failure shows its steps with what they printed, the final state, the cau
   `);
 });
 
-test('a long story folds its elections, but not the last one, the cause, or a step that printed', () => {
+test('the report of a long run folds its elections, but not the last one, the cause, or a step that printed', () => {
   const steps = createElections(5).map((step, i) => (i === 4 ? { ...step, printed: ['hello'] } : step));
   const text = format(createResult(steps, { cause: { text: 'Here.', step: 7 } }));
   expect(text.match(/\d+–\d+.*/g)).toEqual([
@@ -127,7 +127,7 @@ test('a long run in virtual time is an excerpt with its cause, and a summary', (
   );
 });
 
-test('a pass says what was tried, and how to try more', () => {
+test('the report of a pass says what was checked, and how to check more', () => {
   const text = format({ ...createResult([]), outcome: { kind: 'passed' } });
   expect(text).toMatch(/held in 1,400 runs with partitions.*--seed 2/s);
   expect(text).not.toMatch(/correct/i);

@@ -1,4 +1,4 @@
-/** Code that no count can stop still gives a report. */
+/** Code that the iteration limit cannot stop still gets a report. */
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
 import { runLab } from '../../../src/demo/lab/run-lab.ts';
@@ -21,7 +21,7 @@ test('running out of memory or time gives a report, with the line if a loop is t
   ]);
 });
 
-test('the story has what the node printed, although the search does not record it', async () => {
+test('the failing run includes what the node printed, although the search does not record that', async () => {
   const source = createNode("console.log('term', this.currentTerm); throw new Error('no');");
   const { outcome } = await runLab(writeFiles(source), { seed: 1 });
   expect(outcome).toMatchObject({
@@ -29,7 +29,7 @@ test('the story has what the node printed, although the search does not record i
   });
 });
 
-test('the result lists the files that were read or missed', async () => {
+test('the result lists the files that were read or were missing', async () => {
   const path = writeFiles({ 'raft.ts': "import './a';", 'a.ts': "import './b.js';" });
   const { files, outcome } = await runLab(path, { seed: 1 });
   expect(files.map((file) => basename(file))).toEqual(['raft.ts', 'a.ts', 'b.ts']);

@@ -113,7 +113,7 @@ describe('the keys', () => {
     [':crsh n1\r', 'did you mean "crash"'],
     [':crash n8\r', 'crash n8 failed'],
     ['2c3c:set x 1\r', 'press r to restart'],
-  ])('answer %j with a remedy', async (keys, remedy) => {
+  ])('respond to %j with a remedy', async (keys, remedy) => {
     const { type, draw } = await openSession(3);
     await type(keys, 6000);
     expect((await draw(SMALL)).replaceAll(/\s+/g, ' ')).toContain(remedy);
@@ -283,7 +283,7 @@ describe('the logs', () => {
   });
 });
 
-test('a run whose beginning a stage has not seen, such as a replay, is only partly checked', async () => {
+test('a run whose beginning the executor has not seen, such as a replay, is only partly checked', async () => {
   const { cluster, session, type } = await openSession(3);
   await type(':set a 1\r');
   const late = new Stage(cluster);

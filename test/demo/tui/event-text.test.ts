@@ -5,7 +5,10 @@ import { describeEvent } from '../../../src/demo/tui/event-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { eventsOf, started, until } from '../../cluster/support.ts';
 
-/** The sentences are blanked, so that the line about a node can only come from the data. Actions are quoted as they are. */
+/**
+ * Formats events with their own sentences blanked, so that the line about a node can only come from the event's fields. Actions
+ * are quoted unchanged.
+ */
 function formatLines(events: readonly ClusterEvent[]): string {
   return events
     .flatMap((event) => {
@@ -15,7 +18,7 @@ function formatLines(events: readonly ClusterEvent[]): string {
     .join('\n');
 }
 
-test('tells of a partition, an election and the repair of a log', async () => {
+test('describes a partition, an election and the repair of a log', async () => {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, eager: [1] });
   onTestFinished(() => cluster.stop());
   const events: ClusterEvent[] = [];

@@ -7,7 +7,10 @@ import { converged, started, until } from '../../cluster/support.ts';
 
 const TOP: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
-/** `x=2 = = 1`: the newest value, then each of three replicas: `=` no difference, `?` unknown, else its own value. */
+/**
+ * Formats each row like `x=2 = = 1`. The newest value is followed by one sign for each of three replicas, which is `=` if it
+ * agrees, `?` if it cannot be read, and otherwise its own value.
+ */
 function formatRows({ rows, unreadable }: KeyspaceView): readonly string[] {
   return rows.map(({ key, value, differences }) => {
     const replicas = [1, 2, 3].map((id) => {
@@ -69,7 +72,7 @@ describe('a simulated cluster', () => {
     expect(await readRows(cluster)).toEqual(['gone=1 = = =', 'x=1 = = =']);
   });
 
-  test('does not call normal lag a difference', async () => {
+  test('does not report normal replication lag as a difference', async () => {
     const { cluster, client, complete } = await simulate();
     await complete(client.set('x', '0'));
     const seen = new Set<string>();

@@ -25,7 +25,7 @@ class Lines implements LineOutput {
 }
 
 describe('runPlain()', () => {
-  it('writes one line an event, up to level 1, until it is stopped', () => {
+  it('writes one line per event, up to level 1, until it is stopped', () => {
     const cluster = new FakeCluster(5);
     const out = new Lines();
     const stop = runPlain(cluster, { json: false, out });
@@ -78,13 +78,13 @@ describe('plainLine() and jsonLine()', () => {
   it.each([
     ['user', '0.001 user crash n1'],
     ['ports', '0.001 - crash n1'],
-  ])('name the user where an event is an act of theirs: %s', (kind, line) => {
+  ])('name the user as the subject of an event that the user caused: %s', (kind, line) => {
     expect(
       plainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1', detail: { kind: 'notice' } }),
     ).toBe(line);
   });
 
-  it('let nothing through that could act on a terminal', () => {
+  it('emit no character that could control a terminal', () => {
     const text = 'a\u001b[8mb\u009dc\u0007\b\r\u202e\u200bd';
     const event = { atMs: 1, node: 0, level: 0, kind: 'user', detail: { kind: 'notice' }, text } as const;
     expect(plainLine(event)).toBe('0.001 user a␛[8mb⟨U+009D⟩c␇␈␍⟨U+202E⟩⟨U+200B⟩d');

@@ -7,7 +7,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 interface Listener {
   readonly input: PassThrough;
   readonly ended: Promise<void>;
-  /** Types a line, and waits for a matching answer. @returns all that was said since */
+  /** Types a line, and waits for a matching response. Returns everything that was printed in the meantime. */
   readonly ask: (line: string, answer: RegExp) => Promise<string>;
 }
 
@@ -31,7 +31,7 @@ async function listen(): Promise<Listener> {
   return { input, ended, ask };
 }
 
-test('reports events, answers and the status as sentences', async () => {
+test('reports events, responses and the status as sentences', async () => {
   const { ask } = await listen();
   await ask('status', /^There is no leader\.$/m);
   await ask('run 1s', /^n1 wins term 1: .*\.$[^]*run 1s: done/m);

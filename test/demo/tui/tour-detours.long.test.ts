@@ -7,7 +7,7 @@ test.each([
   ['crash n1', 'crash n2', 'crash n3', 'crash n4', 'crash n5'],
   ['freeze n1', 'isolate n2', 'lossy n3>n4 50%', 'disk n5 full', 'clock n3 slow'],
   ['wipe n2', 'crash n3', 'load 200'],
-])('leads out of the damage of %s, %s, %s', async (...commands) => {
+])('guides the user back to a healthy cluster after %s, %s, %s', async (...commands) => {
   const learner = await sitDown(5, 1, ...commands);
   expect(learner.page.command).toBeDefined();
   await learner.follow();

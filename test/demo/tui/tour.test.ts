@@ -40,7 +40,7 @@ test('claims no uncommitted or overwritten entries without a load', async () => 
   expect(learner.read[5]).toContain('no such entry this time');
 });
 
-test('takes neither another key nor the crash of a follower for the action that it asked for', async () => {
+test('does not mistake a write to another key or the crash of a follower for the action that it asked for', async () => {
   const learner = await sitDown(5, 1);
   await learner.follow(1);
   await learner.type('set y 1');
@@ -53,7 +53,7 @@ test('takes neither another key nor the crash of a follower for the action that 
   expect(learner.page.command).toBe(`restart n${follower}`);
 });
 
-test('does not call the restart of a leader in a minority check-quorum', async () => {
+test('does not attribute the restart of a leader in a minority to check-quorum', async () => {
   const learner = await sitDown(5, 1);
   await learner.follow(4);
   const { leader } = learner;
@@ -98,7 +98,7 @@ test('skips a repair together with its fault, and returns to a fault that was re
   expect(learner.page.title).toContain('Partition');
 });
 
-test.each([1, 2])('asks for more nodes than %i', async (nodes) => {
+test.each([1, 2])('asks the user to add nodes to a cluster of %i', async (nodes) => {
   const learner = await sitDown(nodes, 1);
   expect(learner.page.text).toContain(`needs at least 3 voting nodes, and this cluster has ${nodes}`);
   await learner.follow();

@@ -25,16 +25,19 @@ describe('from a web server', NEEDS_CHROMIUM, () => {
     server.close();
   });
 
-  // Apache's AddDefaultCharset names one for every page.
-  test.each(['', '; charset=ISO-8859-1', '; charset=Shift_JIS'])('text/html%s', async (said) => {
-    charset = said;
-    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- it listens at a port
-    const { port } = server.address() as AddressInfo;
-    browser.problems.length = 0;
-    await browser.goTo('about:blank');
-    await browser.goTo(`http://127.0.0.1:${port}/oxide-kv.html`);
-    await browser.until(`document.readyState === 'complete'`);
-    expect(browser.problems.filter((each) => !each.includes('favicon'))).toEqual([]);
-    expect(await browser.ask('document.characterSet')).toBe('UTF-8');
-  });
+  // Apache's AddDefaultCharset declares a charset for every page.
+  test.each(['', '; charset=ISO-8859-1', '; charset=Shift_JIS'])(
+    'the page works with the content type text/html%s',
+    async (said) => {
+      charset = said;
+      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- it listens at a port
+      const { port } = server.address() as AddressInfo;
+      browser.problems.length = 0;
+      await browser.goTo('about:blank');
+      await browser.goTo(`http://127.0.0.1:${port}/oxide-kv.html`);
+      await browser.until(`document.readyState === 'complete'`);
+      expect(browser.problems.filter((each) => !each.includes('favicon'))).toEqual([]);
+      expect(await browser.ask('document.characterSet')).toBe('UTF-8');
+    },
+  );
 });

@@ -55,7 +55,7 @@ async function readSummary(): Promise<unknown> {
   return undefined;
 }
 
-test('serves the page, marked as that of a classroom', async () => {
+test('serves the page with the attribute that enables classroom reports', async () => {
   expect(await (await fetch(server.addresses[0])).text()).toContain('<html data-classroom');
 });
 
@@ -126,7 +126,7 @@ test('responds to the names of this machine and to the given one, and to no othe
     expect(await getStatus('GET', '', { host }), host).toBe(403);
 });
 
-test('a machine that invents learners displaces only its own', () => {
+test('a machine that registers fake learners evicts only its own', () => {
   const classroom = new Classroom();
   const honest = { place: STEP, solved: [], answers: new Map() };
   classroom.record(ANN, '10.0.0.1', honest);
@@ -150,7 +150,7 @@ async function openSocket(): Promise<Socket> {
   return socket.on('error', () => undefined).resume();
 }
 
-test('refuses connections beyond its limit, until one closes', async () => {
+test('rejects connections beyond its limit, until one closes', async () => {
   await restartWith({ connectionsMax: 2 });
   const [first, second] = [await openSocket(), await openSocket()];
   await expect(getStatus('GET', '')).rejects.toThrow(/ECONNRESET|EPIPE|hang up/);

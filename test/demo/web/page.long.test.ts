@@ -221,26 +221,23 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await expect.poll(() => page.evaluate('[...probe.pending]')).toEqual([]);
   });
 
-  test.each(['light', 'dark'] as const)(
-    'has no serious problem of accessibility in %s',
-    async (colorScheme) => {
-      const page = await open('', { colorScheme, reducedMotion: 'reduce' }, AXE);
-      const check = async (): Promise<void> => {
-        const found =
-          await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
+  test.each(['light', 'dark'] as const)('has no serious accessibility problem in %s', async (colorScheme) => {
+    const page = await open('', { colorScheme, reducedMotion: 'reduce' }, AXE);
+    const check = async (): Promise<void> => {
+      const found =
+        await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
         .filter(({ impact }) => impact === 'serious' || impact === 'critical')
         .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary].join(' '))))`);
-        expect.soft(found).toEqual([]);
-      };
-      await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
-      await check();
-      await click(page, 'Levels');
-      await check();
-      await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
-      await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
-      await check();
-      await click(page, 'Diagram');
-      await check();
-    },
-  );
+      expect.soft(found).toEqual([]);
+    };
+    await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
+    await check();
+    await click(page, 'Levels');
+    await check();
+    await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
+    await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
+    await check();
+    await click(page, 'Diagram');
+    await check();
+  });
 });

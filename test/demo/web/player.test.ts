@@ -28,7 +28,7 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ isSolved: false, moveCount: 0 });
   });
 
-  test('takes no prediction once it is solved', async () => {
+  test('accepts no prediction once it is solved', async () => {
     const { name, question } = at(
       LEVELS.filter((level) => level.question !== undefined),
       0,
@@ -39,7 +39,7 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ isSolved: true, answer: undefined });
   });
 
-  test('answers a typical wrong attempt, and refuses what is not among its tools', async () => {
+  test('gives feedback on a typical wrong attempt, and rejects commands that are not among its tools', async () => {
     const player = await openPlayer(FIRST.name);
     const { acts, answer } = at(FIRST.tries, 0);
     for (const line of acts.filter((each) => actIn(each).kind !== 'runFor')) await player.move(line);

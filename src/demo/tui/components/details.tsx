@@ -14,7 +14,7 @@ type Status = Required<NodeStatus>;
 /** A heading, or a name with its value. */
 type Row = string | readonly [name: string, value: string | number];
 
-/** The page of a node. For a node that does not run, it shows the last report. */
+/** Shows the details of a node. For a node that is not running, it shows the last status that the node reported. */
 export function Details({ snapshot: { inspected }, ...size }: AreaProps): ReactNode {
   if (inspected === undefined) return undefined;
   const { id, state, reason, threadId, client, status } = inspected;

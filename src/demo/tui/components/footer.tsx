@@ -19,7 +19,6 @@ const OTHER_KEYS: readonly Hint[] = [
   { key: 'q', label: 'quit' },
 ];
 
-/** Returns the height of the footer. */
 export function countFooterRows({ snapshot, width }: RowProps): number {
   return wrapNotice(snapshot.controls, width).length + (snapshot.summary.time === undefined ? 2 : 3);
 }

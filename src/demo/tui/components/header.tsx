@@ -6,7 +6,6 @@ import { formatNode } from '../text.ts';
 import { Accent, Muted, type RowProps, Span, Spread } from './theme.tsx';
 import { Sparkline } from './throughput.tsx';
 
-/** The height of the header. */
 export const HEADER_ROWS = 2;
 
 const HEALTH_TONES = { HEALTHY: 'good', DEGRADED: 'warning', 'NO LEADER': 'bad' } as const;

@@ -18,7 +18,6 @@ export function measureKeyspace({ nodes }: Snapshot): number {
   return 4 + KEY_AND_VALUE_COLUMNS_MIN + nodes.reduce((sum, { id }) => sum + ` ${id}`.length, 0);
 }
 
-/** The panel of the keyspace. */
 export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
   const { keyspace, nodes, controls } = snapshot;
   const rows = [keyspace.pinned ?? [], keyspace.rows].flat().slice(0, height - PANEL_CHROME_ROWS);

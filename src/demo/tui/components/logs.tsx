@@ -33,8 +33,8 @@ export function formatIndexes({ columns, cellWidth, padding }: LogPlan): string 
 }
 
 /**
- * The log of one node. Ink 6.8 remembers every text that it has measured, for ever. This long text therefore contains no
- * counters, so that the same few rows recur.
+ * Draws the log of one node. Ink 6.8 caches every text that it has measured and never evicts it. This long text therefore
+ * contains no counters, so that the same few rows recur.
  */
 export function LogRow({ node, logs }: { readonly node: NodeSummary; readonly logs: LogPlan }): ReactNode {
   const { columns, cellWidth, padding } = logs;

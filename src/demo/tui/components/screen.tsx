@@ -43,7 +43,6 @@ export function countKeyRows(props: ScreenProps): number {
   return Math.max(1, lowerHeight - (hasChart ? CHART_ROWS : 0) - PANEL_CHROME_ROWS);
 }
 
-/** Draws one frame. */
 export function Screen({ snapshot, terminal }: ScreenProps): ReactNode {
   if (terminal.width < 80 || terminal.height < 24)
     return <Text>The dashboard needs 80×24 cells. Enlarge this terminal, or press q to quit.</Text>;

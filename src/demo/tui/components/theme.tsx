@@ -21,11 +21,10 @@ const TONE_COLORS: Readonly<Record<Tone, string | undefined>> = {
   action: 'cyan',
 };
 
-/** Terms are blue, ochre, green, violet, petrol and pink, repeating. */
+/** The colours of terms repeat in the order blue, ochre, green, violet, teal and pink. */
 const TERM_FILLS = [25, 94, 29, 97, 24, 125];
 const TERM_INKS = [33, 172, 35, 135, 37, 169];
 
-/** How each role is written. */
 export const ROLES: Readonly<Record<NodeSummary['role'], { sign: string; name: string; tone: Tone }>> = {
   leader: { sign: '★', name: 'LEADER', tone: 'good' },
   candidate: { sign: '◆', name: 'candidate', tone: 'warning' },
@@ -37,7 +36,7 @@ export const ROLES: Readonly<Record<NodeSummary['role'], { sign: string; name: s
 
 type SpanProps = TextProps & { readonly tone?: Tone };
 
-/** Text in a tone. On its own it is one line, which never wraps. */
+/** Draws text in the colour of a tone. Unless it is nested in other text, it takes one line and never wraps. */
 export function Span({ tone = 'plain', ...props }: SpanProps): ReactNode {
   const color = TONE_COLORS[tone];
   return <Text wrap="truncate" {...(color === undefined ? {} : { color })} {...props} />;
@@ -73,7 +72,6 @@ export function Accent({ children }: TextProps): ReactNode {
   );
 }
 
-/** Lines of text in one style. */
 export function Lines({ lines, ...style }: SpanProps & { readonly lines: readonly string[] }): ReactNode {
   return lines.map((line, row) => (
     <Span key={row} {...style}>

@@ -17,7 +17,7 @@ export function countTourRows({ snapshot: { tour, controls }, width }: RowProps,
   return Math.max(2 + wrapPage(tour, width).length, Math.min(steadyRows, spareRows));
 }
 
-/** Draws a page. A request to the user is bold. */
+/** Draws a page of the tour. An instruction to the user is bold. */
 export function TourPanel({ snapshot: { tour }, ...size }: AreaProps): ReactNode {
   if (tour === undefined || size.height === 0) return undefined;
   return (
@@ -27,7 +27,7 @@ export function TourPanel({ snapshot: { tour }, ...size }: AreaProps): ReactNode
   );
 }
 
-/** Adds to a request which keys to press, and breaks the text into lines that fit into the frame. */
+/** Appends the keys to press to an instruction, and breaks the text into lines that fit into the frame. */
 export function wrapPage({ text, command, keys }: TourPage, width: number): readonly string[] {
   const request = command === undefined ? '' : ` Press ${keys ?? `: and enter "${command}"`}.`;
   return wrap(text + request, width - 4, Infinity);

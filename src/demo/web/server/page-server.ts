@@ -144,7 +144,7 @@ export class PageServer {
     const [given, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
     if (given.length !== token.length || !timingSafeEqual(given, token))
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
-    // The stream is silent while the class is, so TCP keep-alive replaces the idle timeout.
+    // The stream is silent while no learner reports anything, so TCP keep-alive replaces the idle timeout.
     response.socket?.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS);
     // `X-Accel-Buffering` stops proxies from buffering.
     response.writeHead(200, { ...HEADERS, 'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'no' });
