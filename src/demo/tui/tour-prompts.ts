@@ -83,7 +83,7 @@ export function checkFaults(
 }
 
 /**
- * Works like {@link checkFaults}, and then waits until there are at least three voters and the running ones follow one leader.
+ * Works like {@link checkFaults}, and then requires at least three voters, of which all running ones follow one leader.
  */
 export function checkHealth(input: TourInput, mayBeDown: readonly NodeView[] = []): Prompt | undefined {
   const { view } = input;
