@@ -187,6 +187,9 @@ export class Gate implements PoolMember {
   readonly #budget: MemoryBudget;
   readonly #pool: ResponsePool;
   readonly #waiting: Set<Pass> = new Set();
+  /** The oldest waiting permit, and the iterator that found it. In V8, a new iterator has to skip all deleted entries again. */
+  #oldest: Pass | undefined;
+  #cursor: Iterator<Pass, undefined> | undefined;
   #begunCount = 0;
   /** Reads whose results did not fit. They are repeated one at a time, which keeps their order. */
   readonly #rereads: Deque<Submission> = new Deque(Infinity);
@@ -229,7 +232,7 @@ export class Gate implements PoolMember {
 
   get isStarved(): boolean {
     if (this.#heldBytes > 0 || this.#unreadBytes > GUARANTEED_RESPONSE_BYTES) return false;
-    const [pass] = this.#waiting;
+    const pass = this.#findOldest();
     const bytes =
       (this.#results.peek() ?? this.#rereads.peek())?.bytes ?? this.#nextWriteBytes ?? pass?.bytes;
     return bytes !== undefined && !this.#fits(this.#expand(bytes), 0);
@@ -256,7 +259,7 @@ export class Gate implements PoolMember {
   /** Frees the unused reservation of a permit whose work is done or canceled. */
   leave(pass: Pass): void {
     if (pass.hasBegun) this.#begunCount -= 1;
-    else this.#waiting.delete(pass);
+    else this.#stopWaiting(pass);
     pass.hasBegun = false;
     this.#count(0, -pass.heldBytes);
     pass.heldBytes = 0;
@@ -357,7 +360,7 @@ export class Gate implements PoolMember {
   close(): void {
     this.#count(-this.#unreadBytes, -this.#heldBytes);
     this.#isClosed = true;
-    this.#waiting.clear();
+    for (const pass of this.#waiting) this.#stopWaiting(pass);
     this.#rereads.clear();
     this.#writes.clear();
     this.#results.clear();
@@ -493,8 +496,22 @@ export class Gate implements PoolMember {
     this.#budget.release(bytes);
   }
 
+  #findOldest(): Pass | undefined {
+    if (this.#waiting.size === 0) return undefined;
+    this.#cursor ??= this.#waiting.values();
+    this.#oldest ??= this.#cursor.next().value;
+    return this.#oldest;
+  }
+
+  #stopWaiting(pass: Pass): void {
+    if (this.#waiting.size === 0 || !this.#waiting.delete(pass)) return;
+    // An iterator that does not advance would keep all of the set's outdated hash tables alive.
+    if (pass !== this.#oldest || this.#waiting.size === 0) this.#cursor = undefined;
+    this.#oldest = undefined;
+  }
+
   #beginWaitingPass(): boolean {
-    const [pass] = this.#waiting;
+    const pass = this.#findOldest();
     return pass !== undefined && this.#beginPass(pass);
   }
 
@@ -503,7 +520,7 @@ export class Gate implements PoolMember {
     if (this.#rereads.length > 0 || this.#hasWaitingWrites) return false;
     const heldBytes = this.#hold(pass.bytes);
     if (heldBytes === undefined) return false;
-    if (this.#waiting.size > 0) this.#waiting.delete(pass);
+    this.#stopWaiting(pass);
     if (!pass.hasBegun) this.#begunCount += 1;
     pass.hasBegun = true;
     pass.heldBytes = heldBytes;

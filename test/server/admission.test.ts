@@ -1,10 +1,11 @@
 /** Admission control lets small writes run concurrently, and keeps large results within the memory budget. */
 import { expect, test } from 'vitest';
 import { putOf, rowsIn, txnOf } from '../../src/kv/operation.ts';
+import { at } from '../../src/lib/assert.ts';
 import type { Reply, Watch } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
-import { Gates } from '../../src/server/admission.ts';
+import { Gates, Pass } from '../../src/server/admission.ts';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
 import { StoreService } from './etcd/store-service.ts';
 
@@ -118,4 +119,19 @@ test('a change for thousands of watches is delivered over several turns', async 
   await new Promise((resolve) => void setImmediate(resolve));
   expect(count).toBeLessThan(1000);
   await expect.poll(() => count).toBe(5000);
+});
+
+test('waiting permits begin in order, also when some are canceled or wait again', () => {
+  const owner = { unsentBytes: () => 0, destroy: () => expect.fail() };
+  const gate = new Gates({ ...SERVER_LIMITS, inFlightMax: 1 }, owner).requests;
+  const begun: number[] = [];
+  const passes = Array.from({ length: 6 }, (_, i) => new Pass(() => void begun.push(i)));
+  for (const pass of passes) gate.enter(pass);
+  gate.leave(at(passes, 1));
+  gate.enter(at(passes, 1));
+  gate.leave(at(passes, 3));
+  for (const i of [0, 2, 4, 5, 1]) gate.leave(at(passes, i));
+  for (const i of [3, 0]) gate.enter(at(passes, i));
+  gate.leave(at(passes, 3));
+  expect(begun).toEqual([0, 2, 4, 5, 1, 3, 0]);
 });
