@@ -36,9 +36,6 @@ export class Http1Connection implements Connection {
   readonly #exchanges: Deque<Exchange> = new Deque(Infinity);
   /** The newest exchange, which is the only one whose request may be incomplete. */
   #newest: Exchange | undefined;
-  /** How long the client's input has been left unread, and when that was last checked. */
-  #pausedMs = 0;
-  #checkedAtMs: number;
   /** The socket's `bytesRead` when the last exchange ended. */
   #restBytes = 0;
   #headBegunAtMs: number | undefined;
@@ -58,14 +55,13 @@ export class Http1Connection implements Connection {
     this.#socket = socket;
     this.#host = host;
     this.#pace = new Pace(socket, host);
-    this.#checkedAtMs = host.nowMs();
     const unsentBytes = (): number => this.#exchanges.peek()?.answer.unsentBytes ?? socket.writableLength;
     const gates = new Gates(
       host.limits,
       { unsentBytes, destroy: () => this.destroy(), expansion: BASE64_EXPANSION },
       host.budget,
     );
-    const nowMs = (): number => host.nowMs() - this.#pausedMs;
+    const nowMs = (): number => socket.readInputClock(host.nowMs());
     this.#client = { context, gates, nowMs, runInTurn: (task) => socket.runInTurn(task) };
     socket.once('close', () => {
       gates.close();
@@ -80,15 +76,14 @@ export class Http1Connection implements Connection {
   }
 
   check(): void {
-    const { limits, nowMs } = this.#host;
-    if (this.#socket.isBlocked) this.#pausedMs += nowMs() - this.#checkedAtMs;
-    this.#checkedAtMs = nowMs();
+    const { limits } = this.#host;
+    const inputMs = this.#client.nowMs();
     this.#client.gates.look();
     this.#endIfLate();
     const pace = this.#pace.look();
     const isHeadBegun = this.#exchanges.length === 0 && this.#socket.bytesRead > this.#restBytes;
-    this.#headBegunAtMs = isHeadBegun ? (this.#headBegunAtMs ?? nowMs()) : undefined;
-    const isLate = nowMs() - (this.#headBegunAtMs ?? Infinity) > limits.lineMs;
+    this.#headBegunAtMs = isHeadBegun ? (this.#headBegunAtMs ?? inputMs) : undefined;
+    const isLate = inputMs - (this.#headBegunAtMs ?? Infinity) > limits.lineMs;
     // So many requests may queue behind an endless response that Node.js stops reading, and misses the client's disconnect.
     const isDeaf = pace === 'silent' && this.#socket.isBlocked;
     if (pace === 'stalled' || isLate || isDeaf) this.destroy();

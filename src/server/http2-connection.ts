@@ -44,7 +44,8 @@ export class Http2ClientConnection implements Connection {
     this.#leaderSeenAtMs = host.nowMs();
     const owner = { unsentBytes: () => this.#http2.unsentBytes, destroy: () => this.destroy() };
     const gates = new Gates(host.limits, owner, host.budget);
-    this.#client = { context, gates, nowMs: host.nowMs, runInTurn: (task) => socket.runInTurn(task) };
+    const nowMs = (): number => socket.readInputClock(host.nowMs());
+    this.#client = { context, gates, nowMs, runInTurn: (task) => socket.runInTurn(task) };
     socket.once('close', () => gates.close());
     this.#http2 = new Http2Connection(socket, {
       role: 'server',
@@ -54,6 +55,7 @@ export class Http2ClientConnection implements Connection {
 
   check(): void {
     const { limits, nowMs } = this.#host;
+    const inputMs = this.#client.nowMs();
     const pace = this.#pace.look();
     const { facts, tests } = this.#client.context.service;
     if (facts.leader !== 0) this.#leaderSeenAtMs = nowMs();
@@ -64,9 +66,9 @@ export class Http2ClientConnection implements Connection {
     for (const request of this.#requests) if (request.isLate) request.fail(UNFINISHED);
     this.#client.gates.look();
     const { unfinished } = this.#http2;
-    if (unfinished === undefined || unfinished !== this.#unfinished) this.#unfinishedSinceMs = nowMs();
+    if (unfinished === undefined || unfinished !== this.#unfinished) this.#unfinishedSinceMs = inputMs;
     this.#unfinished = unfinished;
-    const isLate = nowMs() - this.#unfinishedSinceMs > limits.lineMs;
+    const isLate = inputMs - this.#unfinishedSinceMs > limits.lineMs;
     const isGone = this.#finishedAtMs !== undefined && this.#openCount === 0;
     if (pace === 'stalled' || isLate || (isGone && nowMs() - (this.#finishedAtMs ?? 0) > limits.lingerMs))
       this.destroy();

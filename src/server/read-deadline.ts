@@ -40,6 +40,11 @@ export class Arrival {
     return true;
   }
 
+  /** Restarts the deadline of an incomplete request, because the server keeps the client from sending the rest. */
+  postpone(): void {
+    if (this.#sinceMs !== undefined) this.#sinceMs = Math.max(this.#sinceMs, this.#nowMs());
+  }
+
   /** Clears the deadline once the only request is complete. The request holds its memory until {@link release}. */
   complete(): void {
     this.#sinceMs = Infinity;

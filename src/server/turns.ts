@@ -69,6 +69,9 @@ export class FairSocket extends Duplex {
   #wantsInput = false;
   #isHeld = false;
   #isScheduled = false;
+  /** How long the input has waited for the server, and the server's time at the last {@link readInputClock}. */
+  #waitedMs = 0;
+  #clockReadAtMs: number | undefined;
 
   constructor(socket: Socket, scheduler: TurnScheduler) {
     // Without a read buffer, slices cannot pile up while the protocol is paused and then arrive all at once.
@@ -97,6 +100,16 @@ export class FairSocket extends Duplex {
   /** Whether the server has stopped reading, so that the client is not to blame for missing input. */
   get isBlocked(): boolean {
     return this.#isHeld || this.isPaused();
+  }
+
+  /**
+   * Returns the time for the deadlines of input. This clock stops while the input is blocked or waits for its turn, so that a
+   * busy server does not blame the client. Call it whenever the server's clock, `nowMs`, has advanced.
+   */
+  readInputClock(nowMs: number): number {
+    if (this.#isScheduled || this.isBlocked) this.#waitedMs += nowMs - (this.#clockReadAtMs ?? nowMs);
+    this.#clockReadAtMs = nowMs;
+    return nowMs - this.#waitedMs;
   }
 
   /** Stops or continues the input. This is independent of `pause` and `resume`, which the HTTP parser of Node.js calls itself. */

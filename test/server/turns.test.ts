@@ -11,7 +11,9 @@ import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts
 import { TurnScheduler } from '../../src/server/turns.ts';
 import { AUTHORITY, NODE } from '../support/certificates.ts';
 import { PREFACE, fieldsOf, frame, framesIn, head, settings } from '../support/http2-frames.ts';
+import { getOf } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
+import { waitForServerClock } from './server-clock.ts';
 import { ask, open, untilClosed } from './wire.ts';
 
 const HOST = '127.0.0.1';
@@ -208,3 +210,33 @@ test.each([
     expect(service.requests).toEqual([]);
   },
 );
+
+describe('a request is not late while its rest waits for its turn', () => {
+  const padding = ' '.repeat(6000);
+  const post = 'POST /v3/kv/range HTTP/1.1\r\nContent-Length:';
+  const body = '{"key":"aw=="}';
+  const request = { kind: 'request', id: 0, request: getOf(padding) } as const;
+  const call = buildCall(callFields(undefined), Buffer.concat([...encodeClientItems([request])]));
+
+  test.each<[string, string | Buffer]>([
+    ['a JSON line', `${padding}"Status"\n`],
+    ['HTTP/1.1 headers', `${post} ${body.length}\r\nPadding: a${padding}a\r\n\r\n${body}`],
+    ['an HTTP/1.1 body', `${post} ${padding.length + body.length}\r\n\r\n${padding}${body}`],
+    ['an HTTP/2 frame', call],
+  ])('%s', async (_name, input) => {
+    const service = new FakeService();
+    const submit = vi.spyOn(service, 'submit');
+    const server = await serve({ service, limits: { lineMs: 40 } });
+    const held: (() => void)[] = [];
+    const run = vi.spyOn(TurnScheduler.prototype, 'run');
+    onTestFinished(() => run.mockRestore());
+    run.mockImplementationOnce((task) => task()).mockImplementation((task) => void held.push(task));
+    send(connect(server.port, HOST), input);
+    await expect.poll(() => held.length).toBe(1);
+    await waitForServerClock(120);
+    expect(submit).not.toHaveBeenCalled();
+    run.mockRestore();
+    held[0]?.();
+    await expect.poll(() => submit.mock.calls.length).toBe(1);
+  });
+});

@@ -21,7 +21,7 @@ export interface Client {
   readonly gates: Gates;
   /** See `FairSocket.runInTurn`. */
   readonly runInTurn: (task: () => void) => void;
-  /** See {@link ConnectionHost.nowMs}. */
+  /** The clock for the deadlines of input. See `FairSocket.readInputClock`. */
   readonly nowMs: () => number;
 }
 

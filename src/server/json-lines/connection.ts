@@ -24,6 +24,7 @@ import {
 import { effectOf } from '../../net/request-kinds.ts';
 import { CROWDED, type Connection, type ConnectionHost, isAboutNode } from '../connection.ts';
 import { Gates, Pass } from '../admission.ts';
+import { FairSocket } from '../turns.ts';
 import { decodeRequest } from './codec.ts';
 import type { ParsedRequest, ParsedWatch } from './operations.ts';
 import { encodeReply } from './replies.ts';
@@ -140,13 +141,14 @@ export class JsonConnection implements Connection {
   check(): void {
     const { limits } = this.#host;
     const nowMs = this.#host.nowMs();
+    const inputMs = this.#readInputClock();
     this.#gates.look();
     if (this.#outputEnded) {
       if (nowMs - this.#endedAtMs > limits.lingerMs) this.destroy();
     } else if (this.#writing) {
       if (nowMs - this.#writeBegunAtMs > limits.writeStallMs) this.destroy();
     } else if (this.#input === 'open' && this.#lineBegunAtMs !== undefined) {
-      if (nowMs - this.#lineBegunAtMs > limits.lineMs)
+      if (inputMs - this.#lineBegunAtMs > limits.lineMs)
         this.#fail(`line not finished within ${limits.lineMs} ms`);
     } else if (this.#input === 'watching') {
       // A client that has half-closed may be gone. If so, writing an empty line provokes a reset.
@@ -154,6 +156,12 @@ export class JsonConnection implements Connection {
     } else if (this.#slots.length === 0 && nowMs - this.#activeAtMs > limits.idleMs) {
       this.finish();
     }
+  }
+
+  /** A rejected connection has a plain socket, whose input never waits for a turn. */
+  #readInputClock(): number {
+    const nowMs = this.#host.nowMs();
+    return this.#socket instanceof FairSocket ? this.#socket.readInputClock(nowMs) : nowMs;
   }
 
   #onData(chunk: Buffer): void {
@@ -215,7 +223,7 @@ export class JsonConnection implements Connection {
     if (!this.#hold(rest.length)) return this.#refuseInput(CROWDED.code, CROWDED.message);
     if (rest.length === 0) this.#lineBegunAtMs = undefined;
     else if (!mayBeginLine(rest[0])) return this.#fail(foreign(rest));
-    else this.#lineBegunAtMs ??= this.#host.nowMs();
+    else this.#lineBegunAtMs ??= this.#readInputClock();
     if (!this.#peerEnded) return;
     // `printf '"Status"' | nc` sends no newline. Accepting the line is safe, because a truncated request does not parse.
     this.#handle(rest);

@@ -111,6 +111,8 @@ export class TalkCall implements StreamListener {
 
   /** Fails the call if the rest of a message does not arrive in time. */
   check(): void {
+    // While items wait, the stream is paused, and its flow-control window may end in the middle of a message.
+    if (this.#isBehind) this.#arrival.postpone();
     if (this.#arrival.isLate) this.#fail('Timed out waiting for the rest of a message');
     else this.#goOn();
   }

@@ -20,6 +20,7 @@ import type { ServerLimits } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { getOf } from '../../support/requests.ts';
 import { StoreService } from '../etcd/store-service.ts';
+import { waitForServerClock } from '../server-clock.ts';
 
 const MIB = 1_048_576;
 const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
@@ -204,6 +205,21 @@ describe('a client costs a bounded amount of memory', () => {
     service.deliver = (send) => send();
     for (const send of held) send();
     await until(() => call.heard.length === 500);
+  });
+
+  test('with a message whose rest has to wait until earlier requests are answered', async () => {
+    const call = (await open({ inFlightMax: 1 })).call('test');
+    const held: (() => void)[] = [];
+    service.deliver = (send) => held.push(send);
+    // These messages exceed the stream's flow-control window.
+    const large = writeOf(putOf('k', 'v'.repeat(1_000_000)));
+    for (let i = 0; i < 6; i++) call.ask(large);
+    await until(() => held.length === 1);
+    await waitForServerClock(400);
+    service.deliver = (send) => send();
+    held[0]?.();
+    await until(() => call.heard.length === 6 || call.stream.isClosed);
+    expect(call.heard).toHaveLength(6);
   });
 
   test('with responses that it does not read', async () => {
