@@ -189,11 +189,11 @@ describe('the documentation', () => {
     ];
     const words = pageAt('src/node/README.md').replaceAll(/\s+/g, ' ');
     expect(words).toContain(
-      `Keys up to ${limits[0]} KiB, a request with key and value up to ${limits[1]} MiB however JSON spells it`,
+      `A key may have up to ${limits[0]} KiB, and a request up to ${limits[1]} MiB of keys and values`,
     );
-    expect(words).toContain(`${shown[0]} rows or ${shown[1]} MiB a scan`);
+    expect(words).toContain(`A scan returns at most ${shown[0]} keys or ${shown[1]} MiB`);
     expect(words).toContain(
-      `${shown[2]} connections a node, ${connectionsPerAddressMax} of them from any one`,
+      `${shown[2]} connections, at most ${connectionsPerAddressMax} of them from any one`,
     );
     expect(idleMs).toBe(5 * 60_000);
   });
